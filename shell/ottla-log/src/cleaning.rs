@@ -376,7 +376,7 @@ impl<E: Env> Cleaning<E> {
                 self.aborted.clear();
             }
             self.transactions = TransactionTrack::new(std::mem::take(&mut self.aborted));
-            self.totals.keys = self.rules.keys.len();
+            self.totals.keys = self.rules.keys.keys_count();
             self.groups_end = end;
         }
         let Some(old) = self.groups.pop_front() else { return Ok(false) };

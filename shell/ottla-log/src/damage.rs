@@ -1,20 +1,20 @@
-//! The marks of a directory's damaged records, and the place of its scrubber. The file `ottla.scrub` keeps both.
+//! The marks of a directory's damaged records, and the place of its scrubber. The manifest keeps both.
 //!
 //! A mark only says where to look. The repair reads those bytes again, and ends the mark if they are whole. So a mark
-//! that is out of date or lost does no harm, and the file need not be in step with the write-ahead log.
+//! that is out of date or lost does no harm, and the manifest need not be in step with the write-ahead log.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ottla_env::Disk;
+use ottla_repair::manifest::{DirManifest, ScrubPlace, StoredMark};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::error::DiskError;
-use crate::note::NoteFile;
+use crate::manifest::ManifestFile;
 use crate::options::TopicIdPartition;
 
 /// Records that a log has, and cannot read.
@@ -32,17 +32,6 @@ impl fmt::Display for Damage {
     }
 }
 
-/// The progress of the scrubber in a directory. Times are of the wall clock.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct ScrubPlace {
-    /// The beginning of the last round, or the first look at the directory. `None` before that.
-    pub began_ms: Option<i64>,
-    /// The end of the last whole round.
-    pub finished_ms: Option<i64>,
-    /// The number of the log and the offset at which a round goes on. `None` between rounds.
-    pub next: Option<(u64, i64)>,
-}
-
 /// Counts of a directory since the start.
 #[derive(Debug, Default)]
 pub struct RepairCounts {
@@ -56,7 +45,7 @@ pub struct RepairCounts {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DamageMark {
     pub(crate) offsets: Range<i64>,
-    /// Size of the damaged bytes; 0 for a mark from the file.
+    /// Size of the damaged bytes; 0 for a mark from the manifest.
     pub(crate) bytes: u64,
     pub(crate) is_accepted: bool,
 }
@@ -67,7 +56,7 @@ pub(crate) struct DamageMarks {
     inner: Mutex<MarkList>,
     /// Spares a healthy directory the lock.
     is_used: AtomicBool,
-    /// Held while the file is written.
+    /// Held while the manifest is written.
     saving: Mutex<()>,
     /// Notified for each new or accepted mark.
     pub(crate) noted: Notify,
@@ -82,56 +71,42 @@ struct MarkList {
     is_changed: bool,
 }
 
-const FILE_NAME: &str = "ottla.scrub";
-/// The file keeps so many marks. Readers and the scrubber find the others again.
+/// The manifest keeps so many marks. Readers and the scrubber find the others again.
 const SAVED_MAX: usize = 10_000;
 
 impl DamageMarks {
-    /// Reads the file of a directory.
-    pub(crate) fn load<D: Disk>(&self, disk: &D, root: &Path) -> Result<(), DiskError> {
-        let Some(note) = NoteFile::read(disk, &root.join(FILE_NAME))? else { return Ok(()) };
-        for (key, is_accepted) in [("damaged", false), ("accepted", true)] {
-            for [number, from, to] in note.all(key).filter_map(numbers) {
-                self.add(
-                    number.cast_unsigned(),
-                    DamageMark { offsets: from..to, bytes: 0, is_accepted },
-                );
-            }
+    pub(crate) fn restore(manifest: &DirManifest) -> DamageMarks {
+        let marks = DamageMarks::default();
+        for StoredMark { number, offsets, is_accepted } in manifest.marks.iter().cloned() {
+            marks.add(number, DamageMark { offsets, bytes: 0, is_accepted });
         }
-        let next = note
-            .all("next")
-            .find_map(numbers)
-            .map(|[number, offset]| (number.cast_unsigned(), offset));
-        let mut inner = self.inner.lock();
-        inner.place =
-            ScrubPlace { began_ms: note.one("began"), finished_ms: note.one("finished"), next };
-        inner.is_changed = false;
-        Ok(())
+        marks.set_place(manifest.scrub);
+        marks.inner.lock().is_changed = false;
+        marks
     }
 
-    /// Writes the file if it is out of date.
-    pub(crate) fn save<D: Disk>(&self, disk: &D, root: &Path) -> Result<(), DiskError> {
-        let (_saving, mut note) = (self.saving.lock(), NoteFile::default());
-        {
-            let mut inner = self.inner.lock();
-            if !std::mem::take(&mut inner.is_changed) {
-                return Ok(());
-            }
-            let ScrubPlace { began_ms, finished_ms, next } = inner.place;
-            began_ms.into_iter().for_each(|ms| note.add("began", ms));
-            finished_ms.into_iter().for_each(|ms| note.add("finished", ms));
-            next.into_iter()
-                .for_each(|(number, offset)| note.add("next", format!("{number} {offset}")));
-            let marks = inner
-                .by_log
-                .iter()
-                .flat_map(|(number, own)| own.iter().map(move |mark| (number, mark)));
-            for (number, DamageMark { offsets, is_accepted, .. }) in marks.take(SAVED_MAX) {
-                let key = if *is_accepted { "accepted" } else { "damaged" };
-                note.add(key, format!("{number} {} {}", offsets.start, offsets.end));
-            }
+    /// Writes the manifest if it is out of date.
+    pub(crate) fn save<D: Disk>(&self, disk: &D, file: &ManifestFile) -> Result<(), DiskError> {
+        let _saving = self.saving.lock();
+        let mut inner = self.inner.lock();
+        if !std::mem::take(&mut inner.is_changed) {
+            return Ok(());
         }
-        note.write(disk, &root.join(FILE_NAME)).inspect_err(|_| self.inner.lock().is_changed = true)
+        let all = inner.by_log.iter().flat_map(|(number, own)| {
+            own.iter().map(|mark| StoredMark {
+                number: *number,
+                offsets: mark.offsets.clone(),
+                is_accepted: mark.is_accepted,
+            })
+        });
+        let marks = all.take(SAVED_MAX).collect();
+        let place = inner.place;
+        drop(inner);
+        let saved = file.update(disk, |manifest| {
+            manifest.marks = marks;
+            manifest.scrub = place;
+        });
+        saved.inspect_err(|_| self.inner.lock().is_changed = true)
     }
 
     /// The marks of a log.
@@ -191,16 +166,12 @@ impl DamageMarks {
 
     pub(crate) fn set_place(&self, place: ScrubPlace) {
         let mut inner = self.inner.lock();
-        (inner.place, inner.is_changed) = (place, true);
+        inner.place = place;
+        inner.is_changed = true;
     }
 }
 
-/// Whether the file would lack `mark`. It does not have the size.
+/// Whether the manifest would lack `mark`. It does not have the size.
 fn known_differs(own: &[DamageMark], mark: &DamageMark) -> bool {
     !own.iter().any(|one| (&one.offsets, one.is_accepted) == (&mark.offsets, mark.is_accepted))
-}
-
-fn numbers<const N: usize>(text: &str) -> Option<[i64; N]> {
-    let numbers: Option<Vec<i64>> = text.split(' ').map(|word| word.parse().ok()).collect();
-    numbers?.try_into().ok()
 }

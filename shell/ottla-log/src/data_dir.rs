@@ -8,6 +8,7 @@ use std::time::Duration;
 use ottla_env::{Disk, Env, Task};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::{ErrorCode, Uuid};
+use ottla_repair::manifest::DirManifest;
 use parking_lot::Mutex;
 
 use crate::checkpoint::{CopyState, encode_name};
@@ -20,22 +21,19 @@ use crate::kafka_dir::meta_properties::MetaProperties;
 use crate::names::TopicNames;
 use crate::options::{DataDirOptions, FlushMode, TopicIdPartition};
 use crate::partition::PartitionLog;
-use crate::recovery::{
-    FolderReaders, RecoveryCase, RecoveryPlan, SessionStart, Survey, apply, plan, survey,
-};
 use crate::registry::LogRegistry;
 use crate::removal::remove_leftovers;
-use crate::space;
 use crate::volume::Volume;
-use crate::wal::{Wal, WalSession};
+use crate::wal::WalSession;
 
 mod identity;
+mod opening;
 mod removing;
 mod repairing;
 
 pub(crate) use identity::check_owner;
-use identity::identify;
 pub use identity::{random_id, read_identity, write_identity};
+pub(crate) use opening::PlannedDir;
 
 /// Pause after a sync that failed for a reason that passes by itself, such as a full disk.
 const SYNC_PAUSE: Duration = Duration::from_millis(200);
@@ -90,76 +88,8 @@ impl<E: Env> DataDir<E> {
         env: E,
         options: DataDirOptions,
     ) -> Result<(DataDir<E>, RecoveryReport), OpenError> {
-        let disk = env.disk().clone();
-        Self::recover(env, options.checked()).map_err(|error| error.advised(&disk))
-    }
-
-    fn recover(env: E, options: DataDirOptions) -> Result<(DataDir<E>, RecoveryReport), OpenError> {
-        let root = options.path.clone();
-        env.disk().create_dir_all(&root).map_err(DiskError::at("create", &root))?;
-        let lock = handover::lock(env.disk(), &root)?;
-        // If the disk does not report its size, assume a large one.
-        let total = env.disk().space(&root).map_or(u64::MAX, |(_, total)| total);
-        let options = options.on_disk_of(total);
-        let identity = identify(&env, &options)?;
-        let directory_id = identity.directory_id.unwrap_or(Uuid::ZERO);
-        repairing::mend_own_files(env.disk(), &root);
-        let survey = survey_as_own(env.disk(), &options, directory_id)?;
-        let (case, groups, end_lsn, lost_groups) = match plan(&survey) {
-            RecoveryPlan::Go { case, groups, end_lsn, lost_groups } => {
-                (case, groups, end_lsn, lost_groups)
-            }
-            RecoveryPlan::Refuse { case, why } => {
-                tracing::error!(
-                    path = %root.display(), ?case, why,
-                    "refuses to open the data directory: acknowledged records may be lost"
-                );
-                return Err(OpenError::Corrupt { path: root, what: why });
-            }
-        };
-        if lost_groups > 0 {
-            tracing::warn!(
-                path = %root.display(), lost_groups,
-                "the write-ahead log has a hole, as after a power cut; the entries behind it are dropped"
-            );
-        }
-        crate::wal::NewestNote::remove_all(env.disk(), &survey.notes)?;
-        let known_epoch = survey.checkpoint.as_ref().map_or(0, |c| c.header.epoch);
-        let old_epoch = survey.epoch.map_or(known_epoch, |file| file.epoch.max(known_epoch));
-        // Files are named by position. A position above all existing names keeps new names unique.
-        let above = survey.files.last().map_or(0, |file| file.start_lsn + 1);
-        // A flush may have copied entries to segments whose group was never durable. New entries must get positions
-        // above those that a partition in the checkpoint has already applied.
-        let covered = survey.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions);
-        let covered = covered.map(|partition| partition.applied_lsn).max().unwrap_or(0);
-        let start_lsn = end_lsn.max(above).max(covered);
-        let begin = SessionStart { old_epoch, end_lsn, start_lsn };
-        let session = WalSession { directory: directory_id, epoch: old_epoch + 1 };
-        let next_number = survey.checkpoint.as_ref().map_or(1, |c| c.header.next_number);
-        let wal = Arc::new(Wal::new(env.clone(), &options, session, begin.start_lsn));
-        let volume = Arc::new(Volume::new(env, options, directory_id, wal));
-        if let Err(error) = volume.damage.load(volume.env.disk(), &root) {
-            tracing::warn!(%error, "the scrubber begins anew, and finds the marked records again");
-        }
-        let registry = Arc::new(LogRegistry::new(next_number));
-        let covered = survey.checkpoint.as_ref().map_or(0, |found| found.header.wal_start_lsn);
-        let (files, found) = (&survey.files, &survey.groups);
-        space::clear_for_start(volume.env.disk(), &volume.options, files, found, covered);
-        let readers =
-            FolderReaders { read_folder: handover::read_folder, reindex: handover::reindex };
-        let recovered = apply(&volume, &registry, survey, case, groups, &begin, readers)?;
-        if volume.options.expects_kafka && volume.options.dir_index.is_first() {
-            handover::fence(volume.env.disk(), &root)?;
-        }
-        let report = RecoveryReport {
-            case: format!("{case:?}"),
-            partitions: registry.all().len(),
-            replayed_entries: recovered.entries,
-            replayed_bytes: recovered.bytes,
-            lost_groups,
-        };
-        let data_dir = DataDir::start(volume, registry, identity, session, lock);
-        Ok((data_dir, report))
+        let (dir, report, _traces) = PlannedDir::new(env, options)?.open(&[])?;
+        Ok((dir, report))
     }
 
     fn start(
@@ -183,7 +113,8 @@ impl<E: Env> DataDir<E> {
         let mut names = TopicNames::default();
         registry.all().iter().for_each(|partition| names.add(partition.id()));
         let names = Mutex::new(names);
-        let (tasks, lock) = (Mutex::new(tasks), Mutex::new(Some(lock)));
+        let tasks = Mutex::new(tasks);
+        let lock = Mutex::new(Some(lock));
         let directory_id = session.directory;
         let inner = DataDirInner { volume, registry, identity, directory_id, names, tasks, lock };
         DataDir { inner: Arc::new(inner) }
@@ -195,6 +126,18 @@ impl<E: Env> DataDir<E> {
 
     pub(crate) fn options(&self) -> &DataDirOptions {
         &self.inner.volume.options
+    }
+
+    pub(crate) fn manifest(&self) -> Arc<DirManifest> {
+        self.inner.volume.manifest.current()
+    }
+
+    /// Changes the manifest durably, unless the directory is closed or offline. Blocks.
+    pub(crate) fn update_manifest(
+        &self,
+        change: impl FnOnce(&mut DirManifest),
+    ) -> Result<(), DiskError> {
+        self.while_open(|| self.inner.volume.manifest.update(self.env().disk(), change))
     }
 
     /// Whether [`DataDir::close`] has put all entries into synced segments and a checkpoint.
@@ -209,7 +152,7 @@ impl<E: Env> DataDir<E> {
     /// Those of the disk.
     pub fn is_on_trial(&self) -> Result<bool, DiskError> {
         Ok(self.inner.volume.options.expects_kafka
-            && handover::is_on_trial(self.env().disk(), self.path())?)
+            && handover::is_on_trial(self.env().disk(), self.path(), &self.manifest())?)
     }
 
     /// The cluster that the directory belongs to.
@@ -371,7 +314,8 @@ impl<E: Env> DataDir<E> {
     pub async fn wait_stable(&self, lsn: u64) -> Result<(), Failed> {
         loop {
             self.wait_durable(lsn).await?;
-            let (wal, env) = (&self.inner.volume.wal, &self.inner.volume.env);
+            let wal = &self.inner.volume.wal;
+            let env = &self.inner.volume.env;
             if wal.stable() >= lsn {
                 return Ok(());
             }
@@ -512,30 +456,4 @@ fn run_needed<E: Env>(
             volume.env.fail_node(&format!("the thread {name} has stopped unexpectedly"));
         }
     }
-}
-
-/// Surveys the directory. Adopts it first if it is Kafka's.
-fn survey_as_own<D: Disk>(
-    disk: &D,
-    options: &DataDirOptions,
-    directory_id: Uuid,
-) -> Result<Survey, OpenError> {
-    let mut found = survey(disk, &options.path, directory_id)?;
-    let is_new = matches!(plan(&found), RecoveryPlan::Go { case: RecoveryCase::New, .. });
-    if is_new && handover::adopt(disk, options, directory_id)? {
-        found = survey(disk, &options.path, directory_id)?;
-    }
-    if let Some(checkpoint) = found.checkpoint.as_ref().filter(|_| options.expects_kafka) {
-        handover::settle(disk, &options.path, checkpoint)?;
-    }
-    // The groups of the write-ahead log are valid only with the id that they were written with.
-    let written_as = found.checkpoint.as_ref().map(|checkpoint| checkpoint.header.directory);
-    let is_clean = matches!(plan(&found), RecoveryPlan::Go { case: RecoveryCase::Clean, .. });
-    if let Some(id) = written_as.filter(|id| *id != directory_id && !is_clean) {
-        let what = format!(
-            "it was written as directory {id}, and was not closed in order; set directory.id={id} in its meta.properties"
-        );
-        return Err(OpenError::Foreign { path: options.path.clone(), what });
-    }
-    Ok(found)
 }

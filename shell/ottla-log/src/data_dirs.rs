@@ -13,26 +13,24 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 use parking_lot::Mutex;
 
 use crate::config::LogConfig;
-use crate::data_dir::DataDir;
+use crate::data_dir::{DataDir, PlannedDir};
 use crate::fault::{Failed, LogError, OpenError};
+use crate::last_run::refuse_lost_session;
 use crate::ledger::RemovalReason;
 use crate::options::{DataDirOptions, DirIndex, TopicIdPartition};
 use crate::partition::PartitionLog;
-use crate::{handover, loss};
+use crate::{handover, manifest};
 
 mod aside;
 mod by_hand;
 mod hand_back;
-mod last_run;
 mod remember;
 mod roll_call;
-mod roster;
 mod twins;
 
-pub(crate) use last_run::refuse_lost_session;
-pub use last_run::{IntactRun, RunStage};
-pub use roll_call::metadata_home;
-use roll_call::{FoundDir, RollCall};
+pub use ottla_repair::last_run::{IntactRun, RunStage};
+use roll_call::{call_roll, read_runs_again, settle_owner};
+pub use roll_call::{check_roll, metadata_home};
 use twins::{finish_moves, settle_duplicates};
 
 /// Limit for partitions that have a preferred directory and do not exist yet.
@@ -107,10 +105,10 @@ impl<E: Env> DataDirs<E> {
     ) -> Result<DataDirs<E>, OpenError> {
         let mut paths: Vec<PathBuf> = options.iter().map(|one| one.path.clone()).collect();
         let mut call = call_roll(env.disk(), &mut options)?;
-        options.first_mut().map_or(Ok(()), |first| call.settle_owner(first))?;
+        options.first_mut().map_or(Ok(()), |first| settle_owner(&call, first))?;
         let has_offline_dirs = !call.unreadable.is_empty();
         let roots: Vec<&Path> = options.iter().map(|one| one.path.as_path()).collect();
-        let awaited = options.first().and_then(|first| call.awaited(first));
+        let awaited = options.first().and_then(|first| call.awaited(first.roll_terms()));
         follow_folders(env.disk(), &roots, awaited).map_err(|error| error.advised(env.disk()))?;
         let mut dirs = DataDirs::open_each(env, options, is_first_apart, has_offline_dirs)?;
         paths.retain(|path| dirs.iter().all(|dir| dir.path() != path));
@@ -124,7 +122,7 @@ impl<E: Env> DataDirs<E> {
             );
         }
         dirs.note_members(&call);
-        call.read_runs_again(env.disk());
+        read_runs_again(env.disk(), &mut call);
         dirs.intact_run = call.intact_run().filter(|_| !dirs.has_offline_dirs);
         Ok(dirs)
     }
@@ -136,35 +134,48 @@ impl<E: Env> DataDirs<E> {
         mut has_offline_dirs: bool,
     ) -> Result<DataDirs<E>, OpenError> {
         let count = options.len().max(1);
-        let mut dirs: Vec<DataDir<E>> = Vec::with_capacity(count);
-        let mut losses = Vec::new();
+        let mut node_losses = Vec::new();
         for one in &options {
-            losses.extend(
-                loss::read(env.disk(), &one.path).map_err(|error| error.advised(env.disk()))?,
-            );
+            let manifest = manifest::read(env.disk(), &one.path);
+            node_losses.extend(manifest.map_err(|error| error.advised(env.disk()))?.losses);
         }
-        let node_losses: Arc<[_]> =
-            losses.into_iter().map(|loss| (loss.id, loss.offsets)).collect();
-        for mut options in options {
-            options.node_losses = node_losses.clone();
-            let dir_index = DirIndex::new(dirs.len());
+        // The node needs only its first directory.
+        let mut go_on_without = |path: &Path, error, is_first: bool| match error {
+            OpenError::Disk { .. } if !is_first => {
+                report_offline(path, &error);
+                has_offline_dirs = true;
+                Ok(())
+            }
+            error => Err(error),
+        };
+        let mut planned: Vec<PlannedDir<E>> = Vec::with_capacity(count);
+        for options in options {
+            let dir_index = DirIndex::new(planned.len());
             let path = options.path.clone();
-            let cluster_id = dirs.first().map(|first| first.cluster_id().to_owned());
+            let cluster_id = planned.first().map(|first| first.identity.cluster_id.clone());
             let cluster_id = cluster_id.or(options.cluster_id);
             let options = DataDirOptions { dir_index, cluster_id, ..options }.share(count);
             match refuse_lost_session(env.disk(), &path)
-                .and_then(|()| DataDir::open(env.clone(), options))
+                .and_then(|()| PlannedDir::new(env.clone(), options))
             {
-                Ok((dir, _recovered)) => dirs.push(dir),
-                Err(error @ OpenError::Disk { .. }) if !dirs.is_empty() => {
-                    report_offline(&path, &error);
-                    has_offline_dirs = true;
-                }
-                Err(error) => return Err(error),
+                Ok(dir) => planned.push(dir),
+                Err(error) => go_on_without(&path, error, planned.is_empty())?,
             }
         }
-        by_hand::settle_hand_moves(&dirs)?;
-        finish_moves(&dirs, has_offline_dirs);
+        let mut dirs: Vec<DataDir<E>> = Vec::with_capacity(count);
+        let mut traces = Vec::with_capacity(count);
+        for dir in planned {
+            let path = dir.options.path.clone();
+            match dir.at(DirIndex::new(dirs.len())).open(&node_losses) {
+                Ok((dir, _report, own)) => {
+                    dirs.push(dir);
+                    traces.push(own);
+                }
+                Err(error) => go_on_without(&path, error, dirs.is_empty())?,
+            }
+        }
+        by_hand::settle_hand_moves(&dirs, &traces)?;
+        finish_moves(&dirs, &traces, has_offline_dirs);
         settle_duplicates(&dirs)?;
         dirs.iter().flat_map(DataDir::partitions).for_each(|log| log.guess_start_if_blank());
         Ok(DataDirs {
@@ -319,7 +330,8 @@ impl<E: Env> DataDirs<E> {
 
     /// Whether `directory` still has the old log of a partition that was moved to `now`.
     pub fn has_moved_log(&self, now: &PartitionLog<E>, directory: Uuid) -> bool {
-        let (id, here) = (now.id(), now.directory_id());
+        let id = now.id();
+        let here = now.directory_id();
         let dir = self.iter().find(|dir| dir.directory_id() == directory && directory != here);
         dir.is_some_and(|dir| dir.partition(id.topic_id, id.partition).is_some())
     }
@@ -479,40 +491,6 @@ impl<E: Env> DataDirs<E> {
             dir.abandon().await;
         }
     }
-}
-
-/// Compares the directories with those that the node had, as a start does. Changes nothing.
-///
-/// # Errors
-/// The reason for which a start would refuse them.
-pub fn check_roll<D: Disk>(disk: &D, mut options: Vec<DataDirOptions>) -> Result<(), OpenError> {
-    let call = call_roll(disk, &mut options)?;
-    let roots: Vec<&Path> = options.iter().map(|one| one.path.as_path()).collect();
-    handover::refuse_strangers(disk, &roots, options.first().and_then(|first| call.awaited(first)))
-}
-
-/// Looks at all directories and judges them. Takes those that cannot be read out of `options`.
-fn call_roll<D: Disk>(disk: &D, options: &mut Vec<DataDirOptions>) -> Result<RollCall, OpenError> {
-    let (mut found, mut unreadable) = (Vec::new(), Vec::new());
-    for one in std::mem::take(options) {
-        let dir = FoundDir::look(disk, &one.path);
-        // A lasting error in these files must cost only this directory, not each start.
-        let dir = dir.and_then(|dir| handover::probe(disk, &one.path).map(|()| dir));
-        match dir.map_err(|error| error.advised(disk)) {
-            Ok(dir) => {
-                found.push(dir);
-                options.push(one);
-            }
-            Err(error @ OpenError::Disk { .. }) if !options.is_empty() => {
-                report_offline(&one.path, &error);
-                unreadable.push(one.path);
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    let call = RollCall::new(found, unreadable);
-    options.first().map_or(Ok(()), |first| call.judge(first))?;
-    Ok(call)
 }
 
 /// Gives each folder that was moved between exported directories its log start, before any directory is adopted.

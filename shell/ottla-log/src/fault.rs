@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use ottla_env::Disk;
 use ottla_protocol::ErrorCode;
+use ottla_repair::failure::PlanFailure;
 
 use crate::error::DiskError;
 use crate::producers::SequenceError;
@@ -296,6 +297,20 @@ impl OpenError {
                 OpenError::Disk { error, advice }
             }
             other => other,
+        }
+    }
+}
+
+impl From<PlanFailure> for OpenError {
+    fn from(failure: PlanFailure) -> OpenError {
+        match failure {
+            PlanFailure::Foreign { path, what } => OpenError::Foreign { path, what },
+            PlanFailure::Corrupt { path, what } => OpenError::Corrupt { path, what },
+            PlanFailure::MetadataMissing { path, offsets } => {
+                OpenError::MetadataMissing { path, offsets }
+            }
+            PlanFailure::Version { path, found } => OpenError::Version { path, found },
+            PlanFailure::Disk(error) => error.into(),
         }
     }
 }

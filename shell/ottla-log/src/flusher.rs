@@ -347,7 +347,7 @@ impl<E: Env> Flusher<E> {
         }
         // A start replays no entry before the checkpoint, so the file must have their changes.
         let volume = Arc::clone(&self.volume);
-        let save = || volume.losses.save(volume.env.disk(), volume.path(), volume.wal.stable());
+        let save = || volume.losses.save(volume.env.disk(), &volume.manifest, volume.wal.stable());
         self.flush_with(|| save()?.map_or(Ok(()), |lsn| Err(FlushError::NotDurable(lsn)))).await?;
         let mut header = CheckpointHeader {
             directory: self.session.directory,

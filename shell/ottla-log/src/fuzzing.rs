@@ -10,9 +10,10 @@ use ottla_env::Disk;
 use ottla_env::sim::SimDisk;
 use ottla_protocol::Uuid;
 use ottla_protocol::records::crc32c;
+use ottla_repair::session::{RecoveryPlan, plan};
 
 use crate::checkpoint::{self, Builder, Checkpoint, encode_name};
-use crate::recovery::{RecoveryPlan, plan, survey};
+use crate::survey::survey;
 use crate::wal::{
     Checksum, EntryKind, EpochFile, GroupHeader, PAGE_BYTES, WalSession, entries, file_name, groups,
 };

@@ -1,18 +1,19 @@
 //! Passes a data directory from Apache Kafka to Ottla (adoption) and back (export). Both use the same segments. They
 //! differ in where they keep the rest of a log's state: Kafka in many small files, Ottla in its checkpoint.
 //!
-//! The directory is Ottla's exactly while it has a checkpoint. Two empty files guard the change (ADR 22):
+//! The directory is Ottla's exactly while it has a checkpoint. A flag in the manifest and an empty file guard the change (ADR 22):
 //!
 //! | adoption | export |
 //! |--|--|
-//! | repair the logs as Kafka's start would, and sync them | create [`UNDER_WAY`] |
-//! | create [`UNDER_WAY`], then [`FENCE`] | write Kafka's files |
+//! | repair the logs as Kafka's start would, and sync them | set the flag |
+//! | set the flag, then create [`FENCE`] | write Kafka's files |
 //! | **write the checkpoint** | remove the write-ahead log, then **rename the checkpoint** |
-//! | remove Kafka's files, then [`UNDER_WAY`] | remove [`FENCE`], then [`UNDER_WAY`] |
+//! | remove Kafka's files, then clear the flag | remove [`FENCE`], then clear the flag |
 
 use std::path::{Path, PathBuf};
 
 use ottla_env::Disk;
+use ottla_repair::manifest::DirManifest;
 
 use crate::checkpoint::{Checkpoint, FILE_NAME};
 use crate::error::DiskError;
@@ -48,10 +49,7 @@ pub use zookeeper::{FolderTopic, ZooKeeperBroker};
 /// In the folder of the metadata log, which every node of Kafka opens first. Kafka expects a number in this name, so it
 /// ends before it has touched a log, and its error shows the name.
 const FENCE: &str = "run-ottla-storage-export-before-starting-kafka.snapshot";
-/// An adoption or an export has not ended. Kafka's files beside a checkpoint are its leftovers.
-pub(crate) const UNDER_WAY: &str = "ottla.handover";
-/// The node came from Kafka: each orderly stop exports its directories, unless there is [`STAY`].
-const ADOPTED: &str = "ottla.adopted";
+/// The node exports nothing at a stop. The file is no part of the manifest, because another process makes it while the node runs.
 const STAY: &str = "ottla.stay";
 /// Kafka's files with state of all logs of a directory.
 const KAFKAS_FILES: [&str; 5] = [
@@ -71,9 +69,12 @@ pub fn stay<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
 }
 
 /// Whether an orderly stop exports the node's directories.
-pub(crate) fn is_on_trial<D: Disk>(disk: &D, root: &Path) -> Result<bool, DiskError> {
-    let root = DiskFolder::new(disk, root);
-    Ok(root.has(ADOPTED)? && !root.has(STAY)?)
+pub(crate) fn is_on_trial<D: Disk>(
+    disk: &D,
+    root: &Path,
+    manifest: &DirManifest,
+) -> Result<bool, DiskError> {
+    Ok(manifest.is_adopted && !DiskFolder::new(disk, root).has(STAY)?)
 }
 
 /// Whether the directory has a checkpoint.
@@ -90,7 +91,7 @@ pub(crate) fn probe<D: Disk>(disk: &D, root: &Path) -> Result<(), OpenError> {
         starts::read(&folder, LOG_START_CHECKPOINT)?;
         unused_export(disk, root)?;
     }
-    crate::loss::read(disk, root).map(drop)
+    Ok(())
 }
 
 /// Writes the indexes of a sealed segment anew, unless it is damaged.
@@ -117,8 +118,9 @@ pub(crate) fn settle<D: Disk>(
     checkpoint: &Checkpoint,
 ) -> Result<(), OpenError> {
     let root = DiskFolder::new(disk, root);
-    if root.has(UNDER_WAY)? {
-        return Ok(remove_kafkas_files(disk, &root, checkpoint)?);
+    if root.manifest()?.is_handing_over {
+        remove_kafkas_files(disk, &root, checkpoint)?;
+        return root.update_manifest(|manifest| manifest.is_handing_over = false);
     }
     // A start of Kafka that ends at the fence leaves an empty file.
     let epochs = root.join(METADATA_FOLDER).look(LEADER_EPOCH_CHECKPOINT)?;
@@ -166,8 +168,6 @@ fn remove_kafkas_files<D: Disk>(
     }
     KAFKAS_FILES.iter().try_for_each(|name| root.remove(name))?;
     root.remove(unused::EXPORTED)?;
-    root.sync()?;
-    root.remove(UNDER_WAY)?;
     root.sync()
 }
 

@@ -6,30 +6,31 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use ottla_env::{Disk, Env, File, FileKind, OpenOptions};
+use ottla_env::{Disk, Env, File, OpenOptions};
 use ottla_protocol::Uuid;
 use ottla_protocol::records::BatchHeader;
+use ottla_repair::loss::mark_accepted;
+use ottla_repair::plan::StartPlan;
+pub use ottla_repair::plan::StartRepair;
+use ottla_repair::session::{RecoveryCase, case_of};
+use ottla_repair::survey::SurveyedLog;
 
-use crate::aside::{self, AsideLog, AsideNote, AsideReason, log_files};
-use crate::checkpoint::PartitionRecord;
+use crate::aside::{self, AsideLog, AsideReason, log_files};
 use crate::data_dir::read_identity;
 use crate::error::{DiskError, SYNC, if_there};
 use crate::fault::OpenError;
-use crate::handover;
 use crate::index::FileView;
 use crate::kafka_dir::METADATA_FOLDER;
 use crate::kafka_dir::dir_name::{self, DirRole};
 use crate::ledger::{Ledger, RemovalReason};
-use crate::loss::{self, Loss, merged, without};
-use crate::options::TopicIdPartition;
+use crate::loss::Loss;
+use crate::owner;
 use crate::owner::{FolderOwner, LogIdentity};
-use crate::partition::Surplus;
 use crate::producers::{Producers, end_marker};
-use crate::recovery::{
-    ComparisonTerms, Findings, RecoveryCase, RecoveryPlan, Survey, compare, plan, survey,
-};
 use crate::segment::names::{SegmentFileKind, name};
-use crate::segment::{HeaderWalk, scan};
+use crate::segment::scan;
+use crate::survey::{self, DiskReader, list_folders, survey};
+use crate::{handover, last_run, manifest};
 
 /// The content of a data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -45,6 +46,8 @@ pub struct Inventory {
     /// Folders and segments with records that no log accounts for. The next start takes them in or sets them aside.
     pub unknown: Vec<PathBuf>,
     pub aside: Vec<AsideLog>,
+    /// The steps of the next start in this directory, before it is settled with the node's other ones.
+    pub repairs: Vec<StartRepair>,
 }
 
 /// Compares a directory with its checkpoint and its write-ahead log, as a start does. Changes nothing.
@@ -58,178 +61,56 @@ pub fn check<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
     Ok(inventory)
 }
 
-fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Findings), OpenError> {
-    let recorded = loss::read(disk, root)?;
+/// Also returns the plan, unless the directory has no checkpoint. In that plan a missing segment is a gap, also if a start would
+/// mark it: the operator must know of it, and may accept its loss.
+fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Option<StartPlan>), OpenError> {
+    let manifest = manifest::read(disk, root)?;
     let directory =
         read_identity(disk, root)?.and_then(|found| found.directory_id).unwrap_or(Uuid::ZERO);
     let mut found = survey(disk, root, directory)?;
-    crate::data_dirs::refuse_lost_session(disk, root)?;
+    last_run::refuse_lost_session(disk, root)?;
     if found.checkpoint.is_none() {
         found.checkpoint = handover::unused_export(disk, root)?;
     }
-    let mut inventory = Inventory { aside: aside_logs(disk, root)?, ..Inventory::default() };
-    match plan(&found) {
-        RecoveryPlan::Refuse { why, .. } => {
-            return Err(OpenError::Corrupt { path: root.to_path_buf(), what: why });
-        }
-        // An export keeps the list of losses, and the next adoption goes on with it.
-        RecoveryPlan::Go { case: RecoveryCase::New, .. } => {
-            return Ok((Inventory { losses: recorded, ..inventory }, Findings::default()));
-        }
-        RecoveryPlan::Go { case, .. } => {
-            (inventory.has_checkpoint, inventory.is_clean) = (true, case == RecoveryCase::Clean)
-        }
+    let aside = found.aside.iter().map(|note| note.log.clone()).collect();
+    let mut inventory = Inventory { aside, ..Inventory::default() };
+    // An export keeps the list of losses, and the next adoption goes on with it.
+    if case_of(&found) == RecoveryCase::New {
+        return Ok((Inventory { losses: manifest.losses, ..inventory }, None));
     }
-    let terms = ComparisonTerms { follows_crash: !inventory.is_clean, may_mark: false };
-    let mut findings = compare(disk, root, directory, &mut found, &recorded, terms)?;
-    let records = found.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions);
-    for record in records {
-        let Some(broken) = findings.with_surplus.get(&record.number) else { continue };
-        let gaps = findings.gaps.get(&record.number).map_or(&[][..], Vec::as_slice);
-        inventory.unknown.extend(unknown_segments(
-            disk,
-            root,
-            record,
-            gaps,
-            inventory.is_clean,
-            broken,
-        )?);
-    }
-    let mut known = BTreeSet::from([METADATA_FOLDER.to_owned()]);
-    for log in logs(&found) {
-        let folder = root.join(log.id.to_string());
-        let own = FolderOwner::of(log.id.topic_id, directory, log.number);
-        let is_own = log.has_folder
-            || FolderOwner::read(disk, &folder)?.is_none_or(|owner| owner.admits(own));
-        known.extend(is_own.then(|| log.id.to_string()));
-        let stored = found.stored.get(&log.number);
-        if stored.is_some_and(|stored| stored.is_deleted) {
-            continue;
-        }
-        (inventory.logs, inventory.bytes) = (inventory.logs + 1, inventory.bytes + log.bytes);
-        let mut gaps = findings.gaps.remove(&log.number).unwrap_or_default();
-        if let Some(stored) = stored.filter(|stored| !stored.is_open && stored.end > log.log_end) {
-            let present =
-                if is_own { offsets_in_files(disk, &folder, log.log_end)? } else { Vec::new() };
-            let wanted = log.log_end.max(stored.start)..stored.end;
-            gaps.extend(without(&[wanted], &present));
-        }
-        let loss = |offsets| Loss {
-            id: log.id.clone(),
-            path: root.to_path_buf(),
-            offsets,
-            is_accepted: false,
-        };
-        inventory.losses.extend(merged(gaps).into_iter().map(loss));
-    }
-    loss::mark_accepted(&mut inventory.losses, &recorded);
-    inventory.unknown.extend(unknown_folders(disk, root, &found, &known)?);
-    Ok((inventory, findings))
-}
-
-/// The folders of partitions that have records and are not `known`.
-fn unknown_folders<D: Disk>(
-    disk: &D,
-    root: &Path,
-    found: &Survey,
-    known: &BTreeSet<String>,
-) -> Result<Vec<PathBuf>, DiskError> {
-    let mut unknown = Vec::new();
-    for entry in found.entries.iter().filter(|entry| entry.kind != FileKind::File) {
-        let is_partition =
-            dir_name::parse(&entry.name).is_ok_and(|name| name.role == DirRole::Current);
-        let folder = root.join(&entry.name);
-        if is_partition && !known.contains(&entry.name) && aside::has_records(disk, &folder)? {
-            unknown.push(folder);
-        }
-    }
-    Ok(unknown)
-}
-
-/// The files in a log's folder with records that a start would set aside.
-fn unknown_segments<D: Disk>(
-    disk: &D,
-    root: &Path,
-    record: &PartitionRecord,
-    gaps: &[Range<i64>],
-    is_clean: bool,
-    broken: &[i64],
-) -> Result<Vec<PathBuf>, DiskError> {
-    if !record.has_folder || record.id.topic_id == Uuid::ONE {
-        return Ok(Vec::new());
-    }
-    let folder = root.join(record.id.to_string());
-    let Surplus { files, longer } = Surplus::find(
-        log_files(disk, &folder)?,
-        &record.segments,
-        record.log_end,
-        gaps,
-        !is_clean,
-        broken,
-    )
-    .without_stand_ins(disk, &folder, gaps)?;
-    let bases = longer.iter().map(|one| one.base_offset).chain(files.iter().map(|file| file.0));
-    Ok(bases.map(|base_offset| folder.join(name(base_offset, SegmentFileKind::Log))).collect())
-}
-
-/// A log as the checkpoint has it, or as a later entry creates it.
-struct SurveyedLog<'a> {
-    number: u64,
-    id: &'a TopicIdPartition,
-    has_folder: bool,
-    log_end: i64,
-    bytes: u64,
-}
-
-fn logs(found: &Survey) -> Vec<SurveyedLog<'_>> {
-    let records = found.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions);
-    let listed = records.map(|record| SurveyedLog {
-        number: record.number,
-        id: &record.id,
-        has_folder: record.has_folder,
-        log_end: record.log_end,
-        bytes: record.segments.iter().map(|segment| segment.size).sum(),
-    });
-    let created = found.changes.iter().filter(|(number, _)| !found.ended.contains(number));
-    let created = created.filter_map(|(number, changes)| {
-        Some(SurveyedLog {
-            number: *number,
-            id: changes.created.as_ref()?,
-            has_folder: false,
-            log_end: 0,
-            bytes: 0,
-        })
-    });
-    listed.chain(created).collect()
-}
-
-/// The offsets in the segments of a folder, from the one with `from` on.
-fn offsets_in_files<D: Disk>(
-    disk: &D,
-    folder: &Path,
-    from: i64,
-) -> Result<Vec<Range<i64>>, DiskError> {
-    let files = log_files(disk, folder)?;
-    let first = files.partition_point(|(base_offset, _)| *base_offset <= from).saturating_sub(1);
-    let mut present = Vec::new();
-    for (base_offset, size) in files.into_iter().skip(first) {
-        let path = folder.join(name(base_offset, SegmentFileKind::Log));
-        let file =
-            disk.open(&path, &OpenOptions::read_only()).map_err(DiskError::at("open", &path))?;
-        let source = FileView { file: &file, size };
-        let (mut walk, mut end) = (HeaderWalk::new(&source, 0), base_offset);
-        loop {
-            match walk.next_batch() {
-                Ok(Some((_, header))) => end = header.next_offset(),
-                Err(error) if !is_damage(&error) => {
-                    return Err(DiskError::at("read", &path)(error));
-                }
-                Ok(None) | Err(_) => break,
+    survey::complete(disk, root, &mut found, manifest)?;
+    let others = found.names.iter().filter(|name| !found.folders.contains_key(&name.text));
+    let others = list_folders(disk, root, others.map(|name| name.text.clone()))?;
+    found.folders.extend(others);
+    let reader = DiskReader(disk);
+    inventory.repairs =
+        StartPlan::new(found.clone(), root, directory, true, &reader)?.forecast(&reader)?.1;
+    let mut plan = StartPlan::new(found, root, directory, false, &reader)?;
+    let (logs, repairs) = plan.forecast(&reader)?;
+    inventory.has_checkpoint = true;
+    inventory.is_clean = !plan.follows_crash();
+    inventory.logs = logs.len();
+    inventory.bytes = logs.values().map(|log| log.bytes).sum();
+    let mut folders = Vec::new();
+    for repair in repairs {
+        match repair {
+            StartRepair::NameGap(loss) => inventory.losses.push(loss),
+            StartRepair::SetSurplusAside { log, surplus } => {
+                let folder = root.join(log.id.to_string());
+                inventory.unknown.extend(
+                    surplus
+                        .base_offsets()
+                        .map(|base| folder.join(name(base, SegmentFileKind::Log))),
+                );
             }
+            StartRepair::TakeIn { folder, .. } | StartRepair::SetFolderAside { folder, .. } => {
+                folders.push(root.join(dir_name::current(&folder.topic, folder.partition)));
+            }
+            _ => {}
         }
-        present.push(base_offset..end);
     }
-    Ok(merged(present))
+    inventory.unknown.extend(folders);
+    Ok((inventory, Some(plan)))
 }
 
 /// Whether a read has found invalid bytes. The next read would find them too.
@@ -244,23 +125,26 @@ fn is_damage(error: &io::Error) -> bool {
 pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec<Loss>, OpenError> {
     let _lock = handover::lock(disk, root)?;
     let is_meant = |loss: &Loss| topic.is_none_or(|topic| topic == &*loss.id.topic);
-    let (Inventory { losses: mut accepted, .. }, findings) = take_stock(disk, root)?;
+    let (Inventory { losses: mut accepted, .. }, plan) = take_stock(disk, root)?;
     accepted.retain(|loss| is_meant(loss) && loss.is_awaited());
     let gaps: Vec<Loss> =
         accepted.iter().map(|loss| Loss { is_accepted: true, ..loss.clone() }).collect();
     // Every gap stays on record. Only a start can tell that one has ended: it replays the log, and lists files that are back.
-    let recorded = loss::read(disk, root)?;
+    let recorded = manifest::read(disk, root)?.losses;
     let mut kept = recorded.clone();
-    loss::mark_accepted(&mut kept, &gaps);
-    let key = |loss: &Loss| (loss.id.clone(), loss.offsets.start, loss.offsets.end);
-    let listed: BTreeSet<_> = kept.iter().map(key).collect();
-    kept.extend(gaps.into_iter().filter(|gap| !listed.contains(&key(gap))));
+    mark_accepted(&mut kept, &gaps);
+    let listed: BTreeSet<_> = kept.iter().map(Loss::key).collect();
+    kept.extend(gaps.into_iter().filter(|gap| !listed.contains(&gap.key())));
     if kept != recorded {
         refuse_open_end(disk, root, &accepted, &recorded)?;
         // The next start finds these losses on record, so it would not know that they are new.
-        loss::confess(disk, root)?;
-        findings.save_new_absent(disk, root)?;
-        loss::write(disk, root, &kept)?;
+        last_run::confess(disk, root)?;
+        manifest::update(disk, root, |manifest| {
+            manifest.losses = kept;
+            if let Some(plan) = plan.filter(|plan| plan.findings.has_new_absent) {
+                manifest.absent = plan.findings.absent;
+            }
+        })?;
     }
     Ok(accepted)
 }
@@ -293,7 +177,8 @@ pub fn give_up_metadata<E: Env>(
     root: &Path,
     renew: impl FnOnce(&Path) -> io::Result<()>,
 ) -> Result<AsideLog, OpenError> {
-    let (disk, folder) = (env.disk(), root.join(METADATA_FOLDER));
+    let disk = env.disk();
+    let folder = root.join(METADATA_FOLDER);
     let _lock = handover::lock(disk, root)?;
     let directory =
         read_identity(disk, root)?.and_then(|found| found.directory_id).unwrap_or(Uuid::ZERO);
@@ -303,10 +188,10 @@ pub fn give_up_metadata<E: Env>(
         return Err(OpenError::Foreign { path: root.to_path_buf(), what });
     }
     let number =
-        logs(&found).iter().rfind(|log| log.id.topic_id == Uuid::ONE).map(|log| log.number);
+        found.logs().filter(|log| log.id.topic_id == Uuid::ONE).last().map(|log| log.number);
     disk.create_dir_all(&folder).map_err(DiskError::at("create", &folder))?;
     let name = dir_name::parse(METADATA_FOLDER).expect("the folder has a partition's name");
-    let mut note = AsideNote::of_folder(disk, &folder, &name)?;
+    let mut note = aside::note_of_folder(disk, &folder, &name)?;
     note.log.topic_id = Uuid::ONE;
     note.log.path = aside::unique_path(env, root, (&name.topic, name.partition), DirRole::Stray);
     note.ended = number.map(|number| LogIdentity { directory, number });
@@ -331,7 +216,8 @@ pub fn aside_logs<D: Disk>(disk: &D, root: &Path) -> Result<Vec<AsideLog>, DiskE
 /// # Errors
 /// Those of the disk.
 pub fn drop_aside<E: Env>(env: &E, log: &AsideLog) -> Result<(), DiskError> {
-    let (disk, doomed) = (env.disk(), aside::doomed_path(env, log));
+    let disk = env.disk();
+    let doomed = aside::doomed_path(env, log);
     disk.rename(&log.path, &doomed).map_err(DiskError::at("rename", &log.path))?;
     Ledger::default().note(
         &log.path.display(),
@@ -363,20 +249,16 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
     }
     let found = survey(disk, root, Uuid::ZERO)?;
     // The end of an interrupted export or adoption would remove the folder's note.
-    let marker = root.join(handover::UNDER_WAY);
-    if disk.try_exists(&marker).map_err(DiskError::at("look at", &marker))?
-        || !matches!(
-            plan(&found),
-            RecoveryPlan::Go { case: RecoveryCase::Clean | RecoveryCase::New, .. }
-        )
+    if manifest::read(disk, root)?.is_handing_over
+        || !matches!(case_of(&found), RecoveryCase::Clean | RecoveryCase::New)
     {
         return refuse("the node did not stop in order; start it, stop it, and try again");
     }
     let folder = root.join(dir_name::current(&log.topic, log.partition));
     let is_namesake =
-        |one: &SurveyedLog<'_>| (&*one.id.topic, one.id.partition) == (&*log.topic, log.partition);
-    let is_taken = logs(&found)
-        .into_iter()
+        |one: &SurveyedLog| (&*one.id.topic, one.id.partition) == (&*log.topic, log.partition);
+    let is_taken = found
+        .logs()
         .find(is_namesake)
         .is_some_and(|one| one.id.topic_id != log.topic_id || one.bytes > 0);
     let files = log_files(disk, &folder)?;
@@ -391,7 +273,7 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
     aside::read_note(disk, &log.path)?.map_or(Ok(()), |note| aside::finish(disk, &note))?;
     // The folder has no records.
     if_there(disk.remove_dir_all(&folder)).map_err(DiskError::at("remove", &folder))?;
-    FolderOwner { topic_id: log.topic_id, log: None }.write(disk, &log.path)?;
+    owner::write(disk, &log.path, FolderOwner { topic_id: log.topic_id, log: None })?;
     disk.rename(&log.path, &folder).map_err(DiskError::at("rename", &log.path))?;
     Ok(disk.sync_dir(root).map_err(DiskError::at(SYNC, root))?)
 }
@@ -403,21 +285,21 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
 /// If it has one, and those of the disk.
 pub fn check_unrivalled<D: Disk>(disk: &D, root: &Path, log: &AsideLog) -> Result<(), OpenError> {
     let name = dir_name::current(&log.topic, log.partition);
-    let losses = loss::read(disk, root)?;
+    let losses = manifest::read(disk, root)?.losses;
     // After an interrupted move by hand, the old log waits for these very records.
-    let is_awaited = |one: &SurveyedLog<'_>| {
+    let is_awaited = |one: &SurveyedLog| {
         let covers = |gap: &Range<i64>| {
             // A moved folder has lost its log start, and gets it back from the old log.
             let was_moved =
                 matches!(log.reason, AsideReason::Duplicate | AsideReason::UnknownFolder);
             (gap.start <= log.offsets.start || was_moved) && gap.end >= one.log_end
         };
-        one.bytes == 0 && losses.iter().any(|loss| loss.id == *one.id && covers(&loss.offsets))
+        one.bytes == 0 && losses.iter().any(|loss| loss.id == one.id && covers(&loss.offsets))
     };
     let is_used =
-        |one: &SurveyedLog<'_>| one.id.to_string() == name && one.log_end > 0 && !is_awaited(one);
+        |one: &SurveyedLog| one.id.to_string() == name && one.log_end > 0 && !is_awaited(one);
     let found = survey(disk, root, Uuid::ZERO)?;
-    if logs(&found).iter().any(is_used)
+    if found.logs().any(|one| is_used(&one))
         || aside::has_records(disk, &root.join(&name))?
         || found.checkpoint.is_none()
             && log_files(disk, &root.join(&name))?.iter().any(|(base_offset, _)| *base_offset > 0)
@@ -438,8 +320,8 @@ fn is_outrun<D: Disk>(
     files: &[(i64, u64)],
     log: &AsideLog,
 ) -> Result<bool, OpenError> {
-    let owner = FolderOwner::read(disk, &root.join(dir_name::current(&log.topic, log.partition)))?;
-    let losses = loss::read(disk, root)?;
+    let owner = owner::read(disk, &root.join(dir_name::current(&log.topic, log.partition)))?;
+    let losses = manifest::read(disk, root)?.losses;
     let is_own =
         |loss: &&Loss| (loss.id.topic_id, loss.id.partition) == (log.topic_id, log.partition);
     let gaps = losses.iter().filter(is_own);
@@ -461,8 +343,9 @@ pub fn read_aside<D: Disk>(
     log: &AsideLog,
     mut visit: impl FnMut(&BatchHeader, &Bytes) -> bool,
 ) -> Result<Vec<Range<i64>>, DiskError> {
-    let (mut producers, mut committed, mut doubted) =
-        (Producers::new(), BTreeSet::new(), Vec::new());
+    let mut producers = Producers::new();
+    let mut committed = BTreeSet::new();
+    let mut doubted = Vec::new();
     let bases: BTreeSet<i64> =
         aside::log_files(disk, &log.path)?.iter().map(|file| file.0).collect();
     let mut next = 0;

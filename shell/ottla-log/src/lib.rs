@@ -1,29 +1,22 @@
 //! A data directory: write-ahead log, checkpoint, segments, indexes, recovery.
 //!
-//! Each module uses only those above it in this list. The modules up to `kafka_dir` are pure, except that they read
-//! files through `ottla-env`.
+//! Each module uses only those above it in this list. The formats are in `ottla-format`, and `ottla-repair` decides the repairs
+//! of a start.
 
-pub mod error;
-pub mod config;
+use ottla_format::{cleaner, lazy};
+pub use ottla_format::{config, epochs, error, kafka_dir, producers, retention, segment};
+
 pub mod validate;
-pub mod epochs;
-mod lazy;
-pub mod producers;
 pub mod index;
-pub mod segment;
-pub mod retention;
-pub mod kafka_dir;
-
 pub mod options;
 pub mod fault;
-mod note;
 mod twin;
+mod manifest;
 mod damage;
 mod ledger;
 mod owner;
 mod aside;
 mod loss;
-mod arrivals;
 mod trouble;
 pub mod headway;
 mod open_file;
@@ -34,7 +27,8 @@ mod pacer;
 mod unsynced;
 mod wal;
 mod checkpoint;
-mod cleaner;
+mod last_run;
+mod survey;
 mod space;
 mod tail;
 mod volume;
@@ -47,8 +41,8 @@ mod registry;
 mod names;
 mod review;
 mod flusher;
-mod recovery;
 pub mod handover;
+mod recovery;
 pub mod data_dir;
 pub mod data_dirs;
 pub mod inspect;
@@ -59,7 +53,7 @@ pub mod fuzzing;
 pub use aside::{AsideLog, AsideReason};
 pub use cleaning::{Cleaning, CleaningError, CleaningLimits, CleaningStep, CleaningTotals};
 pub use config::LogConfig;
-pub use damage::{Damage, RepairCounts, ScrubPlace};
+pub use damage::{Damage, RepairCounts};
 pub use data_dir::{DataDir, RecoveryReport};
 pub use data_dirs::{DataDirs, IntactRun, Mark, RunStage};
 pub use fault::{AppendError, Failed, LogError, OpenError, ReadError, RepairError};
@@ -71,6 +65,7 @@ pub use options::{
     AppendOptions, Appended, DataDirOptions, DeletedRecords, DirIndex, FlushMode, Offsets,
     ReadOptions, Slices, TimestampedOffset, TopicIdPartition,
 };
+pub use ottla_repair::manifest::ScrubPlace;
 pub use pacer::WorkPiece;
 pub use partition::{
     CleaningHold, CleaningNeed, ColdRead, ColdRecords, FileRun, FormerRole, LogDoubt, MovedOffset,

@@ -1,30 +1,14 @@
 //! Arguments and results of the log's functions. Plain values.
 
-use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_protocol::{Str, Uuid};
+pub use ottla_format::id::TopicIdPartition;
+use ottla_repair::roll_call::RollTerms;
 use smallvec::SmallVec;
 
 use crate::producers::TransactionRule;
 use crate::validate::BatchOrigin;
-
-/// Identifies a partition by the topic's id. The name alone is not enough: a topic that is deleted and created again
-/// gets another id.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TopicIdPartition {
-    pub topic: Str,
-    pub topic_id: Uuid,
-    pub partition: i32,
-}
-
-impl std::fmt::Display for TopicIdPartition {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}-{}", self.topic, self.partition)
-    }
-}
 
 /// Index of a data directory among those of the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,14 +100,12 @@ pub struct DataDirOptions {
     pub aside_retention_ms: i64,
     /// Interval of the search for expired producers.
     pub producer_check_ms: u64,
-    /// The losses of all directories before this start, for folders that were moved by hand. `DataDirs::open` sets them.
-    pub node_losses: Arc<[(TopicIdPartition, Range<i64>)]>,
 }
 
 impl DataDirOptions {
-    pub(crate) fn is_lost(&self, directory: Uuid) -> bool {
-        let id = directory.to_string();
-        self.lost_directories.iter().any(|lost| lost == "*" || *lost == id)
+    pub(crate) fn roll_terms(&self) -> RollTerms<'_> {
+        let DataDirOptions { is_controller, is_broker, ref lost_directories, .. } = *self;
+        RollTerms { is_controller, is_broker, lost_directories }
     }
 
     /// Default options.
@@ -153,7 +135,6 @@ impl DataDirOptions {
             retention_check_ms: 300_000,
             aside_retention_ms: 604_800_000,
             producer_check_ms: 600_000,
-            node_losses: Arc::default(),
         }
     }
 

@@ -19,20 +19,15 @@ mod lacking;
 mod lookup;
 mod moving;
 mod remove;
-mod outcomes;
 mod outdated;
 mod pacing;
 mod patch;
-mod replay;
+mod recovering;
 mod role;
 mod scan;
 mod scrub;
-mod split;
-mod stand_in;
 mod state;
 mod store;
-mod surplus;
-mod take_in;
 mod truncate;
 mod view;
 mod warm;
@@ -70,12 +65,9 @@ pub use moving::FormerRole;
 pub(crate) use moving::moved_at;
 pub use outdated::PURGED_AND_DAMAGED;
 pub use patch::SegmentPatch;
-pub(crate) use replay::EntryError;
+pub(crate) use recovering::{EntryError, RecoveringLog, SyncedRecords};
 pub use role::LogDoubt;
 pub use scrub::SegmentScrub;
-pub(crate) use stand_in::{LostMarker, Outcome, is_stand_in};
-pub(crate) use surplus::Surplus;
-pub(crate) use take_in::SyncedRecords;
 pub use view::ReadView;
 pub use warm::{FileRun, Sendable};
 
@@ -131,7 +123,8 @@ impl<E: Env> PartitionLog<E> {
         record: PartitionRecord,
         volume: Arc<Volume<E>>,
     ) -> Option<Arc<PartitionLog<E>>> {
-        let (id, number) = (record.id.clone(), record.number);
+        let id = record.id.clone();
+        let number = record.number;
         Some(PartitionLog::with_state(id, number, volume, LogState::restore(record)?))
     }
 
@@ -142,7 +135,8 @@ impl<E: Env> PartitionLog<E> {
         state: LogState,
     ) -> Arc<PartitionLog<E>> {
         state.offsets.check();
-        let (state, files) = (Mutex::new(state), Mutex::new(Lazy::new()));
+        let state = Mutex::new(state);
+        let files = Mutex::new(Lazy::new());
         Arc::new(PartitionLog { id, number, volume, state, files, recent: Mutex::new(None) })
     }
 
@@ -353,6 +347,10 @@ impl<E: Env> PartitionLog<E> {
             listener.on_progress(&self.id, offsets, what);
         }
     }
+
+    pub fn is_deleted(&self) -> bool {
+        self.state.lock().deleted
+    }
 }
 
 /// Answers a read from memory. `None` if the records are in segments.
@@ -365,7 +363,8 @@ fn read_memory(
         return Err(ReadError::Deleted);
     }
     if from < state.offsets.log_start || from > state.offsets.log_end {
-        let (log_start, log_end) = (state.offsets.log_start, state.offsets.log_end);
+        let log_start = state.offsets.log_start;
+        let log_end = state.offsets.log_end;
         return Err(ReadError::OffsetOutOfRange { log_start, log_end });
     }
     let upper = options.upper.min(state.offsets.log_end);
@@ -373,7 +372,8 @@ fn read_memory(
         return Ok(Some(Slices::empty(from)));
     }
     if state.tail.start_offset().is_some_and(|start| start <= from) {
-        let (max_bytes, min_one) = (options.max_bytes, options.min_one_batch);
+        let max_bytes = options.max_bytes;
+        let min_one = options.min_one_batch;
         return Ok(Some(state.tail.read(from, upper, max_bytes, min_one)));
     }
     Ok(None)

@@ -1,22 +1,134 @@
-//! Recovery of a data directory at a start, in three steps. The survey collects facts from the disk. The plan decides
-//! what to do, by a pure table of cases. The last step applies the plan; it may be interrupted anywhere and repeated.
+//! The start of a data directory: survey, plan, apply (ADR 53). [`prepare`] surveys it, and `ottla-repair` makes a plan. [`apply`]
+//! carries that out; it may be interrupted anywhere.
 //!
-//! Recovery never gives up acknowledged records silently. Missing segments are marked for a repair, or become gaps.
-//! If the checkpoint, the write-ahead log or the metadata log lacks something, it refuses to open the directory and says what to
-//! do.
+//! A start never gives up acknowledged records silently. Missing segments are marked for a repair, or become gaps. If the
+//! checkpoint, the write-ahead log or the metadata log lacks something, it refuses to open the directory and says what to do.
 
-mod absent;
-mod apply;
-mod compare;
-mod findings;
-mod mend;
-mod plan;
+mod executor;
+mod replay;
 mod stored;
-mod survey;
 
-pub(crate) use apply::{SessionStart, apply};
-pub(crate) use compare::{ComparisonTerms, compare};
-pub(crate) use findings::Findings;
-pub(crate) use mend::{FolderReaders, keep_start};
-pub(crate) use plan::{RecoveryCase, RecoveryPlan, plan};
-pub(crate) use survey::{Survey, survey};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use executor::Executor;
+use ottla_env::{Disk, Env};
+use ottla_plant::{Plant, planted};
+use ottla_protocol::Uuid;
+use ottla_repair::plan::StartPlan;
+use ottla_repair::session::{RecoveryCase, RecoveryPlan, SessionStart, case_of, plan};
+use replay::ReplayTotals;
+
+use crate::error::{DiskError, if_there};
+use crate::fault::OpenError;
+use crate::loss::Loss;
+use crate::manifest::ManifestFile;
+use crate::options::DataDirOptions;
+use crate::partition::FlushError;
+use crate::registry::LogRegistry;
+use crate::survey::{self, DiskReader, survey};
+use crate::volume::Volume;
+use crate::wal::{self, EpochFile, WalFile};
+use crate::{checkpoint, handover, space};
+
+/// The knowledge that a start has and the logs have not. The node needs it to settle its directories with each other, and then
+/// drops it.
+#[derive(Debug, Default)]
+pub(crate) struct StartTraces {
+    pub(crate) replayed: ReplayTotals,
+    /// Numbers of the logs that this start has made from unknown folders.
+    pub(crate) taken_in: Vec<u64>,
+    /// The gaps that the logs had before this start.
+    pub(crate) earlier_gaps: Vec<Loss>,
+    /// The log starts in the replayed entries, by the log's number. One may lie beyond the end of a log that has lost its folder.
+    pub(crate) replayed_starts: BTreeMap<u64, i64>,
+    /// The leader epochs of the logs with gaps, by number, before this start raised their log start.
+    pub(crate) epochs_with_gaps: BTreeMap<u64, Vec<(i32, i64)>>,
+}
+
+/// Surveys a locked directory, and plans its start. Adopts it first if it is Kafka's.
+pub(crate) fn prepare<D: Disk>(
+    disk: &D,
+    options: &DataDirOptions,
+    directory: Uuid,
+) -> Result<(StartPlan, ManifestFile), OpenError> {
+    let root = &options.path;
+    // A start that cannot write these files reads the whole one of each pair.
+    if let Err(error) = wal::mend_epoch(disk, root).and_then(|()| checkpoint::mend(disk, root)) {
+        tracing::warn!(%error, "cannot compare a file with its copy; the scrubber retries it");
+    }
+    let mut found = survey(disk, root, directory)?;
+    if case_of(&found) == RecoveryCase::New && handover::adopt(disk, options, directory)? {
+        found = survey(disk, root, directory)?;
+    }
+    if let Some(checkpoint) = found.checkpoint.as_ref().filter(|_| options.expects_kafka) {
+        handover::settle(disk, root, checkpoint)?;
+    }
+    if let RecoveryPlan::Refuse { case, why } = plan(&found) {
+        tracing::error!(
+            path = %root.display(), ?case, why,
+            "refuses to open the data directory: acknowledged records may be lost"
+        );
+    }
+    let manifest = ManifestFile::load(disk, root)?;
+    survey::complete(disk, root, &mut found, (*manifest.current()).clone())?;
+    Ok((StartPlan::new(found, root, directory, true, &DiskReader(disk))?, manifest))
+}
+
+/// Carries a plan out, and begins a new session. `node_losses` are the gaps that all directories had before this start.
+pub(crate) fn apply<E: Env>(
+    volume: &Arc<Volume<E>>,
+    registry: &LogRegistry<E>,
+    mut plan: StartPlan,
+    node_losses: &[Loss],
+) -> Result<StartTraces, OpenError> {
+    let disk = volume.env.disk();
+    let survey = &plan.survey;
+    wal::remove_notes(disk, &survey.notes)?;
+    let covered = survey.checkpoint.as_ref().map_or(0, |found| found.header.wal_start_lsn);
+    space::clear_for_start(disk, &volume.options, &survey.files, &survey.groups, covered);
+    let traces = Executor::run(volume, registry, &mut plan, node_losses)?;
+    volume.is_recovering.store(false, Ordering::Release);
+    remove_later_files(disk, &plan.survey.files, plan.session.end_lsn)?;
+    begin_session(volume, &plan.session)?;
+    volume.wal.adopt(plan.survey.files.into_iter().map(|file| file.path).collect())?;
+    Ok(traces)
+}
+
+/// Removes write-ahead files that begin behind the replayed entries. If a backup was unpacked over the directory, they have
+/// groups with the epoch of the new session, so they must not be used again.
+fn remove_later_files<D: Disk>(disk: &D, files: &[WalFile], end_lsn: u64) -> Result<(), DiskError> {
+    let later = &files[files.partition_point(|file| file.start_lsn < end_lsn)..];
+    for WalFile { path, .. } in later {
+        if_there(disk.remove_file(path)).map_err(DiskError::at("remove", path))?;
+    }
+    let Some(folder) = later.first().and_then(|file| file.path.parent()) else { return Ok(()) };
+    disk.sync_dir(folder).map_err(DiskError::at("sync", folder))
+}
+
+/// Begins the new session. From here on, groups of earlier sessions are ignored.
+fn begin_session<E: Env>(volume: &Volume<E>, begin: &SessionStart) -> Result<(), DiskError> {
+    let disk = volume.env.disk();
+    let folder = volume.path().join("wal");
+    if !disk.try_exists(&folder).map_err(DiskError::at("look at", &folder))? {
+        disk.create_dir_all(&folder).map_err(DiskError::at("create", &folder))?;
+        disk.sync_dir(volume.path()).map_err(DiskError::at("sync", volume.path()))?;
+    }
+    if planted(Plant::SessionNotBegun) && begin.old_epoch > 0 {
+        return Ok(());
+    }
+    wal::write_epoch(
+        disk,
+        volume.path(),
+        EpochFile { epoch: begin.old_epoch + 1, start_lsn: begin.start_lsn },
+    )
+}
+
+fn flushed<T>(result: Result<T, FlushError>) -> Result<T, DiskError> {
+    match result {
+        Ok(done) => Ok(done),
+        Err(FlushError::Disk(error)) => Err(error),
+        Err(FlushError::NotDurable(_)) => unreachable!("replayed entries are durable"),
+    }
+}

@@ -16,7 +16,7 @@ use crate::error::{DiskError, if_there};
 use crate::freeing::FreeingStep;
 use crate::kafka_dir::dir_name::{DirRole, parse};
 use crate::ledger::RemovalReason;
-use crate::owner::FolderOwner;
+use crate::owner;
 use crate::pacer::WorkPiece;
 use crate::partition::mark_deleted;
 use crate::unsynced::Unsynced;
@@ -46,11 +46,13 @@ pub(crate) fn remove_deleted_folders<E: Env>(
 ) -> Result<(), DiskError> {
     let mut due: Vec<_> =
         volume.deleted_folders.lock().extract_if(.., |folder| folder.lsn <= lsn).collect();
-    let (disk, mut marked, mut done) = (volume.env.disk(), Vec::new(), Ok(()));
+    let disk = volume.env.disk();
+    let mut marked = Vec::new();
+    let mut done = Ok(());
     while let Some(DeletedFolder { id, number, .. }) = due.last() {
         let folder = volume.folder(&id.topic, id.partition);
         written.note_folder(volume.path());
-        let renamed = FolderOwner::read(disk, &folder).and_then(|found| {
+        let renamed = owner::read(disk, &folder).and_then(|found| {
             let is_own = found.is_none_or(|found| found.admits(volume.owner(id.topic_id, *number)));
             (is_own && !volume.was_put_back(&folder)?)
                 .then(|| mark_deleted(disk, &volume.handles, volume.path(), &folder, id))
@@ -76,9 +78,11 @@ pub(crate) fn remove_deleted_folders<E: Env>(
 /// Removes the oldest set-aside log if its time is over, or if the disk is short of space. The next one waits until the
 /// space of this one is free.
 pub(crate) fn expire_aside<E: Env>(volume: &Arc<Volume<E>>, is_short: bool) {
-    let (env, shelf) = (&volume.env, &volume.shelf);
+    let env = &volume.env;
+    let shelf = &volume.shelf;
     let Some(log) = shelf.oldest(volume.wal.stable()) else { return };
-    let (now_ms, kept_ms) = (env.wall_ms(), volume.options.aside_retention_ms);
+    let now_ms = env.wall_ms();
+    let kept_ms = volume.options.aside_retention_ms;
     let is_expired = kept_ms >= 0 && now_ms.saturating_sub(log.since_ms) > kept_ms;
     // Deleted topics may free enough space.
     let needs_space =
@@ -134,7 +138,8 @@ pub(crate) fn free_space<E: Env>(volume: &Arc<Volume<E>>) {
 async fn free_all<E: Env>(volume: Arc<Volume<E>>) {
     let env = &volume.env;
     while volume.wal.check().is_ok() {
-        let (began, own) = (env.now(), Arc::clone(&volume));
+        let began = env.now();
+        let own = Arc::clone(&volume);
         match env.run_blocking(move || own.freeing.step()).await {
             Ok(Ok(FreeingStep::Freed(_))) if volume.freeing.is_urgent() => {}
             Ok(Ok(FreeingStep::Freed(bytes))) => {

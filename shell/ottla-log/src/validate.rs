@@ -7,7 +7,6 @@
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::{
     BatchError, BatchHeader, TimestampType, set_base_offset, set_leader_epoch, set_max_timestamp,
@@ -19,24 +18,7 @@ use crate::config::{LogConfig, TimestampKind};
 mod convert;
 mod records;
 
-/// The sender of the batches. It decides which checks they need.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BatchOrigin {
-    /// A client, in a produce request.
-    Client,
-    /// A coordinator of this broker. It may write control batches, and its bytes are trusted.
-    Coordinator,
-    /// The log of a leader. Offsets and timestamps stay as they are.
-    Replica,
-}
-
-impl BatchOrigin {
-    /// Whether the CRCs of its batches are not checked.
-    pub(crate) fn is_trusted(self) -> bool {
-        self == BatchOrigin::Coordinator
-            || self == BatchOrigin::Replica && planted(Plant::CorruptBatchFollowed)
-    }
-}
+pub use ottla_format::origin::BatchOrigin;
 
 /// Extent of the checks of a client's batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

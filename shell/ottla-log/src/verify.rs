@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use ottla_env::{Disk, File, OpenOptions};
 use ottla_protocol::Uuid;
+use ottla_repair::session::{RecoveryCase, case_of};
 
 use crate::checkpoint::{PartitionRecord, SegmentRecord};
 use crate::error::DiskError;
@@ -14,10 +15,10 @@ use crate::fault::OpenError;
 use crate::handover;
 use crate::open_file::OpenFile;
 use crate::options::TopicIdPartition;
-use crate::recovery::{RecoveryCase, RecoveryPlan, plan, survey};
 use crate::salvage::SalvagedFile;
 use crate::segment::names::{SegmentFileKind, name};
 use crate::segment::{CheckedWalk, SegmentPart};
+use crate::survey::survey;
 
 /// Bytes of a segment that are no valid batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,12 +54,13 @@ pub fn verify<D: Disk>(
 ) -> Result<Vec<DamagedBytes>, OpenError> {
     let _lock = handover::lock(disk, root)?;
     let found = survey(disk, root, Uuid::ZERO)?;
-    let is_clean = matches!(plan(&found), RecoveryPlan::Go { case: RecoveryCase::Clean, .. });
-    let logs = found.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions);
+    let is_clean = case_of(&found) == RecoveryCase::Clean;
+    let logs = found.records();
     let logs: Vec<_> =
         logs.filter(|log| log.has_folder && !found.ended.contains(&log.number)).collect();
     let total = logs.iter().flat_map(|log| &log.segments).map(|segment| segment.size).sum();
-    let (mut damage, mut done) = (Vec::new(), 0);
+    let mut damage = Vec::new();
+    let mut done = 0;
     for log in logs {
         for (index, record) in log.segments.iter().enumerate() {
             let next = log.segments.get(index + 1).map(|next| next.base_offset);

@@ -1,6 +1,6 @@
 //! Parts of a data directory that all its partitions share: the disk, the write-ahead log, open files, and the pacer.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use ottla_env::{Disk, Env, File, MonoTime};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::{ErrorCode, Uuid};
+pub(crate) use ottla_repair::folders::DeletedFolder;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use crate::aside::Shelf;
@@ -17,20 +18,13 @@ use crate::fault::LogError;
 use crate::freeing::Freeing;
 use crate::handles::Handles;
 use crate::ledger::Ledger;
-use crate::loss::{Loss, Losses};
-use crate::options::{DataDirOptions, TopicIdPartition};
+use crate::loss::Losses;
+use crate::manifest::ManifestFile;
+use crate::options::DataDirOptions;
 use crate::owner::FolderOwner;
 use crate::pacer::{Pacer, WorkPiece, WriteTotals};
 use crate::unsynced::SyncWork;
 use crate::wal::Wal;
-
-/// A deleted partition whose folder still exists. The folder is removed once the deletion at `lsn` is durable.
-#[derive(Debug)]
-pub(crate) struct DeletedFolder {
-    pub(crate) lsn: u64,
-    pub(crate) id: TopicIdPartition,
-    pub(crate) number: u64,
-}
 
 /// Numbers of checkpoints since the start, from 1 on.
 #[derive(Debug, Default)]
@@ -77,23 +71,13 @@ pub(crate) struct Volume<E: Env> {
     pub(crate) is_recovering: AtomicBool,
     pub(crate) ledger: Ledger,
     pub(crate) shelf: Shelf,
+    pub(crate) manifest: ManifestFile,
     pub(crate) losses: Losses,
     pub(crate) damage: DamageMarks,
-    /// Numbers of the logs that this start has made from unknown folders.
-    pub(crate) taken_in: Mutex<Vec<u64>>,
-    /// The gaps that the logs had before this start.
-    pub(crate) earlier_gaps: Mutex<Vec<Loss>>,
     /// The path and the error of the first sync that has failed for good.
     failed_sync: OnceLock<(PathBuf, String)>,
-    /// The log starts in the entries that this start has replayed, by the log's number. One may lie beyond the end of a log
-    /// that has lost its folder.
-    pub(crate) replayed_starts: Mutex<BTreeMap<u64, i64>>,
     /// The last report of a read that the disk has failed.
     pub(crate) failed_read: Mutex<Option<MonoTime>>,
-    /// The numbers in `ottla.arrivals`.
-    pub(crate) unsettled: Mutex<Vec<u64>>,
-    /// The leader epochs of the logs with gaps, by number, before this start raised their log start.
-    pub(crate) epochs_with_gaps: Mutex<BTreeMap<u64, Vec<(i32, i64)>>>,
 }
 
 impl<E: Env> Volume<E> {
@@ -103,6 +87,7 @@ impl<E: Env> Volume<E> {
         options: DataDirOptions,
         directory_id: Uuid,
         wal: Arc<Wal<E>>,
+        manifest: ManifestFile,
     ) -> Volume<E> {
         Volume {
             handles: Handles::new(env.disk().clone(), options.handles_max),
@@ -122,14 +107,10 @@ impl<E: Env> Volume<E> {
             ledger: Ledger::default(),
             shelf: Shelf::default(),
             losses: Losses::default(),
-            damage: DamageMarks::default(),
-            taken_in: Mutex::default(),
-            earlier_gaps: Mutex::default(),
+            damage: DamageMarks::restore(&manifest.current()),
+            manifest,
             failed_sync: OnceLock::new(),
-            replayed_starts: Mutex::default(),
             failed_read: Mutex::default(),
-            unsettled: Mutex::default(),
-            epochs_with_gaps: Mutex::default(),
         }
     }
 
@@ -144,18 +125,18 @@ impl<E: Env> Volume<E> {
         self.wal.flush_wanted.notify_one();
     }
 
-    /// Writes the file of losses if it is out of date. The flusher repeats this about once a second.
+    /// Writes the losses to the manifest if it is out of date. The flusher repeats this about once a second.
     pub(crate) fn save_losses(&self) {
-        if let Err(error) = self.losses.save(self.env.disk(), self.path(), self.wal.stable()) {
+        if let Err(error) = self.losses.save(self.env.disk(), &self.manifest, self.wal.stable()) {
             tracing::debug!(%error, "cannot write the list of losses; the flusher retries it");
         }
     }
 
-    /// Blocks until the write-ahead log and the file of losses are on stable storage.
+    /// Blocks until the write-ahead log and the losses are on stable storage.
     pub(crate) fn make_stable(&self) -> Result<(), LogError> {
         let end = self.wal.next_lsn();
         self.wal.write_staged()?;
-        let save = |()| self.losses.save(self.env.disk(), self.path(), self.wal.stable());
+        let save = |()| self.losses.save(self.env.disk(), &self.manifest, self.wal.stable());
         let message = match self.wal.sync().and_then(save) {
             Ok(None) if self.wal.stable() >= end => return Ok(()),
             Ok(_) => "the write-ahead log cannot be written".to_owned(),
@@ -196,14 +177,6 @@ impl<E: Env> Volume<E> {
     /// The owner that the folder of a log names.
     pub(crate) fn owner(&self, topic_id: Uuid, number: u64) -> FolderOwner {
         FolderOwner::of(topic_id, self.directory_id, number)
-    }
-
-    /// Whether the folder of a partition, which names `found` as its owner, is that of a deleted log.
-    pub(crate) fn was_deleted(&self, of: (&str, i32), found: Option<FolderOwner>) -> bool {
-        self.deleted_folders.lock().iter().any(|DeletedFolder { id, number, .. }| {
-            (&*id.topic, id.partition) == of
-                && found.is_none_or(|found| found.admits(self.owner(id.topic_id, *number)))
-        })
     }
 
     /// Whether a start finds a folder that was set aside under its partition's name again. It still names its old log, but

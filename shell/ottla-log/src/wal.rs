@@ -13,11 +13,8 @@
 mod admission;
 mod ahead;
 mod assembly;
-mod checksum;
-mod entry;
 mod epoch;
 mod files;
-mod group;
 mod large;
 mod lifecycle;
 mod linger;
@@ -34,6 +31,7 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use ottla_env::{Disk, Env};
+use ottla_format::wal::{checksum, entry, group};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -59,16 +57,20 @@ use write::{FileFacts, WriterSignals};
 pub(crate) use assembly::end_offset;
 #[cfg(feature = "fuzzing")]
 pub(crate) use checksum::Checksum;
-pub(crate) use entry::{EntryHead, EntryKind, OPEN_END, WalEntry, entries};
-pub(crate) use epoch::EpochFile;
+pub(crate) use entry::{EntryHead, EntryKind, WalEntry, entries};
+pub(crate) use epoch::{has_epoch, mend_epoch, read_epoch, write_epoch};
 pub(crate) use files::SPARE;
 #[cfg(feature = "fuzzing")]
 pub(crate) use files::file_name;
-#[cfg(any(test, feature = "fuzzing"))]
+#[cfg(feature = "fuzzing")]
 pub(crate) use group::GroupHeader;
 pub(crate) use group::{PAGE_BYTES, WalSession};
-pub(crate) use newest::NewestNote;
-pub(crate) use scan::{FoundGroup, WalFile, files as scan_files, groups, read, read_payloads};
+pub(crate) use newest::{list_notes, remove_notes};
+pub(crate) use ottla_format::wal::epoch::EpochFile;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use ottla_format::wal::found::groups;
+pub(crate) use ottla_format::wal::found::{FoundGroup, WalFile};
+pub(crate) use scan::{files as scan_files, read, read_payloads};
 pub(crate) use staging::{
     Author, EntryPayload, RunMark, Staged, StagedEntry, StoreAnswer, Urgency,
 };

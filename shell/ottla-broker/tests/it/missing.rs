@@ -60,11 +60,12 @@ async fn served(sim: &Sim, cluster: &Cluster<'_>, at: usize) -> Vec<i64> {
     offsets
 }
 
-/// The ranges and stages in a node's file of losses.
+/// The ranges and stages of the losses in a node's manifest.
 fn on_record(sim: &Sim, at: usize) -> Vec<String> {
-    let bytes = sim.disk(&name(at)).read_file_if_any(Path::new("/data/ottla.losses"), 1 << 20);
+    let bytes = sim.disk(&name(at)).read_file_if_any(Path::new("/data/ottla.manifest"), 1 << 20);
     let text = String::from_utf8(bytes.unwrap().unwrap_or_default()).unwrap();
-    text.lines().skip(2).map(|line| line.splitn(4, ' ').last().unwrap().to_owned()).collect()
+    let losses = text.lines().filter(|line| line.starts_with("loss="));
+    losses.map(|line| line.splitn(4, ' ').last().unwrap().to_owned()).collect()
 }
 
 /// Waits until a node has set a log aside. Returns its offsets.

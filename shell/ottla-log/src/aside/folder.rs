@@ -11,7 +11,7 @@ use super::{AsideLog, AsideNote, AsideReason, NOTE};
 use crate::error::{DiskError, SYNC, if_there};
 use crate::index::FileView;
 use crate::kafka_dir::dir_name::{self, DirName, DirRole};
-use crate::owner::FolderOwner;
+use crate::owner;
 use crate::segment::names::{self, FileStage, SegmentFileKind, name};
 use crate::segment::{CheckedWalk, SegmentPart};
 
@@ -50,10 +50,8 @@ pub(crate) fn finish<D: Disk>(disk: &D, note: &AsideNote) -> Result<(), DiskErro
     let (Some(segments), folder) = (&note.unfinished, &note.log.path) else { return Ok(()) };
     let mut renamed = Vec::new();
     for segment in segments {
-        let (from, to) = (
-            folder.join(&segment.file),
-            folder.join(name(segment.base_offset, SegmentFileKind::Log)),
-        );
+        let from = folder.join(&segment.file);
+        let to = folder.join(name(segment.base_offset, SegmentFileKind::Log));
         if from != to {
             if_there(disk.rename(&from, &to)).map_err(DiskError::at("rename", &from))?;
             renamed.push(segment.base_offset);
@@ -115,7 +113,7 @@ pub(crate) fn list<D: Disk>(
         }
         notes.push(match read_note(disk, &folder)? {
             Some(note) => note,
-            None => AsideNote::of_folder(disk, &folder, &parsed)?,
+            None => note_of_folder(disk, &folder, &parsed)?,
         });
     }
     Ok(notes)
@@ -136,27 +134,25 @@ pub(crate) fn forget_note<D: Disk>(disk: &D, folder: &Path) -> Result<(), DiskEr
     if_there(disk.remove_file(&path)).map_err(DiskError::at("remove", &path))
 }
 
-impl AsideNote {
-    /// Describes a folder by its files alone.
-    pub(crate) fn of_folder<D: Disk>(
-        disk: &D,
-        folder: &Path,
-        name: &DirName,
-    ) -> Result<AsideNote, DiskError> {
-        let files = log_files(disk, folder)?;
-        let base = |file: Option<&(i64, u64)>| file.map_or(0, |(base_offset, _)| *base_offset);
-        let log = AsideLog {
-            topic: name.topic.clone(),
-            partition: name.partition,
-            topic_id: FolderOwner::read(disk, folder)?.map_or(Uuid::ZERO, |owner| owner.topic_id),
-            path: folder.to_path_buf(),
-            reason: AsideReason::Unexplained,
-            since_ms: disk.metadata(folder).map_err(DiskError::at("look at", folder))?.modified_ms,
-            bytes: files.iter().map(|(_, size)| size).sum(),
-            offsets: base(files.first())..base(files.last()),
-        };
-        Ok(AsideNote { log, ended: None, unfinished: None })
-    }
+/// Describes a folder by its files alone.
+pub(crate) fn note_of_folder<D: Disk>(
+    disk: &D,
+    folder: &Path,
+    name: &DirName,
+) -> Result<AsideNote, DiskError> {
+    let files = log_files(disk, folder)?;
+    let base = |file: Option<&(i64, u64)>| file.map_or(0, |(base_offset, _)| *base_offset);
+    let log = AsideLog {
+        topic: name.topic.clone(),
+        partition: name.partition,
+        topic_id: owner::read(disk, folder)?.map_or(Uuid::ZERO, |owner| owner.topic_id),
+        path: folder.to_path_buf(),
+        reason: AsideReason::Unexplained,
+        since_ms: disk.metadata(folder).map_err(DiskError::at("look at", folder))?.modified_ms,
+        bytes: files.iter().map(|(_, size)| size).sum(),
+        offsets: base(files.first())..base(files.last()),
+    };
+    Ok(AsideNote { log, ended: None, unfinished: None })
 }
 
 /// Base offset and length of each `.log` file in a folder, by rising offset. None if the folder does not exist.
@@ -277,7 +273,8 @@ pub(crate) fn last_batch<D: Disk>(
     let last_in = |path: &Path, size: u64| {
         let walked = disk.open(path, &OpenOptions::read_only()).and_then(|file| {
             let source = FileView { file: &file, size: size.min(file.len()?) };
-            let (mut walk, mut last) = (CheckedWalk::new(0, 0..i64::MAX, Vec::new()), None);
+            let mut walk = CheckedWalk::new(0, 0..i64::MAX, Vec::new());
+            let mut last = None;
             while let Some(part) = walk.next_part(&source)? {
                 if let SegmentPart::Whole(header, batch) = part
                     && !crate::producers::stands_in(
@@ -292,7 +289,8 @@ pub(crate) fn last_batch<D: Disk>(
         });
         walked.map_err(DiskError::at("read", path))
     };
-    let (mut whole, mut last) = (segments(disk, &log.path)?, None);
+    let mut whole = segments(disk, &log.path)?;
+    let mut last = None;
     while let (None, Some((path, size))) = (last, whole.pop()) {
         last = last_in(&path, size)?;
     }

@@ -8,7 +8,6 @@ use ottla_protocol::Uuid;
 
 use super::DataDir;
 use crate::aside::{AsideLog, AsideReason};
-use crate::error::DiskError;
 use crate::fault::LogError;
 use crate::ledger::RemovalReason;
 use crate::loss::Loss;
@@ -86,35 +85,6 @@ impl<E: Env> DataDir<E> {
     /// Makes all entries and losses survive a power cut. Blocks, so only for a start.
     pub(crate) fn make_stable(&self) -> Result<(), LogError> {
         self.inner.volume.make_stable()
-    }
-
-    /// The numbers of the logs that this start, or an interrupted one, has made from folders.
-    pub(crate) fn unsettled(&self) -> Vec<u64> {
-        self.inner.volume.unsettled.lock().clone()
-    }
-
-    /// Replaces [`DataDir::unsettled`], durably.
-    pub(crate) fn keep_unsettled(&self, numbers: Vec<u64>) -> Result<(), DiskError> {
-        crate::arrivals::write(self.env().disk(), self.path(), &numbers)?;
-        *self.inner.volume.unsettled.lock() = numbers;
-        Ok(())
-    }
-
-    /// The logs that this start has made from folders that the checkpoint did not know.
-    pub(crate) fn taken_in(&self) -> Vec<Arc<PartitionLog<E>>> {
-        self.inner
-            .volume
-            .taken_in
-            .lock()
-            .iter()
-            .filter_map(|number| self.by_number(*number))
-            .collect()
-    }
-
-    /// The gaps that a log had before this start.
-    pub(crate) fn earlier_gaps(&self, id: &TopicIdPartition) -> Vec<Loss> {
-        let earlier = self.inner.volume.earlier_gaps.lock();
-        earlier.iter().filter(|loss| loss.id == *id).cloned().collect()
     }
 
     /// Records gaps that a log has brought from another directory.

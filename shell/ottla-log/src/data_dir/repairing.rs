@@ -1,20 +1,19 @@
 //! The directory's side of repairs: its marks, the scrubber's place, its own files, and set-aside logs that are not needed.
 
-use std::path::Path;
 use std::sync::Arc;
 
-use ottla_env::{Disk, Env};
+use ottla_env::Env;
 use ottla_protocol::records::BatchHeader;
+use ottla_repair::manifest::ScrubPlace;
 
 use super::DataDir;
 use crate::aside::{AsideLog, last_batch};
-use crate::checkpoint::Checkpoint;
-use crate::damage::{Damage, RepairCounts, ScrubPlace};
+use crate::damage::{Damage, RepairCounts};
 use crate::error::DiskError;
 use crate::ledger::RemovalReason;
 use crate::partition::PartitionLog;
 use crate::removal::remove_aside;
-use crate::wal::EpochFile;
+use crate::wal::mend_epoch;
 
 impl<E: Env> DataDir<E> {
     /// The logs with marks, without copies. Forgets the marks of records that are deleted.
@@ -47,7 +46,9 @@ impl<E: Env> DataDir<E> {
     /// # Errors
     /// Those of the disk. The next call retries.
     pub fn save_marks(&self) -> Result<(), DiskError> {
-        self.while_open(|| self.inner.volume.damage.save(self.env().disk(), self.path()))
+        self.while_open(|| {
+            self.inner.volume.damage.save(self.env().disk(), &self.inner.volume.manifest)
+        })
     }
 
     pub fn repair_counts(&self) -> &RepairCounts {
@@ -68,12 +69,13 @@ impl<E: Env> DataDir<E> {
     /// # Errors
     /// Those of the disk.
     pub fn scrub_own_files(&self) -> Result<(), DiskError> {
-        let (volume, disk) = (&self.inner.volume, self.env().disk());
+        let volume = &self.inner.volume;
+        let disk = self.env().disk();
         self.while_open(|| {
             // A new checkpoint replaces both copies of the old one, and no start needs the write-ahead log before it.
             volume.request_checkpoint();
-            volume.losses.touch();
-            EpochFile::mend(disk, self.path())
+            mend_epoch(disk, self.path())?;
+            volume.manifest.renew(disk)
         })
     }
 
@@ -97,16 +99,11 @@ impl<E: Env> DataDir<E> {
     }
 
     /// A closed directory may belong to the next process already.
-    fn while_open(&self, work: impl FnOnce() -> Result<(), DiskError>) -> Result<(), DiskError> {
+    pub(super) fn while_open(
+        &self,
+        work: impl FnOnce() -> Result<(), DiskError>,
+    ) -> Result<(), DiskError> {
         let is_closed = self.inner.volume.cleaner.is_closed.read();
         if *is_closed || self.failed().is_some() { Ok(()) } else { work() }
-    }
-}
-
-/// Restores the checkpoint and the epoch file from their copies, or the copies from them. A start that cannot write them reads
-/// the whole one.
-pub(crate) fn mend_own_files<D: Disk>(disk: &D, root: &Path) {
-    if let Err(error) = EpochFile::mend(disk, root).and_then(|()| Checkpoint::mend(disk, root)) {
-        tracing::warn!(%error, "cannot compare a file with its copy; the scrubber retries it");
     }
 }

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 
 use ottla_env::Env;
 
-use super::last_run::forget_unfinished_run;
 use super::twins::{finish_moves, forget};
 use super::{DataDirs, call_roll, follow_folders};
 use crate::fault::OpenError;
 use crate::handover;
+use crate::last_run::forget_unfinished_run;
 use crate::ledger::RemovalReason;
 use crate::options::DataDirOptions;
 
@@ -92,7 +92,7 @@ impl<E: Env> DataDirs<E> {
         if self.has_offline_dirs() {
             return;
         }
-        finish_moves(&self.dirs, false);
+        finish_moves(&self.dirs, &[], false);
         for dir in self.iter() {
             dir.copies()
                 .iter()

@@ -5,13 +5,13 @@
 
 use ottla_env::Env;
 use ottla_protocol::Uuid;
+use ottla_repair::last_run::{IntactRun, LastRun, RunStage};
+use ottla_repair::roll_call::RollCall;
+use ottla_repair::roster::{Roster, RosterEntry};
 
 use super::DataDirs;
-use super::last_run::{IntactRun, LastRun, RunStage};
-use super::roll_call::RollCall;
-use super::roster::{Roster, RosterEntry};
 use crate::data_dir::DataDir;
-use crate::loss::confess;
+use crate::last_run::{self, confess};
 use crate::options::FlushMode;
 
 impl<E: Env> DataDirs<E> {
@@ -23,7 +23,7 @@ impl<E: Env> DataDirs<E> {
 
     /// Whether the operator has declared that the data of a directory is gone for good.
     pub fn is_lost(&self, directory: Uuid) -> bool {
-        self.main().options().is_lost(directory)
+        self.main().options().roll_terms().is_lost(directory)
     }
 
     /// Notes in each directory that the node runs with this broker epoch. Blocks.
@@ -44,7 +44,7 @@ impl<E: Env> DataDirs<E> {
             RunStage::Stopped => dir.is_closed_in_order(),
         };
         for dir in self.iter().filter(is_true) {
-            if let Err(error) = run.write(dir.env().disk(), dir.path()) {
+            if let Err(error) = last_run::write(dir.env().disk(), dir.path(), &run) {
                 tracing::warn!(
                     %error,
                     "cannot note this run in a log directory; after the next start its replicas may have to wait for \
@@ -66,24 +66,15 @@ impl<E: Env> DataDirs<E> {
     pub(super) fn note_members(&self, call: &RollCall) {
         let entry =
             |dir: &DataDir<E>| RosterEntry { id: dir.directory_id(), path: dir.path().into() };
-        let mut members: Vec<RosterEntry> = self.iter().map(entry).collect();
-        let before = call.roster();
-        // A directory that is offline still belongs to the node.
-        let known = before.iter().flat_map(|roster| &roster.members);
-        let offline = known.filter(|member| {
-            self.has_offline_dirs
-                && !self.is_lost(member.id)
-                && self.iter().all(|dir| dir.directory_id() != member.id)
-        });
-        members.extend(offline.cloned());
-        let mut roster = Roster {
-            generation: before.map_or(0, |before| before.generation),
+        let opened = Roster {
+            generation: 0,
             cluster_id: self.main().cluster_id().to_owned(),
             node_id: self.main().node_id(),
-            members,
+            members: self.iter().map(entry).collect(),
             is_first_apart: self.is_first_apart,
         };
-        roster.generation += u64::from(before != Some(&roster));
+        let roster =
+            call.next_roster(opened, self.has_offline_dirs, self.main().options().roll_terms());
         // The new roster hides the loss, and this start may end before the controller has heard of it.
         let is_emptied = |id| self.iter().any(|dir| dir.directory_id() == id);
         if call.missed().any(|member| !roster.has(member.id) || is_emptied(member.id))
@@ -94,11 +85,8 @@ impl<E: Env> DataDirs<E> {
             return;
         }
         for dir in self.iter() {
-            let found = call.found.iter().find(|found| found.path == dir.path());
-            let own = found.and_then(|found| found.roster.as_ref());
-            if own.is_none_or(|(_, own)| *own != roster)
-                && let Err(error) = roster.write(dir.env().disk(), dir.path(), dir.directory_id())
-            {
+            let own = Some((dir.directory_id(), roster.clone()));
+            if let Err(error) = dir.update_manifest(|manifest| manifest.roster = own) {
                 tracing::warn!(%error, "cannot note this node's directories; the next start retries it");
             }
         }

@@ -216,7 +216,7 @@ fn a_lost_directory_is_not_forgotten_before_a_registration() {
 /// Goal: a directory that was emptied is missed, also if the operator has kept its identity.
 #[test]
 fn an_emptied_directory_is_missed() {
-    for kept in [&["meta.properties"][..], &["meta.properties", "ottla.node", "ottla.run"]] {
+    for kept in [&["meta.properties"][..], &["meta.properties", "ottla.manifest", "ottla.run"]] {
         let sim = Sim::new(10);
         let env = sim.node("n");
         sim.block_on(async {

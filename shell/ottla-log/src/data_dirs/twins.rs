@@ -1,59 +1,74 @@
-//! Leaves one log of each partition at a start, if several directories have one.
+//! Leaves one log of each partition at a start, if several directories have one. `ottla_repair::twins` decides.
 
 use std::sync::Arc;
 
 use ottla_env::Env;
+use ottla_repair::twins::{TwinLog, TwinRepair, plan_duplicates, plan_moves};
 
 use crate::aside::AsideReason;
 use crate::data_dir::DataDir;
 use crate::fault::OpenError;
+use crate::last_run::confess;
 use crate::ledger::RemovalReason;
-use crate::loss::confess;
-use crate::options::{Offsets, TopicIdPartition};
+use crate::options::TopicIdPartition;
 use crate::partition::PartitionLog;
+use crate::recovery::StartTraces;
 
-/// Finishes moves that a crash interrupted: deletes logs that a copy has replaced. A copy without an original is set
-/// aside, because the original may have been on a lost disk. Steps that fail are left to the next start.
-pub(super) fn finish_moves<E: Env>(dirs: &[DataDir<E>], has_offline_dirs: bool) {
-    // A node with one directory has no moves to finish.
-    for dir in dirs.iter().filter(|_| dirs.len() > 1) {
-        for partition in dir.partitions() {
-            let Offsets { log_start, log_end, .. } = partition.offsets();
-            let epoch = partition.epoch_of_last_record().filter(|_| log_start < log_end);
-            // The other log replaced this one only after it had all of its records. With another epoch there, one of them is from
-            // a disk that was given up; with an earlier start, it has records that were deleted since.
-            let took_over = |(_, other): (_, Arc<PartitionLog<E>>)| {
-                other.copying().follows(partition.copying())
-                    && other.offsets().log_end >= log_end
-                    && other.offsets().log_start >= log_start
-                    && (epoch.is_none() || other.epoch_before(log_end) == epoch)
-                    && other.missing().is_none()
-            };
-            if logs_of(dirs, partition.id()).any(took_over) {
-                forget(dir, partition.id(), RemovalReason::Moved);
+/// Finishes moves that a crash has interrupted. Steps that fail are left to the next start. `traces` are those of the `dirs`, or
+/// none after the start.
+pub(super) fn finish_moves<E: Env>(
+    dirs: &[DataDir<E>],
+    traces: &[StartTraces],
+    has_offline_dirs: bool,
+) {
+    for (id, logs) in survey_twins(dirs, traces) {
+        for repair in plan_moves(&logs, has_offline_dirs) {
+            if let Err(error) = apply(dirs, &id, repair) {
+                tracing::warn!(%error, "cannot end a move; the next start retries it");
             }
         }
     }
-    for dir in dirs {
-        for copy in dir.copies() {
-            let id = copy.id();
-            let why = match logs_of(dirs, id).next() {
-                None if !has_offline_dirs => AsideReason::UnknownFolder,
-                // The move ends, because the copy may be from before a gap came or went.
-                Some((home, original))
-                    if original.awaits_records()
-                        || copy.has_losses()
-                        || !home.earlier_gaps(id).is_empty() =>
-                {
-                    AsideReason::Duplicate
-                }
-                _ => continue,
-            };
-            if let Err(error) = dir.set_aside(id.topic_id, id.partition, why) {
+}
+
+/// # Errors
+/// If a log cannot be set aside.
+///
+/// # Panics
+/// If a partition keeps two replicas.
+pub(super) fn settle_duplicates<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenError> {
+    for (id, logs) in survey_twins(dirs, &[]) {
+        plan_duplicates(&logs).into_iter().try_for_each(|repair| apply(dirs, &id, repair))?;
+        let replicas = dirs.iter().filter_map(|dir| dir.partition(id.topic_id, id.partition));
+        assert!(replicas.count() <= 1, "a start leaves one replica of {id}");
+    }
+    Ok(())
+}
+
+fn apply<E: Env>(
+    dirs: &[DataDir<E>],
+    id: &TopicIdPartition,
+    repair: TwinRepair,
+) -> Result<(), OpenError> {
+    match repair {
+        TwinRepair::DeleteMoved { dir } => forget(&dirs[dir], id, RemovalReason::Moved),
+        TwinRepair::SetCopyAside { dir, why } => {
+            if let Err(error) = dirs[dir].set_aside(id.topic_id, id.partition, why) {
                 tracing::warn!(partition = %id, %error, "cannot set aside the copy of a log; the next start retries it");
             }
         }
+        TwinRepair::SetDuplicateAside { dir, kept } => {
+            confess(dirs[kept].env().disk(), dirs[kept].path())?;
+            dirs[dir].set_aside(id.topic_id, id.partition, AsideReason::Duplicate).map_err(
+                |error| {
+                    let other = dirs[kept].path().display();
+                    let what =
+                        format!("{id} also exists in {other}, and cannot be set aside: {error}");
+                    OpenError::Duplicate { path: dirs[dir].path().to_path_buf(), what }
+                },
+            )?;
+        }
     }
+    Ok(())
 }
 
 pub(super) fn forget<E: Env>(dir: &DataDir<E>, id: &TopicIdPartition, why: RemovalReason) {
@@ -62,41 +77,43 @@ pub(super) fn forget<E: Env>(dir: &DataDir<E>, id: &TopicIdPartition, why: Remov
     }
 }
 
-/// Keeps the log that has come furthest, and sets the others aside. They are from a backup, or from a disk that was given
-/// up and is back. The kept one may lack records too, so the node says that it may have lost some.
-///
-/// # Errors
-/// If a log cannot be set aside.
-pub(super) fn settle_duplicates<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenError> {
-    let progress = |log: &PartitionLog<E>| {
-        let epoch = log.last_epoch().map(|last| last.epoch);
-        // A whole log that ends earlier would give offsets twice. Of two equal logs, the one with the earlier start has
-        // records that were deleted since.
-        let deleted_to = log.gap_starts().into_iter().fold(log.offsets().log_start, i64::min);
-        (epoch, log.offsets().log_end, deleted_to, log.missing().is_none())
+/// The logs of each partition that has a copy, or a replica in several directories.
+fn survey_twins<E: Env>(
+    dirs: &[DataDir<E>],
+    traces: &[StartTraces],
+) -> Vec<(TopicIdPartition, Vec<TwinLog>)> {
+    let find = |dir: &DataDir<E>, id: &TopicIdPartition| {
+        dir.partition(id.topic_id, id.partition).or_else(|| dir.copy(id.topic_id, id.partition))
     };
-    for dir in dirs.iter().filter(|_| dirs.len() > 1) {
-        for log in dir.partitions() {
-            let id = log.id();
-            let mut others = logs_of(dirs, id).filter(|(_, other)| !Arc::ptr_eq(other, &log));
-            let Some((kept, _)) = others.find(|(_, other)| progress(other) >= progress(&log))
-            else {
-                continue;
-            };
-            confess(kept.env().disk(), kept.path())?;
-            dir.set_aside(id.topic_id, id.partition, AsideReason::Duplicate).map_err(|error| {
-                let other = kept.path().display();
-                let what = format!("{id} also exists in {other}, and cannot be set aside: {error}");
-                OpenError::Duplicate { path: dir.path().to_path_buf(), what }
-            })?;
+    let mut twins = Vec::new();
+    for (at, dir) in dirs.iter().enumerate() {
+        let replicas = if at + 1 < dirs.len() { dir.partitions() } else { Vec::new() };
+        for first in replicas.iter().chain(&dir.copies()) {
+            let id = first.id();
+            let logs: Vec<Arc<_>> = dirs.iter().filter_map(|dir| find(dir, id)).collect();
+            if Arc::ptr_eq(&logs[0], first) && (logs.len() > 1 || first.is_copy()) {
+                twins.push((id.clone(), logs.iter().map(|log| twin(log, traces)).collect()));
+            }
         }
     }
-    Ok(())
+    twins
 }
 
-fn logs_of<'a, E: Env>(
-    dirs: &'a [DataDir<E>],
-    id: &'a TopicIdPartition,
-) -> impl Iterator<Item = (&'a DataDir<E>, Arc<PartitionLog<E>>)> {
-    dirs.iter().filter_map(|dir| Some((dir, dir.partition(id.topic_id, id.partition)?)))
+pub(super) fn twin<E: Env>(log: &PartitionLog<E>, traces: &[StartTraces]) -> TwinLog {
+    let dir = log.dir_index().as_usize();
+    let offsets = log.offsets();
+    let earlier = traces.get(dir).into_iter().flat_map(|own| &own.earlier_gaps);
+    TwinLog {
+        dir,
+        log_start: offsets.log_start,
+        log_end: offsets.log_end,
+        bytes: log.size_in_bytes(),
+        copying: log.copying(),
+        epochs: log.epochs(),
+        epoch_of_last_record: log.epoch_of_last_record(),
+        missing: log.missing(),
+        first_gap: log.gap_starts().first().copied(),
+        awaits_records: log.awaits_records(),
+        earlier: earlier.filter(|loss| loss.id == *log.id()).cloned().collect(),
+    }
 }

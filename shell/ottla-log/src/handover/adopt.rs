@@ -5,12 +5,12 @@ use std::ops::Range;
 
 use ottla_env::{Disk, FileKind};
 use ottla_protocol::{Str, Uuid};
+use ottla_repair::arrival::keep_start;
 
 use super::folder::DiskFolder;
 use super::kafka_log::{FlushedPart, KafkaLog};
 use super::{
-    ADOPTED, FENCE, KAFKAS_FILES, METADATA_FOLDER, UNDER_WAY, leftovers, missing, refusal, starts,
-    unused_export,
+    FENCE, KAFKAS_FILES, METADATA_FOLDER, leftovers, missing, refusal, starts, unused_export,
 };
 use crate::aside;
 use crate::checkpoint::{
@@ -25,7 +25,6 @@ use crate::kafka_dir::{
     RECOVERY_POINT_CHECKPOINT, REPLICATION_OFFSET_CHECKPOINT, partition_metadata,
 };
 use crate::options::{DataDirOptions, TopicIdPartition};
-use crate::recovery::keep_start;
 use crate::segment::names::{FileStage, SegmentFileKind};
 
 /// Kafka makes this folder if tiered storage is on.
@@ -51,9 +50,12 @@ pub(crate) fn adopt<D: Disk>(
         Some(exported) => with_metadata_log(&root, exported, options)?,
         None => from_kafkas_files(disk, options, directory, folders)?,
     };
-    root.mark(UNDER_WAY)?;
-    if is_first && !partitions.is_empty() {
-        root.mark(ADOPTED)?;
+    let has_fence = is_first && !partitions.is_empty();
+    root.update_manifest(|manifest| {
+        manifest.is_handing_over = true;
+        manifest.is_adopted |= has_fence;
+    })?;
+    if has_fence {
         super::fence(disk, root.path())?;
     }
     let mut builder = Builder::new();
@@ -102,7 +104,9 @@ fn from_kafkas_files<D: Disk>(
     let ended = aside::list(disk, root.path(), &entries)?.into_iter().filter_map(|note| note.ended);
     let used = ended.filter(|log| log.directory == directory).map(|log| log.number).max();
     let mut number = used.unwrap_or(0) + 1;
-    let (mut partitions, mut found, mut arrivals) = (Vec::new(), BTreeMap::new(), Vec::new());
+    let mut partitions = Vec::new();
+    let mut found = BTreeMap::new();
+    let mut arrivals = Vec::new();
     for (name, parsed) in folders {
         if parsed.role == DirRole::Future {
             set_aside(&root, name)?;
@@ -113,7 +117,7 @@ fn from_kafkas_files<D: Disk>(
             partition(&root, name, &parsed, guessed.as_ref().unwrap_or(&offsets))?
         {
             found.insert(name, (number, record.log_start..record.log_end));
-            keep_start(disk, root.join(name).path(), &mut record)?;
+            keep_start(&mut record, aside::read_note(disk, root.join(name).path())?.as_ref());
             disown(&root.join(name), record.id.topic_id)?;
             arrivals.extend(guessed.map(|_| number));
             partitions.push(PartitionRecord { number, ..record });
@@ -125,7 +129,7 @@ fn from_kafkas_files<D: Disk>(
         missing::refuse_shorter_metadata(&root, &offsets, log_end, options.is_controller)?;
     }
     arrivals.extend(missing::confess_shorter_logs(disk, &root, &offsets, &found)?);
-    crate::arrivals::write(disk, root.path(), &arrivals)?;
+    root.update_manifest(|manifest| manifest.arrivals = arrivals)?;
     let header = CheckpointHeader {
         directory,
         epoch: 0,
@@ -142,8 +146,8 @@ pub(crate) fn read_folder<D: Disk>(
     root: &std::path::Path,
     parsed: &DirName,
 ) -> Result<Option<PartitionRecord>, OpenError> {
-    let (root, name) =
-        (DiskFolder::new(disk, root), dir_name::current(&parsed.topic, parsed.partition));
+    let root = DiskFolder::new(disk, root);
+    let name = dir_name::current(&parsed.topic, parsed.partition);
     partition(&root, &name, parsed, &KafkaOffsets::guess(&root, &name)?)
 }
 
@@ -180,7 +184,7 @@ fn check<D: Disk>(
     is_first: bool,
 ) -> Result<(), OpenError> {
     let metadata = root.join(METADATA_FOLDER);
-    if metadata.has(FENCE)? && !root.has(UNDER_WAY)? {
+    if metadata.has(FENCE)? && !root.manifest()?.is_handing_over {
         let what =
             format!("Ottla has used it last, but {FILE_NAME} and the write-ahead log are missing");
         return Err(OpenError::Corrupt { path: root.path().to_path_buf(), what });
@@ -227,7 +231,8 @@ fn partition<D: Disk>(
     parsed: &DirName,
     offsets: &KafkaOffsets,
 ) -> Result<Option<PartitionRecord>, OpenError> {
-    let (folder, is_metadata) = (root.join(name), name == METADATA_FOLDER);
+    let folder = root.join(name);
+    let is_metadata = name == METADATA_FOLDER;
     leftovers::clear(&folder)?;
     let bases = folder.offsets(SegmentFileKind::Log, FileStage::Live)?;
     let (Some(&first), Some(&last)) = (bases.first(), bases.last()) else { return Ok(None) };

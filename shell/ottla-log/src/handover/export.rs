@@ -6,10 +6,12 @@ use std::path::{Path, PathBuf};
 
 use ottla_env::Disk;
 use ottla_protocol::Uuid;
+use ottla_repair::session::{RecoveryCase, case_of};
+use ottla_repair::surplus::Surplus;
 
 use super::folder::{DiskFolder, lock};
 use super::unused::{CLEAN_SHUTDOWN_TEXT, EXPORTED};
-use super::{FENCE, METADATA_FOLDER, UNDER_WAY, added_id, is_on_trial, refusal, segments};
+use super::{FENCE, METADATA_FOLDER, added_id, is_on_trial, refusal, segments};
 use crate::aside::log_files;
 use crate::checkpoint::{FILE_NAME, PartitionRecord, SegmentRecord};
 use crate::epochs::EpochCache;
@@ -21,10 +23,9 @@ use crate::kafka_dir::offset_checkpoint::{self, PartitionOffset};
 use crate::kafka_dir::{
     self, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, epoch_checkpoint, partition_metadata,
 };
-use crate::loss;
-use crate::partition::Surplus;
-use crate::recovery::{RecoveryCase, RecoveryPlan, plan, survey};
+use crate::manifest;
 use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
+use crate::survey::{DiskReader, survey};
 
 /// Exports all directories of a node, which were closed in order. The first has the fence, so it comes last. Returns
 /// the number of logs.
@@ -33,7 +34,7 @@ pub(crate) fn export<D: Disk>(disk: &D, roots: &[PathBuf]) -> Result<usize, Open
     let logs = roots.iter().rev().map(|root| directory(disk, root)).sum::<Result<usize, _>>()?;
     // Last, because a write-ahead log is valid only with its id. A node that stays may have raised its features, and
     // then the metadata refers to these ids.
-    if roots.len() > 1 && is_on_trial(disk, &roots[0])? {
+    if roots.len() > 1 && is_on_trial(disk, &roots[0], &manifest::read(disk, &roots[0])?)? {
         let roots: Vec<_> = roots.iter().map(|root| DiskFolder::new(disk, root)).collect();
         added_id::hide(&roots)?;
     }
@@ -52,13 +53,10 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
     let root = DiskFolder::new(disk, path);
     // The directory's id only serves to find groups, and a clean directory has none.
     let found = survey(disk, path, Uuid::ZERO)?;
-    let is_clean = matches!(
-        plan(&found),
-        RecoveryPlan::Go { case: RecoveryCase::Clean | RecoveryCase::New, .. }
-    );
+    let is_clean = matches!(case_of(&found), RecoveryCase::Clean | RecoveryCase::New);
     let records = found.checkpoint.map(|checkpoint| checkpoint.partitions);
     let metadata = root.join(METADATA_FOLDER);
-    let is_lost = records.is_none() && metadata.has(FENCE)? && !root.has(UNDER_WAY)?;
+    let is_lost = records.is_none() && metadata.has(FENCE)? && !root.manifest()?.is_handing_over;
     if !is_clean || is_lost || records.iter().flatten().any(|record| record.copying.is_copy) {
         let what = "its segments may lack records, because it was not closed in order. Start Ottla on it, solve the \
                     problem that its log names, stop it, and run `ottla storage export`";
@@ -66,8 +64,8 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
     }
     if let Some(records) = &records {
         refuse_surplus(disk, path, records)?;
-        root.mark(UNDER_WAY)?;
-        let arrivals = crate::arrivals::read(disk, path)?;
+        root.update_manifest(|manifest| manifest.is_handing_over = true)?;
+        let arrivals = root.manifest()?.arrivals;
         for record in records {
             let folder = root.make(&record.id.to_string())?;
             partition(&folder, record)?;
@@ -93,8 +91,7 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
         metadata.remove(FENCE)?;
         metadata.sync()?;
     }
-    root.remove(UNDER_WAY)?;
-    root.sync()?;
+    root.update_manifest(|manifest| manifest.is_handing_over = false)?;
     Ok(records.map_or(0, |records| records.len()))
 }
 
@@ -105,7 +102,7 @@ fn refuse_surplus<D: Disk>(
     records: &[PartitionRecord],
 ) -> Result<(), OpenError> {
     let mut gaps: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for loss in loss::read(disk, root)? {
+    for loss in manifest::read(disk, root)?.losses {
         gaps.entry(loss.id).or_default().push(loss.offsets);
     }
     for record in records.iter().filter(|record| record.id.topic_id != Uuid::ONE) {
@@ -113,7 +110,7 @@ fn refuse_surplus<D: Disk>(
         let gaps = gaps.remove(&record.id).unwrap_or_default();
         let files = log_files(disk, &folder)?;
         let surplus = Surplus::find(files, &record.segments, record.log_end, &gaps, false, &[])
-            .without_stand_ins(disk, &folder, &gaps)?;
+            .without_stand_ins(&DiskReader(disk), &folder, &gaps)?;
         let longer = surplus.longer.first().map(|segment| &segment.base_offset);
         if let Some(base_offset) = surplus.files.first().map(|(base, _)| base).or(longer) {
             let what = "it got records while the node ran that are not part of the log. Start Ottla, which takes \

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use ottla_env::{Disk, File, LockError, Metadata, OpenOptions};
+use ottla_repair::manifest::DirManifest;
 
 use crate::aside::{copy_file, keep_damaged};
 use crate::checkpoint::SegmentRecord;
@@ -11,7 +12,8 @@ use crate::error::{DiskError, SYNC};
 use crate::fault::OpenError;
 use crate::kafka_dir::PARTITION_METADATA;
 use crate::kafka_dir::dir_name::{self, DirRole};
-use crate::owner::FolderOwner;
+use crate::manifest;
+use crate::owner;
 use crate::segment::names::{self, FileStage, SegmentFileKind};
 
 /// Largest file that is read as a whole.
@@ -52,7 +54,18 @@ impl<'a, D: Disk> DiskFolder<'a, D> {
 
     /// Whether the folder names a log of Ottla as its owner.
     pub(super) fn has_owner(&self) -> Result<bool, DiskError> {
-        Ok(FolderOwner::read(self.disk, &self.path)?.is_some_and(|owner| owner.log.is_some()))
+        Ok(owner::read(self.disk, &self.path)?.is_some_and(|owner| owner.log.is_some()))
+    }
+
+    pub(super) fn manifest(&self) -> Result<DirManifest, OpenError> {
+        manifest::read(self.disk, &self.path)
+    }
+
+    pub(super) fn update_manifest(
+        &self,
+        change: impl FnOnce(&mut DirManifest),
+    ) -> Result<(), OpenError> {
+        manifest::update(self.disk, &self.path, change)
     }
 
     pub(super) fn join(&self, name: &str) -> Self {

@@ -7,9 +7,9 @@ use ottla_env::Disk;
 
 use super::adopt::KafkaOffsets;
 use super::folder::DiskFolder;
-use super::{ADOPTED, METADATA_FOLDER, has_kafka_run, refusal};
+use super::{METADATA_FOLDER, has_kafka_run, refusal};
 use crate::fault::OpenError;
-use crate::loss::confess;
+use crate::last_run::confess;
 use crate::segment::names::{FileStage, SegmentFileKind};
 
 /// Makes the node say that it may have lost records if a log is shorter than the export left it. Otherwise the replica
@@ -25,7 +25,8 @@ pub(super) fn confess_shorter_logs<D: Disk>(
     if has_kafka_run(disk, root.path())? {
         return Ok(Vec::new());
     }
-    let (mut is_shorter, mut trimmed) = (false, Vec::new());
+    let mut is_shorter = false;
+    let mut trimmed = Vec::new();
     for (name, had) in offsets.bounds().filter(|(name, _)| *name != METADATA_FOLDER) {
         let (number, has) = found.get(name).cloned().unwrap_or_default();
         trimmed.extend((has.start > had.start).then_some(number));
@@ -59,7 +60,7 @@ pub(super) fn refuse_shorter_metadata<D: Disk>(
             let snapshots = folder.offsets(SegmentFileKind::Snapshot, FileStage::Live)?;
             offsets.is_clean && snapshots.last().is_some_and(|end| *end > log_end)
         }
-        None => !files.is_empty() || is_controller && root.has(ADOPTED)?,
+        None => !files.is_empty() || is_controller && root.manifest()?.is_adopted,
     };
     let what = "segments of the metadata log are missing. Put them back. If they are lost for good, start the node \
                 with an empty directory in place of this one: it copies the metadata from the other controllers. \

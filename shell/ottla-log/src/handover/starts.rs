@@ -13,7 +13,6 @@ use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::kafka_dir::offset_checkpoint::{self, PartitionOffset};
 use crate::kafka_dir::{CLEAN_SHUTDOWN, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, dir_name};
-use crate::loss;
 
 /// Copies the log starts of the folders that `from` has lost to those of `roots` that have them now. This must come before
 /// the adoption of either directory.
@@ -61,9 +60,10 @@ fn carry_losses<D: Disk>(
     from: &DiskFolder<'_, D>,
     roots: &[&Path],
 ) -> Result<(), OpenError> {
-    let losses = loss::read(disk, from.path())?;
+    let losses = from.manifest()?.losses;
     for root in roots.iter().filter(|_| !losses.is_empty()) {
-        let (to, mut own) = (DiskFolder::new(disk, root), loss::read(disk, root)?);
+        let to = DiskFolder::new(disk, root);
+        let mut own = to.manifest()?.losses;
         let count = own.len();
         for loss in &losses {
             let folder = loss.id.to_string();
@@ -74,7 +74,7 @@ fn carry_losses<D: Disk>(
         }
         if own.len() > count && !to.has(FILE_NAME)? {
             let _lock = lock(disk, root)?;
-            loss::write(disk, root, &own)?;
+            to.update_manifest(|manifest| manifest.losses = own)?;
         }
     }
     Ok(())
@@ -97,7 +97,8 @@ pub(super) fn read<D: Disk>(
     root: &DiskFolder<'_, D>,
     file: &str,
 ) -> Result<Vec<PartitionOffset>, OpenError> {
-    let (text, path) = (root.text(file)?, root.path().join(file));
+    let text = root.text(file)?;
+    let path = root.path().join(file);
     match offset_checkpoint::parse(&text) {
         Ok(offsets) => return Ok(offsets),
         // Kafka creates these files empty.

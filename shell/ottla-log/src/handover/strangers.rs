@@ -11,11 +11,12 @@ use super::folder::DiskFolder;
 use super::refusal;
 use super::starts::{folder_of, has_final_offsets, read};
 use crate::aside::has_records;
-use crate::checkpoint::{Checkpoint, FILE_NAME};
+use crate::checkpoint;
+use crate::checkpoint::FILE_NAME;
 use crate::fault::OpenError;
 use crate::kafka_dir::dir_name::DirRole;
 use crate::kafka_dir::{LOG_START_CHECKPOINT, METADATA_FOLDER, RECOVERY_POINT_CHECKPOINT};
-use crate::owner::FolderOwner;
+use crate::owner;
 
 /// Changes nothing. `offline` is a further directory of the node, which cannot be read and is not given up.
 pub(crate) fn refuse_strangers<D: Disk>(
@@ -92,7 +93,7 @@ fn strangers<D: Disk>(disk: &D, root: &DiskFolder<'_, D>) -> Result<Vec<String>,
     if !root.has("")? {
         return Ok(Vec::new());
     }
-    let checkpoint = Checkpoint::read(disk, root.path())?;
+    let checkpoint = checkpoint::read(disk, root.path())?;
     let listed = match &checkpoint {
         Some(checkpoint) => checkpoint.partitions.iter().map(|log| log.id.to_string()).collect(),
         None => listed_by_kafka(root)?,
@@ -103,7 +104,7 @@ fn strangers<D: Disk>(disk: &D, root: &DiskFolder<'_, D>) -> Result<Vec<String>,
             continue;
         }
         let folder = root.path().join(name);
-        let is_named = FolderOwner::read(disk, &folder)?.is_some_and(|owner| owner.log.is_some());
+        let is_named = owner::read(disk, &folder)?.is_some_and(|owner| owner.log.is_some());
         if !is_named && has_records(disk, &folder)? {
             found.push(name.to_owned());
         }
@@ -112,7 +113,7 @@ fn strangers<D: Disk>(disk: &D, root: &DiskFolder<'_, D>) -> Result<Vec<String>,
 }
 
 fn listed_by_kafka<D: Disk>(root: &DiskFolder<'_, D>) -> Result<BTreeSet<String>, OpenError> {
-    let (ends, starts) =
-        (read(root, RECOVERY_POINT_CHECKPOINT)?, read(root, LOG_START_CHECKPOINT)?);
+    let ends = read(root, RECOVERY_POINT_CHECKPOINT)?;
+    let starts = read(root, LOG_START_CHECKPOINT)?;
     Ok(ends.iter().chain(&starts).map(folder_of).collect())
 }

@@ -8,6 +8,7 @@ use ottla_env::Disk;
 use ottla_protocol::Uuid;
 
 use super::folder::{DiskFolder, lock};
+use crate::checkpoint;
 use crate::checkpoint::{Checkpoint, FILE_NAME};
 use crate::fault::OpenError;
 use crate::kafka_dir::{CLEAN_SHUTDOWN, RECOVERY_POINT_CHECKPOINT};
@@ -27,7 +28,7 @@ pub(crate) fn unused_export<D: Disk>(
     if root.has(FILE_NAME)? || root.text(CLEAN_SHUTDOWN)? != CLEAN_SHUTDOWN_TEXT {
         return Ok(None);
     }
-    let mut checkpoint = match Checkpoint::read_file(disk, path.join(EXPORTED)) {
+    let mut checkpoint = match checkpoint::read_file(disk, path.join(EXPORTED)) {
         // Kafka's files have all that a start needs.
         Err(OpenError::Corrupt { .. } | OpenError::Version { .. }) => None,
         read => read?,

@@ -19,6 +19,7 @@ use crate::fault::{LogError, ReadError};
 use crate::kafka_dir::dir_name::DirRole;
 use crate::ledger::RemovalReason;
 use crate::options::ReadOptions;
+use crate::owner;
 use crate::segment::names::{FileStage, SegmentFileKind, staged};
 
 /// Bytes that a copy reads at once.
@@ -100,7 +101,8 @@ impl<E: Env> PartitionLog<E> {
         offsets: Range<i64>,
         bytes: u64,
     ) -> AsideLog {
-        let (env, id) = (&self.volume.env, &self.id);
+        let env = &self.volume.env;
+        let id = &self.id;
         AsideLog {
             topic: id.topic.to_string(),
             partition: id.partition,
@@ -123,7 +125,8 @@ impl<E: Env> PartitionLog<E> {
         &self,
         fill: impl FnOnce(&Path) -> Result<T, DiskError>,
     ) -> Result<T, DiskError> {
-        let (env, id) = (&self.volume.env, &self.id);
+        let env = &self.volume.env;
+        let id = &self.id;
         let folder = aside::unique_path(
             env,
             self.volume.path(),
@@ -132,7 +135,7 @@ impl<E: Env> PartitionLog<E> {
         );
         let made = env.disk().create_dir_all(&folder).map_err(DiskError::at("create", &folder));
         let filled = made
-            .and_then(|()| self.owner().write(env.disk(), &folder))
+            .and_then(|()| owner::write(env.disk(), &folder, self.owner()))
             .and_then(|()| fill(&folder));
         if filled.is_err() {
             // If this fails too, the next start removes the folder.
@@ -294,6 +297,13 @@ impl<E: Env> PartitionLog<E> {
         let Some(segment) = listed() else { return false };
         let exists = self.volume.env.disk().try_exists(&self.log_path(segment.base_offset));
         matches!(exists, Ok(false)) && listed() == Some(segment)
+    }
+
+    /// Sets a copy of a segment aside before its damaged bytes go. A full disk or a bad sector must not stop the cure.
+    pub(crate) fn keep_damaged(&self, base_offset: i64, offsets: Range<i64>) {
+        if let Err(error) = self.save_damaged(base_offset, offsets, AsideReason::Damaged) {
+            tracing::warn!(partition = %self.id, %error, "the damaged bytes go without a copy");
+        }
     }
 }
 

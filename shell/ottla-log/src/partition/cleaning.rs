@@ -5,7 +5,6 @@
 //! names. A crash finds either the old segments or all of the new ones, whatever is done by then.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,7 +22,7 @@ use crate::error::DiskError;
 use crate::index::AbortedTransaction;
 use crate::lazy::Lazy;
 use crate::open_file::OpenOf;
-use crate::segment::names::{FileStage, SegmentFileKind, name, parse, staged};
+use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
 use crate::space::{Needs, has_room_to_clean};
 use crate::unsynced::Unsynced;
 
@@ -71,7 +70,8 @@ impl<E: Env> PartitionLog<E> {
         if !is_cleanable(&state) {
             return CleaningNeed::None;
         }
-        let (facts, config) = (facts(&state), &state.config);
+        let facts = facts(&state);
+        let config = &state.config;
         let range = CleanableRange::of(&facts, config, now_ms);
         if range.is_due(config, now_ms) || is_roll_due(&state, now_ms) {
             return CleaningNeed::Now(range.dirty_ratio());
@@ -117,7 +117,8 @@ impl<E: Env> PartitionLog<E> {
         is_for_all: bool,
     ) -> Option<RewriteStart> {
         let mut state = self.state.lock();
-        let (list, log_start) = (&state.segments.list, state.offsets.log_start);
+        let list = &state.segments.list;
+        let log_start = state.offsets.log_start;
         let sealed =
             list.iter().zip(list.iter().skip(1)).map(|(one, next)| (*one, next.base_offset));
         let is_wanted = |(one, end): &(SegmentRecord, i64)| {
@@ -142,8 +143,8 @@ impl<E: Env> PartitionLog<E> {
     }
 
     fn is_free_for_round(&self, state: &LogState) -> bool {
-        let (cleaning, done) =
-            (&state.cleaning, self.volume.checkpoints.done.load(Ordering::Acquire));
+        let cleaning = &state.cleaning;
+        let done = self.volume.checkpoints.done.load(Ordering::Acquire);
         let is_free = cleaning.replacements.is_empty() && cleaning.dropped.is_empty();
         is_free && cleaning.free_after <= done && !state.file_work.may_have_strays
     }
@@ -179,7 +180,8 @@ impl<E: Env> PartitionLog<E> {
         if !is_due && (state.deleted || !self.is_last_damaged(&state)) {
             return Ok(());
         }
-        let (base_offset, now_ms) = (state.offsets.flushed_end, self.volume.env.wall_ms());
+        let base_offset = state.offsets.flushed_end;
+        let now_ms = self.volume.env.wall_ms();
         drop(state);
         self.roll(base_offset, now_ms, written)?;
         // No write may follow that would make the file. Its name keeps the log end for a start without a checkpoint.
@@ -205,7 +207,8 @@ impl<E: Env> PartitionLog<E> {
 
     /// Whether the disk has room for `bytes` of the cleaner, beyond the needs of the node and its clients.
     pub(crate) fn has_room_to_clean(&self, bytes: u64) -> bool {
-        let (volume, wal) = (&self.volume, &self.volume.wal);
+        let volume = &self.volume;
+        let wal = &self.volume.wal;
         let unflushed = wal.next_lsn().saturating_sub(wal.flushed());
         let needs = Needs { unflushed, wal_bytes: wal.file_bytes() };
         has_room_to_clean(volume.env.disk(), &volume.options, needs, bytes)
@@ -339,8 +342,8 @@ impl<E: Env> PartitionLog<E> {
     /// Puts cleaned segments in use that a durable checkpoint lists. Part of a flush, before it removes files.
     pub(super) fn use_replacements(&self, state: &mut LogState) {
         let count = &self.volume.checkpoints;
-        let (begun, done) =
-            (count.begun.load(Ordering::Acquire), count.done.load(Ordering::Acquire));
+        let begun = count.begun.load(Ordering::Acquire);
+        let done = count.done.load(Ordering::Acquire);
         if state.use_replacements(begun, done) {
             let offsets = state.offsets.log_start..state.cleaning.cleaned_end;
             // A repair replaces segments of other logs too.
@@ -419,55 +422,8 @@ impl<E: Env> PartitionLog<E> {
         Ok(())
     }
 
-    /// Whether the last segment has the name of a swap, because the files behind it are missing.
-    pub(crate) fn ends_with_swap(&self) -> bool {
-        self.state.lock().segments.list.last().is_some_and(|last| last.is_swap)
-    }
-
-    /// Finishes the swaps of a checkpoint, at a start that has found them in the log's own folder. A cleaned segment stands
-    /// for all segments up to the next one, except those in the `gaps`.
-    pub(crate) fn adopt_swaps(&self, gaps: &[Range<i64>]) -> Result<(), DiskError> {
-        let mut written = self.files.lock();
-        let swapped: Vec<(i64, i64)> = {
-            let state = self.state.lock();
-            let list = &state.segments.list;
-            let ends = list.iter().skip(1).map(|next| next.base_offset);
-            let all = list.iter().zip(ends.chain([state.offsets.log_end]));
-            all.filter(|(one, _)| one.is_swap).map(|(one, end)| (one.base_offset, end)).collect()
-        };
-        if swapped.is_empty() {
-            return Ok(());
-        }
-        let (disk, folder) = (self.volume.env.disk(), self.folder());
-        let entries = disk.read_dir(&folder).map_err(DiskError::at("list", &folder))?;
-        // In the flusher's order: the first old segment goes first, which shows that a swap has begun.
-        for entry in &entries {
-            let Some((found, kind, FileStage::Live)) = parse(&entry.name) else { continue };
-            let is_first = || {
-                let swap = staged(found, kind, FileStage::Swap);
-                kind == SegmentFileKind::Log && entries.iter().any(|one| one.name == swap)
-            };
-            let is_replaced = |(from, to): &(i64, i64)| {
-                (*from + 1..*to).contains(&found) && !gaps.iter().any(|gap| gap.contains(&found))
-                    || *from == found && is_first()
-            };
-            if swapped.iter().any(is_replaced) {
-                let path = folder.join(&entry.name);
-                disk.remove_file(&path).map_err(DiskError::at("remove", &path))?;
-            }
-        }
-        for (base_offset, _) in &swapped {
-            self.rename_files(*base_offset, FileStage::Swap, FileStage::Live)?;
-        }
-        written.note_folder(&folder);
-        let mut state = self.state.lock();
-        state.segments.list.iter_mut().for_each(|one| one.is_swap = false);
-        state.cleaning.free_after = 1;
-        Ok(())
-    }
-
     /// Renames the files of a segment. Some of them may have the new name already.
-    fn rename_files(
+    pub(super) fn rename_files(
         &self,
         base_offset: i64,
         from: FileStage,
@@ -478,7 +434,8 @@ impl<E: Env> PartitionLog<E> {
             stage => self.folder().join(staged(base_offset, kind, stage)),
         };
         for kind in CLEANED_KINDS {
-            let (from, to) = (path(kind, from), path(kind, to));
+            let from = path(kind, from);
+            let to = path(kind, to);
             match self.volume.env.disk().rename(&from, &to) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                     return Err(DiskError::at("rename", &from)(error));

@@ -76,16 +76,6 @@ impl<E: Env> PartitionLog<E> {
         self.is_last_damaged(&self.state.lock())
     }
 
-    /// Marks the segment with these offsets, because a start has found that its file is gone or cut short.
-    pub(crate) fn mark_absent(&self, offsets: Range<i64>) {
-        tracing::error!(
-            path = %self.log_path(offsets.start).display(),
-            "the file with the offsets {} to {} of {} is gone or cut short; the node repairs it if a replica has them",
-            offsets.start, offsets.end - 1, self.id
-        );
-        self.volume.damage.add(self.number, DamageMark { offsets, bytes: 0, is_accepted: false });
-    }
-
     /// Marks a part of a segment, unless the log has changed since `view`.
     pub(super) fn mark(&self, view: &SegmentView, part: &DamagedPart, failure: Option<&str>) {
         let state = self.state.lock();
@@ -93,7 +83,8 @@ impl<E: Env> PartitionLog<E> {
         if !is_current || part.offsets.is_empty() || part.offsets.end <= state.offsets.log_start {
             return;
         }
-        let (offsets, bytes) = (part.offsets.clone(), part.bytes.end - part.bytes.start);
+        let offsets = part.offsets.clone();
+        let bytes = part.bytes.end - part.bytes.start;
         let is_new =
             self.volume.damage.add(self.number, DamageMark { offsets, bytes, is_accepted: false });
         drop(state);
@@ -114,7 +105,8 @@ impl<E: Env> PartitionLog<E> {
         offsets: Range<i64>,
         limits: BatchRunLimits,
     ) -> Result<Option<Slices>, ReadError> {
-        let (path, from) = (self.log_path(view.record.base_offset), offsets.start);
+        let path = self.log_path(view.record.base_offset);
+        let from = offsets.start;
         let is_known =
             |mark: &DamageMark| mark.offsets.contains(&from) && mark.bytes > SEARCHED_BYTES_MAX;
         if let Some(mark) = self.volume.damage.of(self.number).into_iter().find(is_known) {
@@ -124,7 +116,8 @@ impl<E: Env> PartitionLog<E> {
             SalvagedFile::new(self.open_file(view, SegmentFileKind::Log), view.record.size);
         let source = source.map_err(|error| io_error(&error.path, &error.source))?;
         let mut walk = self.walk_near(view, from, &source)?;
-        let (mut found, mut next_offset) = (Vec::new(), from);
+        let mut found = Vec::new();
+        let mut next_offset = from;
         while let Some(part) = walk.next_part(&source).map_err(|error| io_error(&path, &error))? {
             let (header, batch) = match self.readable(view, part, &source) {
                 Ok(readable) => readable,
@@ -174,7 +167,8 @@ impl<E: Env> PartitionLog<E> {
         offset: i64,
         source: &SalvagedOf<E>,
     ) -> Result<CheckedWalk, ReadError> {
-        let (mut before, mut step) = (offset, 1_i64);
+        let mut before = offset;
+        let mut step = 1_i64;
         while before > view.record.base_offset {
             let entry = self.index_entry(view, before)?;
             let position = u64::from(entry.position);
@@ -231,10 +225,11 @@ impl<E: Env> PartitionLog<E> {
 
     /// Builds the indexes of a segment from its batches, also from those behind damage.
     pub(super) fn rebuild_indexes(&self, view: &SegmentView) -> Result<Segment, DiskError> {
-        let (record, config) = (view.record, self.config());
+        let record = view.record;
+        let config = self.config();
         let source = SalvagedFile::new(self.open_file(view, SegmentFileKind::Log), record.size)?;
-        let (mut walk, mut segment) =
-            (self.walk_whole(view), Segment::new(record.base_offset, record.created_ms, 0));
+        let mut walk = self.walk_whole(view);
+        let mut segment = Segment::new(record.base_offset, record.created_ms, 0);
         let path = self.log_path(record.base_offset);
         while let Some(part) = walk.next_part(&source).map_err(DiskError::at("read", &path))? {
             if let SegmentPart::Damaged(part) = &part {

@@ -499,16 +499,3 @@ fn gather(state: &mut LogState, end: i64, now_ms: i64) -> Option<Chunk> {
     let chunk = Chunk { base_offset, position, fresh, cut, buffers, batches, facts, next_offset };
     (!chunk.batches.is_empty()).then_some(chunk)
 }
-
-impl SegmentRecord {
-    fn is_older(&self, segment_ms: i64, incoming: &Incoming, now_ms: i64) -> bool {
-        self.size > 0
-            && incoming.segment_age_ms(self.first_timestamp, self.created_ms, now_ms) > segment_ms
-    }
-
-    /// Whether a batch needs a new segment, as far as this can be decided without the indexes.
-    fn must_roll(&self, incoming: &Incoming, segment_bytes: u32) -> bool {
-        let full = self.size > 0 && self.size + incoming.size > u64::from(segment_bytes);
-        full || is_out_of_reach(self.base_offset, incoming.last_offset)
-    }
-}

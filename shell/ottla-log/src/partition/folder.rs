@@ -8,11 +8,12 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use ottla_env::{Disk, Env, File, OpenOptions};
-use ottla_protocol::Uuid;
 use ottla_protocol::records::BATCH_HEADER_SIZE;
+use ottla_repair::folders::FolderCase;
+use ottla_repair::listing::FolderListing;
 
 use super::PartitionLog;
-use crate::aside::{self, AsideNote, AsideReason, NOTE, TAIL};
+use crate::aside::{self, AsideReason, NOTE, TAIL};
 use crate::checkpoint::SegmentRecord;
 use crate::error::{DiskError, SYNC, if_there};
 use crate::kafka_dir::dir_name::{DirName, DirRole, suffixed};
@@ -22,6 +23,7 @@ use crate::ledger::RemovalReason;
 use crate::loss::{Loss, offsets_where};
 use crate::owner::FolderOwner;
 use crate::segment::names::{self, FileStage, SegmentFileKind, name};
+use crate::survey::list_folder;
 use crate::unsynced::Unsynced;
 use crate::volume::{DeletedFolder, Volume};
 
@@ -81,7 +83,8 @@ impl<E: Env> PartitionLog<E> {
         };
         let is_kept =
             |base: i64| known.contains(&base) || gaps.iter().any(|gap| fills(base, &gap.offsets));
-        let (disk, folder) = (self.volume.env.disk(), self.folder());
+        let disk = self.volume.env.disk();
+        let folder = self.folder();
         for entry in disk.read_dir(&folder).map_err(DiskError::at("list", &folder))? {
             let Some((base_offset, kind, stage)) = names::parse(&entry.name) else { continue };
             // The cleaner begins after this, so files of an other stage are left over from an earlier process.
@@ -147,72 +150,41 @@ impl<E: Env> PartitionLog<E> {
         self.state.lock().file_work.has_folder
     }
 
-    /// Whether a flush would remove or rename files that the last checkpoint lists. Recovery does that only after its
-    /// replay.
-    pub(crate) fn flush_would_remove(&self) -> bool {
-        let state = self.state.lock();
-        let is_namesake = |deleted: &DeletedFolder| {
-            (&deleted.id.topic, deleted.id.partition) == (&self.id.topic, self.id.partition)
-        };
-        !state.file_work.removed.is_empty()
-            || state.segments.list.iter().any(|segment| segment.is_swap)
-            || self.volume.deleted_folders.lock().iter().any(is_namesake)
-    }
-
     /// The owner that the log's folder names.
     pub(crate) fn owner(&self) -> FolderOwner {
         self.volume.owner(self.id.topic_id, self.number)
     }
 
-    /// Whether the folder names this log as its owner.
-    pub(crate) fn owns_folder(&self) -> Result<bool, DiskError> {
-        let found = FolderOwner::read(self.volume.env.disk(), &self.folder())?;
-        Ok(found.is_some_and(|found| found.admits(self.owner())))
+    /// Whether the folder with this log's name has only records of a deleted log, or of a flush after the last checkpoint.
+    fn has_only_leftovers(&self) -> Result<bool, DiskError> {
+        let volume = &self.volume;
+        let listing = list_folder(volume.env.disk(), &self.folder())?.unwrap_or_default();
+        let follows_crash = volume.is_recovering();
+        let has_first_batch = follows_crash && self.has_first_batch_of(&listing)?;
+        let of = (&*self.id.topic, self.id.partition);
+        let was_deleted = |one: &DeletedFolder| one.may_be(volume.directory_id, of, listing.owner);
+        let mut case = FolderCase::of(&listing, Some(self.owner()), has_first_batch);
+        case.follows_crash = follows_crash;
+        // If the log has lost its folder, that comes from the operator.
+        case.names_log &= !self.has_losses();
+        case.is_deleted = !(follows_crash && listing.is_put_back)
+            && volume.deleted_folders.lock().iter().any(was_deleted);
+        Ok(case.is_leftover())
     }
 
-    /// Names this log in its folder, if Kafka, an export or an earlier release has left the name out.
-    pub(crate) fn claim_folder(&self) -> Result<(), DiskError> {
-        let (disk, folder) = (self.volume.env.disk(), self.folder());
-        let nameless = FolderOwner { topic_id: self.id.topic_id, log: None };
-        if self.has_folder() && FolderOwner::read(disk, &folder)? == Some(nameless) {
-            self.owner().write(disk, &folder)?;
+    /// Whether its folder names no log, and the records in memory include the first batch there.
+    pub(crate) fn has_first_batch_of(&self, folder: &FolderListing) -> Result<bool, DiskError> {
+        if folder.owner != Some(FolderOwner { topic_id: self.id.topic_id, log: None }) {
+            return Ok(false);
         }
-        Ok(())
-    }
-
-    /// Whether the folder with this log's name has only records of a deleted log, or of a flush after the last
-    /// checkpoint.
-    pub(crate) fn has_only_leftovers(&self, follows_crash: bool) -> Result<bool, DiskError> {
-        let (volume, folder) = (&self.volume, self.folder());
-        let found = FolderOwner::read(volume.env.disk(), &folder)?;
-        let is_own = match found {
-            // A crash may have torn the file.
-            None => follows_crash,
-            // An earlier release has flushed the records that the replay has brought. An adopted folder names no log either.
-            Some(found @ FolderOwner { log: None, .. }) => {
-                follows_crash && found.admits(self.owner()) && self.has_first_batch_of(&folder)?
-            }
-            // After an orderly stop, or if the log has lost it, its own folder comes from the operator.
-            Some(found) => {
-                follows_crash && found == self.owner() && !volume.losses.concern(&self.id)
-            }
-        };
-        let is_deleted = volume.was_deleted((&self.id.topic, self.id.partition), found);
-        if is_own || self.id.topic_id == Uuid::ONE || is_deleted && !volume.was_put_back(&folder)? {
-            return Ok(true);
-        }
-        Ok(!aside::has_records(volume.env.disk(), &folder)?)
-    }
-
-    /// Whether the records in memory include the first batch in `folder`.
-    fn has_first_batch_of(&self, folder: &Path) -> Result<bool, DiskError> {
         let disk = self.volume.env.disk();
-        let mut files = aside::log_files(disk, folder)?.into_iter();
+        let mut files = folder.log_files().into_iter();
         let Some((base_offset, _)) = files.find(|(_, size)| *size >= BATCH_HEADER_SIZE as u64)
         else {
             return Ok(true);
         };
-        let (path, mut header) = (self.log_path(base_offset), [0; BATCH_HEADER_SIZE]);
+        let path = self.log_path(base_offset);
+        let mut header = [0; BATCH_HEADER_SIZE];
         let file = disk.open(&path, &OpenOptions::read_only());
         file.and_then(|file| file.read_exact_at(&mut header, 0))
             .map_err(DiskError::at("read", &path))?;
@@ -226,7 +198,8 @@ impl<E: Env> PartitionLog<E> {
 
     /// Removes the files in the folder of a partition that should not have one yet.
     pub(crate) fn clear_folder(&self) -> Result<(), DiskError> {
-        let (disk, handles) = (self.volume.env.disk(), &self.volume.handles);
+        let disk = self.volume.env.disk();
+        let handles = &self.volume.handles;
         clear_folder(disk, handles, self.volume.path(), &self.folder(), &self.id)
     }
 
@@ -234,12 +207,14 @@ impl<E: Env> PartitionLog<E> {
     /// leftovers, and otherwise set aside. Other files stay: the metadata log's folder also holds the quorum's state and
     /// snapshots.
     pub(super) fn make_folder(&self, written: &mut Lazy<Unsynced>) -> Result<(), DiskError> {
-        let (disk, folder) = (self.volume.env.disk(), self.folder());
+        let disk = self.volume.env.disk();
+        let folder = self.folder();
         if disk.try_exists(&folder).map_err(DiskError::at("look at", &folder))? {
-            if self.has_only_leftovers(self.volume.is_recovering())? {
+            if self.has_only_leftovers()? {
                 self.clear_folder()?;
             } else {
-                let (topic, partition) = (self.id.topic.to_string(), self.id.partition);
+                let topic = self.id.topic.to_string();
+                let partition = self.id.partition;
                 set_unknown_aside(
                     &self.volume,
                     &DirName { topic, partition, role: DirRole::Current },
@@ -329,9 +304,10 @@ pub(crate) fn set_unknown_aside<E: Env>(
     volume: &Volume<E>,
     name: &DirName,
 ) -> Result<(), DiskError> {
-    let (env, root) = (&volume.env, volume.path());
+    let env = &volume.env;
+    let root = volume.path();
     let folder = volume.folder(&name.topic, name.partition);
-    let mut note = AsideNote::of_folder(env.disk(), &folder, name)?;
+    let mut note = aside::note_of_folder(env.disk(), &folder, name)?;
     // The files of a restored folder may have deleted records, and only its note has the log start.
     if let Some(earlier) = aside::read_note(env.disk(), &folder)?.map(|note| note.log.offsets) {
         note.log.offsets = earlier.start..earlier.end.max(note.log.offsets.end);

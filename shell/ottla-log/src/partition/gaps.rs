@@ -5,29 +5,12 @@ use std::ops::Range;
 use bytes::Bytes;
 use ottla_env::Env;
 use ottla_plant::{Plant, planted};
-use ottla_protocol::records::{BatchBuilder, BatchHeader, BatchOptions};
+use ottla_protocol::records::{BatchBuilder, BatchOptions};
 
-use super::{FlushError, PartitionLog};
-use crate::aside::log_files;
-use crate::checkpoint::SegmentRecord;
-use crate::error::DiskError;
-use crate::index::FileView;
+use super::PartitionLog;
 use crate::loss::{Loss, offsets_where};
-use crate::segment::HeaderWalk;
-use crate::tail::BatchLocation;
 
 impl<E: Env> PartitionLog<E> {
-    /// The offset below which the entries of this start's replay have deleted all records.
-    pub(crate) fn replayed_start(&self) -> i64 {
-        self.volume.replayed_starts.lock().get(&self.number).copied().unwrap_or(0)
-    }
-
-    /// Like [`PartitionLog::epochs`], with those of the files that this start has found missing.
-    pub(crate) fn epochs_with_gaps(&self) -> Vec<(i32, i64)> {
-        let found = self.volume.epochs_with_gaps.lock().get(&self.number).cloned();
-        found.unwrap_or_else(|| self.epochs())
-    }
-
     /// Whether the log lacks records that may still come back, or has damaged ones. A copy in another directory would not know it.
     pub fn awaits_records(&self) -> bool {
         self.is_damaged() || self.skips_awaited_records() && !planted(Plant::MoveHidesGap)
@@ -60,140 +43,6 @@ impl<E: Env> PartitionLog<E> {
         let gaps = self.gap_ranges();
         let within = gaps.iter().find(|gap| gap.contains(&offset));
         within.map_or(offset, |gap| gap.start.max(self.offsets().log_start).min(offset))
-    }
-
-    /// Whether the log has a segment with this base offset, and a later one.
-    pub(crate) fn is_sealed(&self, base_offset: i64) -> bool {
-        self.state
-            .lock()
-            .segments
-            .list
-            .iter()
-            .rev()
-            .skip(1)
-            .any(|one| one.base_offset == base_offset)
-    }
-
-    /// In a replay, moves the log end to the next segment's file below `wanted`, or else to `otherwise`. Returns the
-    /// offsets that it has skipped. `None` if there are none, or if the last segment is damaged and not missing.
-    pub(crate) fn skip_missing(
-        &self,
-        wanted: i64,
-        otherwise: Option<i64>,
-    ) -> Result<Option<Range<i64>>, DiskError> {
-        let is_own = self.has_folder() || self.owns_folder()?;
-        let files =
-            if is_own { log_files(self.volume.env.disk(), &self.folder())? } else { Vec::new() };
-        let mut state = self.state.lock();
-        let (last, from) = (state.segments.list.last().copied(), state.offsets.log_end);
-        let is_damaged = files.iter().any(|(base_offset, length)| {
-            last.is_some_and(|last| last.base_offset == *base_offset && last.size < *length)
-        });
-        let next = files.iter().map(|file| file.0).find(|base| from < *base && *base < wanted);
-        let Some(to) =
-            next.or(otherwise).filter(|_| !is_damaged && state.offsets.flushed_end == from)
-        else {
-            return Ok(None);
-        };
-        if last.is_some_and(|last| last.size == 0) {
-            state.segments.list.pop();
-            state.segments.active = None;
-        }
-        (state.offsets.log_end, state.offsets.flushed_end, state.offsets.durable_end) =
-            (to, to, to);
-        if !state.role.replicated {
-            state.raise_high_watermark(to);
-        }
-        Ok(Some(from..to))
-    }
-
-    /// Ends a recovery of a log with gaps. The log starts at its first segment. If its last records are missing, it ends
-    /// with an empty batch, so that readers and followers reach its end.
-    pub(crate) fn close_gaps(&self) -> Result<(), FlushError> {
-        let epochs = self.epochs();
-        self.volume.epochs_with_gaps.lock().entry(self.number).or_insert(epochs);
-        self.roll_behind_gap()?;
-        self.flush(None)?;
-        let gaps = self.gap_ranges();
-        let (last, log_end) = {
-            let mut state = self.state.lock();
-            // Files that are back may lie below the log start.
-            let deleted = state.remove_expired();
-            self.expire_segments(&mut state, &deleted, 0);
-            let (list, log_end) = (&state.segments.list, state.offsets.log_end);
-            let last = list.iter().rfind(|one| one.size > 0).copied();
-            // A start beyond a segment that the cleaner has emptied would pass for a deletion of the gaps before it.
-            let is_there = |base: i64| !gaps.iter().any(|gap| gap.contains(&base));
-            let first = last
-                .and(list.iter().find(|one| one.size > 0 || is_there(one.base_offset)))
-                .copied();
-            let expired = state.raise_log_start(first.map_or(log_end, |first| first.base_offset));
-            self.expire_segments(&mut state, &expired, 0);
-            // If only emptied segments are left, none of them may take appends across the gap.
-            let is_emptied = |one: &mut SegmentRecord| last.is_none() && one.base_offset < log_end;
-            while state.segments.list.pop_if(is_emptied).is_some() {
-                state.segments.active = None;
-            }
-            (last, log_end)
-        };
-        let Some(last) = last else { return Ok(()) };
-        let path = self.log_path(last.base_offset);
-        let file = self.volume.handles.existing(&path)?;
-        let source = FileView { file: &**file, size: last.size };
-        let (mut walk, mut end) = (HeaderWalk::new(&source, 0), last.base_offset);
-        loop {
-            match walk.next_batch() {
-                Ok(Some((_, header))) => end = header.next_offset(),
-                Ok(None) if end < log_end => return self.append_empty_batch(log_end - 1),
-                Err(error) if error.kind() != std::io::ErrorKind::InvalidData => {
-                    return Err(DiskError::at("read", &path)(error).into());
-                }
-                // Readers report the damage.
-                Ok(None) | Err(_) => return Ok(()),
-            }
-        }
-    }
-
-    /// Begins a segment for replayed records that follow a gap. In the segment before it, they would leave no place for a
-    /// stand-in or for the missing file.
-    fn roll_behind_gap(&self) -> Result<(), FlushError> {
-        let (last, offsets) = {
-            let state = self.state.lock();
-            (state.segments.list.last().copied(), state.offsets)
-        };
-        let from = offsets.flushed_end;
-        let ends_here = |loss: &Loss| loss.offsets.end == from;
-        if from < offsets.log_end
-            && last.is_some_and(|last| last.base_offset < from)
-            && self.volume.losses.of(&self.id).iter().any(ends_here)
-        {
-            self.roll(from, self.volume.env.wall_ms(), &mut self.files.lock())?;
-        }
-        Ok(())
-    }
-
-    /// The batch gets a segment of its own, which gives way if the missing file comes back.
-    fn append_empty_batch(&self, offset: i64) -> Result<(), FlushError> {
-        let now_ms = self.volume.env.wall_ms();
-        let batch = self.empty_batch(offset);
-        let header = BatchHeader::parse(&batch).expect("a built batch is whole");
-        {
-            let mut state = self.state.lock();
-            while state.segments.list.pop_if(|last| last.size == 0).is_some() {
-                state.segments.active = None;
-            }
-            (state.offsets.log_end, state.offsets.flushed_end) = (offset, offset);
-            state.tail.push(&header, BatchLocation::replayed(batch));
-            state.offsets.log_end = offset + 1;
-        }
-        self.roll(offset, now_ms, &mut self.files.lock())?;
-        self.flush(None)?;
-        let mut written = self.files.lock();
-        self.roll(offset + 1, now_ms, &mut written)?;
-        let path = self.log_path(offset + 1);
-        self.volume.handles.fresh(&path)?;
-        written.note_file(&path);
-        Ok(())
     }
 
     /// A batch without records at `offset`, like those that the cleaner leaves.

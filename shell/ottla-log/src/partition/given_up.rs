@@ -7,15 +7,15 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_env::Env;
+use ottla_protocol::records::{BatchOptions, control};
+use ottla_repair::outcomes::{GapPart, HoleSearch, KnownOutcomes, LostMarker, Outcome};
 
 use super::PartitionLog;
 use super::cold::SegmentView;
-use super::outcomes::{GapPart, HoleSearch, KnownOutcomes};
-use super::stand_in::{LostMarker, Outcome};
 use crate::error::DiskError;
 use crate::fault::RepairError;
 use crate::index::AbortedTransaction;
-use crate::producers::end_marker;
+use crate::producers::{NO_COORDINATOR, end_marker};
 use crate::segment::{DamagedPart, SegmentPart};
 
 /// The offsets of a damaged part, and the batches that stand in for it.
@@ -80,7 +80,8 @@ impl<E: Env> PartitionLog<E> {
         let log_start = self.offsets().log_start;
         let view =
             self.view(base_offset.max(log_start)).ok().flatten().ok_or(RepairError::Outdated)?;
-        let (fillers, mut given_up) = (self.fillers(&view)?, Vec::new());
+        let fillers = self.fillers(&view)?;
+        let mut given_up = Vec::new();
         self.each_part(&view, |part| {
             let offsets = match part {
                 SegmentPart::Whole(_, batch)
@@ -144,8 +145,8 @@ impl<E: Env> PartitionLog<E> {
         offsets: Range<i64>,
         known: &KnownOutcomes,
     ) -> Result<(bool, Vec<GapPart>), RepairError> {
-        let (mut search, mut from) =
-            (HoleSearch::default(), offsets.start.max(self.offsets().log_start));
+        let mut search = HoleSearch::default();
+        let mut from = offsets.start.max(self.offsets().log_start);
         while let Some(view) =
             self.view(from).map_err(|_| RepairError::Outdated)?.filter(|_| from < offsets.end)
         {
@@ -175,8 +176,8 @@ impl<E: Env> PartitionLog<E> {
         if view.record.is_swap {
             return Err(RepairError::Outdated);
         }
-        let (source, path) =
-            (self.salvage(&view.record, false)?, self.log_path(view.record.base_offset));
+        let source = self.salvage(&view.record, false)?;
+        let path = self.log_path(view.record.base_offset);
         let mut walk = self.walk_whole(view);
         while let Some(part) = walk.next_part(&source).map_err(DiskError::at("read", &path))? {
             if let SegmentPart::Damaged(part) = &part {
@@ -222,5 +223,31 @@ impl<E: Env> PartitionLog<E> {
             .map(|(offset, ending)| self.stand_in_marker(offset, ending, timestamp))
             .chain(empty)
             .collect()
+    }
+
+    /// The marker of a transaction in a stand-in.
+    pub(super) fn stand_in_marker(
+        &self,
+        base_offset: i64,
+        ending: LostMarker,
+        timestamp: i64,
+    ) -> Bytes {
+        let LostMarker { producer_id, producer_epoch, outcome, .. } = ending;
+        let leader_epoch =
+            self.state.lock().derived.epochs.epoch_for_offset(base_offset).unwrap_or(-1);
+        let options = BatchOptions {
+            base_offset,
+            leader_epoch,
+            producer_id,
+            producer_epoch,
+            ..BatchOptions::default()
+        };
+        let marker = control::end_transaction(
+            options,
+            timestamp,
+            outcome == Outcome::Committed,
+            NO_COORDINATOR,
+        );
+        marker.expect("a marker has only fixed fields")
     }
 }

@@ -6,18 +6,17 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use ottla_env::Env;
 use ottla_protocol::records::batches;
+use ottla_repair::findings::Findings;
+use ottla_repair::survey::StoredRecords;
 
 use crate::epochs::EpochEntry;
 use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::ledger::RemovalReason;
-use crate::partition::{EntryError, PartitionLog, SyncedRecords, moved_at};
-use crate::recovery::findings::Findings;
-use crate::recovery::survey::StoredRecords;
+use crate::partition::{EntryError, RecoveringLog, SyncedRecords, moved_at};
 use crate::registry::LogRegistry;
 use crate::wal::{EntryKind, WalEntry, end_offset};
 
@@ -108,7 +107,7 @@ impl StoredReplay {
     }
 
     /// Whether a partition has records in its segments that the log has not taken in yet.
-    pub(super) fn needs_segments<E: Env>(&self, partition: &PartitionLog<E>) -> bool {
+    pub(super) fn needs_segments<E: Env>(&self, partition: &RecoveringLog<E>) -> bool {
         let progress = self.partitions.get(&partition.number());
         progress.is_some_and(|one| {
             partition.offsets().log_end < one.records.end || !one.gaps.is_empty()
@@ -123,7 +122,7 @@ impl StoredReplay {
     /// Replays an entry if its records lie in the segments. Returns whether it did. The caller replays all others.
     pub(super) fn replay<E: Env>(
         &mut self,
-        partition: &Arc<PartitionLog<E>>,
+        partition: &RecoveringLog<E>,
         entry: &WalEntry,
     ) -> Result<bool, EntryReplayError> {
         let Some(progress) = self.partitions.get_mut(&partition.number()) else { return Ok(false) };
@@ -156,7 +155,7 @@ impl StoredReplay {
     ) -> Result<(), EntryReplayError> {
         let Findings { gaps, changed, .. } = findings;
         for (number, progress) in &mut self.partitions {
-            let Some(partition) = registry.by_number(*number) else { continue };
+            let Some(partition) = registry.by_number(*number).map(RecoveringLog) else { continue };
             progress.settle(&partition)?;
             if progress.records.is_open {
                 partition.take_in(progress.records.end, None)?;
@@ -184,7 +183,7 @@ impl Progress {
     /// them.
     fn append<E: Env>(
         &mut self,
-        partition: &Arc<PartitionLog<E>>,
+        partition: &RecoveringLog<E>,
         entry: &WalEntry,
     ) -> Result<bool, EntryReplayError> {
         let end = end_offset(&entry.payload).ok_or_else(|| {
@@ -197,7 +196,8 @@ impl Progress {
         if is_stored {
             self.wanted = Some(end);
             for (header, _) in batches(&entry.payload).flatten() {
-                let (epoch, start_offset) = (header.partition_leader_epoch, header.base_offset);
+                let epoch = header.partition_leader_epoch;
+                let start_offset = header.base_offset;
                 if epoch >= 0 && self.epochs.last().is_none_or(|last| last.epoch != epoch) {
                     self.epochs.push(EpochEntry { epoch, start_offset });
                 }
@@ -214,7 +214,7 @@ impl Progress {
     /// Replays an append that ends at `end`, and that may follow records without an entry of their own.
     fn append_behind_open_end<E: Env>(
         &mut self,
-        partition: &Arc<PartitionLog<E>>,
+        partition: &RecoveringLog<E>,
         entry: &WalEntry,
         end: i64,
     ) -> Result<bool, EntryReplayError> {
@@ -254,7 +254,7 @@ impl Progress {
     /// Brings the log to its state before an entry of another kind.
     fn before_control<E: Env>(
         &mut self,
-        partition: &Arc<PartitionLog<E>>,
+        partition: &RecoveringLog<E>,
         entry: &WalEntry,
     ) -> Result<(), EntryReplayError> {
         let offset = moved_at(entry).unwrap_or(entry.head.offset);
@@ -278,11 +278,12 @@ impl Progress {
     }
 
     /// Takes in the records of the replayed entries, except those that a later entry has removed.
-    fn settle<E: Env>(&mut self, partition: &Arc<PartitionLog<E>>) -> Result<(), EntryReplayError> {
+    fn settle<E: Env>(&mut self, partition: &RecoveringLog<E>) -> Result<(), EntryReplayError> {
         let Some(wanted) = self.wanted.take() else { return Ok(()) };
         let epochs = std::mem::take(&mut self.epochs);
         let synced = SyncedRecords { end: self.records.end, epochs: &epochs };
-        let (upto, is_complete) = (wanted.min(synced.end), wanted <= synced.end);
+        let upto = wanted.min(synced.end);
+        let is_complete = wanted <= synced.end;
         // The log end at which damage was cleared last.
         let mut cleared_at = None;
         loop {

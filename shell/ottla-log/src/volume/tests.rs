@@ -8,6 +8,7 @@ use ottla_env::{Disk, File};
 use ottla_protocol::Uuid;
 
 use super::Volume;
+use crate::manifest::ManifestFile;
 use crate::options::DataDirOptions;
 use crate::unsynced::Unsynced;
 use crate::wal::{Wal, WalSession};
@@ -19,7 +20,8 @@ fn second_sync_after(errno: Errno) -> Option<String> {
     let options = DataDirOptions::new(Path::new("/data"));
     let session = WalSession { directory: Uuid::ONE, epoch: 1 };
     let wal = Arc::new(Wal::new(env.clone(), &options, session, 0));
-    let volume = Volume::new(env, options, session.directory, wal);
+    let manifest = ManifestFile::empty(&options.path);
+    let volume = Volume::new(env, options, session.directory, wal, manifest);
     let path = Path::new("/data/0.log");
     disk.create_dir_all(volume.path()).unwrap();
     volume.handles.fresh(path).unwrap().write_all_at(b"records", 0).unwrap();

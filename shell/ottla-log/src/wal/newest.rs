@@ -6,41 +6,32 @@
 use std::path::{Path, PathBuf};
 
 use ottla_env::{Disk, OpenOptions};
+use ottla_format::wal::found::NewestNote;
 
 use super::files::{file_name, parse_file_name};
 use crate::error::{DiskError, SYNC, if_there};
 
-/// A note that a start has found.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct NewestNote {
-    pub(crate) epoch: u64,
-    pub(crate) start_lsn: u64,
-    pub(crate) path: PathBuf,
+/// The notes in a folder. A crash may leave more than one.
+pub(crate) fn list_notes<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<NewestNote>, DiskError> {
+    let entries = match disk.read_dir(folder) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.map_err(DiskError::at("list", folder))?,
+    };
+    let parse = |name: &str| {
+        let (file, epoch) = name.split_once('-')?;
+        let (epoch, start_lsn) = (epoch.parse().ok()?, parse_file_name(file)?);
+        Some(NewestNote { epoch, start_lsn, path: folder.join(name) })
+    };
+    Ok(entries.iter().filter_map(|entry| parse(&entry.name)).collect())
 }
 
-impl NewestNote {
-    /// The notes in a folder. A crash may leave more than one.
-    pub(crate) fn list<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<NewestNote>, DiskError> {
-        let entries = match disk.read_dir(folder) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries.map_err(DiskError::at("list", folder))?,
-        };
-        let parse = |name: &str| {
-            let (file, epoch) = name.split_once('-')?;
-            let (epoch, start_lsn) = (epoch.parse().ok()?, parse_file_name(file)?);
-            Some(NewestNote { epoch, start_lsn, path: folder.join(name) })
-        };
-        Ok(entries.iter().filter_map(|entry| parse(&entry.name)).collect())
+/// Removes notes durably, before a start removes or reuses the files that they name.
+pub(crate) fn remove_notes<D: Disk>(disk: &D, notes: &[NewestNote]) -> Result<(), DiskError> {
+    for NewestNote { path, .. } in notes {
+        if_there(disk.remove_file(path)).map_err(DiskError::at("remove", path))?;
     }
-
-    /// Removes notes durably, before a start removes or reuses the files that they name.
-    pub(crate) fn remove_all<D: Disk>(disk: &D, notes: &[NewestNote]) -> Result<(), DiskError> {
-        for NewestNote { path, .. } in notes {
-            if_there(disk.remove_file(path)).map_err(DiskError::at("remove", path))?;
-        }
-        let Some(folder) = notes.first().and_then(|note| note.path.parent()) else { return Ok(()) };
-        disk.sync_dir(folder).map_err(DiskError::at(SYNC, folder))
-    }
+    let Some(folder) = notes.first().and_then(|note| note.path.parent()) else { return Ok(()) };
+    disk.sync_dir(folder).map_err(DiskError::at(SYNC, folder))
 }
 
 /// Writes the notes of one session.

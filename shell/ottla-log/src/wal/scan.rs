@@ -1,53 +1,18 @@
 //! Reads the files of the write-ahead log: all valid groups of a session, in order of position.
 //!
-//! There may be gaps between the groups. `recovery::plan` decides whether a gap is harmless or has cost acknowledged
+//! There may be gaps between the groups. `ottla-repair` decides whether a gap is harmless or has cost acknowledged
 //! records.
 
 use std::io;
-use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use bytes::Bytes;
 use ottla_env::{Disk, File, FileKind, OpenOptions};
+use ottla_format::wal::found::{FoundGroup, WalFile};
 use ottla_plant::{Plant, planted};
 
 use super::files::parse_file_name;
-use super::group::{GROUP_ALIGNMENT, GroupHeader, HEADER_BYTES, WalSession};
 use crate::error::DiskError;
-
-/// A file of the write-ahead log.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct WalFile {
-    pub(crate) start_lsn: u64,
-    pub(crate) path: PathBuf,
-}
-
-/// A valid group and its place.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FoundGroup {
-    /// Index of the file in the scanned list.
-    pub(crate) file: usize,
-    pub(crate) position: usize,
-    pub(crate) header: GroupHeader,
-}
-
-impl FoundGroup {
-    /// The position after the group in its file.
-    pub(crate) fn end(&self) -> u64 {
-        self.position as u64 + u64::from(self.header.padded_bytes)
-    }
-
-    /// The payload. `file` has the bytes of the group's file.
-    pub(crate) fn payload(&self, file: &Bytes) -> Bytes {
-        file.slice(self.place())
-    }
-
-    /// The place of the payload in the file.
-    fn place(&self) -> Range<usize> {
-        let start = self.position + HEADER_BYTES;
-        start..start + self.header.payload_bytes as usize
-    }
-}
 
 /// The files of the write-ahead log in a folder, oldest first. Empty if the folder does not exist.
 pub(crate) fn files<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<WalFile>, DiskError> {
@@ -108,30 +73,6 @@ pub(crate) fn read_payloads<D: Disk>(
         .into_iter()
         .map(|place| bytes.slice(place.start - start..place.end - start))
         .collect())
-}
-
-/// The valid groups in a file that begin at or after position `from_lsn`. Each begins at or after the end of the
-/// previous one.
-pub(crate) fn groups(
-    session: &WalSession,
-    bytes: &[u8],
-    file: usize,
-    from_lsn: u64,
-) -> Vec<FoundGroup> {
-    let mut found = Vec::new();
-    let (mut position, mut least) = (0, from_lsn);
-    while position + HEADER_BYTES <= bytes.len() {
-        match GroupHeader::parse(session, &bytes[position..]) {
-            Some(header) if header.start_lsn >= least => {
-                found.push(FoundGroup { file, position, header });
-                least = header.end_lsn();
-                position += header.padded_bytes as usize;
-            }
-            // This group is torn, or from an earlier session, or was never written. A valid one may follow.
-            _ => position += GROUP_ALIGNMENT,
-        }
-    }
-    found
 }
 
 /// One read takes the groups that begin within this many bytes. The allocator reuses memory of that size.

@@ -5,9 +5,8 @@ use ottla_protocol::Uuid;
 use proptest::prelude::*;
 
 use super::checksum::Checksum;
-use super::epoch::EpochFile;
 use super::group::{GroupHeader, HEADER_BYTES, WalSession};
-use super::{EntryHead, EntryKind, WalEntry, entries, groups};
+use super::{EntryHead, EntryKind, EpochFile, WalEntry, entries, groups};
 
 const SESSION: WalSession = WalSession { directory: Uuid([5; 16]), epoch: 9 };
 

@@ -19,6 +19,7 @@ mod compacted;
 mod exported;
 mod followers;
 mod killed;
+mod manifest;
 mod mixed;
 mod put_back;
 mod seeded;
@@ -104,6 +105,13 @@ impl Node {
 
 fn segment(base_offset: i64) -> PathBuf {
     format!("/a/t-0/{base_offset:020}.log").into()
+}
+
+/// The lines of the manifest of `/a` that begin with `key`.
+fn noted_in_manifest(disk: &SimDisk, key: &str) -> Vec<String> {
+    let bytes = disk.read_file(Path::new("/a/ottla.manifest"), 1 << 20).unwrap();
+    let text = String::from_utf8(bytes).unwrap();
+    text.lines().filter(|line| line.starts_with(key)).map(str::to_owned).collect()
 }
 
 fn copy_folder(from: (&SimDisk, &str), to: (&SimDisk, &str)) {

@@ -47,7 +47,8 @@ pub(super) fn check(config: &BrokerConfig) -> Exit {
 
 /// Shows a bar while it reads, if a person looks on.
 fn read_checksums(root: &Path) -> Result<Vec<DamagedBytes>, String> {
-    let (is_watched, mut shown) = (std::io::stderr().is_terminal(), None);
+    let is_watched = std::io::stderr().is_terminal();
+    let mut shown = None;
     // A closed terminal must not end the check.
     let show = |line: &str| drop(write!(std::io::stderr(), "\r\x1b[K{line}"));
     let damage = verify(&OsDisk, root, |done, total| {
@@ -97,6 +98,9 @@ fn describe(found: &Inventory) -> String {
     for log in &found.aside {
         let _ = writeln!(text, "  aside: {log}");
     }
+    for repair in found.repairs.iter().filter(|repair| !repair.is_routine()) {
+        let _ = writeln!(text, "  a start {repair}");
+    }
     text
 }
 
@@ -105,7 +109,8 @@ pub(super) fn accept(config: &BrokerConfig, topic: Option<&str>) -> Result<(), S
     let mut text = String::new();
     for root in super::directories(config) {
         for loss in inspect::accept(&OsDisk, root, topic).map_err(|error| error.to_string())? {
-            let (from, last) = (loss.offsets.start, loss.offsets.end - 1);
+            let from = loss.offsets.start;
+            let last = loss.offsets.end - 1;
             let _ =
                 writeln!(text, "Accepted the loss of the offsets {from} to {last} of {}.", loss.id);
         }

@@ -9,8 +9,8 @@ use ottla_config::{BrokerConfig, VoterAddress};
 use ottla_env::os::OsEnv;
 use ottla_env::{Disk, Env};
 use ottla_log::data_dir::{random_id, read_identity, write_identity};
-use ottla_log::kafka_dir::ROSTER;
 use ottla_log::kafka_dir::meta_properties::MetaProperties;
+use ottla_log::kafka_dir::{MANIFEST, ROSTER};
 use ottla_protocol::Uuid;
 use ottla_tools::output;
 
@@ -106,8 +106,13 @@ fn has_lost_metadata(env: &OsEnv, config: &BrokerConfig, empty: &[&Path]) -> Res
         return Ok(false);
     }
     for path in super::directories(config) {
-        let (roster, name) = (path.join(ROSTER), path.display());
-        if env.disk().try_exists(&roster).map_err(|error| format!("cannot read {name}: {error}"))? {
+        let name = path.display();
+        let has = |file| {
+            env.disk()
+                .try_exists(&path.join(file))
+                .map_err(|error| format!("cannot read {name}: {error}"))
+        };
+        if has(MANIFEST)? || has(ROSTER)? {
             output::complain(&format!(
                 "This node has run, as {name} shows. Its metadata directory gets no first voters and no first \
                  records: the node copies them from the other controllers."
@@ -131,7 +136,8 @@ fn unformatted<'a>(
             "{asked:?} is not a cluster id; `ottla storage random-uuid` makes one"
         ));
     }
-    let (mut on_disk, mut empty) = (None, Vec::new());
+    let mut on_disk = None;
+    let mut empty = Vec::new();
     for path in super::directories(config) {
         let name = path.display();
         let Some(found) = read_identity(env.disk(), path).map_err(|error| error.to_string())?

@@ -138,7 +138,7 @@ fn a_single_node_starts_again_after_it_has_lost_its_metadata() {
 #[test]
 fn a_replica_on_a_missing_disk_stays_offline_in_a_new_epoch() {
     let folder = two_disks();
-    shell(&folder, "rm a/ottla.node b/ottla.node; mv b disk");
+    shell(&folder, "rm a/ottla.manifest b/ottla.manifest; mv b disk");
     let node = Node::start(&mut server(&folder, "a,b", &["--set", "ottla.flush=none"]));
     let health = run(&folder, &node, &["cluster", "health"]).out;
     assert!(health.contains("replicas are in a missing directory"), "{health}");

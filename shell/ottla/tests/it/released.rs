@@ -191,6 +191,8 @@ fn a_move_by_hand_that_a_release_left_unfinished_keeps_its_log_start() {
         let node = OpenedNode { folder: &folder, node: Node::start(&mut server) };
         assert_eq!(node.run(&["consume", "t", "--exit"]), "kept\nkept\n");
         assert!(!folder.path().join("data/ottla.arrivals").exists());
+        let manifest = std::fs::read_to_string(folder.path().join("data/ottla.manifest")).unwrap();
+        assert!(!manifest.contains("arrival="), "{manifest}");
     }
 }
 

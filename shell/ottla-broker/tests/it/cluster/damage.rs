@@ -262,7 +262,7 @@ impl<'a> Trial<'a> {
                 disk.replace_file(&struck.path, lines.replace(", ", "\n").as_bytes()).unwrap();
                 "the lines of the message"
             }
-            DamagedFile::Named("ottla.node" | "ottla.run") => "without the file",
+            DamagedFile::Named("ottla.manifest" | "ottla.run") => "without the file",
             _ if self.nodes.len() > 1 => {
                 disk.remove_dir_all(root).unwrap();
                 self.start(at, &[("ottla.log.dirs.lost", "*")]).await.unwrap();

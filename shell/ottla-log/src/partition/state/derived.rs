@@ -6,7 +6,7 @@ use ottla_protocol::records::BatchHeader;
 
 use crate::epochs::{EpochCache, EpochEntry};
 use crate::index::{AbortedTransaction, TxnIndex};
-use crate::lazy::{Empty, Lazy};
+use crate::lazy::Lazy;
 use crate::producers::{EndMarker, KnownProducers, Producers};
 
 /// Each is a function of the batches that went through [`DerivedState::apply`].
@@ -21,14 +21,6 @@ pub(crate) struct DerivedState {
 /// Number of checkpoints whose producers are kept. A truncation removes what was written in the last moments before a
 /// leader died, and the newest checkpoint may have some of that.
 const EARLIER_MAX: usize = 2;
-
-impl Empty for Producers {
-    const EMPTY: &'static Producers = &Producers::new();
-}
-
-impl Empty for TxnIndex {
-    const EMPTY: &'static TxnIndex = &TxnIndex::new();
-}
 
 impl DerivedState {
     /// The state of a log without batches.

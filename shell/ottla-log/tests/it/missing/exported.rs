@@ -95,7 +95,7 @@ fn a_folder_from_a_directory_that_cannot_be_read_waits_for_it() {
 
 #[test]
 fn a_file_that_cannot_be_read_costs_only_its_directory() {
-    for file in ["/b/ottla.losses", "/b/log-start-offset-checkpoint", "/b/ottla.exported"] {
+    for file in ["/b/ottla.manifest", "/b/log-start-offset-checkpoint", "/b/ottla.exported"] {
         let disk = unused();
         disk.plan(DiskFault::new(Errno::InputOutput).at(file).times(u64::MAX));
         assert_eq!(served(&disk, &[]).unwrap(), kept(), "{file}");
@@ -125,7 +125,7 @@ fn a_move_out_of_the_only_exported_directory_is_refused() {
     let disk = exported();
     move_by_hand(&disk);
     let node = adopt(&disk);
-    node.disk.plan(DiskFault::new(Errno::InputOutput).at("/a/ottla.handover"));
+    node.disk.plan(DiskFault::new(Errno::InputOutput).at("/a/ottla.manifest"));
     let disk = node.stop(Stop::InOrder);
     disk.rename(Path::new("/b/t-0"), Path::new("/a/t-0")).unwrap();
     assert!(refusal(&disk).contains("Move it back"));

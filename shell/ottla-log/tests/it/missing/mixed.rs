@@ -323,7 +323,7 @@ fn a_move_by_hand_ends_once_the_old_directory_can_be_read() {
     let node = Node::start(&disk);
     assert!(node.dirs.has_offline_dirs());
     let node = Node::start(&node.stop(Stop::InOrder));
-    assert!(!node.disk.try_exists(Path::new("/a/ottla.arrivals")).unwrap());
+    assert!(noted_in_manifest(&node.disk, "arrival=").is_empty());
     assert_eq!((numbers(&node.log()), node.lost()), (all_but(12, &[]), vec![]));
 }
 
@@ -407,7 +407,7 @@ fn a_new_replica_sets_the_copy_of_a_lost_one_aside() {
         let [a, b] = <[_; 2]>::try_from(options()).unwrap();
         let c = DataDirOptions { path: "/c".into(), ..b.clone() };
         for root in ["/a", "/b"] {
-            disk.remove_file(&Path::new(root).join("ottla.node")).unwrap();
+            disk.remove_file(&Path::new(root).join("ottla.manifest")).unwrap();
         }
         disk.lose_folder(Path::new("/a"));
         let (sim, options) = (Sim::new(1), [&[b, c][..count], &[a]].concat());

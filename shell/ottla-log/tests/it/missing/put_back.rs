@@ -185,7 +185,9 @@ fn accepting_one_loss_does_not_hide_a_file_that_is_back() {
 fn accepting_a_new_loss_notes_its_segment() {
     let noted = |disk: &SimDisk| {
         let disk = Node::start(disk).stop(Stop::InOrder);
-        disk.read_file(Path::new("/a/ottla.absent"), 1 << 20).unwrap()
+        let absent = noted_in_manifest(&disk, "absent=");
+        assert_eq!(absent.len(), 1);
+        absent
     };
     for topic in [None, Some("other")] {
         let disk = with_gap();
@@ -275,7 +277,7 @@ fn a_deletion_of_missing_records_outlasts_a_kill_and_a_failed_write() {
         let bytes = disk.read_file(&segment(0), 1 << 20).unwrap();
         disk.remove_file(&segment(0)).unwrap();
         let node = Node::start(&disk);
-        node.disk.plan(DiskFault::new(Errno::InputOutput).at("ottla.losses").times(u64::MAX));
+        node.disk.plan(DiskFault::new(Errno::InputOutput).at("ottla.manifest").times(u64::MAX));
         delete_before(&node, deleted_to.into());
         let disk = node.stop(stop);
         disk.clear_faults();
@@ -505,5 +507,5 @@ fn a_cleaned_segment_that_is_back_leaves_no_gap() {
     }
     let node = Node::start(&node.stop(Stop::InOrder));
     assert_eq!((numbers(&node.log()), node.lost()), (before, vec![]));
-    assert_eq!(node.disk.read_file_if_any(Path::new("/a/ottla.absent"), 1 << 20).unwrap(), None);
+    assert_eq!(noted_in_manifest(&node.disk, "absent="), [""; 0]);
 }

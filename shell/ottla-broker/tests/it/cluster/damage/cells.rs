@@ -61,7 +61,7 @@ pub(super) struct Struck {
     pub(super) offsets: BTreeSet<i64>,
 }
 
-const FILES: [DamagedFile; 16] = [
+const FILES: [DamagedFile; 15] = [
     DamagedFile::SealedSegment,
     DamagedFile::ActiveSegment,
     DamagedFile::OffsetIndex,
@@ -72,9 +72,8 @@ const FILES: [DamagedFile; 16] = [
     DamagedFile::Named("ottla.checkpoint"),
     DamagedFile::Named("ottla.checkpoint.copy"),
     DamagedFile::Named("wal/epoch"),
-    DamagedFile::Named("ottla.node"),
+    DamagedFile::Named("ottla.manifest"),
     DamagedFile::Named("ottla.run"),
-    DamagedFile::Named("ottla.scrub"),
     DamagedFile::Named("meta.properties"),
     DamagedFile::Named("t-0/partition.metadata"),
     DamagedFile::Named("__cluster_metadata-0/quorum-state"),

@@ -9,6 +9,9 @@ use super::*;
 pub(super) struct History {
     pub(super) is_synced: bool,
     pub(super) is_exported: bool,
+    pub(super) is_compacted: bool,
+    /// The directory knows all its records. Kafka's files do not, and without a flush no entry names the newest ones.
+    pub(super) is_judged: bool,
     pub(super) stored_bytes_min: usize,
     /// The disk after the last stop.
     pub(super) disk: SimDisk,
@@ -23,6 +26,8 @@ impl History {
         let mut history = History {
             is_synced: random.below(6) > 0,
             is_exported: false,
+            is_compacted: false,
+            is_judged: false,
             stored_bytes_min: [1, 400, usize::MAX][random.below(3) as usize],
             disk: SimDisk::new(1),
             backup: SimDisk::new(1),
@@ -58,6 +63,8 @@ impl History {
             history.disk = put_back::adopt(&history.disk).stop(Stop::InOrder);
             history.is_exported = true;
         }
+        history.is_compacted = writer.is_compacted;
+        history.is_judged = history.is_synced && !history.is_exported;
         history
     }
 }

@@ -1,0 +1,126 @@
+//! Completes the producers that a truncation has rebuilt from a log.
+//!
+//! The log may lack batches: retention, DeleteRecords and the cleaner remove some, and others may be damaged. The state
+//! from before the truncation has seen all of them, so it decides wherever it says something about the remaining part.
+
+use super::{BATCHES_REMEMBERED, ProducerState, Producers};
+
+/// The end of a truncated log, and what else is known about it.
+pub struct RollbackFacts<'a> {
+    /// The producers before the truncation.
+    pub before: &'a Producers,
+    /// The log ends here.
+    pub end: i64,
+    /// Producer id and first offset of the aborted transactions that lose their marker, but not all their records.
+    pub reopened: &'a [(i64, i64)],
+    /// The rebuilt state has seen every batch below `end`.
+    pub is_whole: bool,
+}
+
+impl Producers {
+    /// Adds to a rebuilt state what the log cannot tell.
+    pub fn complete_rollback(&mut self, facts: &RollbackFacts<'_>) {
+        let before = facts.before;
+        let end = facts.end;
+        // The others have expired.
+        self.states.retain(|id, state| {
+            before.states.contains_key(id) || state.transaction_start.is_some()
+        });
+        self.keep_older(before, end);
+        if !facts.is_whole {
+            self.keep_fences(before);
+        }
+        let open = before.ongoing.range(..end).map(|(first, id)| (*id, *first));
+        for (id, first) in open.chain(facts.reopened.iter().copied()) {
+            let state = self.states.entry(id).or_insert_with(ProducerState::unknown);
+            if let Some(later) = state.transaction_start.replace(first) {
+                self.ongoing.remove(&later);
+            }
+            self.ongoing.insert(first, id);
+        }
+        let ended = before.unreplicated.iter().filter(|(_, last)| **last < end);
+        for (first, last) in ended {
+            self.unreplicated.retain(|_, known| known != last);
+            self.unreplicated.insert(*first, *last);
+        }
+    }
+
+    /// Passes batches that cannot be read. They may have ended any transaction, so only those stay open that are still
+    /// undecided in `before`.
+    pub fn pass_hole(&mut self, before: &Producers) {
+        let is_undecided = |first: &i64| {
+            before.ongoing.contains_key(first) || before.unreplicated.contains_key(first)
+        };
+        self.close_where(|_, first| !is_undecided(&first));
+    }
+
+    /// Forgets the open transactions for whose producer id and first offset `has_ended` returns true.
+    pub fn close_where(&mut self, has_ended: impl Fn(i64, i64) -> bool) {
+        self.ongoing.retain(|first, id| !has_ended(*id, *first));
+        for (id, state) in &mut self.states {
+            state.transaction_start.take_if(|first| has_ended(*id, *first));
+        }
+    }
+
+    /// Takes over those open transactions of `read` for whose producer id and first offset `is_wanted` returns true.
+    pub fn reopen(&mut self, read: &Producers, is_wanted: impl Fn(i64, i64) -> bool) {
+        for (&first, &id) in read.ongoing.iter().filter(|(first, id)| is_wanted(**id, **first)) {
+            let state = self.states.entry(id).or_insert_with(|| read.states[&id].clone());
+            let known = state.transaction_start.unwrap_or(first);
+            state.transaction_start = Some(known.min(first));
+            self.ongoing.remove(&known);
+            self.ongoing.insert(known.min(first), id);
+        }
+    }
+
+    /// Takes over the later batches that `read` has at offsets that `is_unseen` names, so that their retries are recognized.
+    pub fn catch_up(&mut self, read: &Producers, is_unseen: impl Fn(i64) -> bool) {
+        for (id, found) in &read.states {
+            for batch in found.batches.iter().filter(|batch| is_unseen(batch.last_offset)) {
+                let state = self.states.entry(*id).or_insert_with(ProducerState::unknown);
+                let is_later =
+                    state.batches.back().is_none_or(|last| last.last_offset < batch.last_offset);
+                if is_later && state.epoch <= found.epoch {
+                    state.update_epoch(found.epoch);
+                    state.last_timestamp = state.last_timestamp.max(batch.timestamp);
+                    state.batches.push_back(*batch);
+                    state.batches.drain(..state.batches.len().saturating_sub(BATCHES_REMEMBERED));
+                }
+            }
+        }
+    }
+
+    /// Copies the batches below `end` from `before`. Their retries must be recognized, also if the log has lost them.
+    pub(super) fn keep_older(&mut self, before: &Producers, end: i64) {
+        for (id, known) in &before.states {
+            let kept = || known.batches.iter().filter(|batch| batch.last_offset < end);
+            let (Some(first), Some(last)) = (kept().next(), kept().next_back()) else { continue };
+            let has_all = known.batches.back() == Some(last);
+            let last_timestamp = if has_all { known.last_timestamp } else { last.timestamp };
+            let state = self
+                .states
+                .entry(*id)
+                .or_insert_with(|| ProducerState { last_timestamp, ..ProducerState::unknown() });
+            state.update_epoch(known.epoch);
+            state.batches.retain(|batch| batch.last_offset < first.first_offset());
+            state.batches.extend(kept());
+            state.batches.drain(..state.batches.len().saturating_sub(BATCHES_REMEMBERED));
+        }
+    }
+
+    /// Copies the epochs that markers have set, if the log has no marker to tell them. The marker may be one that the
+    /// truncation removes. That does no harm: its coordinator has fenced the older epochs in any case.
+    fn keep_fences(&mut self, before: &Producers) {
+        for (id, known) in before.states.iter().filter(|(_, known)| known.coordinator_epoch >= 0) {
+            match self.states.get_mut(id) {
+                Some(state) if state.coordinator_epoch < 0 => {
+                    state.coordinator_epoch = known.coordinator_epoch;
+                }
+                Some(_) => {}
+                None if known.batches.is_empty() => drop(self.states.insert(*id, known.clone())),
+                // A producer without an entry may go on with any sequence number, and this one's is not known.
+                None => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! Walks through a segment, checks each batch, and goes on behind damage. Pure.
+//!
+//! A batch's CRC omits its offset, length, leader epoch and magic. Its neighbours and the log's epochs vouch for these.
+
+use std::io;
+use std::ops::Range;
+
+use bytes::Bytes;
+use crc_fast::{CrcAlgorithm, Digest};
+use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchHeader};
+
+use super::read::CHECKSUM_FROM;
+use crate::epochs::EpochEntry;
+use crate::index::ReadAt;
+
+/// The next part of a segment.
+#[derive(Debug)]
+pub enum SegmentPart {
+    Whole(BatchHeader, Bytes),
+    Damaged(DamagedPart),
+}
+
+/// The bytes between two whole batches.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DamagedPart {
+    pub bytes: Range<u64>,
+    /// The offsets between these batches. A compacted log may have had only some of them.
+    pub offsets: Range<i64>,
+    /// The right bytes, if they are one batch that is damaged only in the fields outside its CRC.
+    pub mended: Option<(BatchHeader, Bytes)>,
+}
+
+/// A walk whose memory is one read, or one whole batch.
+#[derive(Debug)]
+pub struct CheckedWalk {
+    position: u64,
+    /// The offsets that the remaining batches may have.
+    offsets: Range<i64>,
+    /// The log's leader epochs. They say nothing of batches before the first.
+    epochs: Vec<EpochEntry>,
+    previous_epoch: Option<i32>,
+    window: Bytes,
+    window_start: u64,
+    read_bytes: usize,
+}
+
+impl CheckedWalk {
+    /// A walk from `position`, which must be the beginning of a batch.
+    pub fn new(position: u64, offsets: Range<i64>, epochs: Vec<EpochEntry>) -> CheckedWalk {
+        let window = Bytes::new();
+        let read_bytes = READ_BYTES;
+        CheckedWalk {
+            position,
+            offsets,
+            epochs,
+            previous_epoch: None,
+            window,
+            window_start: 0,
+            read_bytes,
+        }
+    }
+
+    /// The same walk with reads of this size.
+    pub fn reading(self, read_bytes: usize) -> CheckedWalk {
+        CheckedWalk { read_bytes, ..self }
+    }
+
+    /// The position of the next part.
+    pub fn position(&self) -> u64 {
+        self.position
+    }
+
+    /// The next part; `None` at the end. Bytes that the source lacks before its size are damage.
+    pub fn next_part(&mut self, source: &impl ReadAt) -> io::Result<Option<SegmentPart>> {
+        if self.position >= source.size() {
+            return Ok(None);
+        }
+        if let Some((header, batch)) = self.next_whole(source)? {
+            return Ok(Some(SegmentPart::Whole(header, batch)));
+        }
+        let (after, end) = self.find_whole(source)?;
+        let bytes = self.position..after;
+        let offsets = self.offsets.start..end;
+        let mended = self.mend(source, &bytes, &offsets)?;
+        (self.position, self.offsets.start) = (after, end);
+        Ok(Some(SegmentPart::Damaged(DamagedPart { bytes, offsets, mended })))
+    }
+
+    /// The next batch. `None` at the end and at damage, where the walk then stays.
+    pub fn next_whole(&mut self, source: &impl ReadAt) -> io::Result<Option<(BatchHeader, Bytes)>> {
+        let at = self.position;
+        let Some(header) = self.ordered_header(source, at)? else { return Ok(None) };
+        let size = header.size_in_bytes();
+        if !self.has_right_epoch(source, at, &header)? {
+            return Ok(None);
+        }
+        // A damaged length must not decide an allocation.
+        let is_large = size > self.read_bytes;
+        if is_large && !self.has_crc(source, at..at + size as u64, header.crc)? {
+            return Ok(None);
+        }
+        let batch = self.bytes_at(source, at, size)?;
+        if batch.len() < size || header.verify_crc(&batch[..size]).is_err() {
+            return Ok(None);
+        }
+        (self.position, self.offsets.start) = (at + size as u64, header.next_offset());
+        self.previous_epoch = Some(header.partition_leader_epoch);
+        Ok(Some((header, batch.slice(..size))))
+    }
+
+    /// The header at `at`, if its batch lies within the segment and between its neighbours.
+    fn ordered_header(&mut self, source: &impl ReadAt, at: u64) -> io::Result<Option<BatchHeader>> {
+        let Some(header) = self.header_at(source, at)? else { return Ok(None) };
+        let after = at + header.size_in_bytes() as u64;
+        if after > source.size() || !self.is_within(&header) {
+            return Ok(None);
+        }
+        if header.base_offset == self.offsets.start {
+            return Ok(Some(header));
+        }
+        // Compaction leaves such holes too, so the next batch is the witness.
+        let next = self.header_at(source, after)?.filter(|next| self.is_within(next));
+        Ok(next.is_none_or(|next| next.base_offset >= header.next_offset()).then_some(header))
+    }
+
+    fn is_within(&self, header: &BatchHeader) -> bool {
+        self.offsets.start <= header.base_offset && header.last_offset() < self.offsets.end
+    }
+
+    /// Damage does not give two neighbours the same wrong epoch. The log may have forgotten theirs.
+    fn has_right_epoch(
+        &mut self,
+        source: &impl ReadAt,
+        at: u64,
+        header: &BatchHeader,
+    ) -> io::Result<bool> {
+        let epoch = header.partition_leader_epoch;
+        if self.other_epoch(header).is_none() || self.previous_epoch == Some(epoch) {
+            return Ok(true);
+        }
+        let next = self.header_at(source, at + header.size_in_bytes() as u64)?;
+        Ok(next.is_some_and(|next| next.partition_leader_epoch == epoch))
+    }
+
+    /// The epoch that the log has for a batch, if the batch has another one.
+    fn other_epoch(&self, header: &BatchHeader) -> Option<i32> {
+        contradicted_epoch(&self.epochs, header)
+    }
+
+    /// The position and first offset of the next whole batch behind the damage, or the ends of the segment.
+    fn find_whole(&mut self, source: &impl ReadAt) -> io::Result<(u64, i64)> {
+        let declared = self
+            .header_at(source, self.position)?
+            .map(|own| self.position + own.size_in_bytes() as u64);
+        if let Some(at) = declared
+            && let Some(offset) = self.whole_at(source, at)?
+        {
+            return Ok((at, offset));
+        }
+        let mut from = self.position + 1;
+        loop {
+            let window = self.bytes_at(source, from, BATCH_HEADER_SIZE)?;
+            if window.len() < BATCH_HEADER_SIZE {
+                return Ok((source.size(), self.offsets.end));
+            }
+            for (at, head) in (from..).zip(window.windows(BATCH_HEADER_SIZE)) {
+                let may_fit = head[MAGIC_AT] == MAGIC
+                    && BatchHeader::parse(head).is_ok_and(|one| self.is_within(&one));
+                if may_fit && let Some(offset) = self.whole_at(source, at)? {
+                    return Ok((at, offset));
+                }
+            }
+            from += (window.len() - BATCH_HEADER_SIZE + 1) as u64;
+        }
+    }
+
+    /// The first offset of a whole batch at `at` that leaves an offset to the damage before it.
+    fn whole_at(&mut self, source: &impl ReadAt, at: u64) -> io::Result<Option<i64>> {
+        let header =
+            self.ordered_header(source, at)?.filter(|one| one.base_offset > self.offsets.start);
+        let Some(header) = header else { return Ok(None) };
+        let is_whole = self.has_crc(source, at..at + header.size_in_bytes() as u64, header.crc)?;
+        Ok(is_whole.then_some(header.base_offset))
+    }
+
+    /// The CRC proves that these bytes are one batch. Its place then gives the other fields.
+    fn mend(
+        &mut self,
+        source: &impl ReadAt,
+        bytes: &Range<u64>,
+        offsets: &Range<i64>,
+    ) -> io::Result<Option<(BatchHeader, Bytes)>> {
+        let size = (bytes.end - bytes.start) as usize;
+        let head = self.bytes_at(source, bytes.start, BATCH_HEADER_SIZE)?;
+        let (Some(head), true) =
+            (head.first_chunk::<BATCH_HEADER_SIZE>(), size <= MENDED_BYTES_MAX)
+        else {
+            return Ok(None);
+        };
+        let mut head = *head;
+        head[LENGTH_AT..LENGTH_AT + 4]
+            .copy_from_slice(&(size as i32 - LENGTH_AT as i32 - 4).to_be_bytes());
+        head[MAGIC_AT] = MAGIC;
+        let Ok(mut header) = BatchHeader::parse(&head) else { return Ok(None) };
+        if !self.has_crc(source, bytes.clone(), header.crc)? {
+            return Ok(None);
+        }
+        if offsets.end - offsets.start == i64::from(header.last_offset_delta) + 1 {
+            header.base_offset = offsets.start;
+        }
+        if header.base_offset < offsets.start || header.next_offset() > offsets.end {
+            return Ok(None);
+        }
+        header.partition_leader_epoch =
+            self.other_epoch(&header).unwrap_or(header.partition_leader_epoch);
+        let old = self.bytes_at(source, bytes.start, size)?;
+        let Some(records) = old.get(BATCH_HEADER_SIZE..size) else { return Ok(None) };
+        let new = [&header.to_bytes(), records].concat();
+        // Unchanged bytes would be found again. Only the offsets of two neighbours contradict each other then.
+        Ok((new != old[..size] && header.verify_crc(&new).is_ok()).then(|| (header, new.into())))
+    }
+
+    fn has_crc(&mut self, source: &impl ReadAt, batch: Range<u64>, crc: u32) -> io::Result<bool> {
+        let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
+        let mut at = batch.start + CHECKSUM_FROM;
+        while at < batch.end {
+            let bytes = self.bytes_at(source, at, 1)?;
+            let count = bytes.len().min((batch.end - at) as usize);
+            if count == 0 {
+                return Ok(false);
+            }
+            digest.update(&bytes[..count]);
+            at += count as u64;
+        }
+        Ok(digest.finalize() as u32 == crc)
+    }
+
+    fn header_at(&mut self, source: &impl ReadAt, at: u64) -> io::Result<Option<BatchHeader>> {
+        Ok(BatchHeader::parse(&self.bytes_at(source, at, BATCH_HEADER_SIZE)?).ok())
+    }
+
+    /// The bytes from `at` on: at least `least`, unless the source ends before.
+    fn bytes_at(&mut self, source: &impl ReadAt, at: u64, least: usize) -> io::Result<Bytes> {
+        let left = usize::try_from(source.size().saturating_sub(at)).unwrap_or(usize::MAX);
+        let window_end = self.window_start + self.window.len() as u64;
+        if left == 0 {
+            return Ok(Bytes::new());
+        }
+        if at < self.window_start || at + least.min(left) as u64 > window_end {
+            let mut buffer = vec![0; least.max(self.read_bytes).min(left)];
+            let mut filled = 0;
+            while filled < buffer.len() {
+                match source.read_at(&mut buffer[filled..], at + filled as u64) {
+                    Ok(0) => break,
+                    Ok(count) => filled += count,
+                    Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            buffer.truncate(filled);
+            (self.window, self.window_start) = (buffer.into(), at);
+        }
+        Ok(self.window.slice((at - self.window_start) as usize..))
+    }
+}
+
+/// The epoch that `epochs` have for a batch, if the batch has another one. Old formats and fillers of gaps have none.
+pub fn contradicted_epoch(epochs: &[EpochEntry], header: &BatchHeader) -> Option<i32> {
+    let own = header.partition_leader_epoch;
+    let begun = epochs.partition_point(|entry| entry.start_offset <= header.base_offset);
+    let known = epochs[..begun].last()?.epoch;
+    (known != own && own != -1 && header.records_count > 0).then_some(known)
+}
+
+const READ_BYTES: usize = 256 << 10;
+const MENDED_BYTES_MAX: usize = 128 << 20;
+const LENGTH_AT: usize = 8;
+const MAGIC_AT: usize = 16;
+const MAGIC: u8 = 2;
+
+#[cfg(test)]
+mod tests;

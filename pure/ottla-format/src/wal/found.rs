@@ -1,0 +1,69 @@
+//! The files and the valid groups of a write-ahead log, as a start finds them.
+
+use std::ops::Range;
+use std::path::PathBuf;
+
+use bytes::Bytes;
+
+use super::group::{GROUP_ALIGNMENT, GroupHeader, HEADER_BYTES, WalSession};
+
+/// An empty file that names the newest file of a session.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NewestNote {
+    pub epoch: u64,
+    pub start_lsn: u64,
+    pub path: PathBuf,
+}
+
+/// A file of the write-ahead log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WalFile {
+    pub start_lsn: u64,
+    pub path: PathBuf,
+}
+
+/// A valid group and its place.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FoundGroup {
+    /// Index of the file in the scanned list.
+    pub file: usize,
+    pub position: usize,
+    pub header: GroupHeader,
+}
+
+impl FoundGroup {
+    /// The position after the group in its file.
+    pub fn end(&self) -> u64 {
+        self.position as u64 + u64::from(self.header.padded_bytes)
+    }
+
+    /// The payload. `file` has the bytes of the group's file.
+    pub fn payload(&self, file: &Bytes) -> Bytes {
+        file.slice(self.place())
+    }
+
+    /// The place of the payload in the file.
+    pub fn place(&self) -> Range<usize> {
+        let start = self.position + HEADER_BYTES;
+        start..start + self.header.payload_bytes as usize
+    }
+}
+
+/// The valid groups in a file that begin at or after position `from_lsn`. Each begins at or after the end of the
+/// previous one.
+pub fn groups(session: &WalSession, bytes: &[u8], file: usize, from_lsn: u64) -> Vec<FoundGroup> {
+    let mut found = Vec::new();
+    let (mut position, mut least) = (0, from_lsn);
+    while position + HEADER_BYTES <= bytes.len() {
+        match GroupHeader::parse(session, &bytes[position..]) {
+            Some(header) if header.start_lsn >= least => {
+                found.push(FoundGroup { file, position, header });
+                least = header.end_lsn();
+                position += header.padded_bytes as usize;
+            }
+            // This group is torn, or from an earlier session, or was never written. A valid one may follow.
+            _ => position += GROUP_ALIGNMENT,
+        }
+    }
+    found
+}

@@ -1,0 +1,108 @@
+//! Logs that are set aside: nobody reads them, and nothing proves that they may be removed (ADR 25).
+//!
+//! Each is a folder `<topic>-<partition>.<32 hexadecimal digits>-stray` with segments and a note. Apache Kafka skips such
+//! folders. The rename to this name is the one step that sets a log aside.
+
+mod note;
+
+use std::fmt;
+use std::ops::Range;
+use std::path::PathBuf;
+
+use ottla_protocol::Uuid;
+
+pub use note::{AsideNote, KeptSegment, NOTE};
+
+/// A log that is set aside.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AsideLog {
+    pub topic: String,
+    pub partition: i32,
+    /// Zero if the folder does not say.
+    pub topic_id: Uuid,
+    /// Its folder.
+    pub path: PathBuf,
+    pub reason: AsideReason,
+    /// Wall clock time at which it was set aside.
+    pub since_ms: i64,
+    /// Size of its segments.
+    pub bytes: u64,
+    /// For a folder that the node did not write, the end is the base offset of the last segment.
+    pub offsets: Range<i64>,
+}
+
+/// Why a log is set aside.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AsideReason {
+    /// The current metadata does not know the topic's id.
+    NotInMetadata,
+    /// The metadata has no replica of the partition on this node.
+    NotAssigned,
+    /// A topic with another id has this name.
+    NameTaken,
+    /// The partition exists in two directories.
+    Duplicate,
+    /// A follower has cut off these committed records.
+    Truncated,
+    /// The folder belongs to no log of the directory, and taking it in is not safe.
+    UnknownFolder,
+    /// The log's folder had these records behind the log's end, or where no segment fits.
+    UnknownSegments,
+    /// A copy of a damaged segment. The log has kept its whole batches.
+    Damaged,
+    /// Apache Kafka or a person gave the folder its name. The node never removes it.
+    Unexplained,
+}
+
+impl AsideReason {
+    const ALL: [AsideReason; 9] = [
+        Self::NotInMetadata,
+        Self::NotAssigned,
+        Self::NameTaken,
+        Self::Duplicate,
+        Self::Truncated,
+        Self::UnknownFolder,
+        Self::UnknownSegments,
+        Self::Damaged,
+        Self::Unexplained,
+    ];
+
+    /// The name in the folder's note.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::NotInMetadata => "not_in_metadata",
+            Self::NotAssigned => "not_assigned",
+            Self::NameTaken => "name_taken",
+            Self::Duplicate => "duplicate",
+            Self::Truncated => "truncated",
+            Self::UnknownFolder => "unknown_folder",
+            Self::UnknownSegments => "unknown_segments",
+            Self::Damaged => "damaged",
+            Self::Unexplained => "unexplained",
+        }
+    }
+}
+
+impl fmt::Display for AsideReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NotInMetadata => "the cluster's metadata does not know its topic",
+            Self::NotAssigned => "the cluster's metadata has no such replica on this node",
+            Self::NameTaken => "another topic has its name",
+            Self::Duplicate => "the partition also exists in another directory",
+            Self::Truncated => "the replica cut off these committed records to follow its leader",
+            Self::UnknownFolder => "its folder belongs to no log of the directory",
+            Self::UnknownSegments => "the log's folder had segments that do not fit into the log",
+            Self::Damaged => "the segment is damaged, and the log goes on with its whole batches",
+            Self::Unexplained => "Apache Kafka or a person marked it as stray",
+        })
+    }
+}
+
+impl fmt::Display for AsideLog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let AsideLog { topic, partition, bytes, reason, .. } = self;
+        let path = self.path.display();
+        write!(f, "{bytes} bytes of {topic}-{partition} are set aside in {path}: {reason}")
+    }
+}

@@ -1,0 +1,98 @@
+//! The note in the folder of a set-aside log: lines of `key=value`, for people and for the next start.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::path::Path;
+
+use ottla_protocol::records::crc32c;
+
+use super::{AsideLog, AsideReason};
+use crate::owner::LogIdentity;
+
+/// Name of the file.
+pub const NOTE: &str = "ottla.aside";
+/// Begins the last line.
+const CRC_KEY: &str = "crc32c=";
+
+/// The content of the file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AsideNote {
+    pub log: AsideLog,
+    /// The log that has ended with this folder. A checkpoint or the write-ahead log may still have it.
+    pub ended: Option<LogIdentity>,
+    /// Set until the folder has only these segments, under their final names.
+    pub unfinished: Option<Vec<KeptSegment>>,
+}
+
+/// A segment of a log at the time when it was set aside.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeptSegment {
+    pub base_offset: i64,
+    pub size: u64,
+    /// The name that its file may still have.
+    pub file: String,
+}
+
+impl AsideNote {
+    pub fn text(&self) -> String {
+        let AsideLog { topic, partition, topic_id, reason, since_ms, bytes, offsets, .. } =
+            &self.log;
+        let mut text = format!(
+            "# Ottla has set this log aside: {reason}.\nversion=1\ntopic={topic}\npartition={partition}\n\
+             topic.id={topic_id}\nreason={}\nsince.ms={since_ms}\nbytes={bytes}\nstart.offset={}\nend.offset={}\n",
+            reason.name(),
+            offsets.start,
+            offsets.end
+        );
+        // Writing to a string cannot fail.
+        if let Some(ended) = self.ended {
+            let _ = writeln!(text, "log={ended}");
+        }
+        if let Some(segments) = &self.unfinished {
+            let each =
+                segments.iter().map(|one| format!("{}:{}:{}", one.base_offset, one.size, one.file));
+            let _ = writeln!(text, "unfinished={}", each.collect::<Vec<_>>().join(" "));
+        }
+        let crc = crc32c(text.as_bytes());
+        format!("{text}{CRC_KEY}{crc:08x}\n")
+    }
+
+    /// `None` if the text is not a whole note, or was changed. Notes of earlier releases have no checksum.
+    pub fn parse(text: &str, folder: &Path) -> Option<AsideNote> {
+        if let Some((before, crc)) = text.rsplit_once(CRC_KEY)
+            && crc.trim_end() != format!("{:08x}", crc32c(before.as_bytes()))
+        {
+            return None;
+        }
+        let values: BTreeMap<&str, &str> =
+            text.lines().filter_map(|line| line.split_once('=')).collect();
+        let value = |key: &str| values.get(key).copied();
+        let number = |key: &str| value(key)?.parse::<i64>().ok();
+        let reason = value("reason").filter(|_| number("version") == Some(1))?;
+        let log = AsideLog {
+            topic: value("topic")?.to_owned(),
+            partition: value("partition")?.parse().ok()?,
+            topic_id: value("topic.id")?.parse().ok()?,
+            path: folder.to_path_buf(),
+            reason: AsideReason::ALL.into_iter().find(|known| known.name() == reason)?,
+            since_ms: number("since.ms")?,
+            bytes: value("bytes")?.parse().ok()?,
+            offsets: number("start.offset")?..number("end.offset")?,
+        };
+        let unfinished = match value("unfinished") {
+            Some(list) => Some(list.split_whitespace().map(segment).collect::<Option<_>>()?),
+            None => None,
+        };
+        Some(AsideNote { log, ended: value("log").and_then(LogIdentity::parse), unfinished })
+    }
+}
+
+fn segment(text: &str) -> Option<KeptSegment> {
+    let (base_offset, rest) = text.split_once(':')?;
+    let (size, file) = rest.split_once(':').filter(|(_, file)| !file.contains('/'))?;
+    Some(KeptSegment {
+        base_offset: base_offset.parse().ok()?,
+        size: size.parse().ok()?,
+        file: file.to_owned(),
+    })
+}

@@ -1,0 +1,31 @@
+//! The reasons for which a start gets no plan.
+
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use ottla_format::error::DiskError;
+
+/// `ottla-log` gives each variant its text, as an `OpenError` of the same name.
+#[derive(Debug)]
+pub enum PlanFailure {
+    /// The operator must change something, and `what` says how.
+    Foreign { path: PathBuf, what: String },
+    /// Only a loss of acknowledged records explains the files.
+    Corrupt { path: PathBuf, what: String },
+    /// The metadata log of the directory at `path` lacks these offsets. A voter must not forget records.
+    MetadataMissing { path: PathBuf, offsets: Range<i64> },
+    /// A later release wrote the file.
+    Version { path: PathBuf, found: u16 },
+    /// A segment cannot be read.
+    Disk(DiskError),
+}
+
+impl From<DiskError> for PlanFailure {
+    fn from(error: DiskError) -> PlanFailure {
+        PlanFailure::Disk(error)
+    }
+}
+
+pub(crate) fn refusal(path: &Path, what: impl Into<String>) -> PlanFailure {
+    PlanFailure::Foreign { path: path.to_path_buf(), what: what.into() }
+}

@@ -1,0 +1,122 @@
+//! Records that a directory should have and lacks, and arithmetic on ranges of offsets.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Range;
+use std::path::PathBuf;
+
+use ottla_format::id::TopicIdPartition;
+use ottla_protocol::Uuid;
+
+/// Offsets of a partition whose files are missing. The log has a gap there, and serves its other records.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Loss {
+    pub id: TopicIdPartition,
+    /// The data directory.
+    pub path: PathBuf,
+    pub offsets: Range<i64>,
+    /// The operator has accepted the gap. It is neither reported nor fetched anew, but files that come back fill it.
+    pub is_accepted: bool,
+}
+
+/// A gap of a log, as other replicas learn it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogGap {
+    pub offsets: Range<i64>,
+    pub is_accepted: bool,
+}
+
+impl LogGap {
+    /// The offset below which the records of a log were deleted. Missing files may have raised its `log_start` further.
+    pub fn deleted_to(gaps: &[LogGap], log_start: i64) -> i64 {
+        gaps.iter().rev().fold(log_start, |start, gap| match gap.offsets.end >= start {
+            true => start.min(gap.offsets.start),
+            false => start,
+        })
+    }
+
+    /// The first gap of a log that a follower must not pass on its way from `offset`. The follower would not know that it
+    /// lacks those records. A gap below the `log_start` is only a later start.
+    pub fn barrier(gaps: &[LogGap], log_start: i64, offset: i64) -> Option<&LogGap> {
+        gaps.iter().find(|gap| !gap.is_accepted && gap.offsets.end > offset.max(log_start))
+    }
+}
+
+impl Loss {
+    /// Whether the records may still come back.
+    pub fn is_awaited(&self) -> bool {
+        !self.is_accepted
+    }
+
+    /// Tells one gap from all others of a directory, whether it is accepted or not.
+    pub fn key(&self) -> (Uuid, i32, i64, i64) {
+        (self.id.topic_id, self.id.partition, self.offsets.start, self.offsets.end)
+    }
+
+    /// Drops the offsets below `start`, so that files which come back do not revive them. Returns whether any are left.
+    pub fn keep_from(&mut self, start: i64) -> bool {
+        self.offsets.start = self.offsets.start.max(start);
+        start < self.offsets.end
+    }
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let id = &self.id;
+        let path = self.path.display();
+        let from = self.offsets.start;
+        let last = self.offsets.end - 1;
+        write!(f, "{id} lacks the offsets {from} to {last}: their files are missing in {path}; ")?;
+        f.write_str(match self.is_accepted {
+            true => "their loss is accepted",
+            false => "a follower fetches them anew, otherwise put the files back or run `ottla cluster accept-loss`",
+        })
+    }
+}
+
+/// Marks the gaps that lie within an accepted one of `known`.
+pub fn mark_accepted(losses: &mut [Loss], known: &[Loss]) {
+    let mut accepted: BTreeMap<_, Vec<Range<i64>>> = BTreeMap::new();
+    for loss in known.iter().filter(|loss| loss.is_accepted) {
+        accepted.entry(&loss.id).or_default().push(loss.offsets.clone());
+    }
+    for loss in losses {
+        let covers =
+            |range: &Range<i64>| range.start <= loss.offsets.start && loss.offsets.end <= range.end;
+        loss.is_accepted |=
+            accepted.get(&loss.id).is_some_and(|ranges| merged(ranges.clone()).iter().any(covers));
+    }
+}
+
+/// The offsets of the `losses` for which `is_wanted` returns true, as sorted ranges that do not touch.
+pub fn offsets_where(losses: &[Loss], is_wanted: impl Fn(&Loss) -> bool) -> Vec<Range<i64>> {
+    merged(losses.iter().filter(|loss| is_wanted(loss)).map(|loss| loss.offsets.clone()).collect())
+}
+
+/// The same offsets as sorted ranges that do not touch.
+pub fn merged(mut ranges: Vec<Range<i64>>) -> Vec<Range<i64>> {
+    ranges.retain(|range| !range.is_empty());
+    ranges.sort_by_key(|range| range.start);
+    ranges.dedup_by(|next, last| {
+        let touches = next.start <= last.end;
+        if touches {
+            last.end = last.end.max(next.end);
+        }
+        touches
+    });
+    ranges
+}
+
+/// The offsets of `ranges` that `others` lack. Both are sorted.
+pub fn without(ranges: &[Range<i64>], others: &[Range<i64>]) -> Vec<Range<i64>> {
+    let mut rest = Vec::new();
+    for range in ranges {
+        let mut from = range.start;
+        for other in others.iter().filter(|other| other.start < range.end) {
+            rest.push(from..other.start);
+            from = from.max(other.end);
+        }
+        rest.push(from..range.end);
+    }
+    merged(rest)
+}

@@ -1,0 +1,276 @@
+//! The outcomes of transactions whose markers a gap has swallowed.
+//!
+//! Hard rule: **each transaction with records before a gap keeps its outcome, or counts as aborted.** Consumers, followers, copies
+//! and Apache Kafka all learn an outcome from the marker. Without one, the producer's next marker would decide, and aborted
+//! records could be read as committed. So a *stand-in*, a small segment at the last offsets of the gap, gets the markers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::path::Path;
+
+use ottla_format::checkpoint::SegmentRecord;
+use ottla_format::error::DiskError;
+use ottla_format::index::AbortedTransaction;
+use ottla_format::producers::{EndMarker, ProducerState, Producers};
+use ottla_protocol::records::BatchHeader;
+
+use crate::listing::{FolderReader, each_header, is_stand_in};
+
+/// The folder of a log whose segments are gone or back.
+pub struct ChangedFolder<'a> {
+    pub reader: &'a dyn FolderReader,
+    pub path: &'a Path,
+    pub gaps: &'a [Range<i64>],
+    pub known: &'a KnownOutcomes<'a>,
+}
+
+impl ChangedFolder<'_> {
+    /// The segments that are no stand-ins, and the base offsets of the others. The last segment takes appends, so it stays.
+    ///
+    /// # Errors
+    /// Those of the disk, as in the other functions.
+    pub fn part_stand_ins(
+        &self,
+        listed: &[SegmentRecord],
+    ) -> Result<(Vec<SegmentRecord>, Vec<i64>), DiskError> {
+        let mut segments = Vec::new();
+        let mut stand_ins = Vec::new();
+        for segment in listed {
+            if Some(segment) != listed.last()
+                && self.gaps.iter().any(|gap| gap.contains(&segment.base_offset))
+                && is_stand_in(self.reader, self.path, segment)?
+            {
+                stand_ins.push(segment.base_offset);
+            } else {
+                segments.push(*segment);
+            }
+        }
+        Ok((segments, stand_ins))
+    }
+
+    /// Follows the transactions through the segments. `None` if one is damaged.
+    pub fn find_holes(&self, segments: &[SegmentRecord]) -> Result<Option<HoleSearch>, DiskError> {
+        let mut search = HoleSearch::default();
+        for (at, segment) in segments.iter().enumerate() {
+            let mut end = segment.base_offset;
+            let pass = |header: &BatchHeader, marker| {
+                search.pass_batch(header, marker);
+                end = header.next_offset();
+                true
+            };
+            if !each_header(self.reader, self.path, segment, pass)? {
+                return Ok(None);
+            }
+            let next = segments.get(at + 1).map_or(end, |next| next.base_offset);
+            let mut parts = self.gaps.iter().map(|gap| gap.start.max(end)..gap.end.min(next));
+            if let Some(offsets) = parts.rfind(|part| !part.is_empty()) {
+                search.pass_hole(segment, offsets, self.known);
+            }
+        }
+        Ok(Some(search))
+    }
+
+    /// Takes the aborted and the open transactions from the batches of `segments`, and the sequences of returned files.
+    pub fn rebuild_producers(
+        &self,
+        segments: &[SegmentRecord],
+    ) -> Result<(Producers, Vec<AbortedTransaction>), DiskError> {
+        let known = self.known;
+        let mut read = Producers::new();
+        let mut aborted = Vec::new();
+        let mut markers = BTreeMap::new();
+        let mut apply = |header: &BatchHeader, marker: Option<EndMarker>| {
+            if header.is_transactional() || known.has_returned(header.base_offset) {
+                markers.extend(marker.map(|_| (header.producer_id, header.base_offset)));
+                let ended = read.apply(header, marker).filter(|ended| ended.aborted);
+                aborted.extend(ended.map(AbortedTransaction::from));
+                read.on_high_watermark(i64::MAX);
+            }
+            true
+        };
+        for segment in segments {
+            each_header(self.reader, self.path, segment, &mut apply)?;
+        }
+        let mut producers = known.producers.clone();
+        producers.close_where(|id, first| {
+            markers.get(&id).is_some_and(|marker| *marker > first)
+                || known.unseen.iter().any(|gap| gap.end > first)
+        });
+        producers.reopen(&read, |id, first| {
+            known.is_aborted(id, first) || known.has_returned(first) || known.start(id).is_some()
+        });
+        producers.catch_up(&read, |offset| known.has_returned(offset));
+        Ok((producers, aborted))
+    }
+}
+
+/// The transactions that are open in a `moved` log, and have ended in the `old` one. That log has forgotten how.
+pub fn ended_since(
+    old: &[(i64, ProducerState)],
+    moved: &[(i64, ProducerState)],
+) -> Vec<LostMarker> {
+    let open: BTreeSet<_> = old.iter().map(|(id, state)| (*id, state.transaction_start)).collect();
+    let ending = |(id, state): &(i64, ProducerState)| {
+        Some(LostMarker {
+            producer_id: *id,
+            producer_epoch: state.epoch,
+            first_offset: state
+                .transaction_start
+                .filter(|first| !open.contains(&(*id, Some(*first))))?,
+            outcome: Outcome::Unknown,
+        })
+    };
+    moved.iter().filter_map(ending).collect()
+}
+
+/// The end of a transaction whose marker may be missing.
+#[derive(Debug, Clone, Copy)]
+pub struct LostMarker {
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub first_offset: i64,
+    pub outcome: Outcome,
+}
+
+/// In the order in which a small gap gives its offsets to markers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Outcome {
+    Aborted,
+    /// Counts as aborted until the files are back.
+    Unknown,
+    Committed,
+}
+
+/// The transactions as the checkpoint and the replay have them.
+pub struct KnownOutcomes<'a> {
+    pub aborted: Vec<AbortedTransaction>,
+    pub producers: Producers,
+    /// The gaps whose batches the log's state has never seen.
+    pub unseen: &'a [Range<i64>],
+    /// Offsets whose files are back. The log has forgotten their transactions.
+    pub returned: Vec<Range<i64>>,
+}
+
+impl KnownOutcomes<'_> {
+    /// The state of a log that has seen all of its batches.
+    pub fn of_whole_log(aborted: Vec<AbortedTransaction>, producers: Producers) -> Self {
+        KnownOutcomes { aborted, producers, unseen: &[], returned: Vec::new() }
+    }
+
+    pub fn aborted(&self) -> &[AbortedTransaction] {
+        &self.aborted
+    }
+
+    pub fn has_transactions(&self) -> bool {
+        let is_transactional =
+            |one: &ProducerState| one.coordinator_epoch >= 0 || one.transaction_start.is_some();
+        !self.aborted.is_empty() || self.producers.iter().any(|(_, one)| is_transactional(one))
+    }
+
+    /// The outcome of the transaction with a record at `first`. `None` if it is still open.
+    fn outcome(&self, id: i64, first: i64, is_unseen: bool) -> Option<Outcome> {
+        match () {
+            () if self.is_aborted(id, first) => Some(Outcome::Aborted),
+            () if is_unseen => Some(Outcome::Unknown),
+            () if self.start(id).is_some_and(|start| start <= first) => None,
+            () if self.has_returned(first) => Some(Outcome::Unknown),
+            () => Some(Outcome::Committed),
+        }
+    }
+
+    fn is_aborted(&self, id: i64, offset: i64) -> bool {
+        let later = &self.aborted[self.aborted.partition_point(|one| one.last_offset < offset)..];
+        later.iter().find(|one| one.producer_id == id).is_some_and(|one| one.first_offset <= offset)
+    }
+
+    fn has_returned(&self, offset: i64) -> bool {
+        self.returned.iter().any(|range| range.contains(&offset))
+    }
+
+    fn start(&self, id: i64) -> Option<i64> {
+        self.producers.get(id)?.transaction_start
+    }
+}
+
+/// The part of a gap between two segments.
+pub struct GapPart {
+    pub before: SegmentRecord,
+    pub offsets: Range<i64>,
+    pub endings: Vec<LostMarker>,
+    /// These need no marker, because their producer's next one has the same outcome.
+    pub unmarked: Vec<LostMarker>,
+    /// A transaction is open where the hole begins.
+    pub is_crossed: bool,
+}
+
+/// Finds the markers that each hole needs, from the batches in their order.
+#[derive(Default)]
+pub struct HoleSearch {
+    holes: Vec<GapPart>,
+    /// First offset and epoch of each open transaction, by producer id.
+    open: BTreeMap<i64, (i64, i16)>,
+    /// Transactions that were open at the last hole. One may go on behind it, so it needs no marker if its producer's next
+    /// one has the same outcome.
+    waiting: BTreeMap<i64, LostMarker>,
+    pub has_transactions: bool,
+}
+
+impl HoleSearch {
+    pub fn pass_batch(&mut self, header: &BatchHeader, marker: Option<EndMarker>) {
+        let id = header.producer_id;
+        self.has_transactions |= header.is_transactional();
+        if let Some(marker) = marker {
+            self.open.remove(&id);
+            if let Some((ending, hole)) = self.waiting.remove(&id).zip(self.holes.last_mut()) {
+                let differs = (ending.outcome == Outcome::Committed) != marker.commit;
+                if differs { &mut hole.endings } else { &mut hole.unmarked }.push(ending);
+            }
+        } else if header.is_transactional() && !header.is_control() {
+            self.open.entry(id).or_insert((header.base_offset, 0)).1 = header.producer_epoch;
+        }
+    }
+
+    pub fn pass_hole(
+        &mut self,
+        before: &SegmentRecord,
+        offsets: Range<i64>,
+        known: &KnownOutcomes,
+    ) {
+        let overlaps = |gap: &Range<i64>| gap.start < offsets.end && offsets.start < gap.end;
+        let is_unseen = known.unseen.iter().any(overlaps);
+        let is_crossed = !self.open.is_empty() || !self.waiting.is_empty();
+        for mut ending in std::mem::take(&mut self.waiting).into_values() {
+            // Its marker may have been in this hole.
+            if is_unseen && ending.outcome == Outcome::Committed {
+                ending.outcome = Outcome::Unknown;
+            }
+            self.add([ending]);
+        }
+        self.open.retain(|&producer_id, &mut (first_offset, producer_epoch)| {
+            let outcome = known.outcome(producer_id, first_offset, is_unseen);
+            let ending =
+                |outcome| LostMarker { producer_id, producer_epoch, first_offset, outcome };
+            self.waiting.extend(outcome.map(|outcome| (producer_id, ending(outcome))));
+            outcome.is_none()
+        });
+        self.holes.push(GapPart {
+            before: *before,
+            offsets,
+            endings: Vec::new(),
+            unmarked: Vec::new(),
+            is_crossed,
+        });
+    }
+
+    fn add(&mut self, endings: impl IntoIterator<Item = LostMarker>) {
+        if let Some(hole) = self.holes.last_mut() {
+            hole.endings.extend(endings);
+        }
+    }
+
+    pub fn end(mut self) -> Vec<GapPart> {
+        let waiting = std::mem::take(&mut self.waiting);
+        self.add(waiting.into_values());
+        self.holes
+    }
+}

@@ -1,0 +1,238 @@
+//! Compares the directories that a start finds with those that the node had, before any of them is opened or formatted.
+//!
+//! | found | the start |
+//! |--|--|
+//! | the same directories, in another order or at other paths | goes on |
+//! | a further directory | goes on |
+//! | a directory that cannot be read | goes on without it, unless it has the metadata log |
+//! | a directory is absent or empty, and had no log at the last stop, or only a broker's copy of the metadata | goes on |
+//! | a directory without the metadata log is absent or empty, and the node is no broker | goes on |
+//! | a directory is absent or empty, and `ottla.log.dirs.lost` names it | goes on |
+//! | any other directory is absent or empty, even if it has kept its `meta.properties` | refuses |
+//! | `metadata.log.dir` is not the directory with the metadata log | refuses |
+//! | a directory twice, or with another `meta.properties` than it had | refuses |
+
+use std::path::{Path, PathBuf};
+
+use ottla_format::kafka_dir::meta_properties::MetaProperties;
+use ottla_format::kafka_dir::{MANIFEST, META_PROPERTIES};
+use ottla_protocol::Uuid;
+
+use crate::failure::{PlanFailure, refusal};
+use crate::last_run::{IntactRun, LastRun};
+use crate::roster::{Roster, RosterEntry};
+
+/// The settings that decide whether a node may start without a directory.
+#[derive(Debug, Clone, Copy)]
+pub struct RollTerms<'a> {
+    pub is_controller: bool,
+    pub is_broker: bool,
+    /// `ottla.log.dirs.lost`.
+    pub lost_directories: &'a [String],
+}
+
+impl RollTerms<'_> {
+    /// Whether the operator has given a directory up.
+    pub fn is_lost(self, directory: Uuid) -> bool {
+        let id = directory.to_string();
+        self.lost_directories.iter().any(|lost| lost == "*" || *lost == id)
+    }
+}
+
+/// The configured directories as a start finds them. The first is to have the metadata log.
+#[derive(Debug)]
+pub struct RollCall {
+    pub found: Vec<FoundDir>,
+    /// Further directories, which cannot be read.
+    pub unreadable: Vec<PathBuf>,
+}
+
+/// Facts about one directory.
+#[derive(Debug, Default)]
+pub struct FoundDir {
+    pub path: PathBuf,
+    pub identity: Option<MetaProperties>,
+    pub id: Option<Uuid>,
+    pub roster: Option<(Uuid, Roster)>,
+    pub run: Option<LastRun>,
+    pub has_checkpoint: bool,
+    pub has_quorum_state: bool,
+    /// Apache Kafka has used the directory last.
+    pub has_kafka_run: bool,
+    /// It has no file in which Ottla or Kafka keeps the state of logs.
+    pub is_emptied: bool,
+}
+
+impl RollCall {
+    pub fn new(mut found: Vec<FoundDir>, unreadable: Vec<PathBuf>) -> RollCall {
+        // Kafka may have given the node other directories.
+        if found.iter().any(|dir| dir.has_kafka_run) && !found.iter().any(|dir| dir.has_checkpoint)
+        {
+            found.iter_mut().for_each(|dir| dir.roster = None);
+        }
+        RollCall { found, unreadable }
+    }
+
+    /// The newest roster.
+    pub fn roster(&self) -> Option<&Roster> {
+        let rosters = self.found.iter().rev().filter_map(|dir| dir.roster.as_ref());
+        rosters.map(|(_, roster)| roster).max_by_key(|roster| roster.generation)
+    }
+
+    /// The directories that the node had, and that it lacks now.
+    pub fn missing(&self) -> impl Iterator<Item = &RosterEntry> {
+        let members = self.roster().into_iter().flat_map(|roster| &roster.members);
+        members.filter(|member| self.position(member.id).is_none_or(|at| self.found[at].is_emptied))
+    }
+
+    /// The missing directories that may have records.
+    pub fn missed(&self) -> impl Iterator<Item = &RosterEntry> {
+        let runs = || self.found.iter().filter_map(|dir| dir.run.as_ref());
+        let last = runs().max_by_key(|run| run.broker_epoch);
+        self.missing().filter(move |member| last.is_none_or(|run| !run.empty.contains(&member.id)))
+    }
+
+    /// A directory that cannot be read, unless the operator has given it up.
+    pub fn awaited(&self, terms: RollTerms<'_>) -> Option<&Path> {
+        let is_given_up = match self.roster() {
+            Some(_) => self.missed().all(|member| terms.is_lost(member.id)),
+            None => terms.lost_directories.iter().any(|lost| lost == "*"),
+        };
+        self.unreadable.first().map(PathBuf::as_path).filter(|_| !is_given_up)
+    }
+
+    /// The last run, unless the node may have lost records since.
+    pub fn intact_run(&self) -> Option<IntactRun> {
+        if !self.unreadable.is_empty() || self.missed().next().is_some() {
+            return None;
+        }
+        let used = self.found.iter().filter(|dir| dir.has_checkpoint || dir.run.is_some());
+        LastRun::intact(used.map(|dir| dir.run.as_ref()))
+    }
+
+    /// # Errors
+    /// The first reason to refuse the start.
+    pub fn judge(&self, terms: RollTerms<'_>) -> Result<(), PlanFailure> {
+        self.found.iter().try_for_each(|dir| self.check_identity(dir))?;
+        if let Some(home) = self.metadata_home().filter(|home| *home > 0) {
+            let home = self.found[home].path.display();
+            let what = format!(
+                "it is to have the metadata log, but this node's metadata log is in {home}. Nothing was changed. Set \
+                 metadata.log.dir={home}; to give the log another disk, move that whole directory there"
+            );
+            return Err(refusal(&self.found[0].path, what));
+        }
+        let Some(roster) = self.roster() else { return self.check_first_of_old(terms) };
+        let first = &roster.members[0];
+        let is_copy_only = roster.is_first_apart && !terms.is_controller;
+        let is_needed = |member| if member == first { !is_copy_only } else { terms.is_broker };
+        let needed = self.missed().filter(|member| !terms.is_lost(member.id));
+        let needed: Vec<_> = needed.filter(|member| is_needed(*member)).collect();
+        // A directory that cannot be read is taken for one of the missing ones.
+        let is_explained = needed.len() <= self.unreadable.len() && !needed.contains(&first);
+        match needed.first() {
+            Some(member) if !is_explained => Err(self.lacks(member, *member == first)),
+            _ => Ok(()),
+        }
+    }
+
+    /// The roster after a start. `opened` has the directories that it has opened, and gets its generation here.
+    pub fn next_roster(
+        &self,
+        mut opened: Roster,
+        has_offline_dirs: bool,
+        terms: RollTerms<'_>,
+    ) -> Roster {
+        let before = self.roster();
+        // A directory that is offline still belongs to the node.
+        let known = before.iter().flat_map(|roster| &roster.members);
+        let offline =
+            known.filter(|one| has_offline_dirs && !terms.is_lost(one.id) && !opened.has(one.id));
+        let offline: Vec<RosterEntry> = offline.cloned().collect();
+        opened.members.extend(offline);
+        opened.generation = before.map_or(0, |before| before.generation);
+        opened.generation += u64::from(before != Some(&opened));
+        opened
+    }
+
+    /// The index of the directory that has the metadata log, if one does.
+    pub fn metadata_home(&self) -> Option<usize> {
+        match self.roster() {
+            Some(roster) => self.position(roster.members[0].id),
+            None => self.found.iter().position(|dir| dir.has_quorum_state),
+        }
+    }
+
+    fn position(&self, id: Uuid) -> Option<usize> {
+        self.found.iter().position(|dir| dir.id == Some(id))
+    }
+
+    fn check_identity(&self, dir: &FoundDir) -> Result<(), PlanFailure> {
+        if let Some((id, roster)) = dir.roster.as_ref().filter(|(id, _)| dir.id != Some(*id)) {
+            let Roster { cluster_id, node_id, .. } = roster;
+            let what = format!(
+                "its {META_PROPERTIES} was removed or replaced, but it has the data of node {node_id} of cluster \
+                 {cluster_id}, as its {MANIFEST} says. Nothing was changed. Write these lines to {META_PROPERTIES}: \
+                 version=1, cluster.id={cluster_id}, node.id={node_id}, directory.id={id}. To begin without the data, \
+                 choose an empty directory"
+            );
+            return Err(refusal(&dir.path, what));
+        }
+        let first = dir.id.and_then(|id| self.position(id)).map(|at| &self.found[at].path);
+        match first.filter(|first| **first != dir.path) {
+            Some(first) => {
+                let first = first.display();
+                let what = format!(
+                    "it is the same directory as {first}, or a copy of it; list only one of them in log.dirs"
+                );
+                Err(refusal(&dir.path, what))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Directories of earlier releases have no roster. Their first one was always formatted before the others.
+    fn check_first_of_old(&self, terms: RollTerms<'_>) -> Result<(), PlanFailure> {
+        let used = self.found.iter().find(|dir| dir.has_checkpoint);
+        let is_given_up = terms.lost_directories.iter().any(|lost| lost == "*");
+        let is_empty = self.found[0].identity.is_none();
+        match used.filter(|_| is_empty && terms.is_controller && !is_given_up) {
+            Some(used) => {
+                let what = format!(
+                    "it is to have the metadata log and is empty, but {} has data of this node. Nothing was changed. \
+                     Mount the disk, or correct log.dirs and metadata.log.dir. If the metadata log is lost for good, \
+                     start once with ottla.log.dirs.lost=*",
+                    used.path.display()
+                );
+                Err(refusal(&self.found[0].path, what))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn lacks(&self, member: &RosterEntry, has_metadata: bool) -> PlanFailure {
+        let id = member.id;
+        let (found, cure) = match self.found.iter().any(|dir| dir.path == member.path) {
+            true => {
+                ("is empty, has lost its ottla.checkpoint, or is another one", "Mount its disk")
+            }
+            false if self.unreadable.contains(&member.path) => {
+                ("cannot be read", "Repair its disk")
+            }
+            false => ("is not in log.dirs or metadata.log.dir", "List it again"),
+        };
+        let (content, alone) = match has_metadata {
+            true => (
+                "the metadata log",
+                ". The only controller forgets all topics, and sets their logs aside",
+            ),
+            false => ("partitions", ""),
+        };
+        let what = format!(
+            "this node had {content} in this directory (id {id}), which {found}. Nothing was changed. {cure}. If its \
+             data is lost for good, start once with ottla.log.dirs.lost={id}: the node then fetches what other nodes \
+             have, and partitions without another replica begin empty{alone}"
+        );
+        refusal(&member.path, what)
+    }
+}

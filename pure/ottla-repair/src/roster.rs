@@ -1,0 +1,61 @@
+//! The roster: each data directory remembers its node, the node's other directories, and the one with the metadata log.
+
+use std::path::PathBuf;
+
+use ottla_protocol::Uuid;
+
+use crate::note::NoteFile;
+
+/// The directories with which a node last started.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Roster {
+    /// Rises with each change. The highest one among the directories counts, because some may be old copies.
+    pub generation: u64,
+    pub cluster_id: String,
+    pub node_id: i32,
+    /// The first has the metadata log.
+    pub members: Vec<RosterEntry>,
+    /// The first has no other log.
+    pub is_first_apart: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RosterEntry {
+    pub id: Uuid,
+    /// Only for messages: a directory is known by its id, wherever it is.
+    pub path: PathBuf,
+}
+
+impl Roster {
+    pub fn has(&self, id: Uuid) -> bool {
+        self.members.iter().any(|member| member.id == id)
+    }
+
+    pub(crate) fn add_to(&self, note: &mut NoteFile, own: Uuid) {
+        note.add("generation", self.generation);
+        note.add("cluster.id", &self.cluster_id);
+        note.add("node.id", self.node_id);
+        note.add("directory.id", own);
+        note.add("metadata.apart", self.is_first_apart);
+        for RosterEntry { id, path } in &self.members {
+            note.add("member", format!("{id} {}", path.display()));
+        }
+    }
+
+    /// The roster in a file, and the id that its directory had when it was written.
+    pub(crate) fn of(note: &NoteFile) -> Option<(Uuid, Roster)> {
+        let member = |line: &str| {
+            let (id, path) = line.split_once(' ')?;
+            Some(RosterEntry { id: id.parse().ok()?, path: path.into() })
+        };
+        let members: Vec<RosterEntry> = note.all("member").map(member).collect::<Option<_>>()?;
+        let roster = Roster {
+            generation: note.one("generation")?,
+            cluster_id: note.one("cluster.id")?,
+            node_id: note.one("node.id")?,
+            members: Some(members).filter(|members| !members.is_empty())?,
+            is_first_apart: note.one("metadata.apart")?,
+        };
+        Some((note.one("directory.id")?, roster))
+    }
+}

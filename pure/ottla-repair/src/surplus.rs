@@ -1,0 +1,80 @@
+//! Records in a log's own folder that a start cannot take in. A person has put them there, so they are set aside.
+
+use std::ops::Range;
+use std::path::Path;
+
+use ottla_format::checkpoint::SegmentRecord;
+use ottla_format::error::DiskError;
+use ottla_protocol::records::BATCH_HEADER_SIZE;
+
+use crate::listing::{FolderReader, is_stand_in};
+
+/// The records in a log's folder that do not belong to the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Surplus {
+    /// Base offset and length of whole files.
+    pub files: Vec<(i64, u64)>,
+    /// The segments whose files go on behind them.
+    pub longer: Vec<SegmentRecord>,
+}
+
+impl Surplus {
+    /// Finds unlisted `files` in the `gaps` and between the segments, and the records behind a segment's end. After a crash, only
+    /// those in the gaps count, and the ends of the `broken` files, which reach into a gap. The others are the node's own, and
+    /// were replaced or never acknowledged.
+    pub fn find(
+        mut files: Vec<(i64, u64)>,
+        listed: &[SegmentRecord],
+        log_end: i64,
+        gaps: &[Range<i64>],
+        follows_crash: bool,
+        broken: &[i64],
+    ) -> Surplus {
+        let counted = files.iter().filter(|(base, _)| !follows_crash || broken.contains(base));
+        let longer = counted.filter_map(|(base, size)| {
+            let at = listed.binary_search_by_key(base, |one| one.base_offset).ok()?;
+            Some(listed[at]).filter(|one| !one.is_swap && *size > one.size)
+        });
+        let longer = longer.collect();
+        // The files that a cleaned segment replaces are there until it has its final name.
+        let from =
+            if listed.iter().any(|one| one.is_swap) { listed.last() } else { listed.first() };
+        let from = from.map_or(log_end, |one| one.base_offset);
+        files.retain(|(base, size)| {
+            let is_foreign =
+                !follows_crash && *base >= from || gaps.iter().any(|gap| gap.contains(base));
+            let is_listed = listed.binary_search_by_key(base, |one| one.base_offset).is_ok();
+            // The empty batch at the end of a gap is no record.
+            is_foreign && !is_listed && *size > BATCH_HEADER_SIZE as u64
+        });
+        Surplus { files, longer }
+    }
+
+    /// Leaves out the stand-ins of gaps that have been filled. They have no records, and the start removes them.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn without_stand_ins(
+        self,
+        reader: &dyn FolderReader,
+        folder: &Path,
+        gaps: &[Range<i64>],
+    ) -> Result<Surplus, DiskError> {
+        let mut files = Vec::new();
+        for (base_offset, size) in self.files {
+            let segment = SegmentRecord { size, ..SegmentRecord::empty(base_offset, 0) };
+            if gaps.iter().any(|gap| gap.contains(&base_offset))
+                || !is_stand_in(reader, folder, &segment)?
+            {
+                files.push((base_offset, size));
+            }
+        }
+        Ok(Surplus { files, ..self })
+    }
+
+    /// The base offsets of the files with such records.
+    pub fn base_offsets(&self) -> impl Iterator<Item = i64> {
+        let longer = self.longer.iter().map(|segment| segment.base_offset);
+        longer.chain(self.files.iter().map(|(base_offset, _)| *base_offset))
+    }
+}

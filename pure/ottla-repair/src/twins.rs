@@ -1,0 +1,272 @@
+//! The last round: a partition that has logs in several directories of a node.
+//!
+//! Hard rule: **a start leaves one replica of each partition, and deletes another log only if that replica has all its records.**
+//! With two, a role could go to either, and offsets would name other records after a restart. `ottla-log` asserts it.
+
+use std::ops::Range;
+
+use ottla_format::checkpoint::CopyState;
+
+use crate::aside::AsideReason;
+use crate::loss::{Loss, merged, without};
+use crate::table::{TableRow, decide, row};
+
+/// One of the logs of a partition.
+#[derive(Debug, Clone, Default)]
+pub struct TwinLog {
+    /// The index of its directory.
+    pub dir: usize,
+    pub log_start: i64,
+    pub log_end: i64,
+    pub bytes: u64,
+    pub copying: CopyState,
+    /// Each leader epoch with its first offset, oldest first.
+    pub epochs: Vec<(i32, i64)>,
+    /// Also if retention has deleted that record.
+    pub epoch_of_last_record: Option<i32>,
+    /// From the first to the last offset that it must fetch anew.
+    pub missing: Option<Range<i64>>,
+    /// The first offset of its first gap, accepted or not.
+    pub first_gap: Option<i64>,
+    /// It lacks records that may come back, or has damaged ones.
+    pub awaits_records: bool,
+    /// Its gaps before this start.
+    pub earlier: Vec<Loss>,
+}
+
+/// A step that ends the log in the directory `dir`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TwinRepair {
+    /// A copy has replaced it, and a crash has interrupted the move.
+    DeleteMoved {
+        dir: usize,
+    },
+    SetCopyAside {
+        dir: usize,
+        why: AsideReason,
+    },
+    /// It is from a backup, or from a disk that was given up and is back. The log in `kept` may lack records too.
+    SetDuplicateAside {
+        dir: usize,
+        kept: usize,
+    },
+}
+
+/// Finishes the moves of one partition. A copy without an original is set aside, because that may have been on a lost disk.
+pub fn plan_moves(logs: &[TwinLog], has_offline_dirs: bool) -> Vec<TwinRepair> {
+    let mut replicas: Vec<&TwinLog> = logs.iter().filter(|log| !log.copying.is_copy).collect();
+    let mut repairs = Vec::new();
+    for log in replicas.clone() {
+        if replicas.iter().any(|other| other.has_replaced(log)) {
+            replicas.retain(|one| one.dir != log.dir);
+            repairs.push(TwinRepair::DeleteMoved { dir: log.dir });
+        }
+    }
+    for copy in logs.iter().filter(|log| log.copying.is_copy) {
+        let why = match replicas.first() {
+            None if !has_offline_dirs => AsideReason::UnknownFolder,
+            // The move ends, because the copy may be from before a gap came or went.
+            Some(original)
+                if original.awaits_records
+                    || copy.first_gap.is_some()
+                    || !original.earlier.is_empty() =>
+            {
+                AsideReason::Duplicate
+            }
+            _ => continue,
+        };
+        repairs.push(TwinRepair::SetCopyAside { dir: copy.dir, why });
+    }
+    repairs
+}
+
+/// Keeps the replica of one partition that has come furthest.
+pub fn plan_duplicates(logs: &[TwinLog]) -> Vec<TwinRepair> {
+    let mut replicas: Vec<&TwinLog> = logs.iter().filter(|log| !log.copying.is_copy).collect();
+    let mut repairs = Vec::new();
+    for log in replicas.clone() {
+        let is_better =
+            |other: &&&TwinLog| other.dir != log.dir && other.progress() >= log.progress();
+        if let Some(kept) = replicas.iter().find(is_better).map(|kept| kept.dir) {
+            replicas.retain(|one| one.dir != log.dir);
+            repairs.push(TwinRepair::SetDuplicateAside { dir: log.dir, kept });
+        }
+    }
+    repairs
+}
+
+impl TwinLog {
+    /// A copy replaces its original only after it has all of its records. With another epoch there, one of them is from a disk
+    /// that was given up; with an earlier start, it has records that were deleted since.
+    fn has_replaced(&self, old: &TwinLog) -> bool {
+        let epoch = old.epoch_of_last_record.filter(|_| old.log_start < old.log_end);
+        let own = self.epochs.iter().rfind(|(_, start)| *start < old.log_end);
+        let own = own.map(|(epoch, _)| *epoch).filter(|_| old.log_end > self.log_start);
+        self.copying.follows(old.copying)
+            && self.log_end >= old.log_end
+            && self.log_start >= old.log_start
+            && (epoch.is_none() || own == epoch)
+            && self.missing.is_none()
+    }
+
+    /// A whole log that ends earlier would give offsets twice. Of two equal logs, the one with the earlier start has records that
+    /// were deleted since.
+    fn progress(&self) -> (Option<i32>, i64, i64, bool) {
+        let deleted_to = self.first_gap.map_or(self.log_start, |gap| gap.min(self.log_start));
+        (
+            self.epochs.last().map(|(epoch, _)| *epoch),
+            self.log_end,
+            deleted_to,
+            self.missing.is_none(),
+        )
+    }
+}
+
+/// A folder that an operator has moved: one directory has taken it in as the `new` log, and another has the `old` one.
+#[derive(Debug, Clone, Copy)]
+pub struct HandMove<'a> {
+    pub old: &'a TwinLog,
+    pub new: &'a TwinLog,
+    /// False if an earlier start has taken the folder in.
+    pub is_first: bool,
+    /// This start has made the old log from a folder too.
+    pub is_old_taken_in: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HandMoveVerdict {
+    /// The two are judged like other twins.
+    Leave,
+    /// The new log gets the bounds and the later records of the old one, which ends.
+    Continue,
+    /// The old log has begun empty in another directory than the one that has its records. It is deleted.
+    ReplaceBlank,
+    /// The new log is set aside.
+    Duplicate,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct HandMoveCase {
+    is_first: bool,
+    has_served: bool,
+    has_moved_on: bool,
+    is_old_blank: bool,
+    lacks_front: bool,
+    is_partial: bool,
+    is_outdated: bool,
+}
+
+const HAND_MOVES: &[TableRow<HandMoveCase, HandMoveVerdict>] = {
+    use HandMoveVerdict::{Continue, Duplicate, Leave, ReplaceBlank};
+    &[
+        row("it has been the replica since it came", |it| !it.is_first && it.has_served, Leave),
+        row("its folder has been moved again", |it| !it.is_first && it.has_moved_on, Leave),
+        row("the old log never had a record", |it| it.is_old_blank, ReplaceBlank),
+        row("the old log does not miss its records", |it| !it.lacks_front, Duplicate),
+        row(
+            "the move is half done, and the old folder has records that it lacks",
+            |it| it.is_partial,
+            Duplicate,
+        ),
+        row("it has seen the old log's last leader replaced", |it| it.is_outdated, Duplicate),
+        row("it has the records that the old log misses", |_| true, Continue),
+    ]
+};
+
+impl HandMove<'_> {
+    pub fn decide(&self) -> (HandMoveVerdict, &'static str) {
+        let HandMove { old, new, is_first, is_old_taken_in } = *self;
+        let is_later = new.epoch_of_last_record > old.epoch_of_last_record;
+        let is_gone =
+            new.missing.as_ref().is_some_and(|gap| gap.end >= new.log_end) && new.bytes == 0;
+        let whole_from = new.missing.as_ref().map_or(new.log_start, |gap| gap.end);
+        let case = HandMoveCase {
+            is_first,
+            has_served: is_later && old.log_end > 0,
+            has_moved_on: is_gone || is_old_taken_in,
+            is_old_blank: old.log_end == 0 && old.first_gap.is_none(),
+            lacks_front: self.lost().is_some(),
+            is_partial: old.log_start < whole_from.min(old.log_end),
+            is_outdated: is_later && new.log_end < old.log_end,
+        };
+        let row = decide(HAND_MOVES, &case);
+        (row.verdict, row.label)
+    }
+
+    /// The offsets that the old log has lost at its front, if the folder may have them.
+    pub fn lost(&self) -> Option<Range<i64>> {
+        let HandMove { old, new, is_first, .. } = *self;
+        // Only the start that misses the files first knows their leader epochs.
+        let was_missed = old.earlier.iter().any(|gap| gap.offsets.end == old.log_start);
+        let is_comparable =
+            is_first || !was_missed || old.epoch_of_last_record == new.epoch_of_last_record;
+        let lost = old.missing.clone();
+        lost.filter(|lost| is_comparable && lost.end <= old.log_start && lost.start < new.log_end)
+    }
+
+    /// The gaps of a continued log that keeps the records of its folder up to `kept_end`, and the losses that it inherits.
+    pub fn gaps(&self, lost: Range<i64>, kept_end: i64) -> (Vec<Range<i64>>, Vec<Loss>) {
+        // An interrupted start has recorded the absence of the whole folder.
+        let earlier: Vec<Loss> =
+            self.old.earlier.iter().filter(|loss| loss.offsets != lost).cloned().collect();
+        let mut gaps = without(&[lost], std::slice::from_ref(&(self.new.log_start..kept_end)));
+        let open = earlier.iter().filter(|loss| loss.is_awaited()).map(|loss| loss.offsets.clone());
+        gaps.extend(open.filter(|gap| gap.start > self.new.log_start));
+        (merged(gaps), earlier)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::table::walk;
+
+    #[test]
+    fn the_old_log_of_a_move_by_hand_ends_only_if_no_record_ends_with_it() {
+        let case = |facts: [bool; 7]| HandMoveCase {
+            is_first: facts[0],
+            has_served: facts[1],
+            has_moved_on: facts[2],
+            is_old_blank: facts[3],
+            lacks_front: facts[4],
+            is_partial: facts[5],
+            is_outdated: facts[6],
+        };
+        walk(HAND_MOVES, case, |it, verdict| {
+            let is_settled = !it.is_first && (it.has_served || it.has_moved_on);
+            let fits = it.is_old_blank || it.lacks_front && !it.is_partial && !it.is_outdated;
+            let ends_old =
+                matches!(verdict, HandMoveVerdict::Continue | HandMoveVerdict::ReplaceBlank);
+            assert_eq!(*verdict == HandMoveVerdict::Leave, is_settled, "{it:?}");
+            assert_eq!(ends_old, fits && !is_settled, "{it:?}");
+        });
+    }
+
+    /// Method: all triples of logs with two ends and three counts of moves.
+    #[test]
+    fn one_replica_stays_and_none_ends_later() {
+        for shapes in 0..6_u8.pow(3) {
+            let log = |dir: u8| {
+                let shape = shapes / 6_u8.pow(dir.into()) % 6;
+                let copying = CopyState { is_copy: false, moves: shape / 2 };
+                TwinLog {
+                    dir: dir.into(),
+                    log_end: (shape % 2).into(),
+                    copying,
+                    ..TwinLog::default()
+                }
+            };
+            let mut logs: Vec<TwinLog> = (0..3).map(log).collect();
+            let end = logs.iter().map(|log| log.log_end).max().unwrap();
+            for plan in [|logs: &[TwinLog]| plan_moves(logs, false), plan_duplicates] {
+                for repair in plan(&logs) {
+                    let (TwinRepair::DeleteMoved { dir }
+                    | TwinRepair::SetCopyAside { dir, .. }
+                    | TwinRepair::SetDuplicateAside { dir, .. }) = repair;
+                    logs.retain(|log| log.dir != dir);
+                }
+            }
+            assert_eq!(logs.iter().map(|log| log.log_end).collect::<Vec<_>>(), [end], "{shapes}");
+        }
+    }
+}

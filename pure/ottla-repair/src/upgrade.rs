@@ -1,0 +1,122 @@
+//! Reads the manifest of a directory together with the small files in which release 0.3.0 keeps the same things. No other module
+//! knows their names or forms.
+//!
+//! Hard rule: **an older file wins over the manifest, and is removed before the manifest changes.** A migration writes the
+//! manifest first, so both agree after a crash. If they differ, the older release has run since. The other way round, a start after
+//! that release would forget its gaps.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use ottla_format::kafka_dir::{MANIFEST, ROSTER};
+
+use crate::failure::{PlanFailure, refusal};
+use crate::manifest::{DirManifest, parse_absent, parse_loss};
+use crate::note::NoteFile;
+use crate::roster::Roster;
+
+/// Release 0.3.0 has its list of gaps in this file, and does not start if it cannot read that.
+pub const GUARD: &str = "ottla.losses";
+pub const GUARD_TEXT: &str = "# ottla.manifest has gaps or unfinished work. This file stops releases that would not see them.\n";
+const ABSENT: &str = "ottla.absent";
+const ARRIVALS: &str = "ottla.arrivals";
+const SCRUB: &str = "ottla.scrub";
+const ADOPTED: &str = "ottla.adopted";
+const HANDOVER: &str = "ottla.handover";
+const ADDED_ID: &str = "ottla.directory.id";
+/// The files that [`read`] takes.
+pub const FILES: [&str; 9] =
+    [MANIFEST, GUARD, ROSTER, ABSENT, ARRIVALS, SCRUB, ADOPTED, HANDOVER, ADDED_ID];
+
+const LOSSES_HEAD: &str =
+    "# topic, partition, topic id, first missing offset, offset after the last, stage\nversion ";
+const ABSENT_HEAD: &str =
+    "# topic id, partition, base offset, size, offset after the segment\nversion 1\n";
+
+/// The state of the files that a manifest was read from.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ManifestSources {
+    /// `ottla.manifest` exists, and can be read.
+    pub is_whole: bool,
+    pub is_damaged: bool,
+    pub has_guard: bool,
+    /// The files of an older release.
+    pub older: Vec<&'static str>,
+}
+
+/// `files` has the text of each of [`FILES`] that exists in the directory at `root`.
+///
+/// # Errors
+/// If the list of gaps is lost, or a later release wrote the manifest.
+pub fn read(
+    root: &Path,
+    files: &BTreeMap<&'static str, String>,
+) -> Result<(DirManifest, ManifestSources), PlanFailure> {
+    let text = files.get(MANIFEST);
+    let parsed = text.and_then(|text| DirManifest::parse(text, root));
+    let is_damaged = text.is_some() && parsed.is_none();
+    let version = text.filter(|_| is_damaged).and_then(|text| NoteFile::version_of(text));
+    if let Some(found @ 2..) = version {
+        return Err(PlanFailure::Version { path: root.join(MANIFEST), found });
+    }
+    let mut sources =
+        ManifestSources { is_whole: parsed.is_some(), is_damaged, ..ManifestSources::default() };
+    let mut manifest = parsed.unwrap_or_default();
+    let is_guarded = manifest.needs_guard();
+    for (name, text) in files.iter().filter(|(name, _)| **name != MANIFEST) {
+        if take(&mut manifest, name, text, root).is_some() {
+            sources.older.push(name);
+        } else if sources.is_whole && (is_guarded || text == GUARD_TEXT) {
+            sources.has_guard = text == GUARD_TEXT;
+        } else if text == GUARD_TEXT {
+            let what = format!(
+                "it is damaged or missing, and {GUARD} shows that it named missing records or unfinished work. If other \
+                 replicas have the records, replace the disk. Otherwise remove both files: this accepts the loss"
+            );
+            return Err(refusal(&root.join(MANIFEST), what));
+        } else {
+            let what =
+                "this list of missing records is damaged; remove the file to accept their loss";
+            return Err(refusal(&root.join(GUARD), what));
+        }
+    }
+    Ok((manifest, sources))
+}
+
+/// Takes the content of an older file. `None` if [`GUARD`] has no list of gaps. Other damaged files count as empty.
+fn take(manifest: &mut DirManifest, name: &str, text: &str, root: &Path) -> Option<()> {
+    match name {
+        GUARD => {
+            let rest = text.strip_prefix(LOSSES_HEAD)?;
+            let lines = rest.strip_prefix("1\n").or(rest.strip_prefix("2\n"))?.lines();
+            let mut losses = Vec::new();
+            let mut unshared = Vec::new();
+            // These two stages are no gaps of the log.
+            for line in lines.filter(|line| !line.ends_with("fetching") && !line.ends_with("named"))
+            {
+                let list = if line.ends_with("unshared") { &mut unshared } else { &mut losses };
+                list.push(parse_loss(line, root)?);
+            }
+            manifest.losses = losses;
+            manifest.unshared = unshared;
+        }
+        ROSTER => {
+            let roster = NoteFile::parse(text).and_then(|note| Roster::of(&note));
+            manifest.roster = roster.or(manifest.roster.take());
+        }
+        ABSENT => {
+            manifest.absent =
+                parse_absent(text.strip_prefix(ABSENT_HEAD).unwrap_or_default().lines());
+        }
+        ARRIVALS => manifest.arrivals = text.lines().filter_map(|line| line.parse().ok()).collect(),
+        SCRUB => manifest.take_scrub(&NoteFile::parse(text).unwrap_or_default()),
+        ADOPTED => manifest.is_adopted = true,
+        HANDOVER => manifest.is_handing_over = true,
+        ADDED_ID => manifest.added_id = text.parse().ok().or(manifest.added_id),
+        other => unreachable!("{other} is not among the older files"),
+    }
+    Some(())
+}
+
+#[cfg(test)]
+mod tests;

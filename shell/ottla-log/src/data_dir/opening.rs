@@ -1,0 +1,87 @@
+//! Opens a directory in two steps, so that a node can plan the start of all its directories before it repairs any.
+
+use std::sync::Arc;
+
+use ottla_env::{Disk, Env};
+use ottla_protocol::Uuid;
+use ottla_repair::plan::StartPlan;
+
+use super::identity::identify;
+use super::{DataDir, RecoveryReport};
+use crate::error::DiskError;
+use crate::fault::OpenError;
+use crate::handover;
+use crate::kafka_dir::meta_properties::MetaProperties;
+use crate::loss::Loss;
+use crate::manifest::ManifestFile;
+use crate::options::{DataDirOptions, DirIndex};
+use crate::recovery::{self, StartTraces};
+use crate::registry::LogRegistry;
+use crate::volume::Volume;
+use crate::wal::{Wal, WalSession};
+
+/// A locked directory with the plan of its start.
+pub(crate) struct PlannedDir<E: Env> {
+    env: E,
+    pub(crate) options: DataDirOptions,
+    lock: <E::Disk as Disk>::Lock,
+    pub(crate) identity: MetaProperties,
+    plan: StartPlan,
+    manifest: ManifestFile,
+}
+
+impl<E: Env> PlannedDir<E> {
+    /// Formats a new directory, and adopts one of Apache Kafka.
+    pub(crate) fn new(env: E, options: DataDirOptions) -> Result<PlannedDir<E>, OpenError> {
+        let disk = env.disk().clone();
+        let prepare = || -> Result<_, OpenError> {
+            disk.create_dir_all(&options.path).map_err(DiskError::at("create", &options.path))?;
+            let lock = handover::lock(&disk, &options.path)?;
+            // If the disk does not report its size, assume a large one.
+            let total = disk.space(&options.path).map_or(u64::MAX, |(_, total)| total);
+            let options = options.checked().on_disk_of(total);
+            let identity = identify(&env, &options)?;
+            let (plan, manifest) =
+                recovery::prepare(&disk, &options, identity.directory_id.unwrap_or(Uuid::ZERO))?;
+            Ok(PlannedDir { env, options, lock, identity, plan, manifest })
+        };
+        prepare().map_err(|error| error.advised(&disk))
+    }
+
+    /// Gives the directory the place of one before it that has failed to open.
+    pub(crate) fn at(mut self, dir_index: DirIndex) -> PlannedDir<E> {
+        self.options.dir_index = dir_index;
+        self
+    }
+
+    /// Carries the plan out, and starts the background loops. `node_losses` are the gaps of all directories before this start.
+    pub(crate) fn open(
+        self,
+        node_losses: &[Loss],
+    ) -> Result<(DataDir<E>, RecoveryReport, StartTraces), OpenError> {
+        let PlannedDir { env, options, lock, identity, plan, manifest } = self;
+        let session = WalSession { directory: plan.directory, epoch: plan.session.old_epoch + 1 };
+        let wal = Arc::new(Wal::new(env.clone(), &options, session, plan.session.start_lsn));
+        let volume = Arc::new(Volume::new(env, options, plan.directory, wal, manifest));
+        let next_number =
+            plan.survey.checkpoint.as_ref().map_or(1, |found| found.header.next_number);
+        let registry = Arc::new(LogRegistry::new(next_number));
+        let case = format!("{:?}", plan.case);
+        let lost_groups = plan.lost_groups;
+        let disk = volume.env.disk();
+        let applied = recovery::apply(&volume, &registry, plan, node_losses);
+        let traces = applied.map_err(|error| error.advised(disk))?;
+        if volume.options.expects_kafka && volume.options.dir_index.is_first() {
+            handover::fence(disk, volume.path())
+                .map_err(|error| OpenError::from(error).advised(disk))?;
+        }
+        let report = RecoveryReport {
+            case,
+            partitions: registry.count(),
+            replayed_entries: traces.replayed.entries,
+            replayed_bytes: traces.replayed.bytes,
+            lost_groups,
+        };
+        Ok((DataDir::start(volume, registry, identity, session, lock), report, traces))
+    }
+}

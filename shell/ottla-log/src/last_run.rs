@@ -1,0 +1,75 @@
+//! Reads, writes and removes `ottla.run`, the note of the node's last run.
+
+use std::path::Path;
+
+use ottla_env::Disk;
+use ottla_repair::last_run::{LastRun, RUN_FILE, RunStage};
+
+use crate::error::{DiskError, SYNC, if_there};
+use crate::fault::OpenError;
+use crate::kafka_dir::META_PROPERTIES;
+use crate::wal::has_epoch;
+use crate::{checkpoint, manifest};
+
+const BYTES_MAX: u64 = 2 << 20;
+
+/// `None` without a whole file, and in a copy of a directory that was in use: the node may have gone on after the copy.
+pub(crate) fn read<D: Disk>(disk: &D, root: &Path) -> Result<Option<LastRun>, DiskError> {
+    let path = root.join(RUN_FILE);
+    let bytes = disk.read_file_if_any(&path, BYTES_MAX).map_err(DiskError::at("read", &path))?;
+    let Some(bytes) = bytes else { return Ok(None) };
+    let Some((run, born)) = LastRun::parse(&String::from_utf8_lossy(&bytes)) else {
+        tracing::warn!(path = %path.display(), "ignores a damaged file, and writes it again");
+        return Ok(None);
+    };
+    if run.stage != RunStage::Stopped && born != birth(disk, root)? {
+        tracing::warn!(
+            path = %root.display(),
+            "the directory is a copy that was made while its node ran, so it may lack records"
+        );
+        return Ok(None);
+    }
+    Ok(Some(run))
+}
+
+pub(crate) fn write<D: Disk>(disk: &D, root: &Path, run: &LastRun) -> Result<(), DiskError> {
+    let path = root.join(RUN_FILE);
+    let text = run.text(birth(disk, root)?);
+    disk.replace_file(&path, text.as_bytes()).map_err(DiskError::at("write", &path))
+}
+
+/// Makes the node say that it may have lost records: it registers as after an unclean stop. This must be durable before a
+/// checkpoint hides the loss.
+pub(crate) fn confess<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
+    let path = root.join(RUN_FILE);
+    if_there(disk.remove_file(&path)).map_err(DiskError::at("remove", &path))?;
+    disk.sync_dir(root).map_err(DiskError::at(SYNC, root))
+}
+
+/// Refuses a directory whose node was killed and whose `wal` is gone, as when it is a link to a disk that is not mounted. The
+/// checkpoint of the stop before that run would pass for the last one.
+pub(crate) fn refuse_lost_session<D: Disk>(disk: &D, root: &Path) -> Result<(), OpenError> {
+    // An export removes `wal` first.
+    if has_epoch(disk, root)?
+        || manifest::read(disk, root)?.is_handing_over
+        || read(disk, root)?.is_none_or(|run| run.stage == RunStage::Stopped)
+        || !checkpoint::read(disk, root)?.is_some_and(|found| found.header.clean)
+    {
+        return Ok(());
+    }
+    let what = "the node did not stop in order, and wal/epoch is missing. Mount the disk or put the folder back. If it is \
+                lost, remove ottla.run: the node then goes back to its last checkpoint";
+    Err(OpenError::Foreign { path: root.to_path_buf(), what: what.to_owned() })
+}
+
+/// For an export, which removes `wal`. The note of a killed run would make a later start miss that folder.
+pub(crate) fn forget_unfinished_run<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
+    let is_unfinished = read(disk, root)?.is_some_and(|run| run.stage != RunStage::Stopped);
+    if is_unfinished { confess(disk, root) } else { Ok(()) }
+}
+
+/// No tool that copies files keeps the time at which a file was made.
+fn birth<D: Disk>(disk: &D, root: &Path) -> Result<Option<u128>, DiskError> {
+    let path = root.join(META_PROPERTIES);
+    disk.created_ns(&path).map_err(DiskError::at("look at", &path))
+}

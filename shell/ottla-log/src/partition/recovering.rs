@@ -1,0 +1,50 @@
+//! A log in the hands of a start. Only a start replays entries, takes records in from segments, makes gaps and writes stand-ins,
+//! so the live [`PartitionLog`] cannot. Each step may be repeated until a checkpoint is written.
+
+mod files;
+mod gaps;
+mod outcomes;
+mod replay;
+mod split;
+mod stand_in;
+mod surplus;
+mod take_in;
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use ottla_env::Env;
+use ottla_repair::survey::SurveyedLog;
+pub(crate) use replay::EntryError;
+pub(crate) use take_in::SyncedRecords;
+
+use super::{FlushError, LogState, PartitionLog};
+
+pub(crate) struct RecoveringLog<E: Env>(pub(crate) Arc<PartitionLog<E>>);
+
+impl<E: Env> Deref for RecoveringLog<E> {
+    type Target = Arc<PartitionLog<E>>;
+
+    fn deref(&self) -> &Arc<PartitionLog<E>> {
+        &self.0
+    }
+}
+
+impl<E: Env> RecoveringLog<E> {
+    /// The facts about the log for a plan.
+    pub(crate) fn surveyed(&self) -> SurveyedLog {
+        let bytes = self.size_in_bytes();
+        let state = self.state.lock();
+        SurveyedLog {
+            number: self.number,
+            id: self.id.clone(),
+            has_folder: state.file_work.has_folder,
+            is_replicated: state.role.replicated,
+            copying: state.role.copying,
+            log_start: state.offsets.log_start,
+            log_end: state.offsets.log_end,
+            bytes,
+            segments: state.segments.list.to_vec(),
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Keeps the outcomes of transactions right after a start has found that segments are gone or back.
+//!
+//! The log's state says how each transaction before a gap has ended, and a stand-in gets that marker. The state is then
+//! rebuilt from the batches, so it equals that of any copy. Each step may be repeated until a checkpoint is written.
+
+use std::ops::Range;
+
+use ottla_env::Env;
+use ottla_repair::outcomes::{ChangedFolder, GapPart, KnownOutcomes};
+
+use super::{FlushError, RecoveringLog};
+use crate::survey::DiskReader;
+
+impl<E: Env> RecoveringLog<E> {
+    /// Writes the stand-ins of all gaps anew. The log's state has never seen the batches in the `unseen` gaps. Reads all
+    /// headers, unless only the oldest segments are gone.
+    pub(crate) fn settle_outcomes(
+        &self,
+        unseen: &[Range<i64>],
+        returned: Vec<Range<i64>>,
+    ) -> Result<(), FlushError> {
+        let gaps = self.gap_ranges();
+        let log_start = self.offsets().log_start;
+        let is_plain = returned.is_empty() && gaps.iter().all(|gap| gap.end <= log_start);
+        if is_plain && unseen.is_empty() {
+            return Ok(());
+        }
+        // This flush also removes stand-ins whose gap is filled.
+        self.mark_dirty(&mut self.state.lock());
+        self.flush(None)?;
+        let known = {
+            let state = self.state.lock();
+            let aborted = state.derived.aborted.entries().to_vec();
+            let producers = (*state.derived.producers).clone();
+            KnownOutcomes { aborted, producers, unseen, returned }
+        };
+        let reader = DiskReader(self.volume.env.disk());
+        let folder =
+            ChangedFolder { reader: &reader, path: &self.folder(), gaps: &gaps, known: &known };
+        let listed = self.state.lock().segments.list.to_vec();
+        let (mut list, old) = folder.part_stand_ins(&listed)?;
+        // Readers report the damage.
+        let Some(found) = folder.find_holes(&list)? else { return Ok(()) };
+        let must_read = found.has_transactions || !known.returned.is_empty();
+        for GapPart { before, offsets, endings, unmarked, is_crossed } in found.end() {
+            self.report_unknown(&offsets, &unmarked);
+            if is_crossed
+                || self.has_new_epoch(&offsets)
+                || old.iter().any(|base_offset| offsets.contains(base_offset))
+            {
+                list.push(self.write_stand_in(&before, &offsets, endings)?);
+            }
+        }
+        list.sort_by_key(|segment| segment.base_offset);
+        let (producers, mut aborted) =
+            folder.rebuild_producers(if must_read { &list } else { &[] })?;
+        {
+            let mut state = self.state.lock();
+            aborted.retain(|one| one.last_offset >= state.offsets.log_start);
+            state.derived.set_aborted(&aborted);
+            state.derived.set_producers(producers);
+            let is_unlisted = |base: &i64| list.iter().all(|one| one.base_offset != *base);
+            state.file_work.removed.extend(old.into_iter().filter(is_unlisted));
+            state.segments.list = list.into();
+        }
+        if gaps.is_empty() { self.flush(None).map(drop) } else { self.close_gaps() }
+    }
+
+    /// Whether a leader epoch begins in a gap. A copy learns that only from a batch there, and would take the records of a
+    /// deposed leader at these offsets for its own.
+    fn has_new_epoch(&self, gap: &Range<i64>) -> bool {
+        let state = self.state.lock();
+        state.derived.epochs.entries().iter().any(|entry| gap.contains(&entry.start_offset))
+    }
+}

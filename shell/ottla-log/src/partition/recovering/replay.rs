@@ -1,0 +1,144 @@
+//! Replays entries of the write-ahead log at a start. The state changes are the same as in a live log, without staging.
+//! Entries that the checkpoint covers are skipped, so replay may be repeated.
+
+use ottla_env::Env;
+use ottla_plant::{Plant, planted};
+use ottla_protocol::records::batches;
+
+use super::{LogState, RecoveringLog};
+use crate::checkpoint::CopyState;
+use crate::error::DiskError;
+use crate::partition::moving::replay_producers;
+use crate::partition::scan::LogPrefix;
+use crate::producers::end_marker;
+use crate::tail::BatchLocation;
+use crate::wal::{EntryKind, WalEntry};
+
+/// Why an entry cannot be replayed.
+#[derive(Debug)]
+pub(crate) enum EntryError {
+    /// It contradicts the log. Its checksum is valid, so a bug wrote it.
+    Contradiction(String),
+    /// A segment that it is about cannot be read.
+    Disk(DiskError),
+}
+
+impl<E: Env> RecoveringLog<E> {
+    /// Applies one entry of this partition. Returns the number of bytes that it added to memory.
+    pub(crate) fn replay(&self, entry: &WalEntry) -> Result<usize, EntryError> {
+        if self.is_covered(entry.lsn) {
+            return Ok(0);
+        }
+        let offset = entry.head.offset;
+        match entry.head.kind {
+            EntryKind::Append => self.replay_append(entry)?,
+            EntryKind::Truncate => {
+                let _files = self.files.lock();
+                if offset < self.state.lock().offsets.log_end {
+                    let prefix = self.read_prefix(offset);
+                    let prefix = prefix.map_err(EntryError::Disk)?;
+                    // Anything may follow the cut in the file: the flusher may have written there before the crash.
+                    // The live truncation has found the damage before it.
+                    let prefix = LogPrefix { offset, damage: None, ..prefix };
+                    self.truncate_state(&mut self.state.lock(), prefix, 0);
+                    self.mark_dirty(&mut self.state.lock());
+                } else {
+                    self.state.lock().derived.epochs.truncate_from_end(offset);
+                }
+            }
+            EntryKind::LogStart if planted(Plant::TrimForgotten) => {}
+            EntryKind::Delete if planted(Plant::DeletedTopicReturns) => {}
+            EntryKind::LogStart => self.replay_start(offset),
+            EntryKind::Restart => {
+                let mut state = self.state.lock();
+                let removed = state.restart(offset);
+                self.remove_segments(&mut state, removed, 0);
+                self.mark_dirty(&mut state);
+            }
+            EntryKind::Epoch => {
+                let epoch = i32::try_from(entry.head.extra).map_err(|_| {
+                    EntryError::Contradiction("a leader epoch has more than 32 bits".to_owned())
+                })?;
+                self.state.lock().derived.epochs.assign(epoch, offset);
+            }
+            EntryKind::Commit => {
+                let replicated = entry.head.extra == 1;
+                let _told_nobody = self.state.lock().note_commit(offset, replicated);
+            }
+            EntryKind::Delete => self.forget(),
+            EntryKind::Stored => {
+                let what = format!("{}: an entry refers to records in its segments", self.id);
+                return Err(EntryError::Contradiction(what));
+            }
+            EntryKind::Create | EntryKind::Move => {
+                let mut state = self.state.lock();
+                state.role.copying = CopyState::from_entry(offset, entry.head.extra);
+                replay_producers(&mut state, entry)
+                    .map_err(|error| EntryError::Contradiction(format!("{}: {error}", self.id)))?;
+            }
+        }
+        self.state.lock().wal.applied_lsn = entry.lsn;
+        Ok(entry.payload.len())
+    }
+
+    /// Forgets the epochs that begin behind the log's end. Without flush, a power cut may keep their entries and take the
+    /// records before them, and a follower would then reject those records.
+    pub(crate) fn end_replay(&self) {
+        let mut state = self.state.lock();
+        let behind = state.offsets.log_end.saturating_add(1);
+        state.derived.epochs.truncate_from_end(behind);
+        state.role.purged_end = state.offsets.log_end;
+    }
+
+    /// Raises the log start, at most to the log end.
+    pub(crate) fn replay_start(&self, offset: i64) {
+        let mut state = self.state.lock();
+        let offset = offset.min(state.offsets.log_end);
+        let removed = state.raise_log_start(offset);
+        self.expire_segments(&mut state, &removed, 0);
+        // A flush before the crash may have written files that the checkpoint does not know.
+        self.mark_dirty(&mut state);
+    }
+
+    /// Whether the log already has the entry that ends at position `lsn`.
+    pub(crate) fn is_covered(&self, lsn: u64) -> bool {
+        lsn <= self.state.lock().wal.applied_lsn && !planted(Plant::ReplayedTwice)
+    }
+
+    /// The log has all entries up to position `lsn`.
+    pub(crate) fn note_applied(&self, lsn: u64) {
+        self.state.lock().wal.applied_lsn = lsn;
+    }
+
+    fn replay_append(&self, entry: &WalEntry) -> Result<(), EntryError> {
+        let mut state = self.state.lock();
+        for batch in batches(&entry.payload) {
+            let (header, bytes) = batch
+                .map_err(|error| EntryError::Contradiction(format!("{}: {error}", self.id)))?;
+            if header.base_offset < state.offsets.log_end {
+                let base = header.base_offset;
+                let end = state.offsets.log_end;
+                let what = format!("{}: offset {base} is below the log end {end}", self.id);
+                return Err(EntryError::Contradiction(what));
+            }
+            let marker = end_marker(&header, &bytes)
+                .map_err(|error| EntryError::Contradiction(format!("{}: {error}", self.id)))?;
+            state.apply(&header, marker, BatchLocation::replayed(bytes));
+        }
+        let end = state.offsets.log_end;
+        state.offsets.durable_end = end;
+        if !state.role.replicated {
+            state.raise_high_watermark(end);
+        }
+        self.mark_dirty(&mut state);
+        Ok(())
+    }
+
+    /// Applies a deletion.
+    fn forget(&self) {
+        let mut state: parking_lot::MutexGuard<'_, LogState> = self.state.lock();
+        state.deleted = true;
+        state.tail.clear();
+        self.volume.deleted_folders.lock().push(self.deleted_folder(0));
+    }
+}

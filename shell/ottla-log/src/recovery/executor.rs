@@ -1,0 +1,339 @@
+//! Carries out the repairs of a start, round by round. It decides nothing: before each round it shows the plan the logs and
+//! folders as they are by then.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use ottla_env::{Disk, Env, FileKind};
+use ottla_plant::{Plant, planted};
+use ottla_repair::arrival::ArrivedFolder;
+use ottla_repair::folders::FolderSurvey;
+use ottla_repair::plan::{NumberedLog, StartPlan, StartRepair, SurveyedLogs};
+
+use super::replay::replay;
+use super::{StartTraces, flushed};
+use crate::checkpoint::{Builder, CheckpointHeader};
+use crate::error::{DiskError, SYNC, if_there};
+use crate::fault::OpenError;
+use crate::flusher::{sync_all, write_checkpoint};
+use crate::kafka_dir::dir_name::{DirName, DirRole, parse};
+use crate::loss::Loss;
+use crate::partition::{PartitionLog, RecoveringLog, remove_if_empty, set_unknown_aside};
+use crate::registry::LogRegistry;
+use crate::removal::remove_deleted_folders;
+use crate::survey::{DiskReader, list_folders};
+use crate::unsynced::Unsynced;
+use crate::volume::Volume;
+use crate::{aside, handover, last_run, owner};
+
+pub(super) struct Executor<'a, E: Env> {
+    volume: &'a Arc<Volume<E>>,
+    registry: &'a LogRegistry<E>,
+    plan: &'a mut StartPlan,
+    node_losses: &'a [Loss],
+    /// See [`ottla_repair::survey::Survey::cut_logs`].
+    cut: BTreeSet<u64>,
+    written: Unsynced,
+    traces: StartTraces,
+}
+
+impl<'a, E: Env> Executor<'a, E> {
+    pub(super) fn run(
+        volume: &'a Arc<Volume<E>>,
+        registry: &'a LogRegistry<E>,
+        plan: &'a mut StartPlan,
+        node_losses: &'a [Loss],
+    ) -> Result<StartTraces, OpenError> {
+        let cut = plan.survey.cut_logs();
+        let traces =
+            StartTraces { replayed_starts: plan.survey.log_starts(), ..StartTraces::default() };
+        let mut executor = Executor {
+            volume,
+            registry,
+            plan,
+            node_losses,
+            cut,
+            written: Unsynced::default(),
+            traces,
+        };
+        let repairs = executor.plan.replay_repairs();
+        executor.restore_logs()?;
+        executor.apply_all(repairs)?;
+        executor.repair_folders()?;
+        executor.repair_logs()?;
+        executor.assert_invariants();
+        let Executor { plan, traces, .. } = executor;
+        Ok(StartTraces {
+            taken_in: std::mem::take(&mut plan.findings.taken_in),
+            earlier_gaps: std::mem::take(&mut plan.findings.earlier),
+            ..traces
+        })
+    }
+
+    /// Makes the logs of the checkpoint, which keeps only its header.
+    fn restore_logs(&mut self) -> Result<(), OpenError> {
+        let survey = &mut self.plan.survey;
+        survey.folders.clear();
+        self.volume.shelf.fill(survey.aside.iter().map(|note| note.log.clone()));
+        for record in
+            survey.checkpoint.iter_mut().flat_map(|found| std::mem::take(&mut found.partitions))
+        {
+            let id = record.id.clone();
+            let log = PartitionLog::restore(record, self.volume.clone()).ok_or_else(|| {
+                let what = format!("the leader epochs of {id} are out of order");
+                OpenError::Corrupt { path: self.volume.path().to_path_buf(), what }
+            })?;
+            self.registry.insert(log);
+        }
+        Ok(())
+    }
+
+    fn repair_folders(&mut self) -> Result<(), OpenError> {
+        let logs = self.survey_logs(self.registry.all());
+        let unclaimed = self.plan.unclaimed(&logs);
+        let names = unclaimed.iter().map(|(name, _)| name.text.clone());
+        let folders = list_folders(self.volume.env.disk(), self.volume.path(), names)?;
+        let mut with_first_batch = BTreeSet::new();
+        for (name, log) in unclaimed.into_iter().filter(|_| self.plan.follows_crash()) {
+            if let Some(log) = log.and_then(|log| self.registry.by_number(log.number))
+                && let Some(folder) = folders.get(&name.text)
+                && log.has_first_batch_of(folder)?
+            {
+                with_first_batch.insert(log.number());
+            }
+        }
+        let deleted = self.volume.deleted_folders.lock().clone();
+        let repairs =
+            self.plan.folder_repairs(&FolderSurvey { logs, deleted, folders, with_first_batch })?;
+        let reads_folders =
+            repairs.iter().any(|repair| matches!(repair, StartRepair::TakeIn { .. }));
+        self.apply_all(repairs)?;
+        if reads_folders { Ok(self.shelve_damaged()?) } else { Ok(()) }
+    }
+
+    fn repair_logs(&mut self) -> Result<(), OpenError> {
+        let disk = self.volume.env.disk();
+        let numbers = self.plan.findings.logs().into_iter();
+        let logs = self.survey_logs(numbers.filter_map(|number| self.registry.by_number(number)));
+        let names = self.plan.with_surplus(&logs).map(|log| log.id.to_string());
+        let folders = list_folders(disk, self.volume.path(), names)?;
+        self.apply_all(self.plan.log_repairs(&logs, &folders, &DiskReader(disk))?)
+    }
+
+    fn survey_logs(&self, logs: impl IntoIterator<Item = Arc<PartitionLog<E>>>) -> SurveyedLogs {
+        logs.into_iter().map(|log| (log.number(), RecoveringLog(log).surveyed())).collect()
+    }
+
+    fn apply_all(&mut self, repairs: Vec<StartRepair>) -> Result<(), OpenError> {
+        repairs.into_iter().try_for_each(|repair| self.apply(repair))
+    }
+
+    fn apply(&mut self, repair: StartRepair) -> Result<(), OpenError> {
+        let volume = self.volume;
+        let disk = volume.env.disk();
+        tracing::debug!(path = %volume.path().display(), "the start {repair}");
+        match repair {
+            StartRepair::Mark { log, offsets } => self.log(&log).mark_absent(offsets),
+            StartRepair::Replay { groups, lost_groups } => {
+                if lost_groups > 0 {
+                    tracing::warn!(
+                        path = %volume.path().display(), lost_groups,
+                        "the write-ahead log has a hole, as after a power cut; the entries behind it are dropped"
+                    );
+                }
+                self.traces.replayed = replay(volume, self.registry, self.plan, groups, &self.cut)?;
+            }
+            StartRepair::FinishAside(note) => aside::finish(disk, &note)?,
+            StartRepair::Confess { .. } => last_run::confess(disk, volume.path())?,
+            StartRepair::TakeIn { folder, replaces, .. } => {
+                if !self.take_in(&folder, replaces)? {
+                    set_unknown_aside(volume, &folder)?;
+                }
+            }
+            StartRepair::SetFolderAside { folder, .. } => set_unknown_aside(volume, &folder)?,
+            StartRepair::RemoveEmptyFolder { folder } => self.remove_empty(&folder)?,
+            StartRepair::CopyUnshared(loss) => self.copy_aside(&loss),
+            StartRepair::WriteManifest(next) => {
+                volume.manifest.update(disk, |manifest| *manifest = *next)?
+            }
+            StartRepair::NameGap(loss) => {
+                if loss.is_awaited() {
+                    tracing::error!(topic_id = %loss.id.topic_id, "{loss}");
+                }
+                volume.losses.restore(loss);
+            }
+            StartRepair::SetSurplusAside { log, surplus } => {
+                self.log(&log).set_surplus_aside(surplus)?
+            }
+            StartRepair::MakeEmptiedFile { log, base_offset } => {
+                let path = self.log(&log).log_path(base_offset);
+                if !disk.try_exists(&path).map_err(DiskError::at("look at", &path))? {
+                    volume.handles.fresh(&path)?;
+                }
+            }
+            StartRepair::Reindex { log, base_offset } => {
+                handover::reindex(disk, &self.log(&log).folder(), base_offset)?
+            }
+            StartRepair::RemoveLeftovers => self.remove_leftovers()?,
+            StartRepair::CloseGaps { log } => {
+                self.traces.epochs_with_gaps.insert(log.number, self.log(&log).epochs());
+                flushed(self.log(&log).close_gaps())?;
+            }
+            StartRepair::SettleOutcomes { log, unseen, returned } => {
+                flushed(self.log(&log).settle_outcomes(&unseen, returned))?
+            }
+            StartRepair::Checkpoint => self.write_checkpoint()?,
+            StartRepair::NameFolder { log, is_taken_in: false } => self.log(&log).claim_folder()?,
+            StartRepair::NameFolder { log, is_taken_in: true } => {
+                let log = self.log(&log);
+                aside::forget_note(disk, &log.folder())?;
+                owner::write(disk, &log.folder(), log.owner())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn log(&self, log: &NumberedLog) -> RecoveringLog<E> {
+        RecoveringLog(
+            self.registry
+                .by_number(log.number)
+                .expect("a round plans only for the logs that it is shown"),
+        )
+    }
+
+    /// Checks each promise once.
+    ///
+    /// # Panics
+    /// If the start has a bug. The node must not serve such a log, and no checkpoint may make it final.
+    fn assert_invariants(&mut self) {
+        for given in std::mem::take(&mut self.plan.given) {
+            let log =
+                self.registry.by_number(given.number).map(|log| RecoveringLog(log).surveyed());
+            let kept = given.check(log.as_ref(), &self.plan.findings);
+            assert_eq!(
+                kept,
+                Ok(()),
+                "the start of {} has made {log:?} of {given:?}",
+                self.volume.path().display()
+            );
+        }
+    }
+
+    /// Reads a folder, and makes a log of it if the plan agrees. Returns whether it did.
+    fn take_in(&mut self, name: &DirName, replaces: Option<u64>) -> Result<bool, OpenError> {
+        let disk = self.volume.env.disk();
+        let path = self.volume.folder(&name.topic, name.partition);
+        let mut record = match handover::read_folder(disk, self.volume.path(), name) {
+            Ok(Some(record)) => record,
+            Err(error @ OpenError::Disk { .. }) => return Err(error),
+            Ok(None) | Err(_) => return Ok(false),
+        };
+        // This round may have taken in a copy of the folder, under another name.
+        if replaces.is_none() && self.registry.by_id(record.id.topic_id, name.partition).is_some() {
+            return Ok(false);
+        }
+        record.number = replaces.unwrap_or_else(|| self.registry.take_number());
+        let folder = ArrivedFolder {
+            record,
+            note: aside::read_note(disk, &path)?,
+            replaces: replaces
+                .and_then(|number| self.registry.by_number(number))
+                .map(|log| RecoveringLog(log).surveyed()),
+            node_losses: self.node_losses,
+        };
+        let Some(record) = self.plan.take_in(folder, &DiskReader(disk))? else { return Ok(false) };
+        tracing::warn!(
+            path = %path.display(), from = record.log_start, to = record.log_end,
+            "took in a folder that was moved or put back by hand"
+        );
+        let log = PartitionLog::restore(record, self.volume.clone());
+        self.registry.insert(log.expect("the epochs come from a cache, which keeps them in order"));
+        Ok(true)
+    }
+
+    /// Reports the copy that reading a damaged folder has set aside.
+    fn shelve_damaged(&self) -> Result<(), DiskError> {
+        let disk = self.volume.env.disk();
+        let root = self.volume.path();
+        let shelf = &self.volume.shelf;
+        let mut entries = disk.read_dir(root).map_err(DiskError::at("list", root))?;
+        let known: BTreeSet<_> = shelf.logs().into_iter().map(|log| log.path).collect();
+        entries.retain(|entry| !known.contains(&root.join(&entry.name)));
+        shelf.fill(aside::list(disk, root, &entries)?.into_iter().map(|note| note.log));
+        Ok(())
+    }
+
+    /// This only tidies, so a folder that cannot be removed stays.
+    fn remove_empty(&self, name: &DirName) -> Result<(), DiskError> {
+        let folder = self.volume.folder(&name.topic, name.partition);
+        match remove_if_empty(self.volume.env.disk(), self.volume.path(), &folder) {
+            Err(error) if error.doing != SYNC => {
+                tracing::warn!(%error, "cannot remove an empty folder that belongs to no log");
+                Ok(())
+            }
+            removed => removed,
+        }
+    }
+
+    fn copy_aside(&self, Loss { id, offsets, .. }: &Loss) {
+        let Some(log) = self.registry.by_id(id.topic_id, id.partition) else { return };
+        if let Err(error) = log.copy_aside(offsets.clone()) {
+            tracing::error!(
+                partition = %id, %error,
+                "other replicas may lack the offsets {} to {}; copy the partition's folder to keep them",
+                offsets.start, offsets.end - 1
+            );
+        }
+    }
+
+    /// Removes folders of interrupted deletions. Also removes log files of partitions that have no folder according to
+    /// the log: a flush wrote them, and their records are not in the write-ahead log or were truncated.
+    fn remove_leftovers(&mut self) -> Result<(), DiskError> {
+        let disk = self.volume.env.disk();
+        let root = self.volume.path();
+        let all = self.registry.all();
+        let unwritten = all.iter().filter(|partition| !partition.has_folder());
+        let unwritten: HashMap<String, _> =
+            unwritten.map(|partition| (partition.id().to_string(), partition)).collect();
+        for entry in disk.read_dir(root).map_err(DiskError::at("list", root))? {
+            let deleted = parse(&entry.name).is_ok_and(|name| name.role == DirRole::Deleted);
+            if entry.kind == FileKind::Dir && deleted {
+                let path = root.join(&entry.name);
+                // Clearing the folder of the same partition, below, may have removed this one already.
+                if_there(disk.remove_dir_all(&path)).map_err(DiskError::at("remove", &path))?;
+                self.written.note_folder(root);
+            }
+            if let Some(partition) = unwritten.get(&entry.name) {
+                partition.clear_folder()?;
+                self.written.note_folder(root);
+            }
+        }
+        self.volume.dirty.lock().clear();
+        remove_deleted_folders(self.volume, u64::MAX, &mut self.written)
+    }
+
+    fn write_checkpoint(&mut self) -> Result<(), DiskError> {
+        let mut builder = Builder::new();
+        for log in self.registry.all().into_iter().map(RecoveringLog) {
+            if !planted(Plant::AheadKept) {
+                log.note_ahead()?;
+            }
+            flushed(log.flush(Some(&mut builder)))?;
+            log.evict(0);
+        }
+        self.assert_invariants();
+        sync_all(self.volume, self.registry.all().into_iter(), &mut self.written)?;
+        let header = CheckpointHeader {
+            directory: self.plan.directory,
+            epoch: self.plan.session.old_epoch,
+            wal_start_lsn: self.plan.session.end_lsn,
+            next_number: self.registry.next_number(),
+            clean: true,
+        };
+        write_checkpoint(self.volume, &builder.finish(&header))?;
+        self.registry
+            .all()
+            .into_iter()
+            .try_for_each(|log| flushed(RecoveringLog(log).end_recovery()))
+    }
+}

@@ -1,0 +1,212 @@
+//! Replays the write-ahead log into the logs of the checkpoint. It removes and renames no folder.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_env::{Disk, Env, File};
+use ottla_repair::plan::StartPlan;
+
+use super::flushed;
+use super::stored::{EntryReplayError, StoredReplay};
+use crate::checkpoint::{CheckpointError, decode_name};
+use crate::config::LogConfig;
+use crate::error::DiskError;
+use crate::fault::OpenError;
+use crate::partition::{PartitionLog, RecoveringLog};
+use crate::registry::LogRegistry;
+use crate::volume::{DeletedFolder, Volume};
+use crate::wal::{EntryKind, FoundGroup, WalEntry, WalFile, entries, read_payloads};
+
+/// Replays the first `groups` of the plan's survey, and adds the gaps that this finds to the plan.
+pub(super) fn replay<E: Env>(
+    volume: &Arc<Volume<E>>,
+    registry: &LogRegistry<E>,
+    plan: &mut StartPlan,
+    groups: usize,
+    cut: &BTreeSet<u64>,
+) -> Result<ReplayTotals, OpenError> {
+    let StartPlan { survey, findings, .. } = plan;
+    let groups = &survey.groups[..groups];
+    let mut replay = Replay {
+        volume,
+        registry,
+        stored: StoredReplay::new(survey.stored.clone(), findings),
+        in_memory: 0,
+        ended: &survey.ended,
+        cut,
+        gaps: findings.gaps.clone(),
+    };
+    sync_groups(volume.env.disk(), volume.path(), &survey.files, groups)?;
+    let totals = replay.groups(&survey.files, groups)?;
+    replay.stored.end(registry, findings).map_err(|error| error.at(volume.path()))?;
+    replay.gaps.clone_from(&findings.gaps);
+    for log in registry.all().into_iter().map(RecoveringLog) {
+        log.end_replay();
+        replay.adopt_swaps(&log)?;
+    }
+    Ok(totals)
+}
+
+/// Number and size of the replayed entries.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct ReplayTotals {
+    pub(crate) entries: u64,
+    pub(crate) bytes: u64,
+}
+
+/// Syncs the groups that will be replayed. After a killed process they may be in the page cache only, and a power cut
+/// must not lose them once files were changed by their entries.
+fn sync_groups<D: Disk>(
+    disk: &D,
+    root: &Path,
+    files: &[WalFile],
+    groups: &[FoundGroup],
+) -> Result<(), DiskError> {
+    // A killed process may not have synced the checkpoint's name either.
+    disk.sync_dir(root).map_err(DiskError::at("sync", root))?;
+    let mut last = None;
+    for group in groups {
+        if last.replace(group.file) == Some(group.file) {
+            continue;
+        }
+        let path = &files[group.file].path;
+        let file = disk
+            .open(path, &ottla_env::OpenOptions::read_write())
+            .map_err(DiskError::at("open", path))?;
+        file.sync_data().map_err(DiskError::at("sync", path))?;
+        if let Some(folder) = path.parent() {
+            disk.sync_dir(folder).map_err(DiskError::at("sync", folder))?;
+        }
+    }
+    Ok(())
+}
+
+struct Replay<'a, E: Env> {
+    volume: &'a Arc<Volume<E>>,
+    registry: &'a LogRegistry<E>,
+    stored: StoredReplay,
+    in_memory: usize,
+    /// Numbers of logs that are set aside.
+    ended: &'a BTreeSet<u64>,
+    /// Numbers of the logs that a later entry cuts below their checkpoint.
+    cut: &'a BTreeSet<u64>,
+    /// The offsets whose files are missing, by the number of each log that may lack files.
+    gaps: BTreeMap<u64, Vec<Range<i64>>>,
+}
+
+impl<E: Env> Replay<'_, E> {
+    /// Finishes the swaps of a log, unless a later entry deletes it: its folder may belong to a newer one.
+    fn adopt_swaps(&self, log: &RecoveringLog<E>) -> Result<(), DiskError> {
+        if self.stored.is_doomed(log.number()) {
+            return Ok(());
+        }
+        log.adopt_swaps(self.gaps.get(&log.number()).map_or(&[], Vec::as_slice))
+    }
+
+    /// Replays the entries of groups.
+    fn groups(
+        &mut self,
+        files: &[WalFile],
+        mut groups: &[FoundGroup],
+    ) -> Result<ReplayTotals, OpenError> {
+        // The replay reads the last segment and goes on behind it.
+        for log in
+            self.registry.all().into_iter().map(RecoveringLog).filter(RecoveringLog::ends_with_swap)
+        {
+            self.adopt_swaps(&log)?;
+        }
+        let mut totals = ReplayTotals::default();
+        while !groups.is_empty() {
+            let payloads = read_payloads(self.volume.env.disk(), files, groups)?;
+            let (read, later) = groups.split_at(payloads.len());
+            for (group, payload) in read.iter().zip(&payloads) {
+                let path = &files[group.file].path;
+                let corrupt = |what| OpenError::Corrupt { path: path.clone(), what };
+                for entry in entries(payload, group.header.start_lsn).map_err(corrupt)? {
+                    totals.bytes += entry.payload.len() as u64;
+                    totals.entries += 1;
+                    self.entry(&entry).map_err(|error| error.at(path))?;
+                }
+                self.flush_if_large()?;
+            }
+            groups = later;
+        }
+        Ok(totals)
+    }
+
+    fn entry(&mut self, entry: &WalEntry) -> Result<(), EntryReplayError> {
+        let number = entry.head.number;
+        let known = self.registry.by_number(number).map(RecoveringLog);
+        match (entry.head.kind, known) {
+            _ if self.ended.contains(&number) => {}
+            (EntryKind::Create, None) => {
+                let (id, segment_bytes) = decode_name(&entry.payload).map_err(malformed)?;
+                let config = LogConfig { segment_bytes, ..LogConfig::default() };
+                let partition = RecoveringLog(PartitionLog::new(
+                    id,
+                    number,
+                    self.volume.clone(),
+                    Arc::new(config),
+                ));
+                partition.replay(entry)?;
+                self.registry.insert(partition.0);
+            }
+            // The checkpoint does not have the partition, but its folder may still exist.
+            (EntryKind::Delete, None) => {
+                let (id, _) = decode_name(&entry.payload).map_err(malformed)?;
+                let taken = self.registry.all().iter().any(|other| {
+                    other.id().topic == id.topic && other.id().partition == id.partition
+                });
+                if !taken {
+                    self.volume.deleted_folders.lock().push(DeletedFolder { lsn: 0, id, number });
+                }
+            }
+            // The partition was deleted before the checkpoint was written, or the entry belongs to no single one.
+            (_, None) => {}
+            (kind, Some(partition)) => {
+                if kind == EntryKind::Truncate {
+                    // The truncation reads the segments that the checkpoint lists.
+                    self.adopt_swaps(&partition)?;
+                }
+                if !self.stored.replay(&partition, entry)? {
+                    self.in_memory += partition.replay(entry)?;
+                }
+                if partition.is_deleted() {
+                    self.registry.remove(number);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the records in memory to segments, after as many bytes as a running log does.
+    fn flush_if_large(&mut self) -> Result<(), OpenError> {
+        if (self.in_memory as u64) < self.volume.options.flush_bytes {
+            return Ok(());
+        }
+        self.in_memory = 0;
+        let dirty = std::mem::take(&mut *self.volume.dirty.lock());
+        for number in dirty {
+            let Some(partition) = self.registry.by_number(number).map(RecoveringLog) else {
+                continue;
+            };
+            if self.stored.needs_segments(&partition)
+                || partition.flush_would_remove()
+                || self.cut.contains(&number)
+                || self.gaps.contains_key(&number)
+            {
+                self.volume.dirty.lock().push(number);
+                continue;
+            }
+            flushed(partition.flush(None))?;
+            partition.evict(0);
+        }
+        Ok(())
+    }
+}
+
+fn malformed(error: CheckpointError) -> EntryReplayError {
+    EntryReplayError::Malformed(format!("{error:?}"))
+}
