@@ -106,7 +106,8 @@ impl RollCall {
         if !self.unreadable.is_empty() || self.missed().next().is_some() {
             return None;
         }
-        let used = self.found.iter().filter(|dir| dir.has_checkpoint || dir.run.is_some());
+        // An exported directory has no checkpoint, and its missing note counts too.
+        let used = self.found.iter().filter(|dir| !dir.is_emptied || dir.run.is_some());
         LastRun::intact(used.map(|dir| dir.run.as_ref()))
     }
 

@@ -328,3 +328,17 @@ fn a_loss_at_the_end_of_an_exported_log_is_accepted_after_a_start() {
     assert_eq!(accept(&disk).unwrap(), 1);
     assert_eq!(adopt(&disk).lost(), []);
 }
+
+/// Only the directory with the gap forgets the last run. The note of the other one must not speak for both.
+#[test]
+fn a_loss_after_an_export_costs_the_node_its_claim_to_all_records() {
+    for is_removed in [false, true] {
+        let node = adopt(&unused());
+        node.dirs.note_run(5, ottla_log::RunStage::Running);
+        let disk = node.stop(Stop::InOrder);
+        if is_removed {
+            disk.remove_file(&segment(6)).unwrap();
+        }
+        assert_eq!(adopt(&disk).dirs.intact_run().is_none(), is_removed);
+    }
+}
