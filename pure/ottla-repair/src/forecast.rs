@@ -63,9 +63,11 @@ impl StartPlan {
         let files = if is_own { listing.log_files() } else { Vec::new() };
         let present = offsets_in_files(reader, &self.root.join(name), &files, log.log_end)?;
         let listed = log.segments.last().map(|last| last.base_offset);
-        for &(base_offset, size) in
-            files.iter().filter(|file| Some(file.0) > listed && file.0 < stored.end)
-        {
+        let is_later = |file: &&(i64, u64)| {
+            Some(file.0) > listed && (log.log_end..stored.end).contains(&file.0)
+        };
+        let later: Vec<_> = files.iter().filter(is_later).copied().collect();
+        for (base_offset, size) in later {
             log.segments.push(SegmentRecord { size, ..SegmentRecord::empty(base_offset, 0) });
         }
         let wanted = log.log_end.max(stored.start)..stored.end;

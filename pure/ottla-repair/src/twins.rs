@@ -58,7 +58,7 @@ pub fn plan_moves(logs: &[TwinLog], has_offline_dirs: bool) -> Vec<TwinRepair> {
     let mut repairs = Vec::new();
     for log in replicas.clone() {
         if replicas.iter().any(|other| other.has_replaced(log)) {
-            replicas.retain(|one| one.dir != log.dir);
+            replicas.retain(|one| !std::ptr::eq(*one, log));
             repairs.push(TwinRepair::DeleteMoved { dir: log.dir });
         }
     }
@@ -86,9 +86,9 @@ pub fn plan_duplicates(logs: &[TwinLog]) -> Vec<TwinRepair> {
     let mut repairs = Vec::new();
     for log in replicas.clone() {
         let is_better =
-            |other: &&&TwinLog| other.dir != log.dir && other.progress() >= log.progress();
+            |other: &&&TwinLog| !std::ptr::eq(**other, log) && other.progress() >= log.progress();
         if let Some(kept) = replicas.iter().find(is_better).map(|kept| kept.dir) {
-            replicas.retain(|one| one.dir != log.dir);
+            replicas.retain(|one| !std::ptr::eq(*one, log));
             repairs.push(TwinRepair::SetDuplicateAside { dir: log.dir, kept });
         }
     }

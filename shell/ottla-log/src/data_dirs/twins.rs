@@ -1,5 +1,6 @@
 //! Leaves one log of each partition at a start, if several directories have one. `ottla_repair::twins` decides.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_env::Env;
@@ -77,26 +78,22 @@ pub(super) fn forget<E: Env>(dir: &DataDir<E>, id: &TopicIdPartition, why: Remov
     }
 }
 
-/// The logs of each partition that has a copy, or a replica in several directories.
+/// The logs of each partition that has a copy, or several replicas. An adoption can leave two in one directory, under two names.
 fn survey_twins<E: Env>(
     dirs: &[DataDir<E>],
     traces: &[StartTraces],
 ) -> Vec<(TopicIdPartition, Vec<TwinLog>)> {
-    let find = |dir: &DataDir<E>, id: &TopicIdPartition| {
-        dir.partition(id.topic_id, id.partition).or_else(|| dir.copy(id.topic_id, id.partition))
-    };
-    let mut twins = Vec::new();
-    for (at, dir) in dirs.iter().enumerate() {
-        let replicas = if at + 1 < dirs.len() { dir.partitions() } else { Vec::new() };
-        for first in replicas.iter().chain(&dir.copies()) {
-            let id = first.id();
-            let logs: Vec<Arc<_>> = dirs.iter().filter_map(|dir| find(dir, id)).collect();
-            if Arc::ptr_eq(&logs[0], first) && (logs.len() > 1 || first.is_copy()) {
-                twins.push((id.clone(), logs.iter().map(|log| twin(log, traces)).collect()));
-            }
+    let mut by_id: BTreeMap<_, Vec<Arc<PartitionLog<E>>>> = BTreeMap::new();
+    for dir in dirs {
+        let replicas = if dirs.len() > 1 { dir.partitions() } else { Vec::new() };
+        for log in replicas.into_iter().chain(dir.copies()) {
+            by_id.entry((log.id().topic_id, log.id().partition)).or_default().push(log);
         }
     }
+    let twins = by_id.into_values().filter(|logs| logs.len() > 1 || logs[0].is_copy());
     twins
+        .map(|logs| (logs[0].id().clone(), logs.iter().map(|log| twin(log, traces)).collect()))
+        .collect()
 }
 
 pub(super) fn twin<E: Env>(log: &PartitionLog<E>, traces: &[StartTraces]) -> TwinLog {

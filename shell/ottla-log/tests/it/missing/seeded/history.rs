@@ -106,7 +106,10 @@ impl Writer {
             }
             17 if self.below(2) == 0 => self.end_log(node, &name),
             18 if self.incarnation == 1 && log.dir_index().is_first() && self.below(2) == 0 => {
-                put_back::move_by_copy(node);
+                // The copy follows the leader of epoch 1.
+                if log.epoch_of_last_record() <= Some(1) || offsets.log_start == offsets.log_end {
+                    put_back::move_by_copy(node);
+                }
             }
             19 if node.dirs.copies().is_empty() => {
                 let other = node.dirs.create_partition(&id("u", 1, 0), config).unwrap();
