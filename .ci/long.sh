@@ -2,7 +2,7 @@
 # Those that call `optimized` share the binary of the part `install`.
 
 long_parts=(
-  install instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients http mirror chart
+  install instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients http mirror backup chart
   suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
 )
 for version in $(awk '!/^#/ { print $1 }' RELEASES); do long_parts+=("upgrade-$version"); done
@@ -71,6 +71,13 @@ long_mirror() {
   step python3 conformance/mirror.py "$ottla" --rounds 20 --seed "$seed"
   step python3 conformance/mirror.py "$ottla" --kafka 4.4.0
   step env OTTLA_FIRST_SEED="$seed" OTTLA_MIRROR_SEEDS=30 cargo test --locked -p ottla-mirror whatever_fails
+}
+long_backup() {
+  optimized
+  tool weed from_conda seaweedfs
+  step needs weed python3 conformance/backup.py "$ottla" --rounds 20 --seed "$seed"
+  step needs weed python3 conformance/backup.py "$ottla" --kafka 4.4.0
+  step env OTTLA_FIRST_SEED="$seed" OTTLA_BACKUP_SEEDS=50 cargo test --locked -p ottla-backup whatever_fails
 }
 long_chart() {
   optimized

@@ -22,6 +22,8 @@ mod loggers;
 
 mod telemetry;
 
+mod backups;
+
 mod home;
 
 mod founding;

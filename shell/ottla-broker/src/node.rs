@@ -7,6 +7,7 @@ use ottla_metadata::authorizer::Authorizer;
 use ottla_protocol::findings::NodeFinding;
 use ottla_registry::SchemaRegistry;
 
+use crate::backups::NodeBackups;
 use crate::drivers::NodeHandles;
 use crate::drivers::channel::ControllerChannel;
 use crate::drivers::controller::ControllerDriver;
@@ -45,6 +46,7 @@ pub(crate) struct Node<E: Env> {
     pub(crate) mirror_findings: OnceLock<Box<dyn Fn() -> Vec<NodeFinding> + Send + Sync>>,
     /// Weak, because the registry is a client of this node. Until it is set, topics with validation take no records.
     pub(crate) schemas: OnceLock<Weak<SchemaRegistry>>,
+    pub(crate) backups: NodeBackups,
     pub(crate) telemetry: ClientTelemetry,
     pub(crate) record_times: tokio::sync::Mutex<RecordTimes>,
     /// Rejected batches of idempotent producers. Later batches must wait until these have been retried.

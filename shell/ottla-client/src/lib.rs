@@ -10,6 +10,8 @@ pub mod error;
 pub mod extensions;
 #[doc(hidden)]
 pub mod wait_report;
+#[doc(hidden)]
+pub mod backup_call;
 mod node_build;
 pub mod login;
 pub mod options;

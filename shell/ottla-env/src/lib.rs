@@ -30,6 +30,8 @@ pub mod disk;
 
 pub mod net;
 
+pub mod store;
+
 pub mod buffer;
 
 pub mod os;

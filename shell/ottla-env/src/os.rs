@@ -11,6 +11,8 @@ mod dedicated;
 mod disk;
 mod env;
 mod file;
+#[expect(clippy::disallowed_types, reason = "this module is the way to the files")]
+mod folder_store;
 mod input;
 mod job;
 mod limits;
@@ -43,6 +45,7 @@ pub use dedicated::block_on;
 pub use disk::{OsDisk, OsLock};
 pub use env::{OsEnv, run};
 pub use file::OsFile;
+pub use folder_store::FolderStore;
 pub use input::{is_pipe, open_input, read_input};
 pub use job::{JobRunner, JobTimeLimit};
 pub use limits::{give_back_memory, raise_file_limit, use_small_pages};

@@ -28,6 +28,8 @@ mod env;
 
 mod simulation;
 
+mod store;
+
 #[cfg(test)]
 mod tests;
 
@@ -38,4 +40,5 @@ pub use panics::panic_point;
 pub use random::Random;
 pub use simulation::Sim;
 pub use spinning::SpinLimits;
+pub use store::{SimStore, StoreTrouble};
 pub use stream::{SimListener, SimReader, SimStream, SimWriter};

@@ -1,1 +1,15 @@
-//! Object stores.
+//! Object stores behind [`ottla_env::store::Store`]: a folder, S3, Google Cloud Storage and Azure.
+//!
+//! Keys come from the variables that each cloud's own tools read, and never from a URL. No error has them.
+//!
+//! Modules are listed lowest first: each uses only those above it.
+
+mod variables;
+mod transport;
+mod failure;
+mod bucket;
+mod clouds;
+mod address;
+
+pub use address::open;
+pub use variables::StoreVariables;

@@ -52,6 +52,9 @@ pub(crate) enum Command {
     Queue(QueueCommand),
     /// Copy topics from one cluster to another, exactly once.
     Mirror(MirrorFlags),
+    /// Back a running cluster up to a folder or a bucket, and restore it or one of its topics.
+    #[command(subcommand, alias = "backups")]
+    Backup(crate::backup::BackupCommand),
     /// List, describe and abort transactions.
     #[command(subcommand, alias = "transactions")]
     Txn(TxnCommand),

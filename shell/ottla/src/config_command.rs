@@ -153,6 +153,7 @@ fn check(loaded: &Loaded) -> Exit {
         let texts = |errors: Vec<_>| errors.iter().map(ToString::to_string).collect::<Vec<_>>();
         let config = BrokerConfig::build(loaded.layers.clone()).map_err(texts)?;
         ottla_broker::check_security(&env, &config).map_err(texts)?;
+        crate::node_backup::NodeBackup::read(&env, &config).map_err(|fault| vec![fault])?;
         crate::node_mirror::NodeMirror::read(&env, &config).map(drop).map_err(|fault| vec![fault])
     });
     match checked {

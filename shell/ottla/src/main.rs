@@ -18,6 +18,8 @@ mod manuals;
 mod readiness;
 mod mirror;
 mod node_mirror;
+mod backup;
+mod node_backup;
 
 mod config_command;
 mod health;
@@ -53,6 +55,7 @@ fn main() -> ExitCode {
         Some(Command::Produce(flags)) => commands::produce::run(flags),
         Some(Command::Consume(flags)) => commands::consume::run(flags),
         Some(Command::Mirror(flags)) => mirror::run(&flags),
+        Some(Command::Backup(command)) => backup::run(&command),
         Some(Command::Group(command)) => commands::group::run(command),
         Some(Command::Queue(command)) => commands::queue::run(&command),
         Some(Command::Schema(command)) => commands::schema::run(&command),

@@ -231,7 +231,7 @@ fn line(all: &MirrorSummary, bytes_per_second: u64) -> String {
     parts.join(" | ")
 }
 
-fn size(bytes: u64) -> String {
+pub(crate) fn size(bytes: u64) -> String {
     let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "KB")];
     match units.iter().find(|(unit, _)| bytes as f64 >= *unit) {
         Some((unit, name)) => format!("{:.1} {name}", bytes as f64 / unit),
@@ -243,4 +243,4 @@ const NAME_WIDTH_MAX: usize = 40;
 const WORKERS: usize = 2;
 const HTTP_KEY: &str = "ottla.http.listen";
 const KNOCK_MAX: Duration = Duration::from_secs(2);
-const CLEAR_LINE: &str = "\r\x1b[K";
+pub(crate) const CLEAR_LINE: &str = "\r\x1b[K";

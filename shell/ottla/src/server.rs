@@ -21,6 +21,7 @@ use crate::exposure;
 use crate::join::{self, Joining};
 use crate::loading::{self, Loaded};
 use crate::logging::{self, report as log};
+use crate::node_backup::NodeBackup;
 use crate::node_mirror::{self, NodeMirror};
 use crate::{mirror, readiness};
 
@@ -153,7 +154,7 @@ async fn serve(
     if let Err(error) = watched {
         return Served::Ended(refuse(&[format!("cannot start a thread: {error}")]));
     }
-    let (http, mirror) = match prepare(&env, &config).await {
+    let (http, mirror, backup) = match prepare(&env, &config).await {
         Ok(prepared) => prepared,
         Err(error) => return Served::Ended(refuse(&[error])),
     };
@@ -174,6 +175,7 @@ async fn serve(
     };
     logging::attach(&broker);
     let mut mirror = mirror.map(|mirror| mirror.start(&broker));
+    let backup = backup.map(|backup| backup.start(&broker));
     if let Some(http) = &http {
         http.attach(&broker);
         mirror.iter().for_each(|mirror| http.attach_mirror(mirror::page(&env, mirror)));
@@ -187,11 +189,7 @@ async fn serve(
     let console_url = http.as_ref().and_then(ottla_http::HttpServer::console_url);
     announce(&banner(&broker, &config, console_url, (env.now() - started).as_millis()));
     readiness::ready(config.node_id, loaded.as_kafka);
-    container::address_notes(&config).iter().for_each(|note| tracing::info!("{note}"));
-    let exposed = exposure::warnings(&config, broker.local_addrs());
-    for warning in loaded.mistakes.iter().chain(&loaded.warnings).chain(&exposed) {
-        tracing::warn!("{warning}");
-    }
+    warn_of_settings(&config, loaded, &broker);
     let failed = tokio::select! {
         biased;
         (_, signal) = signals.next_named() => {
@@ -207,16 +205,26 @@ async fn serve(
         never = readiness::feed_watchdog(&env) => match never {},
     };
     readiness::stopping();
+    drop(backup);
     stop(broker, mirror.filter(|_| !failed), signals).await;
     tracing::info!("stopped");
     Served::Ended(if failed { Exit::Failed } else { Exit::Done })
+}
+
+fn warn_of_settings(config: &BrokerConfig, loaded: &Loaded, broker: &Broker<OsEnv>) {
+    container::address_notes(config).iter().for_each(|note| tracing::info!("{note}"));
+    let exposed = exposure::warnings(config, broker.local_addrs());
+    for warning in loaded.mistakes.iter().chain(&loaded.warnings).chain(&exposed) {
+        tracing::warn!("{warning}");
+    }
 }
 
 /// The parts beside the broker whose settings can prevent its start.
 async fn prepare(
     env: &OsEnv,
     config: &BrokerConfig,
-) -> Result<(Option<HttpServer>, Option<NodeMirror>), String> {
+) -> Result<(Option<HttpServer>, Option<NodeMirror>, Option<NodeBackup>), String> {
+    let backup = NodeBackup::read(env, config)?;
     let mirror = NodeMirror::read(env, config)?;
     let http = match HttpServer::start(env, config).await {
         // Containers on the host's network share its ports.
@@ -226,7 +234,7 @@ async fn prepare(
         }
         http => http?,
     };
-    Ok((http, mirror))
+    Ok((http, mirror, backup))
 }
 
 /// A joining node whose id or port was taken forgets them. Any other node logs why it does not start.

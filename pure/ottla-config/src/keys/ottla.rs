@@ -54,6 +54,16 @@ keys! {
         /// How long a log that is set aside is kept. With -1, it has no time limit. In both cases the oldest ones are
         /// removed when the disk is short of space.
         aside_retention_ms: i64 = "604800000", at_least(-1), "ottla.aside.retention.ms", ReadOnly, Medium;
+        /// Whether all records and the offsets of groups are kept, whatever their retention says. `ottla backup restore`
+        /// sets it, so that old records outlive the first start.
+        retention_paused: bool = "false", Check::Any, "ottla.retention.paused", ClusterWide, Medium;
+        /// Folder or bucket to which this node backs the cluster up, as `ottla backup create` does. If several nodes have
+        /// it, one writes and the others stand by.
+        backup_url: Option<String> = null, Check::NonEmpty, "ottla.backup.url", ReadOnly, Medium;
+        /// Time between two points of the backup.
+        backup_interval_ms: i64 = "60000", at_least(100), "ottla.backup.interval.ms", ReadOnly, Medium;
+        /// Age at which a point of the backup expires. The newest never does.
+        backup_retention_ms: i64 = "604800000", at_least(1), "ottla.backup.retention.ms", ReadOnly, Medium;
         /// Time in which the node reads all of its segments and its own files once, to find damage that no reader meets. -1
         /// turns this off.
         scrub_interval_ms: i64 = "604800000", at_least(-1), "ottla.scrub.interval.ms", ReadOnly, Medium;

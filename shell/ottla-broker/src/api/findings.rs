@@ -2,6 +2,7 @@
 
 use ottla_client::admin::health::NOTE_PREFIX;
 use ottla_env::Env;
+use ottla_metadata::image::MetadataImage;
 use ottla_protocol::findings::NodeFinding;
 
 use crate::drivers::coordinators::Coordinators;
@@ -14,6 +15,7 @@ const FINDINGS_MAX: usize = 1000;
 pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
     let image = node.metadata.image();
     let mut findings = node.mirror_findings.get().map_or_else(Vec::new, |mirror| mirror());
+    findings.extend(of_backups(node, &image));
     let mut add = |problem: &str, places: &mut dyn Iterator<Item = String>| {
         let finding = |place| NodeFinding { problem: problem.to_owned(), place };
         findings.extend(places.take(FINDINGS_MAX).map(finding));
@@ -65,6 +67,19 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
         add(problem, &mut places.into_iter());
     }
     findings
+}
+
+/// All brokers know the same, so only the first one speaks.
+fn of_backups<E: Env>(node: &Node<E>, image: &MetadataImage) -> Vec<NodeFinding> {
+    if image.live_brokers().next().map(|broker| broker.id) != Some(node.identity.node_id) {
+        return Vec::new();
+    }
+    let mut found = node.backups.findings(node.env.now());
+    found.extend(node.config.get().ottla.retention_paused.then(|| NodeFinding {
+        problem: "retention is paused, so the disks fill: set this key to false".to_owned(),
+        place: "ottla.retention.paused".to_owned(),
+    }));
+    found
 }
 
 /// The set-aside copies of damaged segments, and the logs that may be the only copy of their records.

@@ -21,6 +21,7 @@ mod findings;
 mod controller_builds;
 mod activity;
 mod traffic;
+mod backup_call;
 mod fetch_response;
 pub(crate) mod record_times;
 

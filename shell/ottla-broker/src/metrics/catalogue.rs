@@ -305,6 +305,8 @@ catalogue! {
         SCRUBBED_BYTES: Counter[dir] = "ottla_log_scrubbed_bytes_total";
         /// Time since the scrubber has finished a round. Before the first, since the node has first looked at the directory.
         SCRUB_AGE: Gauge[dir] = "ottla_log_scrub_age_seconds";
+        /// Age of the newest point of a backup. A node knows it from the backup's next report after its start.
+        BACKUP_AGE: Gauge[url] = "ottla_backup_age_seconds";
         /// Size of the data directory's file system.
         DISK_SIZE: Gauge[dir] = "ottla_disk_size_bytes";
         /// Free space of the data directory's file system.

@@ -50,6 +50,10 @@ pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     }
     write_memory(monitor, page, &usage);
     write_disks(monitor, page);
+    let backups = node.backups.ages(node.env.now());
+    page.family(m::BACKUP_AGE, |page| {
+        backups.iter().for_each(|(url, age)| page.row(&[&url.as_str()], age.as_secs()));
+    });
 }
 
 fn write_memory<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>, usage: &ProcessUsage) {

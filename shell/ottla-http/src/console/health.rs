@@ -1,6 +1,7 @@
 //! The health of the cluster in one sentence, from this node's metadata and the last pulse. It asks nobody.
 
 use ottla_client::admin::health;
+use ottla_client::backup_call::BACKUP_NOTE;
 use ottla_config::{Layers, resolve};
 use ottla_console::pages::overview::HealthVerdict;
 use ottla_console::shown::counted;
@@ -66,7 +67,15 @@ pub(super) fn verdict(
         };
         ("good", format!("The cluster is healthy: {brokers} up, and every replica is in sync."))
     });
-    HealthVerdict { level, sentence, further: problems.map(|(_, text)| text).collect() }
+    let further = problems.map(|(_, text)| text).chain(backup_ages(pulse)).collect();
+    HealthVerdict { level, sentence, further }
+}
+
+fn backup_ages(pulse: &ClusterPulse) -> impl Iterator<Item = String> {
+    pulse.nodes.values().flat_map(|node| &node.findings).filter_map(|one| {
+        let age = one.problem.strip_prefix(health::NOTE_PREFIX)?.strip_prefix(BACKUP_NOTE)?;
+        Some(format!("The newest backup in {} is {age}.", one.place))
+    })
 }
 
 pub(super) fn is_under_replicated(partition: &PartitionRegistration) -> bool {

@@ -8,7 +8,7 @@ use ottla_client::{Client, ClientOptions, Error};
 use ottla_env::os::OsEnv;
 
 use super::profiles::ProfileFile;
-use super::{Failure, login};
+use super::{ClusterFlags, Failure, login};
 use crate::exit::Exit;
 
 /// The addresses and the file with the login. A `place` without a colon is the name of a profile.
@@ -41,6 +41,14 @@ pub fn client(
         ..ClientOptions::new(bootstrap)
     };
     Ok(Client::with_security(env.clone(), options, security.unwrap_or_default()))
+}
+
+/// The connected client that the usual flags name, for a command of another crate.
+///
+/// # Errors
+/// The exit code and the reason.
+pub async fn connect(env: &OsEnv, flags: &ClusterFlags) -> Result<Client<OsEnv>, (Exit, String)> {
+    flags.connect(env.clone()).await.map_err(|fault| (fault.exit(), fault.text()))
 }
 
 /// The exit code that all commands have for this error.

@@ -11,7 +11,7 @@ use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::api::context::RequestContext;
-use crate::api::{nodes, operations};
+use crate::api::{backup_call, nodes, operations};
 use crate::node::Node;
 
 /// Endpoint type for brokers.
@@ -31,6 +31,12 @@ pub(crate) async fn handle<E: Env>(
             ..Default::default()
         };
     }
+    let backup = match backup_call::answer(node, context, &request.unknown_tagged_fields).await {
+        Ok(field) => field,
+        Err(code) => {
+            return DescribeClusterResponse { error_code: code.code(), ..Default::default() };
+        }
+    };
     let (controller_id, brokers) = match request.endpoint_type {
         CONTROLLERS => controllers(node, context),
         _ => {
@@ -42,7 +48,11 @@ pub(crate) async fn handle<E: Env>(
     };
     let is_asked = context.is_controller && NodeBuild::is_asked(&request.unknown_tagged_fields);
     DescribeClusterResponse {
-        unknown_tagged_fields: is_asked.then(|| NodeBuild::own().field()).into_iter().collect(),
+        unknown_tagged_fields: is_asked
+            .then(|| NodeBuild::own().field())
+            .into_iter()
+            .chain(backup)
+            .collect(),
         error_message: None,
         endpoint_type: request.endpoint_type,
         cluster_id: Str::copy_from(&node.identity.cluster_id),

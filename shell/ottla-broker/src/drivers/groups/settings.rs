@@ -25,7 +25,10 @@ pub(super) fn group_settings(config: &BrokerConfig, image: &MetadataImage) -> Gr
         max_size: usize::try_from(group.max_size).unwrap_or(1),
         initial_rebalance_delay_ms: config.initial_rebalance_delay_ms(live_brokers),
         offset_metadata_max: usize::try_from(group.offset_metadata_max_bytes).unwrap_or(0),
-        offsets_retention_ms: i64::from(group.offsets_retention_minutes) * 60_000,
+        offsets_retention_ms: match config.ottla.retention_paused {
+            true => i64::MAX,
+            false => i64::from(group.offsets_retention_minutes) * 60_000,
+        },
         offsets_retention_check_interval_ms: group.offsets_retention_check_interval_ms,
         streams: streams_settings(config, image),
         consumer_max_size: usize::try_from(group.consumer_max_size).unwrap_or(1),

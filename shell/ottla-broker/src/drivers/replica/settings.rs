@@ -80,6 +80,9 @@ impl<E: Env> ReplicaDriver<E> {
         if lacks_default || BrokerConfig::invalid_topic_keys(overrides).next().is_some() {
             (log.retention_ms, log.retention_bytes, log.min_compaction_lag_ms) = (-1, -1, i64::MAX);
         }
+        if broker.ottla.retention_paused {
+            (log.retention_ms, log.retention_bytes) = (-1, -1);
+        }
         TopicSettings {
             log: Arc::new(log),
             validation: validation(&topic.name, &config),

@@ -1,0 +1,276 @@
+"""Tests `ottla backup` as real processes, with SeaweedFS (`weed` on the PATH) as the store.
+
+usage: python3 conformance/backup.py BINARY [--rounds N] [--seed N] [--kafka VERSION]
+
+With --rounds it kills nodes and the backup during transfers between accounts instead, and restores every point. With --kafka
+it backs Apache Kafka up, lets Kafka's dump-log read the restored segments, and runs the tests of ottla-store on the bucket.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import json
+import os
+import random
+import re
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import urllib.request
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+REPOSITORY = Path(__file__).resolve().parents[1]
+sys.path.insert(0, str(REPOSITORY / "harness" / "python"))
+
+from harness import (
+    LIMIT_SECONDS,
+    KafkaNode,
+    Node,
+    free_addresses,
+    kafka_jars,
+    ottla_binary,
+    until,
+    voter_settings,
+)
+from harness.seaweed import SECRET, SeaweedNode
+
+COORDINATORS = ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
+SMALL: dict[str, object] = {f"{topic}.num.partitions": 2 for topic in COORDINATORS}
+QUIET = SMALL | {"ottla.http.listen": "off"}
+
+
+class Backup(Node):
+    def __init__(self, folder: Path, words: str) -> None:
+        super().__init__(folder)
+        self.words = words
+
+    def command(self) -> list[str]:
+        return [ottla_binary(), "backup", "create", *self.words.split()]
+
+
+def ottla(words: str, text: str = "", code: int = 0, **variables: str) -> str:
+    """Returns the standard output, or the standard error of a command that is to fail."""
+    line, variables = [ottla_binary(), *words.split()], os.environ | variables
+    done = subprocess.run(line, input=text, env=variables, capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False)
+    assert done.returncode == code, f"ottla {words}: {done.returncode}\n{done.stdout}{done.stderr}"
+    assert SECRET not in done.stdout + done.stderr
+    return done.stderr if code else done.stdout
+
+
+def records(cluster: str, topic: str) -> list[dict[str, Any]]:
+    found = map(json.loads, ottla(f"consume {topic} -e -o jsonl -b {cluster}").splitlines())
+    return sorted(found, key=lambda record: (record["partition"], record["offset"]))
+
+
+def points(url: str) -> list[dict[str, Any]]:
+    done = subprocess.run([ottla_binary(), "backup", "list", url, "-o", "json"], capture_output=True, text=True, check=False)
+    assert done.returncode in (0, 5), done.stderr
+    return json.loads(done.stdout or "[]")
+
+
+def next_point(url: str) -> None:
+    """Waits for a point that was begun after this call."""
+    count = len(points(url))
+    until("two more points", lambda: len(points(url)) >= count + 2)
+
+
+def page(address: str, path: str) -> str:
+    with urllib.request.urlopen(f"http://{address}{path}", timeout=LIMIT_SECONDS) as answer:
+        return answer.read().decode()
+
+
+@contextlib.contextmanager
+def cluster(folder: Path, settings: dict[str, object]) -> Iterator[tuple[list[Node], str]]:
+    """Three voters, with their data in `folder`/N/data."""
+    brokers, controllers = free_addresses(3), free_addresses(3)
+    with contextlib.ExitStack() as ending:
+        replicas = {"default.replication.factor": 3, "min.insync.replicas": 2}
+        launched = (Node(folder / str(at + 1), voter_settings(at, brokers, controllers) | replicas | settings).launch() for at in range(3))
+        nodes = [ending.enter_context(node) for node in launched]
+        assert all(node.line("^  cluster ") for node in nodes)
+        yield nodes, ",".join(brokers)
+
+
+def fill_shop(address: str) -> None:
+    ottla(f"topic create orders -p 3 -c retention.ms=123456789 -b {address} --timeout {LIMIT_SECONDS}")
+    for turn, codec in enumerate(["none", "gzip", "snappy", "lz4", "zstd"]):
+        lines = "".join(f"{number}:{str(number) * (number % 90)}\n" for number in range(turn * 200, turn * 200 + 200))
+        ottla(f"produce orders -K : -Z -H codec={codec} -z {codec} -b {address}" + " --transactional-id shop" * (turn % 2), lines)
+    ottla(f"consume orders -g billing -n 400 -b {address}")
+    ottla(f"quota set --for-user ann producer_byte_rate=5MB -b {address}")
+
+
+def assert_same_shop(source: str, copy: str) -> None:
+    assert records(copy, "orders") == records(source, "orders")
+    rests = [sorted(ottla(f"consume orders -g billing -e -f %k\\n -b {address}").split()) for address in (source, copy)]
+    assert len(rests[0]) == 600 and rests[0] == rests[1]
+    assert ottla(f"quota list -b {copy}") == ottla(f"quota list -b {source}")
+    assert "123456789" in ottla(f"topic describe orders -o json -b {copy}")
+
+
+def everything(folder: Path, store: SeaweedNode) -> None:
+    """A node backs itself up. Three nodes from its backup have all that it had, and back themselves up."""
+    url, (http, other_http) = "s3://bucket/shop", free_addresses(2)
+    acls = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
+    settings = SMALL | acls | {"ottla.backup.interval.ms": 500, "ottla.http.anonymous.enable": "true"}
+    with Node(folder / "shop", settings | {"ottla.backup.url": url, "ottla.http.listen": http}).start() as shop:
+        fill_shop(shop.address)
+        (folder / "order.avsc").write_text('"long"')
+        ottla(f"schema add orders-value {folder}/order.avsc --registry http://{http}")
+        ottla(f"user set ann -b {shop.address}", "her-password\n")
+        ottla(f"acl allow ann --producer --topic orders -b {shop.address}")
+        ottla(f"produce jobs -b {shop.address}", "done\n")
+        assert ottla(f"queue work jobs --exit -b {shop.address} -- cat") == "done"
+        ottla(f"produce jobs -b {shop.address}", "waiting\n")
+        next_point(url)
+        assert re.search(rf"the newest backup is \d+ s old \(1:{url}\)", ottla(f"cluster health -b {shop.address}"))
+        assert re.search(rf'^ottla_backup_age_seconds{{url="{url}"}} \d+$', page(http, "/metrics"), re.MULTILINE)
+        ottla(f"backup verify {url}")
+        ottla(f"backup restore {url} " + " ".join(f"--data {folder}/three/{node}/data" for node in (1, 2, 3)))
+        later = "s3://bucket/later"
+        with cluster(folder / "three", settings | {"ottla.backup.url": later, "ottla.http.listen": "off"}) as (nodes, three):
+            assert_same_shop(shop.address, three)
+            for listing in ("user list", "acl list"):
+                assert "ann" in ottla(f"{listing} -b {three}") == ottla(f"{listing} -b {shop.address}")
+            assert ottla(f"queue work jobs --exit -b {three} -- cat") == "waiting"
+            next_point(later)
+            assert sum("stands by" in "".join(node.log) for node in nodes) == 2
+        ottla(f"backup restore {later} --data {folder}/one/data")
+        with Node(folder / "one", settings | {"ottla.http.listen": other_http, "listeners": "SASL_PLAINTEXT://127.0.0.1:0"} | logins()).start() as one:
+            assert page(other_http, "/subjects/orders-value/versions/1") == page(http, "/subjects/orders-value/versions/1")
+            as_ann = f"-b {one.address} --command-config {login_file(folder)}"
+            ottla(f"produce orders {as_ann}", "her password and her ACL work\n")
+            assert "CLUSTER_ACTION" in ottla(f"backup create {folder}/denied {as_ann}", code=4)
+        assert SECRET not in "".join(shop.log)
+        wrong_stores(shop.address, store, folder)
+    print("everything: records, groups, queues, schemas, settings, users and ACLs went from one node to three and back")
+
+
+def logins() -> dict[str, object]:
+    mechanism = "SCRAM-SHA-512"
+    return {"security.inter.broker.protocol": "SASL_PLAINTEXT", "sasl.enabled.mechanisms": mechanism, "sasl.mechanism.inter.broker.protocol": mechanism}
+
+
+def login_file(folder: Path) -> Path:
+    login = 'org.apache.kafka.common.security.scram.ScramLoginModule required username="ann" password="her-password";'
+    (path := folder / "ann.properties").write_text(f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config={login}\n")
+    return path
+
+
+def wrong_stores(address: str, store: SeaweedNode, folder: Path) -> None:
+    create = f"backup create --every 1m -b {address} s3://"
+    assert "SignatureDoesNotMatch" in ottla(f"{create}bucket/x", code=4, AWS_SECRET_ACCESS_KEY="wrong-secret")
+    assert "NoSuchBucket" in ottla(f"{create}missing/x", code=1)
+    assert "cannot connect" in ottla(f"{create}bucket/x", code=1, AWS_ENDPOINT_URL=f"http://{free_addresses(1)[0]}")
+    https = f"https://127.0.0.1:{store.ports['s3.port.https']}"
+    assert "certificate" in ottla("backup list s3://bucket/shop", code=1, AWS_ENDPOINT_URL=https)
+    assert "POINT" in ottla("backup list s3://bucket/shop", AWS_ENDPOINT_URL=https, AWS_CA_BUNDLE=f"{folder}/tls/ca.pem")
+
+
+@contextlib.contextmanager
+def transfers(address: str) -> Iterator[None]:
+    """Each transaction has two records whose values add up to 0. Their keys choose the partitions."""
+    is_over = threading.Event()
+
+    def transfer(teller: int) -> None:
+        dice = random.Random(teller)
+        words = f"produce accounts -K : --transactional-id teller-{teller} --commit-every 2 --linger 0 -b {address}"
+        while not is_over.is_set():
+            lines = "".join(f"{dice.random()}:{amount}\n{dice.random()}:{-amount}\n" for amount in range(1, 50))
+            subprocess.run([ottla_binary(), *words.split()], input=lines, text=True, capture_output=True, check=False)
+
+    tellers = [threading.Thread(target=transfer, args=[teller]) for teller in range(3)]
+    for teller in tellers:
+        teller.start()
+    try:
+        yield
+    finally:
+        is_over.set()
+        for teller in tellers:
+            teller.join()
+
+
+def kills(folder: Path, rounds: int, dice: random.Random) -> None:
+    url = "s3://bucket/bank"
+    with cluster(folder / "bank", QUIET) as (nodes, address), Backup(folder / "backup", f"{url} --every 2s -b {address}") as backup:
+        ottla(f"topic create accounts -p 6 -b {address}")
+        with transfers(address):
+            backup.launch()
+            for turn in range(rounds):
+                next_point(url)
+                time.sleep(dice.random() * 2)
+                (victim := backup if turn % 2 else dice.choice(nodes)).kill()
+                time.sleep(dice.random() * 2)
+                victim.launch()
+            next_point(url)
+        assert any("commits waited" in line for line in backup.log)
+    ottla(f"backup verify {url}")
+    counts = []
+    for point in points(url):
+        ottla(f"backup restore {url} --at {point['time']} --data {folder}/point-{point['point']}/data")
+        with Node(folder / f"point-{point['point']}", QUIET).start() as node:
+            amounts = [int(record["value"]) for record in records(node.address, "accounts")]
+        assert sum(amounts) == 0, f"{point}: the total is {sum(amounts)}"
+        counts.append(len(amounts) // 2)
+    assert counts == sorted(counts) and counts[-1] > 0
+    print(f"kills: all {len(counts)} points have the same total, the last after {counts[-1]} transfers")
+
+
+def with_kafka(folder: Path, version: str) -> None:
+    url, (address, controller), jars = "s3://bucket/kafka", free_addresses(2), kafka_jars("server", version)
+    single = {f"{topic}.replication.factor": 1 for topic in COORDINATORS} | {f"{topic}.min.isr": 1 for topic in COORDINATORS[1:]}
+    with KafkaNode(folder / "kafka", voter_settings(0, [address], [controller]) | SMALL | single, binary=jars).launch():
+        until("Kafka listens", lambda: socket.create_connection(("127.0.0.1", int(address.split(":")[1]))).close() is None)
+        fill_shop(address)
+        ottla(f"backup create {url} -b {address}")
+        assert [(point["whole_transactions"], point["all_settings"]) for point in points(url)] == [(True, False)]
+        ottla(f"backup restore {url} --data {folder}/from-kafka/data")
+        segments = ",".join(map(str, (folder / "from-kafka/data").glob("orders-*/*.log")))
+        dump = ["java", "-cp", f"{kafka_jars('tools')}/*", "org.apache.kafka.tools.DumpLogSegments", "--deep-iteration", "--files", segments]
+        text = subprocess.check_output(dump, text=True, stderr=subprocess.DEVNULL, timeout=LIMIT_SECONDS)
+        assert text.count("headerKeys: [codec]") == 1000 and "endTxnMarker: COMMIT" in text and "isvalid: false" not in text
+        with Node(folder / "from-kafka", QUIET).start() as node:
+            assert_same_shop(address, node.address)
+        assert "1000 records, 1 group" in ottla(f"backup restore {url} --topic orders --as again -b {address}")
+        assert len(ottla(f"consume again -g billing -e -f %k\\n -b {address}").split()) == 600
+    print("Apache Kafka: its backup starts as Ottla, dump-log reads the segments, and a topic goes back")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binary")
+    parser.add_argument("--rounds", type=int, help="each kills a node or the backup")
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--kafka", metavar="VERSION")
+    flags = parser.parse_args()
+    for name in [name for name in os.environ if name.startswith("AWS_")]:
+        del os.environ[name]
+    os.environ["OTTLA"] = flags.binary
+    with tempfile.TemporaryDirectory(prefix="ottla-backup-") as name:
+        folder = Path(name)
+        ottla(f"cert dev {folder}/tls --host 127.0.0.1")
+        try:
+            with SeaweedNode(folder / "store", folder / "tls/server.pem").launch() as store:
+                os.environ.update(store.wait().keys)
+                if flags.kafka:
+                    with_kafka(folder, flags.kafka)
+                    tests = ["cargo", "test", "--locked", "-p", "ottla-store", "a_real_store"]
+                    subprocess.run(tests, cwd=REPOSITORY, env=os.environ | {"STORE_UNDER_TEST": "s3://bucket/contract"}, check=True)
+                elif flags.rounds:
+                    kills(folder, flags.rounds, random.Random(flags.seed))
+                else:
+                    everything(folder, store)
+        except BaseException:
+            for log in folder.glob("**/node.log"):
+                print(f"--- {log.parent.relative_to(folder)}\n{log.read_text(errors='replace')[-2000:]}", file=sys.stderr)
+            raise
+
+
+if __name__ == "__main__":
+    main()

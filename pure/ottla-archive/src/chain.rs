@@ -1,0 +1,254 @@
+//! The copy of one topic: its packs, and the offsets that they hold. A chain belongs to a topic id, so a topic that is
+//! made again has another.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use ottla_protocol::records::{BatchError, BatchHeader, batches};
+use ottla_protocol::{Str, Uuid};
+
+use crate::pack::{ClosingBatch, OpenPack, PackIndex, PackSpan};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TopicChain {
+    pub name: Str,
+    pub id: Uuid,
+    /// The numbers of its packs, rising. A killed writer may have left other packs between the ranges.
+    pub packs: Vec<Range<u64>>,
+    /// No number is used twice.
+    pub next_pack: u64,
+    /// The print of the last pack since the chain began.
+    pub tip: Option<u32>,
+    /// The size of the packs.
+    pub bytes: u64,
+    /// The same with those that were dropped.
+    pub written_bytes: u64,
+    /// The time at which the chain began, with a whole copy of the topic.
+    pub based_ms: i64,
+    /// Whether packs have followed the point in which it began.
+    pub has_grown: bool,
+    pub has_transactions: bool,
+    pub partitions: Vec<PartitionChain>,
+}
+
+/// `stored_from <= start <= end`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PartitionChain {
+    /// The packs have no earlier offset.
+    pub stored_from: i64,
+    /// The log start offset.
+    pub start: i64,
+    /// The next offset to copy.
+    pub end: i64,
+    /// The batch before `end`.
+    pub last: Option<ClosingBatch>,
+    pub leader_epoch: i32,
+    pub replicas: Vec<i32>,
+}
+
+/// The new batches in a leader's answer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FreshBatches {
+    pub span: PackSpan,
+    pub bytes: Bytes,
+    pub max_timestamp: i64,
+    /// Some of the span's offsets have no record: the cleaner has been there.
+    pub has_holes: bool,
+}
+
+/// The reason why an answer does not continue a chain.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ChainBreak {
+    /// The log has other records than those that were copied: it was truncated, and has grown again.
+    Diverged,
+    Unreadable(BatchError),
+}
+
+impl TopicChain {
+    pub fn new(name: Str, id: Uuid, now_ms: i64) -> TopicChain {
+        TopicChain { name, id, based_ms: now_ms, ..TopicChain::default() }
+    }
+
+    pub fn numbers(&self) -> impl Iterator<Item = u64> {
+        self.packs.iter().cloned().flatten()
+    }
+
+    /// No later point names a pack below this number.
+    pub fn first_pack(&self) -> u64 {
+        self.packs.first().map_or(self.next_pack, |range| range.start)
+    }
+
+    /// Forgets all that was copied. Earlier points keep their packs.
+    pub fn begin_anew(&mut self, now_ms: i64) {
+        let partitions = vec![PartitionChain::default(); self.partitions.len()];
+        // The time also tells this chain from the one before it.
+        let based_ms = now_ms + i64::from(now_ms == self.based_ms);
+        let fresh = TopicChain::new(self.name.clone(), self.id, based_ms);
+        *self = TopicChain { next_pack: self.next_pack, partitions, ..fresh };
+    }
+
+    /// Notes batches that go into the next pack.
+    pub fn extend(&mut self, span: &PackSpan) {
+        let partition = &mut self.partitions[span.partition];
+        if span.offsets.start > partition.end {
+            partition.raise_start(span.offsets.start);
+        }
+        (partition.end, partition.last) = (span.offsets.end, span.last);
+        self.has_transactions |= span.has_transactions;
+    }
+
+    /// Makes a pack the chain's last. Returns its number and its bytes.
+    pub fn seal(&mut self, pack: OpenPack, now_ms: i64) -> (u64, Bytes) {
+        let ((bytes, print), number) = (pack.seal(self.id, self.tip, now_ms), self.next_pack);
+        self.add_pack(number, print, bytes.len() as u64);
+        (number, bytes)
+    }
+
+    /// Takes a pack that a killed writer has left, if it continues the chain or begins a new one. Otherwise it only
+    /// skips its number.
+    pub fn adopt(&mut self, number: u64, pack: Option<&PackIndex>) {
+        self.next_pack = number + 1;
+        let count = self.partitions.len();
+        let is_own = |pack: &&PackIndex| {
+            pack.topic_id == self.id && pack.spans.iter().all(|span| span.partition < count)
+        };
+        let Some(pack) = pack.filter(is_own) else { return };
+        let is_ahead = |span: &PackSpan| span.offsets.start >= self.partitions[span.partition].end;
+        match pack.follows {
+            None => self.begin_anew(pack.written_ms),
+            follows if follows == self.tip && pack.spans.iter().all(is_ahead) => {}
+            Some(_) => return,
+        }
+        pack.spans.iter().for_each(|span| self.extend(span));
+        self.add_pack(number, pack.print, pack.bytes);
+    }
+
+    /// Drops the first pack if the topic has deleted all of its records.
+    pub fn drop_first(&mut self, pack: &PackIndex) -> bool {
+        let is_deleted = |span: &PackSpan| {
+            self.partitions.get(span.partition).is_some_and(|one| span.offsets.end <= one.start)
+        };
+        if self.packs.is_empty() || !pack.spans.iter().all(is_deleted) {
+            return false;
+        }
+        for span in &pack.spans {
+            let partition = &mut self.partitions[span.partition];
+            partition.stored_from = partition.stored_from.max(span.offsets.end);
+        }
+        self.bytes = self.bytes.saturating_sub(pack.bytes);
+        self.packs[0].start += 1;
+        self.packs.retain(|range| !range.is_empty());
+        true
+    }
+
+    /// Whether a whole copy should replace the chain, because it holds much that the topic has removed. One partition
+    /// that deletes nothing keeps all packs from its first on, and a chain never learns of a compaction.
+    pub fn is_outworn(&self, is_compacted: bool, now_ms: i64) -> bool {
+        let sum = |of: fn(&PartitionChain) -> i64| self.partitions.iter().map(of).sum::<i64>();
+        let (dead, live) = (sum(|one| one.start - one.stored_from), sum(|one| one.end - one.start));
+        let age_ms = now_ms.saturating_sub(self.based_ms);
+        !self.packs.is_empty()
+            && (is_compacted && self.has_grown && age_ms >= 7 * DAY_MS
+                || dead / 2 > live && age_ms >= DAY_MS)
+    }
+
+    fn add_pack(&mut self, number: u64, print: u32, bytes: u64) {
+        match self.packs.last_mut() {
+            Some(last) if last.end == number => last.end += 1,
+            _ => self.packs.push(number..number + 1),
+        }
+        (self.next_pack, self.tip, self.bytes) = (number + 1, Some(print), self.bytes + bytes);
+        self.written_bytes += bytes;
+    }
+}
+
+impl PartitionChain {
+    /// Follows the log start. Offsets that it has passed are never copied.
+    pub fn raise_start(&mut self, start: i64) {
+        if start > self.end {
+            if self.stored_from == self.end {
+                self.stored_from = start;
+            }
+            (self.end, self.last) = (start, None);
+        }
+        self.start = self.start.max(start);
+    }
+
+    /// The offset to fetch. To compare the logs, it is that of the last copied record.
+    pub fn fetch_offset(&self, compares: bool) -> i64 {
+        self.end - i64::from(compares && self.last.is_some() && self.start < self.end)
+    }
+
+    /// Checks the batches of an answer, and returns those that follow the copy and begin below `goal`. It goes by their
+    /// headers, and never decodes a record. `None` if there are none.
+    ///
+    /// # Errors
+    /// If the answer does not continue the copy.
+    pub fn sift(
+        &self,
+        partition: usize,
+        answer: &Bytes,
+        goal: i64,
+    ) -> Result<Option<FreshBatches>, ChainBreak> {
+        let offsets = self.end..self.end;
+        let mut span = PackSpan { partition, offsets, last: None, has_transactions: false };
+        let (mut taken, mut max_timestamp, mut has_holes) = (0..0, -1, false);
+        for batch in batches(answer) {
+            let (header, batch) = match batch {
+                Ok(batch) => batch,
+                // A broker cuts its answer at the size limit.
+                Err(BatchError::Truncated { .. }) => break,
+                Err(error) => return Err(ChainBreak::Unreadable(error)),
+            };
+            let is_first = taken.is_empty();
+            if is_first && header.base_offset < self.end && !self.admits(&header) {
+                return Err(ChainBreak::Diverged);
+            }
+            if is_first && header.next_offset() <= self.end {
+                taken = taken.end + batch.len()..taken.end + batch.len();
+                continue;
+            }
+            if span.offsets.end >= goal {
+                break;
+            }
+            has_holes |= header.base_offset > span.offsets.end;
+            if header.base_offset >= goal {
+                (span.offsets.end, span.last) = (goal, None);
+                break;
+            }
+            if !is_first && header.base_offset < span.offsets.end {
+                let disorder = BatchError::InvalidRecord("the offsets of two batches overlap");
+                return Err(ChainBreak::Unreadable(disorder));
+            }
+            header.verify_crc(&batch).map_err(ChainBreak::Unreadable)?;
+            has_holes |= header.records_count <= header.last_offset_delta;
+            max_timestamp = max_timestamp.max(header.max_timestamp);
+            (span.offsets.end, span.last) = (header.next_offset(), Some(ClosingBatch::of(&header)));
+            span.has_transactions |= header.is_transactional();
+            taken.end += batch.len();
+        }
+        let bytes = answer.slice(taken);
+        Ok((!span.offsets.is_empty()).then_some(FreshBatches {
+            span,
+            bytes,
+            max_timestamp,
+            has_holes,
+        }))
+    }
+
+    /// Whether a batch that begins below `end` agrees with the copy.
+    fn admits(&self, header: &BatchHeader) -> bool {
+        let Some(last) = self.last else {
+            // A log may start within a batch.
+            return self.start == self.end || header.next_offset() <= self.end;
+        };
+        let is_cleaned = header.records_count <= header.last_offset_delta
+            || header.delete_horizon_ms().is_some();
+        header.next_offset() < self.end
+            || header.next_offset() == self.end
+                && header.partition_leader_epoch == last.leader_epoch
+                && (header.crc == last.crc || is_cleaned)
+    }
+}
+
+const DAY_MS: i64 = 24 * 3_600_000;

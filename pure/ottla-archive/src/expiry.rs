@@ -1,0 +1,36 @@
+//! Decides which points and packs a backup deletes. Points go first, from the oldest on, so none lacks a pack.
+
+use crate::names::parse_pack;
+use crate::point::{BackupPoint, PointHead};
+
+/// Whether a point is too old to keep. The newest never is.
+pub fn is_expired(point: &PointHead, newest: &PointHead, keep_ms: i64) -> bool {
+    point.number < newest.number && newest.time_ms.saturating_sub(point.time_ms) > keep_ms
+}
+
+/// Whether to look for unused packs, now that `oldest` has taken the place of `expired`. That needs a listing of all
+/// packs, so it happens only a few times in the life of a point.
+pub fn is_sweep_due(expired: &PointHead, oldest: &PointHead, keep_ms: i64) -> bool {
+    let period_ms = (keep_ms / SWEEPS_IN_A_LIFE).max(1);
+    expired.time_ms / period_ms != oldest.time_ms / period_ms
+}
+
+/// Whether no point from `oldest` on names an object, nor ever will. `gone` is a point before `oldest`.
+pub fn is_unused(
+    (name, modified_ms): (&str, i64),
+    gone: Option<&BackupPoint>,
+    (oldest, newest): (&BackupPoint, &BackupPoint),
+) -> bool {
+    let Some((topic_id, number)) = parse_pack(name) else { return false };
+    if let Some(topic) = oldest.topic_by_id(topic_id) {
+        return number < topic.first_pack();
+    }
+    // The topic was deleted before that point, or made after it.
+    let was_deleted = gone.is_some_and(|gone| gone.topic_by_id(topic_id).is_some())
+        || oldest.head.time_ms.saturating_sub(modified_ms) > CLOCKS_APART_MS;
+    was_deleted && newest.topic_by_id(topic_id).is_none()
+}
+
+const SWEEPS_IN_A_LIFE: i64 = 24;
+/// The store's clock and the writer's agree within this time.
+const CLOCKS_APART_MS: i64 = 24 * 3_600_000;

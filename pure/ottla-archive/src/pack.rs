@@ -1,0 +1,145 @@
+//! A pack: batches of one topic, unchanged. Each chunk has whole batches of one partition.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use ottla_protocol::Uuid;
+use ottla_protocol::records::{BatchHeader, crc32c};
+
+use crate::codec::{ArchiveDamage, FieldReader, FieldWriter, Readable, damage};
+use crate::footer::{ChunkEntry, ChunkFooter};
+
+/// The contents of a pack, as its footer has them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PackIndex {
+    pub topic_id: Uuid,
+    /// The CRC of the footer.
+    pub print: u32,
+    /// The print of the pack that this one continues. `None` if it begins a chain.
+    pub follows: Option<u32>,
+    pub written_ms: i64,
+    /// The size of the whole object.
+    pub bytes: u64,
+    pub spans: Vec<PackSpan>,
+}
+
+/// The offsets that one chunk covers. Compaction may have removed any of them, or all.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PackSpan {
+    pub partition: usize,
+    pub offsets: Range<i64>,
+    /// The batch that ends with the span.
+    pub last: Option<ClosingBatch>,
+    pub has_transactions: bool,
+}
+
+/// Enough of a batch to know it again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClosingBatch {
+    pub leader_epoch: i32,
+    pub crc: u32,
+}
+
+/// A pack that is being filled.
+#[derive(Debug, Default)]
+pub struct OpenPack {
+    bytes: Vec<u8>,
+    chunks: Vec<ChunkEntry>,
+    spans: Vec<PackSpan>,
+}
+
+impl OpenPack {
+    /// The memory that it takes.
+    pub fn size(&self) -> usize {
+        self.bytes.len() + self.spans.len() * SPAN_BYTES
+    }
+
+    pub fn push(&mut self, span: PackSpan, max_timestamp: i64, batches: &[u8]) {
+        let (len, crc, first_offset) = (batches.len() as u32, crc32c(batches), span.offsets.start);
+        self.chunks.push(ChunkEntry { len, crc, first_batch: 0, first_offset, max_timestamp });
+        self.spans.push(span);
+        // The footer must not make a full buffer double.
+        self.bytes.reserve(batches.len() + (self.spans.len() + 2) * SPAN_BYTES);
+        self.bytes.extend_from_slice(batches);
+    }
+
+    /// The object, and its print.
+    pub fn seal(self, topic_id: Uuid, follows: Option<u32>, written_ms: i64) -> (Bytes, u32) {
+        let OpenPack { mut bytes, chunks, spans } = self;
+        let mut notes = FieldWriter::default();
+        notes.id(topic_id);
+        notes.numbers(&[follows.map_or(-1, i64::from), written_ms]);
+        for span in &spans {
+            notes.numbers(&[span.partition as i64, span.offsets.end, span.has_transactions.into()]);
+            ClosingBatch::put(span.last, &mut notes);
+        }
+        let footer = Bytes::from(ChunkFooter { chunks, notes: notes.0.into() }.encode());
+        let (_, print) = ChunkFooter::decode(&footer).expect("the footer has just been encoded");
+        bytes.extend_from_slice(&footer);
+        (bytes.into(), print)
+    }
+}
+
+impl PackIndex {
+    /// Reads bytes that end with the footer.
+    ///
+    /// # Errors
+    /// If the footer is damaged.
+    pub fn decode(tail: &Bytes) -> Result<PackIndex, ArchiveDamage> {
+        Self::with_footer(tail).map(|(index, _)| index)
+    }
+
+    /// Reads a whole pack, and checks it. Returns the batches of each span too.
+    ///
+    /// # Errors
+    /// If any byte is damaged.
+    pub fn open(whole: &Bytes) -> Result<(PackIndex, Vec<Bytes>), ArchiveDamage> {
+        let (index, footer) = Self::with_footer(whole)?;
+        if index.bytes != whole.len() as u64 {
+            return Err(damage(format!("it has {} bytes instead of {}", whole.len(), index.bytes)));
+        }
+        let checked = |(place, chunk): (Range<u64>, &ChunkEntry)| {
+            let bytes = whole.slice(place.start as usize..place.end as usize);
+            let wrong = || damage(format!("the bytes {place:?} have a wrong CRC"));
+            chunk.matches(&bytes).then_some(bytes).ok_or_else(wrong)
+        };
+        let chunks = footer.places().zip(&footer.chunks).map(checked).collect::<Readable<_>>()?;
+        Ok((index, chunks))
+    }
+
+    fn with_footer(tail: &Bytes) -> Readable<(PackIndex, ChunkFooter)> {
+        let (footer, print) = ChunkFooter::decode(tail)?;
+        let mut notes = FieldReader(footer.notes.clone());
+        let (topic_id, follows, written_ms) = (notes.id()?, notes.optional()?, notes.number()?);
+        let span = |chunk: &ChunkEntry| {
+            Ok(PackSpan {
+                partition: notes.number()?,
+                offsets: chunk.first_offset..notes.number()?,
+                has_transactions: notes.flag()?,
+                last: ClosingBatch::read(&mut notes)?,
+            })
+        };
+        let spans = footer.chunks.iter().map(span).collect::<Readable<_>>()?;
+        let chunks_end = footer.places().last().map_or(0, |place| place.end);
+        let bytes = chunks_end + ChunkFooter::size_in(tail)? as u64;
+        Ok((PackIndex { topic_id, print, follows, written_ms, bytes, spans }, footer))
+    }
+}
+
+impl ClosingBatch {
+    pub(crate) fn of(header: &BatchHeader) -> ClosingBatch {
+        ClosingBatch { leader_epoch: header.partition_leader_epoch, crc: header.crc }
+    }
+
+    pub(crate) fn put(last: Option<ClosingBatch>, out: &mut FieldWriter) {
+        out.numbers(&last.map_or([-1, -1], |last| [last.leader_epoch.into(), last.crc.into()]));
+    }
+
+    pub(crate) fn read(input: &mut FieldReader) -> Readable<Option<ClosingBatch>> {
+        let leader_epoch = input.number()?;
+        Ok(input.optional()?.map(|crc| ClosingBatch { leader_epoch, crc }))
+    }
+}
+
+/// The bytes of a span in the footer.
+const SPAN_BYTES: usize = 80;

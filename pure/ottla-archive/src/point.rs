@@ -1,0 +1,201 @@
+//! A point: the only record of what a backup holds. It is written last, and never changed.
+
+use bytes::Bytes;
+use ottla_metadata::MetadataRecord;
+use ottla_protocol::records::{Compression, compress, decompress};
+use ottla_protocol::{Str, Uuid};
+
+use crate::chain::{PartitionChain, TopicChain};
+use crate::codec::{ArchiveDamage, FieldReader, FieldWriter, Readable, check_format, damage};
+use crate::names::{SHARE_TOPIC, TRANSACTIONS_TOPIC};
+use crate::pack::ClosingBatch;
+
+/// The first so many bytes of a point have its head.
+pub const HEAD_BYTES_MAX: u64 = 1024;
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct BackupPoint {
+    pub head: PointHead,
+    /// In the order of their ids. `__transaction_state` has only its ends.
+    pub topics: Vec<TopicChain>,
+    /// Features, settings, quotas, ACLs, users, tokens and the next producer id.
+    pub settings: Vec<MetadataRecord>,
+}
+
+/// The facts that a listing shows.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PointHead {
+    pub number: u64,
+    pub time_ms: i64,
+    pub cluster_id: Str,
+    /// The number of topics, without those of the coordinators.
+    pub topics: u64,
+    /// The size of all its packs.
+    pub bytes: u64,
+    /// The size of those that the point before it lacks.
+    pub added_bytes: u64,
+    /// Offsets that were written after the point before it, and deleted before this one.
+    pub missed: u64,
+    /// No transaction was being committed at its ends.
+    pub has_whole_transactions: bool,
+    /// The source has sent its own metadata. Apache Kafka keeps users and tokens to itself.
+    pub has_all_settings: bool,
+}
+
+impl BackupPoint {
+    pub fn topic(&self, name: &str) -> Option<&TopicChain> {
+        self.topics.iter().find(|topic| topic.name == *name)
+    }
+
+    pub fn topic_by_id(&self, id: Uuid) -> Option<&TopicChain> {
+        self.topics.binary_search_by_key(&id, |topic| topic.id).ok().map(|at| &self.topics[at])
+    }
+
+    /// The partitions with offsets that neither this point nor `earlier` has, and their number. Topics whose readers
+    /// delete their records are left out.
+    pub fn missed_since(&self, earlier: &BackupPoint) -> Vec<(String, u64)> {
+        let is_purged = |name: &str| {
+            [SHARE_TOPIC, TRANSACTIONS_TOPIC].contains(&name) || name.ends_with("-repartition")
+        };
+        let mut missed = Vec::new();
+        for topic in self.topics.iter().filter(|topic| !is_purged(&topic.name)) {
+            let before = earlier.topic_by_id(topic.id).into_iter().flat_map(|one| &one.partitions);
+            for (index, (now, before)) in topic.partitions.iter().zip(before).enumerate() {
+                if let Ok(count @ 1..) = u64::try_from(now.start - before.end) {
+                    missed.push((format!("{}-{index}", topic.name), count));
+                }
+            }
+        }
+        missed
+    }
+
+    /// # Errors
+    /// If a setting cannot be encoded.
+    pub fn encode(&self) -> Result<Bytes, ArchiveDamage> {
+        let mut body = FieldWriter::default();
+        body.list(&self.topics, put_topic);
+        let settings: Result<Vec<_>, _> =
+            self.settings.iter().map(MetadataRecord::encode).collect();
+        body.list(&settings.map_err(|error| damage(error.to_string()))?, |out, one| out.bytes(one));
+        let mut out = FieldWriter(FORMAT.to_vec());
+        out.bytes(&self.head.encode());
+        out.bytes(&compress(Compression::Zstd, None, &body.0)?);
+        out.checksum();
+        Ok(out.0.into())
+    }
+
+    /// # Errors
+    /// If the bytes are damaged, or of a later release.
+    pub fn decode(bytes: &Bytes) -> Result<BackupPoint, ArchiveDamage> {
+        let head = PointHead::decode(bytes)?;
+        let mut input = FieldReader::checked(bytes.clone())?;
+        let (_format, _head) = (input.take(FORMAT.len())?, input.bytes()?);
+        let mut body = FieldReader(decompress(Compression::Zstd, &input.bytes()?, BODY_BYTES_MAX)?);
+        let topics = body.list(read_topic)?;
+        let settings = body.list(|input| record(input.bytes()?))?;
+        Ok(BackupPoint { head, topics, settings })
+    }
+}
+
+impl PointHead {
+    /// Reads the first bytes of a point.
+    ///
+    /// # Errors
+    /// If they are damaged, or of a later release.
+    pub fn decode(bytes: &Bytes) -> Result<PointHead, ArchiveDamage> {
+        check_format(bytes, FORMAT)?;
+        let mut input = FieldReader::checked(FieldReader(bytes.slice(FORMAT.len()..)).bytes()?)?;
+        Ok(PointHead {
+            number: input.number()?,
+            time_ms: input.number()?,
+            topics: input.number()?,
+            bytes: input.number()?,
+            added_bytes: input.number()?,
+            missed: input.number()?,
+            has_whole_transactions: input.flag()?,
+            has_all_settings: input.flag()?,
+            cluster_id: input.text()?,
+        })
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut out = FieldWriter::default();
+        out.numbers(&[self.number.cast_signed(), self.time_ms]);
+        out.numbers(
+            &[self.topics, self.bytes, self.added_bytes, self.missed].map(u64::cast_signed),
+        );
+        out.numbers(&[self.has_whole_transactions.into(), self.has_all_settings.into()]);
+        out.bytes(self.cluster_id.as_bytes());
+        out.checksum();
+        out.0
+    }
+}
+
+/// Reads a broker's answer with its settings: each record has its length (int32) in front.
+///
+/// # Errors
+/// If a record is damaged or unknown.
+pub fn settings_in(answer: Bytes) -> Result<Vec<MetadataRecord>, ArchiveDamage> {
+    let (mut input, mut records) = (FieldReader(answer), Vec::new());
+    while !input.0.is_empty() {
+        let len = bytes::Buf::get_u32(&mut input.take(4)?);
+        records.push(record(input.take(len as usize)?)?);
+    }
+    Ok(records)
+}
+
+fn record(bytes: Bytes) -> Readable<MetadataRecord> {
+    MetadataRecord::decode(bytes).map_err(|error| damage(error.to_string()))
+}
+
+fn put_topic(out: &mut FieldWriter, topic: &TopicChain) {
+    out.bytes(topic.name.as_bytes());
+    out.id(topic.id);
+    out.list(&topic.packs, |out, range| {
+        out.numbers(&[range.start, range.end].map(u64::cast_signed))
+    });
+    out.numbers(&[topic.next_pack.cast_signed(), topic.tip.map_or(-1, i64::from)]);
+    out.numbers(&[topic.bytes.cast_signed(), topic.written_bytes.cast_signed(), topic.based_ms]);
+    out.numbers(&[topic.has_grown.into(), topic.has_transactions.into()]);
+    out.list(&topic.partitions, |out, one| {
+        out.numbers(&[one.stored_from, one.start, one.end]);
+        ClosingBatch::put(one.last, out);
+        out.numbers(&[one.leader_epoch.into()]);
+        out.list(&one.replicas, |out, id| out.numbers(&[(*id).into()]));
+    });
+}
+
+fn read_topic(input: &mut FieldReader) -> Readable<TopicChain> {
+    let partition = |input: &mut FieldReader| {
+        Ok(PartitionChain {
+            stored_from: input.number()?,
+            start: input.number()?,
+            end: input.number()?,
+            last: ClosingBatch::read(input)?,
+            leader_epoch: input.number()?,
+            replicas: input.list(FieldReader::number)?,
+        })
+    };
+    let name = input.text()?;
+    // A restore makes a folder of this name.
+    if name.is_empty() || !name.bytes().all(|c| c.is_ascii_alphanumeric() || b"._-".contains(&c)) {
+        return Err(damage(format!("{name:?} is not the name of a topic")));
+    }
+    Ok(TopicChain {
+        name,
+        id: input.id()?,
+        packs: input.list(|input| Ok(input.number()?..input.number()?))?,
+        next_pack: input.number()?,
+        tip: input.optional()?,
+        bytes: input.number()?,
+        written_bytes: input.number()?,
+        based_ms: input.number()?,
+        has_grown: input.flag()?,
+        has_transactions: input.flag()?,
+        partitions: input.list(partition)?,
+    })
+}
+
+const FORMAT: &[u8; 6] = b"OTBP\0\x01";
+/// Enough for ten million partitions.
+const BODY_BYTES_MAX: usize = 1 << 30;

@@ -1,0 +1,210 @@
+//! The formats against stored bytes, and the decisions that no cluster in a test reaches in time.
+
+use bytes::Bytes;
+use ottla_protocol::Uuid;
+use ottla_protocol::messages::{ConfigRecord, TransactionLogKey, TransactionLogValue};
+use ottla_protocol::records::coordinator_record::{encode_key, encode_value};
+use ottla_protocol::records::{BatchBuilder, BatchOptions, batches};
+
+use crate::chain::{ChainBreak, PartitionChain, TopicChain};
+use crate::decisions::DecisionLog;
+use crate::pack::{OpenPack, PackIndex};
+use crate::point::{BackupPoint, PointHead};
+use crate::segments::{RestoreStand, SegmentPlan};
+use crate::{expiry, names};
+
+const DAY_MS: i64 = 24 * 3_600_000;
+const ID: Uuid = Uuid::from_u128(7);
+const POINT: &[u8] = include_bytes!("../tests/stored/point-1");
+const PACK: &[u8] = include_bytes!("../tests/stored/pack-1");
+
+/// A batch of two records.
+fn batch(base_offset: i64, value: &str) -> Bytes {
+    let mut builder =
+        BatchBuilder::new(BatchOptions { base_offset, leader_epoch: 3, ..Default::default() });
+    (0..2).for_each(|_| builder.push(1_000, None, Some(value.as_bytes()), &[]));
+    builder.build()
+}
+
+fn empty_chain() -> TopicChain {
+    TopicChain {
+        partitions: vec![PartitionChain::default(); 2],
+        ..TopicChain::new("t".into(), ID, 0)
+    }
+}
+
+/// Copies the next batch of a partition into a pack of its own.
+fn grow(chain: &mut TopicChain, partition: usize) -> Bytes {
+    let (own, mut pack) = (&chain.partitions[partition], OpenPack::default());
+    let fresh = own.sift(partition, &batch(own.end, "a"), i64::MAX).unwrap().unwrap();
+    chain.extend(&fresh.span);
+    pack.push(fresh.span, fresh.max_timestamp, &fresh.bytes);
+    chain.seal(pack, 0).1
+}
+
+fn sample() -> (BackupPoint, Bytes) {
+    let mut chain = empty_chain();
+    let pack = grow(&mut chain, 1);
+    chain.partitions[1].replicas = vec![2, 1];
+    let head = PointHead {
+        number: 9,
+        time_ms: 1_800_000_000_000,
+        cluster_id: "cluster".into(),
+        topics: 1,
+        bytes: 2,
+        added_bytes: 3,
+        missed: 4,
+        has_whole_transactions: true,
+        has_all_settings: false,
+    };
+    let setting = ConfigRecord {
+        resource_type: 2,
+        resource_name: "t".into(),
+        name: "k".into(),
+        value: Some("v".into()),
+        ..Default::default()
+    };
+    (BackupPoint { head, topics: vec![chain], settings: vec![setting.into()] }, pack)
+}
+
+#[test]
+fn version_one_of_both_formats_stays_readable() {
+    let (point, pack) = sample();
+    assert_eq!(BackupPoint::decode(&POINT.into()), Ok(point.clone()));
+    assert_eq!(BackupPoint::decode(&point.encode().unwrap()), Ok(point.clone()));
+    assert_eq!(pack, PACK);
+    let (index, chunks) = PackIndex::open(&PACK.into()).unwrap();
+    assert_eq!((Some(index.print), index.spans[0].offsets.clone()), (point.topics[0].tip, 0..2));
+    assert_eq!(chunks, [batch(0, "a")]);
+}
+
+#[test]
+fn every_changed_or_missing_byte_is_noticed() {
+    let variants = |whole: &'static [u8]| {
+        (0..whole.len()).flat_map(move |at| {
+            let mut changed = whole.to_vec();
+            changed[at] ^= 0x10;
+            [changed.into(), Bytes::from(&whole[..at]), Bytes::from(&whole[at + 1..])]
+        })
+    };
+    assert!(variants(POINT).all(|bytes| BackupPoint::decode(&bytes).is_err()));
+    assert!(variants(PACK).all(|bytes| PackIndex::open(&bytes).is_err()));
+    let later = Bytes::from([&b"OTBP\0\x02"[..], &POINT[6..]].concat());
+    assert!(PointHead::decode(&later).unwrap_err().0.contains("version 2"));
+}
+
+#[test]
+fn an_answer_continues_the_copy_only_with_the_same_last_batch() {
+    let mut chain = empty_chain();
+    grow(&mut chain, 0);
+    let sift = |parts: &[Bytes], goal| {
+        let fresh = chain.partitions[0].sift(0, &parts.concat().into(), goal)?;
+        Ok(fresh.map(|fresh| (fresh.span.offsets, fresh.bytes, fresh.has_holes)))
+    };
+    let (old, next) = (batch(0, "a"), batch(2, "b"));
+    assert_eq!(
+        sift(&[old.clone(), next.clone(), batch(4, "c")], 4),
+        Ok(Some((2..4, next.clone(), false)))
+    );
+    assert_eq!(sift(&[old.clone(), next.slice(..70)], 4), Ok(None));
+    assert_eq!(sift(&[old, batch(8, "c")], 6), Ok(Some((2..6, Bytes::new(), true))));
+    assert_eq!(sift(&[batch(0, "other"), next], 4), Err(ChainBreak::Diverged));
+    assert_eq!(sift(&[batch(1, "a")], 4), Err(ChainBreak::Diverged));
+}
+
+#[test]
+fn only_packs_that_continue_the_chain_are_adopted() {
+    let mut killed = empty_chain();
+    let packs =
+        [0, 0, 1].map(|partition| PackIndex::decode(&grow(&mut killed, partition)).unwrap());
+    let mut whole = empty_chain();
+    (0..).zip(&packs).for_each(|(number, pack)| whole.adopt(number, Some(pack)));
+    assert_eq!(
+        (&whole.partitions, whole.tip, whole.bytes),
+        (&killed.partitions, killed.tip, killed.bytes)
+    );
+    let mut holed = empty_chain();
+    [0, 2].into_iter().for_each(|number| holed.adopt(number, Some(&packs[number as usize])));
+    grow(&mut holed, 1);
+    assert_eq!((holed.packs, holed.partitions[0].end), (vec![0..1, 3..4], 2));
+}
+
+#[test]
+fn a_chain_is_replaced_once_it_holds_much_that_is_gone() {
+    let mut chain = empty_chain();
+    let first = PackIndex::decode(&grow(&mut chain, 0)).unwrap();
+    (0..9).for_each(|_| drop(grow(&mut chain, 1)));
+    chain.has_grown = true;
+    assert_eq!(
+        [(false, 99), (true, 6), (true, 7)]
+            .map(|(compacts, days)| chain.is_outworn(compacts, days * DAY_MS)),
+        [false, false, true]
+    );
+    chain.partitions[1].raise_start(16);
+    assert!(!chain.drop_first(&first), "an idle partition keeps all later packs");
+    assert_eq!([0, DAY_MS].map(|now_ms| chain.is_outworn(false, now_ms)), [false, true]);
+}
+
+#[test]
+fn a_sweep_keeps_the_packs_of_new_topics_and_all_other_objects() {
+    let (mut oldest, _) = sample();
+    oldest.topics[0].packs = vec![5..6, 8..9];
+    let (now_ms, other) = (oldest.head.time_ms, Uuid::from_u128(8));
+    for (name, age_ms, is_unused) in [
+        (names::pack(ID, 4), 0, true),
+        (names::pack(ID, 5), 9 * DAY_MS, false),
+        (names::pack(ID, 99), 9 * DAY_MS, false),
+        (names::pack(other, 0), DAY_MS / 2, false),
+        (names::pack(other, 0), 2 * DAY_MS, true),
+        (format!("{}.txt", names::pack(ID, 4)), 9 * DAY_MS, false),
+    ] {
+        assert_eq!(
+            expiry::is_unused((&name, now_ms - age_ms), None, (&oldest, &oldest)),
+            is_unused,
+            "{name}"
+        );
+    }
+    assert!(!expiry::is_expired(&oldest.head, &oldest.head, -1));
+}
+
+#[test]
+fn a_cut_is_quiet_only_without_a_commit_or_a_hole_since_the_mark() {
+    let state = |base_offset, transaction_status| {
+        let key = encode_key(&TransactionLogKey { transactional_id: "a".into() }).unwrap();
+        let value =
+            encode_value(&TransactionLogValue { transaction_status, ..Default::default() }, 0)
+                .unwrap();
+        let mut builder = BatchBuilder::new(BatchOptions { base_offset, ..Default::default() });
+        builder.push(0, Some(&key), Some(&value), &[]);
+        builder.build()
+    };
+    let (ongoing, prepare_commit, prepare_abort, complete_commit) = (1, 2, 3, 4);
+    let mut log = DecisionLog::at(0);
+    for (offset, status) in (0..).zip([ongoing, prepare_abort, prepare_commit, complete_commit]) {
+        log.read(&state(offset, status)).unwrap();
+        assert_eq!(log.is_committing(), status == prepare_commit);
+    }
+    assert_eq!([2, 3].map(|end| log.is_quiet_below(end)), [true, false]);
+    log.mark();
+    assert_eq!([4, 5].map(|end| log.is_quiet_below(end)), [true, false]);
+    log.read(&state(6, complete_commit)).unwrap();
+    assert!(!log.is_quiet_below(7));
+}
+
+#[test]
+fn segments_keep_relative_offsets_small_and_name_an_end_without_records() {
+    let (far, mut plan) = (1 << 40, SegmentPlan::default());
+    let chunk = [batch(0, "a"), batch(2, "b"), batch(6, "c"), batch(far, "d")].concat().into();
+    let writes = plan.place(&chunk, 3).unwrap();
+    let shape =
+        writes.iter().map(|one| (one.base_offset, one.position, batches(&one.bytes).count()));
+    assert_eq!(Vec::from_iter(shape), [(2, 0, 2), (far, 0, 1)]);
+    let stand = RestoreStand {
+        ends: vec![vec![1, 2]],
+        packs: 3,
+        plans: vec![plan.clone(), SegmentPlan::default()],
+    };
+    assert_eq!(RestoreStand::decode(stand.encode().into()), Ok(stand));
+    let (writes, end) = plan.finish(&PartitionChain { end: far + 9, ..Default::default() }, 0);
+    assert_eq!((writes[0].base_offset, writes[0].bytes.len(), end), (far + 9, 0, far + 9));
+}

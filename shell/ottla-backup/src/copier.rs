@@ -1,0 +1,272 @@
+//! Fetches batches into packs, and uploads the packs. Its memory is the answers of one round, the open packs, and the
+//! uploads that are under way.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use futures_util::future::join_all;
+use ottla_archive::chain::{ChainBreak, TopicChain};
+use ottla_archive::names;
+use ottla_archive::pack::OpenPack;
+use ottla_client::{Client, Result};
+use ottla_env::Env;
+use ottla_protocol::Uuid;
+use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_protocol::records::batches;
+
+use crate::error::{BackupError, BackupResult};
+use crate::progress::BackupProgress;
+use crate::source::{self, PlaceOffsets, SourcePlace};
+use crate::vault::{BackupVault, PACK_BYTES_MAX, READS_AT_ONCE, Transfer};
+
+pub(crate) struct PackCopier<E: Env> {
+    client: Client<E>,
+    vault: BackupVault<E>,
+    progress: BackupProgress,
+    pub(crate) topics: BTreeMap<Uuid, TopicCopy>,
+    /// The largest pack: one is sealed at half of this, and an answer adds at most as much.
+    pack_bytes: usize,
+    open_bytes: usize,
+    uploads: VecDeque<Transfer<()>>,
+}
+
+pub(crate) struct TopicCopy {
+    pub(crate) chain: TopicChain,
+    open: OpenPack,
+    /// The store has no pack from the chain's next number on.
+    is_listed: bool,
+    /// The leader epoch in which each partition was compared with its copy, since the last point.
+    pub(crate) compared: BTreeMap<usize, i32>,
+    /// From this time on the cleaner may remove a tombstone whose key is in the copy.
+    pub(crate) tombstones_until_ms: Option<i64>,
+    /// The time at which a killed writer began the chain, until a point has it.
+    pub(crate) resumed_from_ms: Option<i64>,
+}
+
+/// The kind of goal that a copy has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CopyGoal {
+    CatchUp,
+    /// The ends of a point. It must not lack a record that the cleaner has removed for a later one.
+    Cut,
+}
+
+impl TopicCopy {
+    pub(crate) fn new(chain: TopicChain) -> TopicCopy {
+        let (open, compared) = Default::default();
+        TopicCopy {
+            chain,
+            open,
+            is_listed: false,
+            compared,
+            tombstones_until_ms: None,
+            resumed_from_ms: None,
+        }
+    }
+
+    pub(crate) fn begin_anew(&mut self, now_ms: i64, reason: &str) {
+        tracing::info!("the backup copies all of \"{}\" again: {reason}", self.chain.name);
+        self.chain.begin_anew(now_ms);
+        self.open = OpenPack::default();
+        (self.tombstones_until_ms, self.resumed_from_ms) = (None, None);
+    }
+}
+
+impl<E: Env> PackCopier<E> {
+    pub(crate) fn new(
+        client: Client<E>,
+        vault: BackupVault<E>,
+        progress: BackupProgress,
+        memory_bytes: usize,
+    ) -> Self {
+        let pack_bytes = (memory_bytes / PACKS_IN_MEMORY).clamp(PACK_BYTES_MIN, PACK_BYTES_MAX);
+        let (topics, uploads) = Default::default();
+        PackCopier { client, vault, progress, topics, pack_bytes, open_bytes: 0, uploads }
+    }
+
+    /// Takes the packs that a killed writer has left, of each topic that has something to copy.
+    pub(crate) async fn resume(&mut self, ends: &PlaceOffsets) -> BackupResult {
+        for (id, topic) in &mut self.topics {
+            let is_behind =
+                |(index, end): (&(Uuid, usize), &i64)| topic.chain.partitions[index.1].end < *end;
+            if topic.is_listed || !ends.range((*id, 0)..=(*id, usize::MAX)).any(is_behind) {
+                continue;
+            }
+            for numbers in
+                self.vault.packs_from(*id, topic.chain.next_pack).await?.chunks(READS_AT_ONCE)
+            {
+                let reads =
+                    Vec::from_iter(numbers.iter().map(|number| self.vault.index(*id, *number)));
+                for (number, index) in numbers.iter().zip(join_all(reads).await) {
+                    match index {
+                        Err(BackupError::Damaged(_)) => topic.chain.adopt(*number, None),
+                        index => topic.chain.adopt(*number, Some(&index?)),
+                    }
+                }
+            }
+            topic.is_listed = true;
+            topic.resumed_from_ms = topic.chain.tip.map(|_| topic.chain.based_ms);
+        }
+        Ok(())
+    }
+
+    /// Copies each partition up to its goal. Returns the bytes. After an error the chains keep what has arrived.
+    pub(crate) async fn copy(
+        &mut self,
+        places: &[SourcePlace],
+        goals: &PlaceOffsets,
+        kind: CopyGoal,
+    ) -> BackupResult<u64> {
+        let left = places.iter().map(|place| (goals[&place.key()] - self.end_of(place)).max(0));
+        self.progress.begin(left.sum::<i64>().cast_unsigned());
+        let before = self.progress.bytes();
+        let behind = Vec::from_iter(
+            places.iter().filter(|one| self.end_of(one) < goals[&one.key()]).cloned(),
+        );
+        let mut queues =
+            Vec::from_iter(source::by_leader(&behind).into_values().map(VecDeque::from));
+        while let Some(first) = queues.first().and_then(VecDeque::front).cloned() {
+            let (bytes, mut calls) = (self.pack_bytes / 2 / queues.len(), Vec::new());
+            for queue in &mut queues {
+                let next = queue.drain(..queue.len().min(PARTITIONS_AT_ONCE));
+                let from = next.map(|place| (place.clone(), self.fetch_offset(&place))).collect();
+                calls.push(source::fetch(&self.client, from, bytes));
+            }
+            let (answers, mut outcome, mut has_moved) = (join_all(calls).await, Ok(()), false);
+            for (queue, answers) in queues.iter_mut().zip(answers) {
+                let mut unfinished = Vec::new();
+                for (place, answer) in answers? {
+                    let goal = goals[&place.key()];
+                    let taken = match self.take(&place, answer, (goal, kind)) {
+                        // A chain may have begun anew, and the other answers do not continue that one.
+                        Err(error @ BackupError::Unsettled(_)) => return Err(error),
+                        taken => taken,
+                    };
+                    has_moved |= taken == Ok(true);
+                    outcome = outcome.and(taken.map(drop));
+                    self.seal_full(place.topic_id).await?;
+                    unfinished.extend((self.end_of(&place) < goal).then_some(place));
+                }
+                unfinished.into_iter().rev().for_each(|place| queue.push_front(place));
+            }
+            outcome?;
+            if !has_moved {
+                return Err(source::silence(&first, self.end_of(&first)));
+            }
+            queues.retain(|queue| !queue.is_empty());
+        }
+        Ok(self.progress.bytes() - before)
+    }
+
+    pub(crate) fn end_of(&self, place: &SourcePlace) -> i64 {
+        self.topics[&place.topic_id].chain.partitions[place.index].end
+    }
+
+    fn fetch_offset(&self, place: &SourcePlace) -> i64 {
+        let topic = &self.topics[&place.topic_id];
+        let compares = topic.compared.get(&place.index) != Some(&place.leader_epoch);
+        topic.chain.partitions[place.index].fetch_offset(compares)
+    }
+
+    /// Returns whether the answer has brought the copy further.
+    fn take(
+        &mut self,
+        place: &SourcePlace,
+        answer: Result<PartitionData>,
+        (goal, kind): (i64, CopyGoal),
+    ) -> BackupResult<bool> {
+        let (answer, now_ms) = (answer?, self.client.env().wall_ms());
+        let records = answer.records.unwrap_or_default();
+        let topic = self.topics.get_mut(&place.topic_id).expect("every place has its chain");
+        let partition = &topic.chain.partitions[place.index];
+        let fresh = match partition.sift(place.index, &records, goal) {
+            Ok(fresh) => fresh,
+            Err(ChainBreak::Diverged) => {
+                let reason = format!("{place} was truncated");
+                topic.begin_anew(now_ms, &reason);
+                return Err(BackupError::Unsettled(reason));
+            }
+            Err(ChainBreak::Unreadable(error)) => {
+                let text = format!("cannot read {place} at offset {}: {error}", partition.end);
+                return Err(BackupError::Refused(text));
+            }
+        };
+        let has_batch = batches(&records).next().is_some_and(|batch| batch.is_ok());
+        let epoch = place.leader_epoch;
+        let has_compared = has_batch && topic.compared.insert(place.index, epoch) != Some(epoch);
+        let Some(fresh) = fresh else { return Ok(has_compared) };
+        if fresh.has_holes && topic.tombstones_until_ms.is_some_and(|until_ms| now_ms >= until_ms) {
+            let reason =
+                format!("the cleaner may have removed tombstones of {place} since the last point");
+            topic.begin_anew(now_ms, &reason);
+            return Err(BackupError::Unsettled(reason));
+        }
+        let offsets = fresh.span.offsets.end - fresh.span.offsets.start;
+        self.progress.add(fresh.bytes.len() as u64, offsets.cast_unsigned());
+        self.open_bytes += fresh.bytes.len();
+        topic.chain.extend(&fresh.span);
+        topic.open.push(fresh.span, fresh.max_timestamp, &fresh.bytes);
+        if fresh.has_holes && kind == CopyGoal::Cut && answer.high_watermark > goal {
+            return Err(BackupError::Unsettled(format!(
+                "the cleaner overtakes the backup of {place}"
+            )));
+        }
+        Ok(true)
+    }
+
+    /// Seals a topic's pack if it is full, and the largest ones if all together take too much.
+    async fn seal_full(&mut self, id: Uuid) -> BackupResult {
+        if self.topics[&id].open.size() >= self.pack_bytes / 2 {
+            self.seal(id).await?;
+        }
+        if self.open_bytes <= self.pack_bytes {
+            return Ok(());
+        }
+        let mut sizes = Vec::from_iter(self.topics.iter().map(|(id, one)| (one.open.size(), *id)));
+        sizes.sort_unstable();
+        self.open_bytes = sizes.iter().map(|(size, _)| size).sum();
+        while let Some((_, id)) = sizes.pop().filter(|_| self.open_bytes > self.pack_bytes / 2) {
+            self.seal(id).await?;
+        }
+        Ok(())
+    }
+
+    async fn seal(&mut self, id: Uuid) -> BackupResult {
+        let topic = self.topics.get_mut(&id).expect("only known topics are sealed");
+        if topic.open.size() == 0 {
+            return Ok(());
+        }
+        self.open_bytes = self.open_bytes.saturating_sub(topic.open.size());
+        let (number, bytes) =
+            topic.chain.seal(std::mem::take(&mut topic.open), self.vault.env.wall_ms());
+        if self.uploads.len() >= UPLOADS_MAX
+            && let Some(oldest) = self.uploads.pop_front()
+        {
+            oldest.outcome().await?;
+        }
+        self.uploads.push_back(self.vault.upload(names::pack(id, number), bytes));
+        Ok(())
+    }
+
+    /// Returns once the store has all that was copied.
+    pub(crate) async fn flush(&mut self) -> BackupResult {
+        for id in Vec::from_iter(self.topics.keys().copied()) {
+            self.seal(id).await?;
+        }
+        self.settle().await
+    }
+
+    /// Waits for all uploads, so that the next listing shows them.
+    pub(crate) async fn settle(&mut self) -> BackupResult {
+        let mut outcome = Ok(());
+        while let Some(upload) = self.uploads.pop_front() {
+            outcome = outcome.and(upload.outcome().await);
+        }
+        outcome
+    }
+}
+
+const UPLOADS_MAX: usize = 4;
+/// The uploads, the pack that waits for them, the open ones, which may have twice their size, and the answers.
+const PACKS_IN_MEMORY: usize = UPLOADS_MAX + 4;
+const PACK_BYTES_MIN: usize = 8 << 10;
+const PARTITIONS_AT_ONCE: usize = 256;

@@ -1,0 +1,366 @@
+//! Restores a point into empty data directories, as Kafka's plain files. The first start of a node adopts them, and
+//! builds the indexes.
+//!
+//! Until a directory is complete, its `meta.properties` has a text that no node accepts. `restore.progress` in the first
+//! directory says what is synced.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use ottla_archive::chain::TopicChain;
+use ottla_archive::layout::RestoredLayout;
+use ottla_archive::point::{BackupPoint, PointHead};
+use ottla_archive::segments::{RestoreStand, SegmentPlan, SegmentWrite};
+use ottla_broker::storage::write_rebuilt_snapshot;
+use ottla_config::{BrokerConfig, Layers, Setting};
+use ottla_env::{Disk, Env, File, LockError, OpenOptions};
+use ottla_log::data_dir::{read_identity, write_identity};
+use ottla_log::kafka_dir::meta_properties::MetaProperties;
+use ottla_log::kafka_dir::offset_checkpoint::{self, PartitionOffset};
+use ottla_log::kafka_dir::{
+    LOG_START_CHECKPOINT, META_PROPERTIES, PARTITION_METADATA, RECOVERY_POINT_CHECKPOINT,
+    REPLICATION_OFFSET_CHECKPOINT, dir_name, partition_metadata,
+};
+use ottla_log::segment::names::{self, SegmentFileKind};
+
+use crate::error::{BackupError, BackupResult};
+use crate::progress::BackupProgress;
+use crate::reader::ChainReader;
+use crate::vault::{BackupVault, PointChoice};
+
+/// The nodes of the restored cluster.
+#[derive(Debug, Clone)]
+pub struct RestoreNodes {
+    /// The ids of all its brokers, also of those on other machines.
+    pub brokers: BTreeSet<i32>,
+    /// The directory of each node on this machine. One that is no broker gets only the metadata.
+    pub directories: Vec<(i32, PathBuf)>,
+    /// The restore syncs its files and notes its progress after so many bytes.
+    pub step_bytes: u64,
+}
+
+#[derive(Debug, Clone)]
+pub struct RestoredCluster {
+    pub head: PointHead,
+    pub cluster_id: String,
+    /// The dynamic settings of single nodes, which are not restored.
+    pub node_settings: Vec<String>,
+}
+
+struct DirectoryRestore<'a, E: Env> {
+    vault: &'a BackupVault<E>,
+    nodes: &'a RestoreNodes,
+    progress: &'a BackupProgress,
+    stand: RestoreStand,
+    /// The files that were written since the last step, and their bytes.
+    unsynced: BTreeSet<PathBuf>,
+    unsynced_bytes: u64,
+}
+
+/// Goes on with an unfinished restore, if the directories have one. It blocks on the disk.
+///
+/// # Errors
+/// If a directory has other files, or the point cannot be read.
+pub async fn restore_directories<E: Env>(
+    vault: &BackupVault<E>,
+    choice: PointChoice,
+    nodes: &RestoreNodes,
+    progress: &BackupProgress,
+) -> BackupResult<RestoredCluster> {
+    let (env, disk) = (&vault.env, vault.env.disk());
+    let Some((_, first)) = nodes.directories.first().filter(|_| !nodes.brokers.is_empty()) else {
+        return Err(BackupError::Refused("a restore needs a broker and a directory".to_owned()));
+    };
+    let begun = identity_text(disk, first)?
+        .lines()
+        .find_map(|line| line.strip_prefix("point=")?.parse().ok());
+    let point = vault.choose(begun.map_or(choice, PointChoice::Number), None).await?;
+    if begun.is_some()
+        && choice != PointChoice::Newest
+        && vault.choose(choice, None).await?.head != point.head
+    {
+        let text = format!(
+            "{} has an unfinished restore of point {}; empty it first",
+            first.display(),
+            point.head.number
+        );
+        return Err(BackupError::Refused(text));
+    }
+    let layout = RestoredLayout::new(&point, &nodes.brokers);
+    let stand = read_stand(disk, first, begun.is_some())?;
+    let mut restore = DirectoryRestore {
+        vault,
+        nodes,
+        progress,
+        stand,
+        unsynced: BTreeSet::new(),
+        unsynced_bytes: 0,
+    };
+    let (unfinished, _locks) = restore.claim(&point, &layout)?;
+    progress
+        .begin(point.topics.iter().skip(restore.stand.ends.len()).map(|chain| chain.bytes).sum());
+    for (chain, replicas) in
+        point.topics.iter().zip(&layout.replicas).skip(restore.stand.ends.len())
+    {
+        restore.write_topic(chain, replicas, point.head.time_ms).await?;
+    }
+    restore.step()?;
+    // The first directory has the progress, so it is finished last.
+    for (node, path) in unfinished.iter().rev() {
+        restore.write_offsets((*node, path), &point, &layout)?;
+        write_metadata(env, (*node, path), &layout)?;
+    }
+    let removed = disk.remove_file(&first.join(PROGRESS)).and_then(|()| disk.sync_dir(first));
+    removed.map_err(failed(first))?;
+    let (cluster_id, node_settings) = (layout.cluster_id.to_string(), layout.node_settings());
+    Ok(RestoredCluster { head: point.head.clone(), cluster_id, node_settings })
+}
+
+/// Directories that are not finished, with their nodes, and their locks.
+type ClaimedDirectories<D> = (Vec<(i32, PathBuf)>, Vec<<D as Disk>::Lock>);
+
+impl<E: Env> DirectoryRestore<'_, E> {
+    /// Checks all directories before it changes one.
+    fn claim(
+        &self,
+        point: &BackupPoint,
+        layout: &RestoredLayout<'_>,
+    ) -> BackupResult<ClaimedDirectories<E::Disk>> {
+        let (disk, cluster_id) = (self.vault.env.disk(), layout.cluster_id.to_string());
+        let ids = Vec::from_iter(self.nodes.directories.iter().map(|(node, _)| node));
+        let mark = |node: i32| {
+            format!(
+                "version={UNFINISHED}\npoint={}\nrestore={cluster_id} {node} of {ids:?}\n",
+                point.head.number
+            )
+        };
+        let is_written =
+            self.stand.ends.len() == point.topics.len() && self.stand != RestoreStand::default();
+        let (mut unfinished, mut locks) = (Vec::new(), Vec::new());
+        for (node, path) in &self.nodes.directories {
+            let is_own =
+                |found: MetaProperties| found.cluster_id == cluster_id && found.node_id == *node;
+            if is_written && read_identity(disk, path).is_ok_and(|found| found.is_some_and(is_own))
+            {
+                continue;
+            }
+            let is_new = self.stand == RestoreStand::default() && is_empty(disk, path)?;
+            if !is_new && identity_text(disk, path)? != mark(*node) {
+                return Err(BackupError::Refused(format!(
+                    "{} is neither empty nor part of this restore; name an empty directory. Nothing was changed",
+                    path.display()
+                )));
+            }
+            unfinished.push((*node, path.clone()));
+        }
+        for (node, path) in &unfinished {
+            disk.create_dir_all(path).map_err(failed(path))?;
+            locks.push(disk.lock(&path.join(LOCK)).map_err(|error| match error {
+                LockError::Held => {
+                    BackupError::Refused(format!("{} is in use, or named twice", path.display()))
+                }
+                LockError::Io(error) => failed(path)(error),
+            })?);
+            disk.replace_file(&path.join(META_PROPERTIES), mark(*node).as_bytes())
+                .map_err(failed(path))?;
+            for outer in
+                path.ancestors().skip(1).take(1).filter(|outer| !outer.as_os_str().is_empty())
+            {
+                disk.sync_dir(outer).map_err(failed(outer))?;
+            }
+        }
+        Ok((unfinished, locks))
+    }
+
+    async fn write_topic(
+        &mut self,
+        chain: &TopicChain,
+        replicas: &[Vec<i32>],
+        time_ms: i64,
+    ) -> BackupResult {
+        let (vault, progress) = (self.vault, self.progress);
+        let folders_of = |(index, replicas): (i32, &Vec<i32>)| {
+            let here = self.nodes.directories.iter().filter(|(node, _)| replicas.contains(node));
+            Vec::from_iter(here.map(|(_, path)| path.join(dir_name::current(&chain.name, index))))
+        };
+        let folders = Vec::from_iter((0..).zip(replicas).map(folders_of));
+        for folder in folders.iter().flatten() {
+            vault.env.disk().create_dir_all(folder).map_err(failed(folder))?;
+            self.write(
+                folder.join(PARTITION_METADATA),
+                0,
+                partition_metadata::format(chain.id).as_bytes(),
+            )?;
+        }
+        self.stand.plans.resize_with(chain.partitions.len(), SegmentPlan::default);
+        let mut reader = ChainReader::new(vault, chain, progress, self.stand.packs);
+        while folders.iter().any(|here| !here.is_empty())
+            && let Some(chunks) = reader.next().await?
+        {
+            for (index, chunk) in chunks {
+                let placed = self.stand.plans[index].place(&chunk, chain.partitions[index].start);
+                let writes = placed.map_err(|why| {
+                    vault.damaged(&ottla_archive::names::packs_of(chain.id), &why)
+                })?;
+                self.write_segments(&folders[index], &writes)?;
+            }
+            self.stand.packs += 1;
+            if self.unsynced_bytes >= self.nodes.step_bytes {
+                self.step()?;
+            }
+        }
+        let (plans, mut ends) = (std::mem::take(&mut self.stand.plans), Vec::new());
+        for ((plan, partition), folders) in plans.into_iter().zip(&chain.partitions).zip(&folders) {
+            let (writes, end) = plan.finish(partition, time_ms);
+            self.write_segments(folders, &writes)?;
+            ends.push(end);
+        }
+        self.stand.packs = 0;
+        self.stand.ends.push(ends);
+        Ok(())
+    }
+
+    fn write_segments(&mut self, folders: &[PathBuf], writes: &[SegmentWrite]) -> BackupResult {
+        for SegmentWrite { base_offset, position, bytes } in writes {
+            for folder in folders {
+                self.write(
+                    folder.join(names::name(*base_offset, SegmentFileKind::Log)),
+                    *position,
+                    bytes,
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, path: PathBuf, position: u64, bytes: &[u8]) -> BackupResult {
+        let opened = self.vault.env.disk().open(&path, &OpenOptions::read_write_create());
+        let written = opened.and_then(|file| {
+            file.write_all_at(bytes, position)?;
+            // The disk works while the next packs arrive.
+            if bytes.len() < WRITEBACK_BYTES_MIN {
+                Ok(())
+            } else {
+                file.start_writeback(position, bytes.len() as u64)
+            }
+        });
+        written.map_err(failed(&path))?;
+        self.unsynced_bytes += bytes.len() as u64;
+        self.unsynced.insert(path);
+        Ok(())
+    }
+
+    /// Syncs all that is written, and notes it.
+    fn step(&mut self) -> BackupResult {
+        let (disk, files) = (self.vault.env.disk(), std::mem::take(&mut self.unsynced));
+        for path in &files {
+            disk.open(path, &OpenOptions::read_write())
+                .and_then(|file| file.sync_all())
+                .map_err(failed(path))?;
+        }
+        let folders: BTreeSet<&Path> =
+            files.iter().flat_map(|path| path.ancestors().skip(1).take(2)).collect();
+        for folder in folders.into_iter().rev() {
+            disk.sync_dir(folder).map_err(failed(folder))?;
+        }
+        self.unsynced_bytes = 0;
+        let path = self.nodes.directories[0].1.join(PROGRESS);
+        disk.replace_file(&path, &self.stand.encode()).map_err(failed(&path))
+    }
+
+    fn write_offsets(
+        &self,
+        (node, path): (i32, &Path),
+        point: &BackupPoint,
+        layout: &RestoredLayout<'_>,
+    ) -> BackupResult {
+        let (mut starts, mut ends) = (Vec::new(), Vec::new());
+        for ((chain, replicas), of_topic) in
+            point.topics.iter().zip(&layout.replicas).zip(&self.stand.ends)
+        {
+            for (index, partition) in
+                chain.partitions.iter().enumerate().filter(|(at, _)| replicas[*at].contains(&node))
+            {
+                let entry = |offset| PartitionOffset {
+                    topic: chain.name.to_string(),
+                    partition: index as i32,
+                    offset,
+                };
+                starts.push(entry(partition.start));
+                ends.push(entry(of_topic[index]));
+            }
+        }
+        let files = [
+            (LOG_START_CHECKPOINT, &starts),
+            (RECOVERY_POINT_CHECKPOINT, &ends),
+            (REPLICATION_OFFSET_CHECKPOINT, &ends),
+        ];
+        for (name, offsets) in files {
+            let text = offset_checkpoint::format(offsets);
+            self.vault
+                .env
+                .disk()
+                .replace_file(&path.join(name), text.as_bytes())
+                .map_err(failed(path))?;
+        }
+        Ok(())
+    }
+}
+
+/// Writes the first snapshot, and last the identity with which a node accepts the directory.
+fn write_metadata<E: Env>(
+    env: &E,
+    (node_id, path): (i32, &Path),
+    layout: &RestoredLayout<'_>,
+) -> BackupResult {
+    let refused = |text: String| BackupError::Refused(format!("{}: {text}", path.display()));
+    let config =
+        BrokerConfig::build(Layers::new([Setting::flag("log.dirs", path.to_string_lossy())]));
+    let config = config.map_err(|_| refused("no node can use this name".to_owned()))?;
+    write_rebuilt_snapshot(env, &config, METADATA_START, &layout.records())
+        .map_err(failed(path))?;
+    // The files look like Kafka's, but the node need not keep them ready for Kafka at each stop.
+    ottla_log::handover::stay(env.disk(), path).map_err(|error| refused(error.to_string()))?;
+    let directory_id = Some(layout.directory_id(node_id));
+    let identity =
+        MetaProperties { cluster_id: layout.cluster_id.to_string(), node_id, directory_id };
+    write_identity(env, path, &identity).map_err(|error| refused(error.to_string()))
+}
+
+fn read_stand<D: Disk>(disk: &D, first: &Path, is_begun: bool) -> BackupResult<RestoreStand> {
+    let path = first.join(PROGRESS);
+    let bytes = disk.read_file_if_any(&path, PROGRESS_BYTES_MAX).map_err(failed(&path))?;
+    // Without the file, or with a damaged one, all is written once more.
+    Ok(bytes
+        .filter(|_| is_begun)
+        .and_then(|bytes| RestoreStand::decode(bytes.into()).ok())
+        .unwrap_or_default())
+}
+
+fn identity_text<D: Disk>(disk: &D, root: &Path) -> BackupResult<String> {
+    let bytes =
+        disk.read_file_if_any(&root.join(META_PROPERTIES), 1 << 16).map_err(failed(root))?;
+    Ok(String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned())
+}
+
+fn is_empty<D: Disk>(disk: &D, path: &Path) -> BackupResult<bool> {
+    let is_harmless = |name: &str| [LOCK, "lost+found", "meta.properties.tmp"].contains(&name);
+    match disk.read_dir(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
+        entries => Ok(entries.map_err(failed(path))?.iter().all(|entry| is_harmless(&entry.name))),
+    }
+}
+
+fn failed(path: &Path) -> impl Fn(io::Error) -> BackupError {
+    move |error| BackupError::Refused(format!("cannot use {}: {error}", path.display()))
+}
+
+/// A node shows this text when it refuses the directory.
+const UNFINISHED: &str = "unfinished (run `ottla backup restore` again)";
+const PROGRESS: &str = "restore.progress";
+const PROGRESS_BYTES_MAX: u64 = 1 << 30;
+const LOCK: &str = ".lock";
+const WRITEBACK_BYTES_MIN: usize = 256 << 10;
+/// A snapshot at 0 would only hold the first records for a controller.
+const METADATA_START: i64 = 1;

@@ -1,0 +1,55 @@
+//! The reasons why a backup or a restore fails.
+
+use std::fmt;
+
+use ottla_env::store::{StoreError, StoreFault};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BackupError {
+    Cluster(ottla_client::Error),
+    /// The text names the call and the object.
+    Store(String, StoreError),
+    /// An object of the backup is damaged or missing.
+    Damaged(String),
+    /// Another writer has taken the name of a pack or of a point.
+    Overtaken,
+    /// The cluster has changed while a point was taken.
+    Unsettled(String),
+    /// The backup has no such point or topic.
+    NotFound(String),
+    /// The text says what to do instead.
+    Refused(String),
+}
+
+pub(crate) type BackupResult<T = ()> = Result<T, BackupError>;
+
+impl BackupError {
+    pub fn store_fault(&self) -> Option<StoreFault> {
+        match self {
+            BackupError::Store(_, error) => Some(error.fault),
+            _ => None,
+        }
+    }
+}
+
+impl From<ottla_client::Error> for BackupError {
+    fn from(error: ottla_client::Error) -> BackupError {
+        BackupError::Cluster(error)
+    }
+}
+
+impl fmt::Display for BackupError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            BackupError::Cluster(error) => error.fmt(f),
+            BackupError::Store(doing, error) => write!(f, "cannot {doing}: {error}"),
+            BackupError::Overtaken => f.write_str("another backup is writing to this URL"),
+            BackupError::Unsettled(reason) => write!(f, "cannot take a point: {reason}"),
+            BackupError::Damaged(text)
+            | BackupError::NotFound(text)
+            | BackupError::Refused(text) => f.write_str(text),
+        }
+    }
+}
+
+impl std::error::Error for BackupError {}

@@ -1,0 +1,86 @@
+//! Drops what a backup need not keep: packs from chains, then old points, then the packs that no point names.
+
+use futures_util::future::join_all;
+use ottla_archive::chain::TopicChain;
+use ottla_archive::point::BackupPoint;
+use ottla_archive::{expiry, names};
+use ottla_env::Env;
+
+use crate::error::{BackupError, BackupResult};
+use crate::vault::{BackupVault, PAGE_OBJECTS, READS_AT_ONCE};
+
+/// Takes the packs off the front of a chain whose records the topic has deleted.
+pub(crate) async fn trim<E: Env>(vault: &BackupVault<E>, chain: &mut TopicChain) -> BackupResult {
+    let mut count = 1;
+    while !chain.packs.is_empty() {
+        let id = chain.id;
+        let reads =
+            Vec::from_iter(chain.numbers().take(count).map(|number| vault.index(id, number)));
+        for index in join_all(reads).await {
+            if !chain.drop_first(&index?) {
+                return Ok(());
+            }
+        }
+        count = (count * 2).min(READS_AT_ONCE);
+    }
+    Ok(())
+}
+
+/// Deletes at most a page of expired points. Returns their number.
+pub(crate) async fn expire<E: Env>(
+    vault: &BackupVault<E>,
+    newest: &BackupPoint,
+    keep_ms: i64,
+) -> BackupResult<usize> {
+    let page = vault.page(names::POINTS, None).await?;
+    let numbers = Vec::from_iter(page.iter().filter_map(|object| names::parse_point(&object.name)));
+    let (mut first_expired, mut count, mut oldest) = (None, 0, None);
+    for (at, number) in numbers.iter().enumerate() {
+        match vault.head(*number).await {
+            Ok(Some(head)) if expiry::is_expired(&head, &newest.head, keep_ms) => {
+                first_expired.get_or_insert(head);
+                count = at + 1;
+            }
+            Ok(Some(head)) => {
+                oldest = Some(head);
+                break;
+            }
+            // It goes with the next point that expires.
+            Ok(None) | Err(BackupError::Damaged(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    let Some(expired) = first_expired else { return Ok(0) };
+    let oldest = oldest.filter(|oldest| expiry::is_sweep_due(&expired, oldest, keep_ms));
+    let gone =
+        if oldest.is_some() { vault.point(expired.number).await.ok().flatten() } else { None };
+    vault
+        .delete(&Vec::from_iter(numbers[..count].iter().map(|number| names::point(*number))))
+        .await?;
+    if let Some(oldest) = oldest
+        && let Some(oldest) = vault.point(oldest.number).await?
+    {
+        sweep(vault, gone.as_ref(), (&oldest, newest)).await?;
+    }
+    Ok(count)
+}
+
+async fn sweep<E: Env>(
+    vault: &BackupVault<E>,
+    gone: Option<&BackupPoint>,
+    kept: (&BackupPoint, &BackupPoint),
+) -> BackupResult {
+    let mut after = None;
+    loop {
+        let page = vault.page(names::PACKS, after.as_deref()).await?;
+        after = page.get(PAGE_OBJECTS - 1).map(|object| object.name.clone());
+        let unused = page
+            .into_iter()
+            .filter(|one| expiry::is_unused((&one.name, one.modified_ms), gone, kept));
+        let unused = Vec::from_iter(unused.map(|object| object.name));
+        vault.delete(&unused).await?;
+        if after.is_none() {
+            return Ok(());
+        }
+    }
+}

@@ -1,0 +1,304 @@
+//! The objects of one backup in their store. Each call has a time limit and a few retries.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use ottla_archive::footer::ChunkFooter;
+use ottla_archive::pack::PackIndex;
+use ottla_archive::point::{BackupPoint, HEAD_BYTES_MAX, PointHead};
+use ottla_archive::{ArchiveDamage, names};
+use ottla_env::Env;
+use ottla_env::store::{ObjectPart, Store, StoreCall, StoreError, StoreFault, StoredObject};
+use ottla_protocol::Uuid;
+use tokio::sync::oneshot;
+
+use crate::error::{BackupError, BackupResult};
+
+#[derive(Clone)]
+pub struct BackupVault<E: Env> {
+    pub(crate) env: E,
+    store: Arc<dyn Store>,
+}
+
+/// The point to restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PointChoice {
+    Newest,
+    /// The last one up to this time, in milliseconds since 1970.
+    At(i64),
+    Number(u64),
+}
+
+/// Work that runs on a thread of its own.
+pub(crate) struct Transfer<T>(oneshot::Receiver<BackupResult<T>>);
+
+/// A pack that is being read: its index and its chunks.
+pub(crate) type PackDownload = Transfer<(PackIndex, Vec<Bytes>)>;
+
+impl<E: Env> BackupVault<E> {
+    pub fn new(env: E, store: Arc<dyn Store>) -> BackupVault<E> {
+        BackupVault { env, store }
+    }
+
+    pub fn url(&self) -> &str {
+        self.store.url()
+    }
+
+    /// The head of each point, the oldest first.
+    ///
+    /// # Errors
+    /// If the store fails, or has no point. A damaged head is an error of its own.
+    pub async fn heads(&self) -> BackupResult<Vec<BackupResult<PointHead>>> {
+        let mut heads = Vec::new();
+        for numbers in self.all_points().await?.chunks(READS_AT_ONCE) {
+            for head in
+                join_all(Vec::from_iter(numbers.iter().map(|number| self.head(*number)))).await
+            {
+                match head {
+                    Ok(None) => {}
+                    Ok(Some(head)) => heads.push(Ok(head)),
+                    Err(error @ BackupError::Damaged(_)) => heads.push(Err(error)),
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(heads)
+    }
+
+    /// The chosen point, or the last one before it that has the topic.
+    pub(crate) async fn choose(
+        &self,
+        choice: PointChoice,
+        topic: Option<&str>,
+    ) -> BackupResult<BackupPoint> {
+        let mut numbers = self.all_points().await?;
+        match choice {
+            PointChoice::Newest => {}
+            PointChoice::At(time_ms) => {
+                numbers.truncate(self.count_up_to(&numbers, time_ms).await?)
+            }
+            PointChoice::Number(chosen) => numbers.retain(|number| *number == chosen),
+        }
+        let lacks = if numbers.is_empty() { None } else { topic };
+        let mut count = 1;
+        while !numbers.is_empty() {
+            let latest = numbers.split_off(numbers.len().saturating_sub(count));
+            let reads = Vec::from_iter(latest.iter().rev().map(|number| self.point(*number)));
+            for point in join_all(reads).await {
+                if let Some(point) =
+                    point?.filter(|one| topic.is_none_or(|name| one.topic(name).is_some()))
+                {
+                    return Ok(point);
+                }
+            }
+            count = (count * 2).min(READS_AT_ONCE);
+        }
+        Err(BackupError::NotFound(match lacks {
+            Some(topic) => {
+                format!("no such point of {} has a topic {topic:?}; check its name", self.url())
+            }
+            None => format!("{} has no such point; see `ottla backup list`", self.url()),
+        }))
+    }
+
+    async fn count_up_to(&self, numbers: &[u64], time_ms: i64) -> BackupResult<usize> {
+        let (mut low, mut high) = (0, numbers.len());
+        while low < high {
+            let middle = low.midpoint(high);
+            match self.head(numbers[middle]).await? {
+                Some(head) if head.time_ms > time_ms => high = middle,
+                _ => low = middle + 1,
+            }
+        }
+        Ok(low)
+    }
+
+    /// Fails if there is none.
+    pub(crate) async fn all_points(&self) -> BackupResult<Vec<u64>> {
+        let numbers = self.points_after(0).await?;
+        let none = || BackupError::NotFound(format!("{} has no backup; check the URL", self.url()));
+        if numbers.is_empty() { Err(none()) } else { Ok(numbers) }
+    }
+
+    /// Points are numbered from 1.
+    pub(crate) async fn points_after(&self, number: u64) -> BackupResult<Vec<u64>> {
+        self.numbers(names::POINTS, (number > 0).then(|| names::point(number)), names::parse_point)
+            .await
+    }
+
+    pub(crate) async fn packs_from(&self, topic_id: Uuid, number: u64) -> BackupResult<Vec<u64>> {
+        let after = number.checked_sub(1).map(|last| names::pack(topic_id, last));
+        self.numbers(&names::packs_of(topic_id), after, |name| Some(names::parse_pack(name)?.1))
+            .await
+    }
+
+    async fn numbers(
+        &self,
+        folder: &str,
+        mut after: Option<String>,
+        parse: fn(&str) -> Option<u64>,
+    ) -> BackupResult<Vec<u64>> {
+        let mut numbers = Vec::new();
+        loop {
+            let mut page = self.page(folder, after.as_deref()).await?;
+            numbers.extend(page.iter().filter_map(|object| parse(&object.name)));
+            if page.len() < PAGE_OBJECTS {
+                return Ok(numbers);
+            }
+            after = page.pop().map(|object| object.name);
+        }
+    }
+
+    /// A page with fewer than [`PAGE_OBJECTS`] is the last.
+    pub(crate) async fn page(
+        &self,
+        folder: &str,
+        after: Option<&str>,
+    ) -> BackupResult<Vec<StoredObject>> {
+        self.insist(("list", folder), 0, || self.store.list(folder, after, PAGE_OBJECTS)).await
+    }
+
+    /// `None` if it has expired.
+    pub(crate) async fn head(&self, number: u64) -> BackupResult<Option<PointHead>> {
+        let name = names::point(number);
+        let bytes = self.get(&name, ObjectPart::Span(0..HEAD_BYTES_MAX), 0).await?;
+        bytes
+            .map(|bytes| PointHead::decode(&bytes).map_err(|why| self.damaged(&name, &why)))
+            .transpose()
+    }
+
+    /// `None` if it has expired.
+    pub(crate) async fn point(&self, number: u64) -> BackupResult<Option<BackupPoint>> {
+        let name = names::point(number);
+        let bytes = self.get(&name, ObjectPart::Whole, POINT_BYTES_USUAL).await?;
+        bytes
+            .map(|bytes| BackupPoint::decode(&bytes).map_err(|why| self.damaged(&name, &why)))
+            .transpose()
+    }
+
+    /// Reads the footer of a pack.
+    pub(crate) async fn index(&self, topic_id: Uuid, number: u64) -> BackupResult<PackIndex> {
+        let name = names::pack(topic_id, number);
+        let mut tail = self.need(&name, ObjectPart::Tail(FOOTER_BYTES_USUAL), 0).await?;
+        let size = ChunkFooter::size_in(&tail).map_err(|why| self.damaged(&name, &why))?;
+        if size > tail.len() {
+            tail = self.need(&name, ObjectPart::Tail(size as u64), size).await?;
+        }
+        PackIndex::decode(&tail).map_err(|why| self.damaged(&name, &why))
+    }
+
+    /// Begins to read and check a pack.
+    pub(crate) fn download(&self, topic_id: Uuid, number: u64) -> PackDownload {
+        let (vault, name) = (self.clone(), names::pack(topic_id, number));
+        self.apart(async move {
+            let whole = vault.need(&name, ObjectPart::Whole, PACK_BYTES_MAX).await?;
+            PackIndex::open(&whole).map_err(|why| vault.damaged(&name, &why))
+        })
+    }
+
+    pub(crate) fn upload(&self, name: String, bytes: Bytes) -> Transfer<()> {
+        let vault = self.clone();
+        self.apart(async move { vault.create(&name, bytes).await })
+    }
+
+    /// Checksums of whole packs would delay a node's network threads.
+    fn apart<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = BackupResult<T>> + Send + 'static,
+    ) -> Transfer<T> {
+        let (sender, outcome) = oneshot::channel();
+        drop(self.env.spawn_dedicated("ottla-transfer", async move {
+            let _caller_may_be_gone = sender.send(work.await);
+        }));
+        Transfer(outcome)
+    }
+
+    /// Writes a new object. A name that is taken may be this call's own attempt whose answer was lost.
+    pub(crate) async fn create(&self, name: &str, bytes: Bytes) -> BackupResult {
+        for _ in 0..TRIES {
+            let create = || self.store.create(name, bytes.clone());
+            match self.insist(("write", name), bytes.len(), create).await {
+                Err(error) if error.store_fault() == Some(StoreFault::Exists) => {}
+                outcome => return outcome,
+            }
+            // S3 also answers so while another write of the name is under way.
+            match self.get(name, ObjectPart::Whole, bytes.len()).await? {
+                Some(found) if found == bytes => return Ok(()),
+                Some(_) => break,
+                None => self.env.sleep(RETRY_PAUSE).await,
+            }
+        }
+        Err(BackupError::Overtaken)
+    }
+
+    pub(crate) async fn delete(&self, names: &[String]) -> BackupResult {
+        for some in names.chunks(DELETES_AT_ONCE) {
+            self.insist(("delete", &some[0]), 0, || self.store.delete(some)).await?;
+        }
+        Ok(())
+    }
+
+    async fn need(&self, name: &str, part: ObjectPart, bytes: usize) -> BackupResult<Bytes> {
+        let missing = || BackupError::Damaged(format!("{}/{name} is missing", self.url()));
+        self.get(name, part, bytes).await?.ok_or_else(missing)
+    }
+
+    async fn get(&self, name: &str, part: ObjectPart, bytes: usize) -> BackupResult<Option<Bytes>> {
+        match self.insist(("read", name), bytes, || self.store.get(name, part.clone())).await {
+            Err(error) if error.store_fault() == Some(StoreFault::Missing) => Ok(None),
+            outcome => outcome.map(Some),
+        }
+    }
+
+    pub(crate) fn damaged(&self, name: &str, why: &ArchiveDamage) -> BackupError {
+        BackupError::Damaged(format!("{}/{name} cannot be read: {why}", self.url()))
+    }
+
+    /// The time limit grows with the `bytes` that the call may carry.
+    async fn insist<'a, T: Send>(
+        &self,
+        (verb, name): (&str, &str),
+        bytes: usize,
+        call: impl Fn() -> StoreCall<'a, T> + Send + Sync,
+    ) -> BackupResult<T> {
+        let limit = CALL_MAX + Duration::from_secs(bytes as u64 / BYTES_PER_SECOND_MIN);
+        let mut tries = 0;
+        loop {
+            let error = match self.env.timeout(limit, call()).await {
+                Ok(Ok(answer)) => return Ok(answer),
+                Ok(Err(error)) => error,
+                Err(_) => StoreError::new(
+                    StoreFault::Failed,
+                    format!("no answer within {} s", limit.as_secs()),
+                ),
+            };
+            tries += 1;
+            if error.fault != StoreFault::Failed || tries == TRIES {
+                return Err(BackupError::Store(format!("{verb} {}/{name}", self.url()), error));
+            }
+            self.env.sleep(RETRY_PAUSE * tries).await;
+        }
+    }
+}
+
+impl<T> Transfer<T> {
+    pub(crate) async fn outcome(self) -> BackupResult<T> {
+        self.0.await.map_err(|_| BackupError::Refused("a transfer was stopped".to_owned()))?
+    }
+}
+
+/// Only a single large batch makes a pack larger.
+pub(crate) const PACK_BYTES_MAX: usize = 16 << 20;
+/// S3 lists so many in one request.
+pub(crate) const PAGE_OBJECTS: usize = 1_000;
+pub(crate) const READS_AT_ONCE: usize = 16;
+const DELETES_AT_ONCE: usize = 256;
+const POINT_BYTES_USUAL: usize = 1 << 20;
+const FOOTER_BYTES_USUAL: u64 = 16 << 10;
+const CALL_MAX: Duration = Duration::from_secs(15);
+/// For each of the transfers that share a link.
+const BYTES_PER_SECOND_MIN: u64 = 30_000;
+const TRIES: u32 = 4;
+const RETRY_PAUSE: Duration = Duration::from_millis(200);

@@ -1,0 +1,9 @@
+//! Backups of real brokers in simulation, and clusters that start on what was restored.
+
+#![allow(clippy::unwrap_used)] // Unwrapping fails the test.
+
+mod keeping;
+mod lessons;
+mod site;
+mod transfers;
+mod writers;

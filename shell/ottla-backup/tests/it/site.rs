@@ -1,0 +1,287 @@
+//! A simulated cluster with a store.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_archive::point::PointHead;
+use ottla_backup::{
+    BackupError, BackupOptions, BackupProgress, BackupVault, BackupWriter, PointChoice,
+    RestoreNodes, RestoreTopic, RestoredTopic,
+};
+use ottla_client::admin::{ConfigChange, Resource};
+use ottla_client::{
+    Admin, Client, ClientOptions, ConsumedRecord, Consumer, ConsumerOptions, Isolation, Lane,
+    NewTopic, OffsetSpec, Producer, ProducerOptions, ProducerRecord, Target, TopicPartition,
+};
+use ottla_config::{Layers, Setting};
+use ottla_env::Env;
+use ottla_env::sim::{Sim, SimEnv, SimStore};
+use ottla_protocol::messages::FetchRequest;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use tokio::sync::oneshot;
+
+pub(crate) struct Site<'a> {
+    pub(crate) sim: &'a Sim,
+    name: String,
+    addresses: Vec<IpAddr>,
+    /// The machine of the test's own clients.
+    pub(crate) env: SimEnv,
+    pub(crate) store: SimStore,
+}
+
+pub(crate) fn run(seed: u64, nodes: usize, scenario: impl AsyncFnOnce(&Site<'_>)) {
+    let sim = Sim::new(seed);
+    sim.set_limits(Duration::from_secs(7200), u64::MAX / 2);
+    sim.block_on(async {
+        let site =
+            Site::new(&sim, "s", nodes, (sim.node("client"), SimStore::new(sim.node("store"))));
+        site.start().await;
+        scenario(&site).await;
+    });
+}
+
+/// Small packs, so that a few records take several.
+pub(crate) fn options() -> BackupOptions {
+    BackupOptions { memory_bytes: 0, patience: Duration::from_secs(60), ..BackupOptions::default() }
+}
+
+pub(crate) fn record(topic: &'static str, number: i64) -> ProducerRecord {
+    ProducerRecord::new(topic, vec![number as u8; 300]).with_key(number.to_string())
+}
+
+pub(crate) fn number(record: &ConsumedRecord) -> i64 {
+    std::str::from_utf8(record.key.as_ref().unwrap()).unwrap().parse().unwrap()
+}
+
+impl<'a> Site<'a> {
+    fn new(sim: &'a Sim, name: &str, nodes: usize, (env, store): (SimEnv, SimStore)) -> Site<'a> {
+        let addresses = (0..nodes).map(|at| sim.node(&format!("{name}{at}")).ip()).collect();
+        Site { sim, name: name.to_owned(), addresses, env, store }
+    }
+
+    /// The machines of another cluster with the same store.
+    pub(crate) fn sibling(&self, name: &str, nodes: usize) -> Site<'a> {
+        Site::new(self.sim, name, nodes, (self.env.clone(), self.store.clone()))
+    }
+
+    pub(crate) async fn start(&self) {
+        let nodes = 0..self.addresses.len();
+        for started in
+            Vec::from_iter(nodes.map(|at| self.begin(at, self.sim.node(&self.machine(at)))))
+        {
+            started.await.unwrap();
+        }
+    }
+
+    pub(crate) fn machine(&self, at: usize) -> String {
+        format!("{}{at}", self.name)
+    }
+
+    pub(crate) async fn restart(&self, at: usize) {
+        self.begin(at, self.sim.restart(&self.machine(at))).await.unwrap();
+    }
+
+    pub(crate) fn layers(&self, at: usize) -> Layers {
+        let voters = (1..).zip(&self.addresses).map(|(id, ip)| format!("{id}@{ip}:9093"));
+        let (ip, replicas) = (self.addresses[at], self.addresses.len().to_string());
+        let settings = [
+            ("node.id", (at + 1).to_string()),
+            ("listeners", format!("PLAINTEXT://{ip}:9092,CONTROLLER://{ip}:9093")),
+            ("controller.listener.names", "CONTROLLER".to_owned()),
+            ("controller.quorum.voters", Vec::from_iter(voters).join(",")),
+            ("log.dirs", "/data".to_owned()),
+            ("log.cleaner.backoff.ms", "500".to_owned()),
+            ("log.retention.check.interval.ms", "1000".to_owned()),
+            ("default.replication.factor", replicas.clone()),
+            ("offsets.topic.num.partitions", "2".to_owned()),
+            ("offsets.topic.replication.factor", replicas.clone()),
+            ("transaction.state.log.num.partitions", "3".to_owned()),
+            ("transaction.state.log.replication.factor", replicas),
+            ("transaction.state.log.min.isr", "1".to_owned()),
+            ("share.coordinator.state.topic.num.partitions", "1".to_owned()),
+        ];
+        Layers::new(settings.map(|(key, value)| Setting::flag(key, value)))
+    }
+
+    fn begin(&self, at: usize, env: SimEnv) -> oneshot::Receiver<()> {
+        let ((sender, started), node, layers) = (oneshot::channel(), env.clone(), self.layers(at));
+        drop(env.spawn("node", async move {
+            let _broker = ottla_on_sim::start(node, layers).await.unwrap_or_else(|e| panic!("{e}"));
+            let _ = sender.send(());
+            std::future::pending::<()>().await;
+        }));
+        started
+    }
+
+    pub(crate) fn client_on(&self, env: &SimEnv) -> Client<SimEnv> {
+        let bootstrap = self.addresses.iter().map(|ip| format!("{ip}:9092")).collect();
+        let request_timeout = Duration::from_secs(5);
+        Client::new(env.clone(), ClientOptions { bootstrap, request_timeout, ..Default::default() })
+    }
+
+    pub(crate) fn client(&self) -> Client<SimEnv> {
+        self.client_on(&self.env)
+    }
+
+    pub(crate) fn admin(&self) -> Admin<SimEnv> {
+        Admin::new(self.client())
+    }
+
+    pub(crate) fn vault_on(&self, env: &SimEnv) -> BackupVault<SimEnv> {
+        BackupVault::new(env.clone(), Arc::new(self.store.clone()))
+    }
+
+    pub(crate) fn writer_on(&self, env: &SimEnv, options: BackupOptions) -> BackupWriter<SimEnv> {
+        BackupWriter::new(self.client_on(env), self.vault_on(env), options)
+    }
+
+    /// Adds a point as a new process would.
+    pub(crate) async fn back_up(&self) -> PointHead {
+        let created = self.writer_on(&self.env, options()).create().await.unwrap();
+        assert_eq!((created.fault, created.head.has_whole_transactions), (None, true));
+        created.head
+    }
+
+    pub(crate) async fn restore_node(
+        &self,
+        at: usize,
+        choice: PointChoice,
+        progress: &BackupProgress,
+    ) -> Result<String, BackupError> {
+        let brokers = (1..).take(self.addresses.len()).collect();
+        let nodes = RestoreNodes {
+            brokers,
+            directories: vec![(at as i32 + 1, "/data".into())],
+            step_bytes: 10_000,
+        };
+        let vault = self.vault_on(&self.sim.node(&self.machine(at)));
+        Ok(ottla_backup::restore_directories(&vault, choice, &nodes, progress).await?.cluster_id)
+    }
+
+    /// A running cluster from a point. Each machine restores its own node, and then loses its power.
+    pub(crate) async fn restored(&self, name: &str, nodes: usize, choice: PointChoice) -> Site<'a> {
+        let site = self.sibling(name, nodes);
+        for at in 0..nodes {
+            site.restore_node(at, choice, &BackupProgress::default()).await.unwrap();
+            self.sim.power_cut(&site.machine(at));
+            self.sim.restart(&site.machine(at));
+        }
+        site.start().await;
+        site
+    }
+
+    pub(crate) async fn restore_topic(
+        &self,
+        topic: &'static str,
+        name: &'static str,
+        choice: PointChoice,
+    ) -> Result<RestoredTopic, BackupError> {
+        let wanted =
+            RestoreTopic { topic: topic.into(), name: name.into(), choice, with_groups: true };
+        ottla_backup::restore_topic(
+            &self.vault_on(&self.env),
+            &self.client(),
+            &wanted,
+            &BackupProgress::default(),
+        )
+        .await
+    }
+
+    pub(crate) async fn create(
+        &self,
+        name: &'static str,
+        partitions: i32,
+        settings: &[(&'static str, &'static str)],
+    ) {
+        let configs =
+            settings.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect();
+        let topic = NewTopic { configs, ..NewTopic::new(name).partitions(partitions) };
+        self.admin().create_topic(&topic, false).await.unwrap();
+    }
+
+    pub(crate) async fn set(&self, resource: Resource, key: &'static str, value: &'static str) {
+        let change = [ConfigChange::Set(key.into(), value.into())];
+        self.admin().alter_configs(&resource, &change, false).await.unwrap();
+    }
+
+    pub(crate) async fn setting(&self, topic: &'static str, key: &str) -> String {
+        let all = self.admin().describe_configs(&Resource::Topic(topic.into())).await.unwrap();
+        all.into_iter().find(|one| one.name == key).unwrap().value.unwrap().to_string()
+    }
+
+    pub(crate) async fn write(&self, topic: &'static str, numbers: std::ops::Range<i64>) {
+        self.send(numbers.map(|number| record(topic, number)).collect()).await;
+    }
+
+    pub(crate) async fn send(&self, records: Vec<ProducerRecord>) {
+        let options = ProducerOptions { batch_bytes: 2_000, ..ProducerOptions::default() };
+        let (producer, mut deliveries) =
+            (Producer::new(self.client(), options).unwrap(), Vec::new());
+        for record in records {
+            deliveries.push(producer.send(record).await.unwrap());
+        }
+        for delivery in deliveries {
+            delivery.await.unwrap();
+        }
+    }
+
+    pub(crate) async fn offsets(
+        &self,
+        topic: &'static str,
+        spec: OffsetSpec,
+    ) -> BTreeMap<TopicPartition, i64> {
+        let count = self.admin().describe_topic(&topic.into()).await.unwrap().partitions.len();
+        let wanted =
+            Vec::from_iter((0..).take(count).map(|at| (TopicPartition::new(topic, at), spec)));
+        let found = self.admin().list_offsets(&wanted, Isolation::ReadUncommitted).await.unwrap();
+        found.into_iter().map(|(partition, one)| (partition, one.offset)).collect()
+    }
+
+    /// The committed records up to the high watermark, so it waits for open transactions.
+    pub(crate) async fn read(&self, topic: &'static str) -> Vec<ConsumedRecord> {
+        let ends = self.offsets(topic, OffsetSpec::Latest).await;
+        let (isolation, reset) = (Isolation::ReadCommitted, Some(OffsetSpec::Earliest));
+        let options = ConsumerOptions { isolation, reset, ..Default::default() };
+        let (mut consumer, mut all) = (Consumer::new(self.client(), options), Vec::new());
+        consumer.assign(Vec::from_iter(ends.keys().cloned()));
+        while ends.iter().any(|(at, end)| consumer.position(at).unwrap_or(0) < *end) {
+            all.extend(consumer.poll(Duration::from_millis(100)).await.unwrap());
+        }
+        all.sort_by_key(|record| (record.partition, record.offset));
+        all
+    }
+
+    pub(crate) async fn numbers(&self, topic: &'static str) -> Vec<i64> {
+        self.read(topic).await.iter().map(number).collect()
+    }
+
+    /// The bytes of the first partition, as the first node sends them.
+    pub(crate) async fn bytes(&self, topic: &'static str) -> Bytes {
+        let (client, starts) = (self.client(), self.offsets(topic, OffsetSpec::Earliest).await);
+        let fetch_offset = starts[&TopicPartition::new(topic, 0)];
+        let partitions = vec![FetchPartition {
+            fetch_offset,
+            partition_max_bytes: 1 << 20,
+            ..Default::default()
+        }];
+        let topics = vec![FetchTopic { topic: topic.into(), partitions, ..Default::default() }];
+        let request = FetchRequest { topics, ..Default::default() };
+        let mut answer =
+            client.call(Target::Any, Lane::default(), &request, Duration::ZERO).await.unwrap();
+        answer.responses.remove(0).partitions.remove(0).records.unwrap()
+    }
+
+    /// Waits until the cleaner has left so many records.
+    pub(crate) async fn until_compacted(&self, topic: &'static str, count: usize) {
+        while self.read(topic).await.len() != count {
+            self.sim.sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    pub(crate) fn packs(&self) -> Vec<String> {
+        self.store.objects().into_keys().filter(|name| name.starts_with("packs/")).collect()
+    }
+}

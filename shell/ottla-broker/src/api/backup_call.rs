@@ -1,0 +1,68 @@
+//! Answers the calls of a backup, which come in a tagged field of DescribeCluster.
+
+use bytes::Bytes;
+use ottla_client::backup_call::BackupCall;
+use ottla_env::Env;
+use ottla_metadata::image::{MetadataImage, ResourceType};
+use ottla_metadata::{MetadataRecord, snapshot};
+use ottla_protocol::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
+use ottla_protocol::{ApiKey, ErrorCode, RawTaggedField};
+
+use super::access::RequestAccess;
+use super::context::RequestContext;
+use crate::node::Node;
+
+/// The answer's field, if the request has a call.
+pub(super) async fn answer<E: Env>(
+    node: &Node<E>,
+    context: &RequestContext,
+    fields: &[RawTaggedField],
+) -> Result<Option<RawTaggedField>, ErrorCode> {
+    let Some(call) = BackupCall::among(fields) else { return Ok(None) };
+    let is_allowed =
+        RequestAccess::of(node, context, ApiKey::DescribeCluster).is_none_or(|access| {
+            let (operation, resource) = (AclOperation::ClusterAction, AclResourceType::Cluster);
+            access.requester.may(&access.image, operation, resource, CLUSTER_NAME)
+        });
+    if !is_allowed {
+        return Err(ErrorCode::ClusterAuthorizationFailed);
+    }
+    let answer = match call {
+        BackupCall::Hold(time) => {
+            node.backups.hold(&node.env, time).await;
+            Bytes::new()
+        }
+        BackupCall::Settings => {
+            let image = node.metadata.image();
+            let encoded = node.env.run_blocking(move || settings(&image)).await;
+            encoded.ok().flatten().ok_or(ErrorCode::UnknownServerError)?
+        }
+        BackupCall::Report(report) => {
+            vec![u8::from(node.backups.note(report, node.env.now()))].into()
+        }
+    };
+    Ok(Some(BackupCall::answer_field(answer)))
+}
+
+fn settings(image: &MetadataImage) -> Option<Bytes> {
+    let mut all = Vec::new();
+    for mut record in snapshot::records(image) {
+        match &mut record {
+            MetadataRecord::RegisterBroker(_)
+            | MetadataRecord::RegisterController(_)
+            | MetadataRecord::Partition(_) => continue,
+            // The settings of a single node have its passwords, and no restore applies them.
+            MetadataRecord::Config(setting)
+                if setting.resource_type == ResourceType::Broker.code()
+                    && !setting.resource_name.is_empty() =>
+            {
+                setting.value = None;
+            }
+            _ => {}
+        }
+        let bytes = record.encode().ok()?;
+        all.extend(i32::try_from(bytes.len()).ok()?.to_be_bytes());
+        all.extend_from_slice(&bytes);
+    }
+    Some(all.into())
+}

@@ -1,0 +1,142 @@
+//! This node's part in backups (ADR 56): it pauses commits for a point, and remembers the reports of the writers.
+//!
+//! Both only help. A backup proves from the transaction log that its point is whole, and the store decides between two
+//! writers. So nothing here is replicated or stored.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_client::admin::health::NOTE_PREFIX;
+use ottla_client::backup_call::{BACKUP_HOLD_MAX, BACKUP_NOTE, BackupReport};
+use ottla_env::{Env, MonoTime};
+use ottla_protocol::Str;
+use ottla_protocol::findings::NodeFinding;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+#[derive(Default)]
+pub(crate) struct NodeBackups {
+    gate: watch::Sender<CommitGate>,
+    known: Mutex<BTreeMap<Str, KnownBackup>>,
+}
+
+#[derive(Default)]
+struct CommitGate {
+    closed_until: MonoTime,
+    /// Commits that have passed, and are not decided yet.
+    deciding: usize,
+}
+
+/// A commit that has passed the gate.
+pub(crate) struct PassedCommit<'a>(&'a NodeBackups);
+
+#[derive(Default)]
+struct KnownBackup {
+    writer: i64,
+    heard_at: MonoTime,
+    every: Duration,
+    /// The age that the newest point had at a time.
+    point: Option<(Duration, MonoTime)>,
+    fault: Str,
+}
+
+impl NodeBackups {
+    /// Waits for the end of the present hold. A later one does not prolong the wait.
+    pub(crate) async fn pass(&self, env: &impl Env) -> PassedCommit<'_> {
+        let closed_until = self.gate.borrow().closed_until;
+        if closed_until > MonoTime::default() && closed_until > env.now() {
+            let mut gate = self.gate.subscribe();
+            let opened =
+                async { gate.wait_for(|gate| gate.closed_until != closed_until).await.is_ok() };
+            let _either_way = env.timeout(closed_until - env.now(), opened).await;
+        }
+        self.gate.send_modify(|gate| gate.deciding += 1);
+        PassedCommit(self)
+    }
+
+    /// Closes the gate for `time`, and waits until the commits behind it are decided.
+    pub(crate) async fn hold(&self, env: &impl Env, time: Duration) {
+        let time = time.min(BACKUP_HOLD_MAX);
+        self.gate.send_modify(|gate| gate.closed_until = env.now() + time);
+        let mut gate = self.gate.subscribe();
+        let decided = async { gate.wait_for(|gate| gate.deciding == 0).await.is_ok() };
+        let _either_way = env.timeout(time, decided).await;
+    }
+
+    /// Returns false if another writer has the URL.
+    pub(crate) fn note(&self, report: BackupReport, now: MonoTime) -> bool {
+        let mut all = self.known.lock();
+        if all.len() >= BACKUPS_MAX && !all.contains_key(&report.url) {
+            let quietest = all.iter().min_by_key(|(_, known)| known.heard_at);
+            let quietest = quietest.map(|(url, _)| url.clone()).unwrap_or_default();
+            all.remove(&quietest);
+        }
+        let known = all.entry(report.url).or_default();
+        if report.writer != 0 {
+            let is_taken = known.writer != report.writer
+                && !known.every.is_zero()
+                && now.since(known.heard_at) < WRITER_LEASE;
+            if is_taken && !report.is_chosen {
+                return false;
+            }
+            (known.writer, known.heard_at) = (report.writer, now);
+            (known.every, known.fault) = (report.every, report.fault);
+        }
+        let is_newer = |age: &Duration| known.age(now).is_none_or(|known| *age < known);
+        known.point = report.age.filter(is_newer).map(|age| (age, now)).or(known.point);
+        true
+    }
+
+    /// The age of each backup's newest point.
+    pub(crate) fn ages(&self, now: MonoTime) -> Vec<(Str, Duration)> {
+        let all = self.known.lock();
+        all.iter().filter_map(|(url, known)| Some((url.clone(), known.age(now)?))).collect()
+    }
+
+    pub(crate) fn findings(&self, now: MonoTime) -> Vec<NodeFinding> {
+        let mut found = Vec::new();
+        for (url, known) in self.known.lock().iter() {
+            let mut add = |problem: &str, place: String| {
+                found.push(NodeFinding { problem: problem.to_owned(), place });
+            };
+            let (age, is_regular) = (known.age(now), !known.every.is_zero());
+            let late_after = known.every.saturating_mul(2).saturating_add(LATE_AFTER);
+            if is_regular && !known.fault.is_empty() {
+                add("a backup has failed", format!("{url}: {}", known.fault));
+            } else if is_regular && age.unwrap_or(now.since(known.heard_at)) > late_after {
+                add("a backup is late: check that its writer runs", url.to_string());
+            }
+            let state = age.map_or("not made yet".to_owned(), |age| format!("{} old", rough(age)));
+            if is_regular || age.is_some() {
+                add(&format!("{NOTE_PREFIX}{BACKUP_NOTE}{state}"), url.to_string());
+            }
+        }
+        found
+    }
+}
+
+impl KnownBackup {
+    fn age(&self, now: MonoTime) -> Option<Duration> {
+        self.point.map(|(age, at)| age.saturating_add(now.since(at)))
+    }
+}
+
+impl Drop for PassedCommit<'_> {
+    fn drop(&mut self) {
+        self.0.gate.send_modify(|gate| gate.deciding -= 1);
+    }
+}
+
+fn rough(age: Duration) -> String {
+    match age.as_secs() {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7_200 => format!("{} min", seconds / 60),
+        seconds @ ..172_800 => format!("{} h", seconds / 3_600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
+const BACKUPS_MAX: usize = 16;
+/// A writer reports three times in this time.
+const WRITER_LEASE: Duration = Duration::from_secs(15);
+const LATE_AFTER: Duration = Duration::from_secs(300);

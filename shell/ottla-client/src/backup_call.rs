@@ -1,0 +1,105 @@
+//! The calls of a backup to a broker (ADR 56). They travel in a tagged field of DescribeCluster, which Apache Kafka
+//! ignores, and need CLUSTER_ACTION.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_protocol::{DecodeError, Decoder, Encoder, RawTaggedField, Str};
+
+/// Far above the tags that Kafka gives out.
+const TAG: u32 = 10_056;
+
+/// The longest pause of commits that a broker grants.
+pub const BACKUP_HOLD_MAX: Duration = Duration::from_secs(1);
+
+/// The beginning of the note in which a node names the age of a backup.
+pub const BACKUP_NOTE: &str = "the newest backup is ";
+
+/// One call.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BackupCall {
+    /// Delays new commits of transactions for this time, and answers once those under way are decided. Zero ends it.
+    Hold(Duration),
+    /// Asks for the metadata records that describe no node and no partition. Each has its length (int32) in front.
+    Settings,
+    /// Tells how a backup is doing. The answer is one byte: 1, or 0 if another writer has the URL.
+    Report(BackupReport),
+}
+
+/// The state of a backup, for health checks and metrics.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BackupReport {
+    pub url: Str,
+    /// Names a process that makes points regularly. 0 for one that has made a single point.
+    pub writer: i64,
+    /// The first broker has chosen this writer, so the others do not choose.
+    pub is_chosen: bool,
+    /// The time between two points. Zero once the writer has stopped.
+    pub every: Duration,
+    /// The age of the newest point.
+    pub age: Option<Duration>,
+    /// The reason why the last attempt has failed, or empty.
+    pub fault: Str,
+}
+
+impl BackupCall {
+    pub fn field(&self) -> RawTaggedField {
+        let mut out = Encoder::new();
+        let ms = |time: &Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
+        match self {
+            BackupCall::Hold(time) => {
+                out.put_i8(0);
+                out.put_i64(ms(time));
+            }
+            BackupCall::Settings => out.put_i8(1),
+            BackupCall::Report(report) => {
+                out.put_i8(2);
+                out.put_i64(report.writer);
+                out.put_bool(report.is_chosen);
+                out.put_i64(ms(&report.every));
+                out.put_i64(report.age.as_ref().map_or(-1, ms));
+                for text in [&report.url, &report.fault] {
+                    let text = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
+                    out.put_i16(text.len() as i16);
+                    out.put_slice(text.as_bytes());
+                }
+            }
+        }
+        Self::answer_field(out.into_bytes())
+    }
+
+    /// The call among the tagged fields of a request. `None` if it is missing, damaged or unknown.
+    pub fn among(fields: &[RawTaggedField]) -> Option<BackupCall> {
+        Self::read(&mut Decoder::new(Self::answer_among(fields)?)).ok()?
+    }
+
+    pub fn answer_field(data: Bytes) -> RawTaggedField {
+        RawTaggedField { tag: TAG, data }
+    }
+
+    /// `None` if the broker does not know the call.
+    pub fn answer_among(fields: &[RawTaggedField]) -> Option<Bytes> {
+        fields.iter().find(|field| field.tag == TAG).map(|field| field.data.clone())
+    }
+
+    fn read(input: &mut Decoder) -> Result<Option<BackupCall>, DecodeError> {
+        let time = |input: &mut Decoder| {
+            input.i64("time").map(|ms| u64::try_from(ms).ok().map(Duration::from_millis))
+        };
+        Ok(match input.i8("kind")? {
+            0 => time(input)?.map(BackupCall::Hold),
+            1 => Some(BackupCall::Settings),
+            2 => Some(BackupCall::Report(BackupReport {
+                writer: input.i64("writer")?,
+                is_chosen: input.bool("is chosen")?,
+                every: time(input)?.unwrap_or_default(),
+                age: time(input)?,
+                url: input.string("url", false)?.detach(),
+                fault: input.string("fault", false)?.detach(),
+            })),
+            _ => None,
+        })
+    }
+}
+
+const TEXT_BYTES_MAX: usize = 1_000;

@@ -1,0 +1,254 @@
+//! A folder as an object store. Each object is a file that only its owner may read, and gets its name once it is synced.
+//!
+//! Its calls bypass [`super::OsDisk`] and the node's disk threads: a network share that hangs must not end the node.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::io::Errno;
+
+use super::env::OsEnv;
+use crate::Env;
+use crate::store::{
+    ObjectPart, Store, StoreCall, StoreError, StoreFault, StoreUpload, StoredObject,
+};
+
+/// The objects below a folder. The first write makes the folder.
+pub struct FolderStore {
+    env: OsEnv,
+    root: PathBuf,
+    url: String,
+}
+
+impl FolderStore {
+    pub fn new(env: OsEnv, root: PathBuf) -> FolderStore {
+        FolderStore { env, url: root.display().to_string(), root }
+    }
+
+    fn unfinished(&self) -> PathBuf {
+        self.root.join(UNFINISHED).join(format!("{:016x}", self.env.random_u64()))
+    }
+
+    fn write(&self, name: &str, bytes: Bytes, replaces: bool) -> StoreCall<'static, ()> {
+        let (unfinished, path) = (self.unfinished(), self.root.join(name));
+        blocking(move || {
+            let written = begin(&unfinished).and_then(|file| {
+                file.write_all_at(&bytes, 0)?;
+                finish(&file, &unfinished, &path, replaces)
+            });
+            written.inspect_err(|_| drop(fs::remove_file(&unfinished))).map_err(failure)
+        })
+    }
+}
+
+impl Store for FolderStore {
+    fn url(&self) -> &str {
+        &self.url
+    }
+
+    fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> StoreCall<'a, ()> {
+        self.write(name, bytes, true)
+    }
+
+    fn create<'a>(&'a self, name: &'a str, bytes: Bytes) -> StoreCall<'a, ()> {
+        self.write(name, bytes, false)
+    }
+
+    fn get<'a>(&'a self, name: &'a str, part: ObjectPart) -> StoreCall<'a, Bytes> {
+        let path = self.root.join(name);
+        blocking(move || {
+            let mut file = File::open(path).map_err(failure)?;
+            let range = part.within(file.metadata().map_err(failure)?.len())?;
+            let len = range.end - range.start;
+            let mut bytes = Vec::with_capacity(len as usize);
+            file.seek(SeekFrom::Start(range.start)).map_err(failure)?;
+            file.take(len).read_to_end(&mut bytes).map_err(failure)?;
+            Ok(bytes.into())
+        })
+    }
+
+    fn list<'a>(
+        &'a self,
+        folder: &'a str,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> StoreCall<'a, Vec<StoredObject>> {
+        let (root, folder) = (self.root.clone(), format!("{folder}/"));
+        let after = after.unwrap_or_default().to_owned();
+        blocking(move || {
+            let mut found = Vec::new();
+            walk(&root, &folder, (&after, limit), &mut found).map_err(failure)?;
+            Ok(found)
+        })
+    }
+
+    fn delete<'a>(&'a self, names: &'a [String]) -> StoreCall<'a, ()> {
+        let paths = Vec::from_iter(names.iter().map(|name| self.root.join(name)));
+        let (unfinished, now_ms) = (self.root.join(UNFINISHED), self.env.wall_ms());
+        blocking(move || {
+            let mut folders = Vec::from_iter(paths.iter().filter_map(|path| path.parent()));
+            folders.dedup();
+            for path in &paths {
+                if_any(fs::remove_file(path)).map_err(failure)?;
+            }
+            for folder in folders {
+                if_any(sync_folder(folder)).map_err(failure)?;
+            }
+            if_any(remove_leftovers(&unfinished, now_ms)).map(drop).map_err(failure)
+        })
+    }
+
+    fn begin_upload<'a>(&'a self, name: &'a str) -> StoreCall<'a, Box<dyn StoreUpload>> {
+        let (unfinished, path) = (self.unfinished(), self.root.join(name));
+        blocking(move || {
+            let file = Arc::new(begin(&unfinished).map_err(failure)?);
+            Ok(Box::new(FolderUpload { file, unfinished, path, len: 0 }) as Box<dyn StoreUpload>)
+        })
+    }
+}
+
+struct FolderUpload {
+    file: Arc<File>,
+    unfinished: PathBuf,
+    path: PathBuf,
+    len: u64,
+}
+
+impl StoreUpload for FolderUpload {
+    fn put_part(&mut self, bytes: Bytes) -> StoreCall<'static, ()> {
+        let (file, position) = (Arc::clone(&self.file), self.len);
+        self.len += bytes.len() as u64;
+        blocking(move || file.write_all_at(&bytes, position).map_err(failure))
+    }
+
+    fn complete(self: Box<Self>) -> StoreCall<'static, ()> {
+        blocking(move || finish(&self.file, &self.unfinished, &self.path, true).map_err(failure))
+    }
+
+    fn abort(self: Box<Self>) -> StoreCall<'static, ()> {
+        blocking(move || fs::remove_file(&self.unfinished).map_err(failure))
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "the environment's own pool serves the node's disks")]
+fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
+) -> StoreCall<'static, T> {
+    Box::pin(async {
+        let stopped = |_| StoreError::new(StoreFault::Failed, "the process is stopping");
+        tokio::task::spawn_blocking(work).await.map_err(stopped)?
+    })
+}
+
+fn begin(unfinished: &Path) -> io::Result<File> {
+    make_folder_of(unfinished)?;
+    OpenOptions::new().write(true).create_new(true).mode(0o600).open(unfinished)
+}
+
+fn finish(file: &File, unfinished: &Path, path: &Path, replaces: bool) -> io::Result<()> {
+    file.sync_all()?;
+    let folder = make_folder_of(path)?;
+    if replaces {
+        fs::rename(unfinished, path)?;
+        return sync_folder(folder);
+    }
+    let named = match renameat_with(CWD, unfinished, CWD, path, RenameFlags::NOREPLACE) {
+        // NFS lacks the flag, and has links.
+        Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) => {
+            fs::hard_link(unfinished, path).and_then(|()| fs::remove_file(unfinished))
+        }
+        renamed => renamed.map_err(io::Error::from),
+    };
+    // Also if the name is taken: the caller may find its own earlier attempt there.
+    sync_folder(folder)?;
+    named
+}
+
+/// Makes the folders above a path durably, and returns the innermost.
+fn make_folder_of(path: &Path) -> io::Result<&Path> {
+    let folder = folder_of(path);
+    if !folder.try_exists()? {
+        let outer = make_folder_of(folder)?;
+        match DirBuilder::new().mode(0o700).create(folder) {
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
+            _ => sync_folder(outer)?,
+        }
+    }
+    Ok(folder)
+}
+
+fn folder_of(path: &Path) -> &Path {
+    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+fn sync_folder(folder: &Path) -> io::Result<()> {
+    File::open(folder)?.sync_all()
+}
+
+/// `folder` ends with a slash.
+fn walk(
+    root: &Path,
+    folder: &str,
+    (after, limit): (&str, usize),
+    found: &mut Vec<StoredObject>,
+) -> io::Result<()> {
+    let mut names = Vec::new();
+    for entry in if_any(fs::read_dir(root.join(folder)))?.into_iter().flatten() {
+        let entry = entry?;
+        let kind = entry.file_type()?;
+        let is_folder = kind.is_dir() || kind.is_symlink() && fs::metadata(entry.path())?.is_dir();
+        let slash = if is_folder { "/" } else { "" };
+        names.push(format!("{folder}{}{slash}", entry.file_name().to_string_lossy()));
+    }
+    names.retain(|name| name.as_str() > after || name.ends_with('/') && after.starts_with(name));
+    names.sort_unstable();
+    for name in names {
+        if found.len() >= limit {
+            break;
+        }
+        if name.ends_with('/') {
+            walk(root, &name, (after, limit), found)?;
+        } else if let Some(file) = if_any(fs::metadata(root.join(&name)))? {
+            found.push(StoredObject { name, bytes: file.len(), modified_ms: file.mtime() * 1000 });
+        }
+    }
+    Ok(())
+}
+
+/// Removes the files of writers that were killed.
+fn remove_leftovers(unfinished: &Path, now_ms: i64) -> io::Result<()> {
+    for entry in fs::read_dir(unfinished)? {
+        let entry = entry?;
+        if now_ms - entry.metadata()?.mtime() * 1000 > LEFTOVER_AGE_MS {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+fn if_any<T>(done: io::Result<T>) -> io::Result<Option<T>> {
+    match done {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        done => done.map(Some),
+    }
+}
+
+fn failure(error: io::Error) -> StoreError {
+    let fault = match error.kind() {
+        ErrorKind::NotFound => StoreFault::Missing,
+        ErrorKind::AlreadyExists => StoreFault::Exists,
+        ErrorKind::PermissionDenied => StoreFault::Denied,
+        ErrorKind::NotADirectory | ErrorKind::ReadOnlyFilesystem => StoreFault::Unusable,
+        _ => StoreFault::Failed,
+    };
+    StoreError::new(fault, error.to_string())
+}
+
+/// The folder of the files that have no name yet.
+const UNFINISHED: &str = ".unfinished";
+const LEFTOVER_AGE_MS: i64 = 24 * 3_600_000;

@@ -1,0 +1,86 @@
+//! Opens the store that a URL names.
+
+use std::sync::Arc;
+
+use object_store::path::Path;
+use ottla_env::os::{FolderStore, OsEnv};
+use ottla_env::store::Store;
+use percent_encoding::percent_decode_str;
+
+use crate::bucket::CloudBucket;
+use crate::clouds::{CLOUDS, Cloud};
+use crate::failure::FailureWords;
+use crate::transport::StoreTransport;
+use crate::variables::StoreVariables;
+
+/// Opens a folder, `file:///FOLDER`, `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. It sends no
+/// request, and makes no folder.
+///
+/// # Errors
+/// A text that says what to write or to set.
+pub fn open(env: &OsEnv, url: &str, variables: &StoreVariables) -> Result<Arc<dyn Store>, String> {
+    let folder = |path: &str| {
+        let path =
+            std::path::absolute(path).map_err(|_| format!("{path:?} is no folder; {FORMS}"))?;
+        Ok(Arc::new(FolderStore::new(env.clone(), path.components().collect())) as Arc<dyn Store>)
+    };
+    let Some((scheme, rest)) = url.split_once("://") else {
+        // A backup that was meant for a bucket must not land in a folder called `s3:`.
+        let is_mistyped =
+            |scheme| scheme == "file" || CLOUDS.iter().any(|one| one.scheme == scheme);
+        return match url.split_once(':') {
+            Some((scheme, _)) if is_mistyped(scheme) => Err(format!("write {scheme}://; {FORMS}")),
+            _ => folder(url),
+        };
+    };
+    match CLOUDS.iter().find(|cloud| cloud.scheme == scheme) {
+        Some(cloud) => bucket(cloud, rest, variables),
+        None if scheme == "file" && rest.starts_with('/') => {
+            folder(&percent_decode_str(rest).decode_utf8().map_err(|error| error.to_string())?)
+        }
+        None if scheme == "file" => Err(format!("file:// needs an absolute path; {FORMS}")),
+        None => Err(format!("{scheme}:// is no store; {FORMS}")),
+    }
+}
+
+fn bucket(cloud: &Cloud, rest: &str, variables: &StoreVariables) -> Result<Arc<dyn Store>, String> {
+    let Cloud { scheme, usual_keys, .. } = cloud;
+    if rest.contains(['@', '?']) {
+        return Err(format!("the URL of a store has no login and no query; set {usual_keys}"));
+    }
+    let url = format!("{scheme}://{}", rest.trim_end_matches('/'));
+    let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+    if name.is_empty() || !name.bytes().all(|c| c.is_ascii_alphanumeric() || b".-_".contains(&c)) {
+        return Err(format!("{url} names no bucket; {FORMS}"));
+    }
+    let prefix = match Path::parse(prefix).map_err(|error| format!("{url}: {error}"))?.as_ref() {
+        "" => String::new(),
+        prefix => format!("{prefix}/"),
+    };
+    if let Some(advice) = cloud.missing_keys(variables) {
+        return Err(format!("{url} needs keys: {advice}"));
+    }
+    let is_url = |text: &str| text.starts_with("https://") || text.starts_with("http://");
+    let is_wrong =
+        |name: &&&str| variables.get(name).is_some_and(|text| !is_url(text) || text.contains('@'));
+    if let Some(name) =
+        ENDPOINTS.iter().filter(|name| name.starts_with(cloud.prefix)).find(is_wrong)
+    {
+        return Err(format!("{name} must be https://HOST or http://HOST, without a login"));
+    }
+    let words = FailureWords { keys: usual_keys, secrets: variables.secrets(cloud.prefix) };
+    let objects = (cloud.build)(name, variables, StoreTransport::new(variables)?);
+    let objects =
+        objects.map_err(|error| format!("{url}: {}", words.hidden(&error.to_string())))?;
+    Ok(Arc::new(CloudBucket { url, objects, prefix, words, reads_tails: cloud.reads_tails }))
+}
+
+const ENDPOINTS: [&str; 5] = [
+    "AWS_ENDPOINT",
+    "AWS_ENDPOINT_URL",
+    "AWS_ENDPOINT_URL_S3",
+    "AZURE_STORAGE_ENDPOINT",
+    "GOOGLE_BASE_URL",
+];
+const FORMS: &str = "a store is a folder, file:///FOLDER, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or \
+                     az://CONTAINER/PREFIX. For another server of S3, set AWS_ENDPOINT_URL";

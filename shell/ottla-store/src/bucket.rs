@@ -1,0 +1,147 @@
+//! A prefix in a cloud's bucket as a [`Store`].
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use object_store::path::Path;
+use object_store::{
+    GetOptions, GetRange, MultipartUpload, ObjectStore, ObjectStoreExt as _, PutMode,
+};
+use ottla_env::store::{
+    ObjectPart, Store, StoreCall, StoreError, StoreFault, StoreUpload, StoredObject,
+};
+
+use crate::failure::FailureWords;
+
+pub(crate) struct CloudBucket {
+    pub(crate) url: String,
+    pub(crate) objects: Arc<dyn ObjectStore>,
+    /// Empty, or ends with a slash.
+    pub(crate) prefix: String,
+    pub(crate) words: FailureWords,
+    /// Azure cannot read the end of an object without knowing its size.
+    pub(crate) reads_tails: bool,
+}
+
+impl CloudBucket {
+    fn path(&self, name: &str) -> Result<Path, StoreError> {
+        Path::parse(format!("{}{name}", self.prefix))
+            .map_err(|error| StoreError::new(StoreFault::Unusable, error.to_string()))
+    }
+
+    fn write<'a>(&'a self, name: &'a str, bytes: Bytes, mode: PutMode) -> StoreCall<'a, ()> {
+        Box::pin(async move {
+            let written = self.objects.put_opts(&self.path(name)?, bytes.into(), mode.into()).await;
+            written.map(drop).map_err(|error| self.words.of(&error))
+        })
+    }
+
+    async fn read(&self, path: &Path, part: ObjectPart) -> object_store::Result<Bytes> {
+        let range = match part {
+            ObjectPart::Whole => None,
+            ObjectPart::Span(span) => Some(GetRange::Bounded(span)),
+            ObjectPart::Tail(bytes) if self.reads_tails => Some(GetRange::Suffix(bytes)),
+            ObjectPart::Tail(bytes) => {
+                let start = self.objects.head(path).await?.size.saturating_sub(bytes);
+                (start > 0).then_some(GetRange::Offset(start))
+            }
+        };
+        self.objects.get_opts(path, GetOptions::new().with_range(range)).await?.bytes().await
+    }
+}
+
+impl Store for CloudBucket {
+    fn url(&self) -> &str {
+        &self.url
+    }
+
+    fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> StoreCall<'a, ()> {
+        self.write(name, bytes, PutMode::Overwrite)
+    }
+
+    fn create<'a>(&'a self, name: &'a str, bytes: Bytes) -> StoreCall<'a, ()> {
+        self.write(name, bytes, PutMode::Create)
+    }
+
+    fn get<'a>(&'a self, name: &'a str, part: ObjectPart) -> StoreCall<'a, Bytes> {
+        Box::pin(async move {
+            self.read(&self.path(name)?, part).await.map_err(|error| self.words.of(&error))
+        })
+    }
+
+    fn list<'a>(
+        &'a self,
+        folder: &'a str,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> StoreCall<'a, Vec<StoredObject>> {
+        Box::pin(async move {
+            let folder = self.path(folder)?;
+            let listing = match after {
+                Some(after) => self.objects.list_with_offset(Some(&folder), &self.path(after)?),
+                None => self.objects.list(Some(&folder)),
+            };
+            let found = listing.take(limit).map_ok(|object| StoredObject {
+                name: object.location.as_ref().get(self.prefix.len()..).unwrap_or("").to_owned(),
+                bytes: object.size,
+                modified_ms: object.last_modified.timestamp_millis(),
+            });
+            let found: Vec<_> = found.try_collect().await.map_err(|error| self.words.of(&error))?;
+            if !found.is_sorted_by_key(|object| object.name.clone()) {
+                let text =
+                    "the store does not list names in order, as S3's directory buckets don't";
+                return Err(StoreError::new(StoreFault::Unusable, text));
+            }
+            Ok(found)
+        })
+    }
+
+    fn delete<'a>(&'a self, names: &'a [String]) -> StoreCall<'a, ()> {
+        Box::pin(async move {
+            let paths: Result<Vec<Path>, _> = names.iter().map(|name| self.path(name)).collect();
+            let mut outcomes = self.objects.delete_stream(stream::iter(paths?).map(Ok).boxed());
+            while let Some(outcome) = outcomes.next().await {
+                match outcome {
+                    Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
+                    Err(error) => return Err(self.words.of(&error)),
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn begin_upload<'a>(&'a self, name: &'a str) -> StoreCall<'a, Box<dyn StoreUpload>> {
+        Box::pin(async move {
+            let begun = self.objects.put_multipart(&self.path(name)?).await;
+            let parts = begun.map_err(|error| self.words.of(&error))?;
+            Ok(Box::new(CloudUpload { parts, words: self.words.clone() }) as Box<dyn StoreUpload>)
+        })
+    }
+}
+
+struct CloudUpload {
+    parts: Box<dyn MultipartUpload>,
+    words: FailureWords,
+}
+
+impl StoreUpload for CloudUpload {
+    fn put_part(&mut self, bytes: Bytes) -> StoreCall<'static, ()> {
+        let (part, words) = (self.parts.put_part(bytes.into()), self.words.clone());
+        Box::pin(async move { part.await.map_err(|error| words.of(&error)) })
+    }
+
+    fn complete(mut self: Box<Self>) -> StoreCall<'static, ()> {
+        Box::pin(async move {
+            let completed = self.parts.complete().await;
+            completed.map(drop).map_err(|error| self.words.of(&error))
+        })
+    }
+
+    fn abort(mut self: Box<Self>) -> StoreCall<'static, ()> {
+        Box::pin(async move {
+            let aborted = self.parts.abort().await;
+            aborted.map_err(|error| self.words.of(&error))
+        })
+    }
+}

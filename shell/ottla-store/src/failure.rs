@@ -1,0 +1,62 @@
+//! Turns an error of `object_store` into its cause. Its own text has the URL and the whole answer, and an answer may
+//! quote the request with its tokens.
+
+use object_store::{Error, RetryError};
+use ottla_env::store::{StoreError, StoreFault};
+
+/// The words for the errors of one bucket.
+#[derive(Clone)]
+pub(crate) struct FailureWords {
+    /// Names the variables with the keys.
+    pub(crate) keys: &'static str,
+    pub(crate) secrets: Vec<String>,
+}
+
+impl FailureWords {
+    pub(crate) fn of(&self, error: &Error) -> StoreError {
+        let first: &(dyn std::error::Error + 'static) = error;
+        let causes = || std::iter::successors(Some(first), |error| (*error).source());
+        let request = causes().find_map(|cause| cause.downcast_ref::<RetryError>());
+        let Some((request, status)) = request.and_then(|one| Some((one, one.status()?))) else {
+            let cause = causes().last().unwrap_or(first).to_string();
+            return StoreError::new(StoreFault::Failed, self.hidden(&cause));
+        };
+        let body = request.body().unwrap_or_default();
+        let code = element(body, "Code").unwrap_or_default();
+        let mut text = format!("the store answers {status}");
+        for part in [Some(code), element(body, "Message")].into_iter().flatten() {
+            text.extend(part.lines().next().map(|line| format!(": {}", self.hidden(line))));
+        }
+        let (fault, advice) = match (status.as_u16(), code) {
+            (_, "NoSuchBucket" | "ContainerNotFound") => {
+                (StoreFault::Unusable, " (create the bucket, or correct its name)".to_owned())
+            }
+            (301, _) | (_, "AuthorizationHeaderMalformed") => {
+                (StoreFault::Unusable, " (set AWS_REGION to the bucket's region)".to_owned())
+            }
+            (401 | 403, _) | (_, "ExpiredToken" | "InvalidToken") => {
+                (StoreFault::Denied, format!(" (check {}, and their rights)", self.keys))
+            }
+            (404, _) => (StoreFault::Missing, String::new()),
+            _ if matches!(error, Error::AlreadyExists { .. }) => {
+                (StoreFault::Exists, String::new())
+            }
+            _ => (StoreFault::Failed, String::new()),
+        };
+        StoreError::new(fault, text + &advice)
+    }
+
+    pub(crate) fn hidden(&self, text: &str) -> String {
+        let secrets = self.secrets.iter().filter(|secret| secret.len() >= SECRET_BYTES_MIN);
+        secrets.fold(text.to_owned(), |text, secret| text.replace(secret, "[hidden]"))
+    }
+}
+
+/// The text of an element of an error in XML.
+fn element<'a>(body: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = body.split_once(&format!("<{name}>"))?;
+    Some(rest.split_once('<')?.0)
+}
+
+/// Hiding a shorter value would garble ordinary words.
+const SECRET_BYTES_MIN: usize = 6;

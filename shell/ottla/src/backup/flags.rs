@@ -1,0 +1,144 @@
+//! The commands and flags of `ottla backup`.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use ottla_backup::{PointChoice, RestoreNodes};
+use ottla_tools::commands::{ClusterFlags, Format};
+use ottla_tools::position::Position;
+use ottla_tools::units;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BackupCommand {
+    /// Add a point to a backup. It copies only what is new.
+    Create(CreateBackup),
+    /// List the points, with their times and sizes.
+    #[command(alias = "ls")]
+    List {
+        /// The backup's folder or bucket.
+        url: String,
+        #[arg(short, long, value_enum, default_value_t)]
+        output: Format,
+    },
+    /// Read and check every byte. Fails unless each point can be restored.
+    Verify {
+        /// The backup's folder or bucket.
+        url: String,
+    },
+    /// Write the data directories of a new cluster, or bring one topic into a running cluster.
+    Restore(RestoreBackup),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CreateBackup {
+    /// A folder, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
+    pub(super) url: String,
+    /// Go on, and add a point whenever the newest is this old, such as 1m.
+    #[arg(long, value_name = "TIME", value_parser = span)]
+    pub(super) every: Option<Duration>,
+    /// Delete the points that are older. The newest always stays.
+    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = span)]
+    pub(super) keep: Duration,
+    /// Copy every topic again, so that the point needs no earlier pack.
+    #[arg(long)]
+    pub(super) full: bool,
+    #[command(flatten)]
+    pub(super) cluster: ClusterFlags,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RestoreBackup {
+    /// The backup's folder or bucket.
+    pub(super) url: String,
+    /// Take the last point up to this time, such as 2026-11-22T18:00:00Z or -1h. By default the newest.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = moment)]
+    at: Option<Position>,
+    /// Take the point with this number.
+    #[arg(long, value_name = "N", conflicts_with = "at")]
+    point: Option<u64>,
+    /// An empty data directory; repeat the flag for each node on this machine.
+    #[arg(short, long, value_name = "DIR", required_unless_present = "topic")]
+    #[arg(conflicts_with_all = ["topic", "name", "no_groups", "bootstrap"])]
+    data: Vec<PathBuf>,
+    /// The ids of all brokers of the new cluster. By default 1, 2 and so on, one for each --data.
+    #[arg(long, value_name = "IDS", value_delimiter = ',', conflicts_with = "topic")]
+    brokers: Vec<u32>,
+    /// The ids of the nodes that are only controllers.
+    #[arg(long, value_name = "IDS", value_delimiter = ',', requires = "brokers")]
+    controllers: Vec<u32>,
+    /// The node of each --data, if other machines restore the others.
+    #[arg(long, value_name = "IDS", value_delimiter = ',', requires = "brokers")]
+    node: Vec<u32>,
+    /// Restore only this topic, into a running cluster that lacks it. It comes from the last point that has it.
+    #[arg(short, long)]
+    pub(super) topic: Option<String>,
+    /// Give the topic another name.
+    #[arg(long = "as", value_name = "NAME")]
+    pub(super) name: Option<String>,
+    /// Leave out the offsets that groups had in the topic.
+    #[arg(long)]
+    pub(super) no_groups: bool,
+    #[command(flatten)]
+    pub(super) cluster: ClusterFlags,
+}
+
+impl RestoreBackup {
+    pub(super) fn choice(&self, now_ms: i64) -> PointChoice {
+        match (self.point, self.at) {
+            (Some(number), _) => PointChoice::Number(number),
+            (_, Some(Position::Time(ms))) => PointChoice::At(ms),
+            (_, Some(Position::Ago(ms))) => PointChoice::At(now_ms.saturating_sub(ms)),
+            _ => PointChoice::Newest,
+        }
+    }
+
+    pub(super) fn nodes(&self) -> Result<RestoreNodes, String> {
+        let ids = |ids: &[u32]| -> Result<Vec<i32>, String> {
+            let id = |id: &u32| {
+                i32::try_from(*id).map_err(|_| format!("{id} is too large for a node's id"))
+            };
+            ids.iter().map(id).collect()
+        };
+        let brokers = match self.brokers.is_empty() {
+            true => (1..).take(self.data.len()).collect(),
+            false => ids(&self.brokers)?,
+        };
+        let all = [brokers.clone(), ids(&self.controllers)?].concat();
+        let here = if self.node.is_empty() { all.clone() } else { ids(&self.node)? };
+        if [&all, &here].iter().any(|ids| BTreeSet::from_iter(*ids).len() < ids.len()) {
+            return Err("a node is named twice".to_owned());
+        }
+        if let Some(id) = here.iter().find(|id| !all.contains(id)) {
+            return Err(format!("node {id} is in neither --brokers nor --controllers"));
+        }
+        if here.len() != self.data.len() {
+            return Err(format!(
+                "give one --data for each of the nodes {here:?}, or choose this machine's with --node"
+            ));
+        }
+        let directories = here.into_iter().zip(self.data.iter().cloned()).collect();
+        Ok(RestoreNodes {
+            brokers: brokers.into_iter().collect(),
+            directories,
+            step_bytes: STEP_BYTES,
+        })
+    }
+}
+
+/// A plain number could be meant as days, and delete all points but one.
+fn span(text: &str) -> Result<Duration, String> {
+    if text.parse::<f64>().is_ok() {
+        return Err(format!("name the unit, as in {text}m or {text}d"));
+    }
+    Some(units::seconds(text)?)
+        .filter(|time| !time.is_zero())
+        .ok_or("it must be more than 0".to_owned())
+}
+
+fn moment(text: &str) -> Result<Position, String> {
+    format!("@{}", text.trim_start_matches('@')).parse()
+}
+
+const STEP_BYTES: u64 = 256 << 20;

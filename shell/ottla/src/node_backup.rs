@@ -1,0 +1,68 @@
+//! The backup inside a node, by the keys `ottla.backup.*`. It needs no login, and no ACL limits it.
+
+use std::time::Duration;
+
+use ottla_backup::{BackupOptions, BackupSchedule, BackupVault, BackupWriter};
+use ottla_broker::Broker;
+use ottla_broker::callers::HttpCaller;
+use ottla_config::BrokerConfig;
+use ottla_env::os::OsEnv;
+use ottla_env::{Env, Task};
+use ottla_store::StoreVariables;
+
+/// A backup whose settings have been checked. A store that fails does not keep the node from starting.
+pub(crate) struct NodeBackup {
+    vault: BackupVault<OsEnv>,
+    every: Duration,
+    keep: Duration,
+    node_id: i32,
+}
+
+/// Ends the backup when it is dropped. The next start goes on with the packs that the store has.
+pub(crate) struct RunningBackup(Task);
+
+impl NodeBackup {
+    /// `None` if the node makes no backup.
+    pub(crate) fn read(env: &OsEnv, config: &BrokerConfig) -> Result<Option<NodeBackup>, String> {
+        let keys = &config.ottla;
+        let Some(url) = &keys.backup_url else { return Ok(None) };
+        if !config.is_broker() {
+            return Err(
+                "ottla.backup.url: this node is only a controller; set the key on a broker"
+                    .to_owned(),
+            );
+        }
+        let store = ottla_store::open(env, url, &StoreVariables::of_process());
+        let store = store.map_err(|fault| format!("ottla.backup.url: {fault}"))?;
+        let time = |ms: i64| Duration::from_millis(ms.unsigned_abs());
+        Ok(Some(NodeBackup {
+            vault: BackupVault::new(env.clone(), store),
+            every: time(keys.backup_interval_ms),
+            keep: time(keys.backup_retention_ms),
+            node_id: config.node_id,
+        }))
+    }
+
+    /// The backup gets a thread of its own, so that its checksums delay no client. If it panics, the node fails.
+    pub(crate) fn start(self, broker: &Broker<OsEnv>) -> RunningBackup {
+        let NodeBackup { vault, every, keep, node_id } = self;
+        let client = ottla_on_os::client_of(&broker.callers(), &HttpCaller::node());
+        let (env, usual) = (client.env().clone(), BackupOptions::default());
+        // An eighth of the node's budget.
+        let memory_bytes = (broker.callers().memory_bytes() / 2).min(usual.memory_bytes);
+        let options = BackupOptions { keep, memory_bytes, ..usual };
+        let mut schedule = BackupSchedule::new(BackupWriter::new(client, vault, options));
+        RunningBackup(env.spawn_dedicated("ottla-backup", async move {
+            let tell = |created: &ottla_backup::CreatedPoint| {
+                tracing::debug!(point = created.head.number, pause = ?created.pause, "the backup has a new point");
+            };
+            match schedule.run(every, i64::from(node_id) + 1, &tell).await {}
+        }))
+    }
+}
+
+impl Drop for RunningBackup {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
