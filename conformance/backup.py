@@ -30,15 +30,16 @@ sys.path.insert(0, str(REPOSITORY / "harness" / "python"))
 
 from harness import (
     LIMIT_SECONDS,
+    STORE_SECRET,
     KafkaNode,
     Node,
+    SeaweedNode,
     free_addresses,
     kafka_jars,
     ottla_binary,
     until,
     voter_settings,
 )
-from harness.seaweed import SECRET, SeaweedNode
 
 COORDINATORS = ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
 SMALL: dict[str, object] = {f"{topic}.num.partitions": 2 for topic in COORDINATORS}
@@ -59,7 +60,7 @@ def ottla(words: str, text: str = "", code: int = 0, **variables: str) -> str:
     line, variables = [ottla_binary(), *words.split()], os.environ | variables
     done = subprocess.run(line, input=text, env=variables, capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False)
     assert done.returncode == code, f"ottla {words}: {done.returncode}\n{done.stdout}{done.stderr}"
-    assert SECRET not in done.stdout + done.stderr
+    assert STORE_SECRET not in done.stdout + done.stderr
     return done.stderr if code else done.stdout
 
 
@@ -147,7 +148,7 @@ def everything(folder: Path, store: SeaweedNode) -> None:
             as_ann = f"-b {one.address} --command-config {login_file(folder)}"
             ottla(f"produce orders {as_ann}", "her password and her ACL work\n")
             assert "CLUSTER_ACTION" in ottla(f"backup create {folder}/denied {as_ann}", code=4)
-        assert SECRET not in "".join(shop.log)
+        assert STORE_SECRET not in "".join(shop.log)
         wrong_stores(shop.address, store, folder)
     print("everything: records, groups, queues, schemas, settings, users and ACLs went from one node to three and back")
 

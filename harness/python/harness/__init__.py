@@ -17,5 +17,6 @@ from .node import (
     until,
     voter_settings,
 )
+from .seaweed import STORE_SECRET, SeaweedNode
 
-__all__ = ["CLUSTER_ID", "LIMIT_SECONDS", "KafkaNode", "Node", "free_addresses", "kafka_jars", "ottla_binary", "until", "voter_settings"]
+__all__ = ["CLUSTER_ID", "LIMIT_SECONDS", "STORE_SECRET", "KafkaNode", "Node", "SeaweedNode", "free_addresses", "kafka_jars", "ottla_binary", "until", "voter_settings"]

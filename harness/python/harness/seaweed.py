@@ -10,7 +10,7 @@ from typing import Self
 
 from .node import LIMIT_SECONDS, Node, free_port, until
 
-KEY, SECRET = "test-key", "secret-of-a-test"
+KEY, STORE_SECRET = "test-key", "secret-of-a-test"
 PORTS = [f"{part}.port{kind}" for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")] + ["s3.port.https"]
 
 
@@ -22,7 +22,7 @@ class SeaweedNode(Node):
         self.ports, self.certificate = {name: free_port() for name in PORTS if certificate or "https" not in name}, certificate
 
     def command(self) -> list[str]:
-        identity = {"name": "test", "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin", "Read", "Write", "List"]}
+        identity = {"name": "test", "credentials": [{"accessKey": KEY, "secretKey": STORE_SECRET}], "actions": ["Admin", "Read", "Write", "List"]}
         (self.folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
         words = ["weed", "server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", f"-dir={self.folder}"]
         words += ["-volume.max=100", "-master.volumeSizeLimitMB=1024", "-volume.minFreeSpace=0", "-master.electionTimeout=1s"]
@@ -42,4 +42,4 @@ class SeaweedNode(Node):
     @property
     def keys(self) -> dict[str, str]:
         """The variables of a client."""
-        return {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_ENDPOINT_URL": f"http://127.0.0.1:{self.ports['s3.port']}"}
+        return {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": STORE_SECRET, "AWS_ENDPOINT_URL": f"http://127.0.0.1:{self.ports['s3.port']}"}

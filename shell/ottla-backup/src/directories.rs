@@ -320,6 +320,10 @@ fn write_metadata<E: Env>(
     let config = config.map_err(|_| refused("no node can use this name".to_owned()))?;
     write_rebuilt_snapshot(env, &config, METADATA_START, &layout.records())
         .map_err(failed(path))?;
+    // The empty segment says where the metadata log begins.
+    let segment =
+        path.join(METADATA_FOLDER).join(names::name(METADATA_START, SegmentFileKind::Log));
+    env.disk().replace_file(&segment, &[]).map_err(failed(path))?;
     // The files look like Kafka's, but the node need not keep them ready for Kafka at each stop.
     ottla_log::handover::stay(env.disk(), path).map_err(|error| refused(error.to_string()))?;
     let directory_id = Some(layout.directory_id(node_id));
@@ -362,5 +366,6 @@ const PROGRESS: &str = "restore.progress";
 const PROGRESS_BYTES_MAX: u64 = 1 << 30;
 const LOCK: &str = ".lock";
 const WRITEBACK_BYTES_MIN: usize = 256 << 10;
+const METADATA_FOLDER: &str = "__cluster_metadata-0";
 /// A snapshot at 0 would only hold the first records for a controller.
 const METADATA_START: i64 = 1;

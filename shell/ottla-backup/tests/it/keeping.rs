@@ -119,11 +119,14 @@ fn a_key_whose_tombstone_came_and_went_between_two_points_stays_deleted() {
         site.write("t", 0..3).await;
         site.back_up().await;
         site.send(vec![ProducerRecord { value: None, ..record("t", 1) }]).await;
-        site.sim.sleep(Duration::from_secs(1)).await;
-        site.write("t", 3..4).await;
-        site.until_compacted("t", 3).await;
+        for number in 3..9 {
+            site.sim.sleep(Duration::from_secs(2)).await;
+            site.write("t", number..number + 1).await;
+        }
+        let numbers = [0, 2, 3, 4, 5, 6, 7, 8];
+        assert_eq!(site.numbers("t").await, numbers);
         site.back_up().await;
-        assert_eq!(site.restored("r", 1, PointChoice::Newest).await.numbers("t").await, [0, 2, 3]);
+        assert_eq!(site.restored("r", 1, PointChoice::Newest).await.numbers("t").await, numbers);
     });
 }
 

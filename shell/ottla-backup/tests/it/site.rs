@@ -34,7 +34,7 @@ pub(crate) struct Site<'a> {
 
 pub(crate) fn run(seed: u64, nodes: usize, scenario: impl AsyncFnOnce(&Site<'_>)) {
     let sim = Sim::new(seed);
-    sim.set_limits(Duration::from_secs(7200), u64::MAX / 2);
+    sim.set_limits(Duration::from_secs(900), u64::MAX / 2);
     sim.block_on(async {
         let site =
             Site::new(&sim, "s", nodes, (sim.node("client"), SimStore::new(sim.node("store"))));
