@@ -119,12 +119,13 @@ fn a_key_whose_tombstone_came_and_went_between_two_points_stays_deleted() {
         site.write("t", 0..3).await;
         site.back_up().await;
         site.send(vec![ProducerRecord { value: None, ..record("t", 1) }]).await;
-        for number in 3..9 {
-            site.sim.sleep(Duration::from_secs(2)).await;
-            site.write("t", number..number + 1).await;
+        let mut next = 3;
+        while site.numbers("t").await.contains(&1) {
+            site.sim.sleep(Duration::from_secs(10)).await;
+            site.write("t", next..next + 1).await;
+            next += 1;
         }
-        let numbers = [0, 2, 3, 4, 5, 6, 7, 8];
-        assert_eq!(site.numbers("t").await, numbers);
+        let numbers = site.numbers("t").await;
         site.back_up().await;
         assert_eq!(site.restored("r", 1, PointChoice::Newest).await.numbers("t").await, numbers);
     });

@@ -63,7 +63,7 @@ pub(crate) struct RestoreBackup {
     #[arg(conflicts_with_all = ["topic", "name", "no_groups", "bootstrap"])]
     data: Vec<PathBuf>,
     /// The ids of all brokers of the new cluster. By default 1, 2 and so on, one for each --data.
-    #[arg(long, value_name = "IDS", value_delimiter = ',', conflicts_with = "topic")]
+    #[arg(long = "nodes", value_name = "IDS", value_delimiter = ',', conflicts_with = "topic")]
     brokers: Vec<u32>,
     /// The ids of the nodes that are only controllers.
     #[arg(long, value_name = "IDS", value_delimiter = ',', requires = "brokers")]
@@ -111,7 +111,7 @@ impl RestoreBackup {
             return Err("a node is named twice".to_owned());
         }
         if let Some(id) = here.iter().find(|id| !all.contains(id)) {
-            return Err(format!("node {id} is in neither --brokers nor --controllers"));
+            return Err(format!("node {id} is in neither --nodes nor --controllers"));
         }
         if here.len() != self.data.len() {
             return Err(format!(
