@@ -131,6 +131,7 @@ def everything(folder: Path, store: SeaweedNode) -> None:
         ottla(f"produce jobs -b {shop.address}", "waiting\n")
         next_point(url)
         assert re.search(rf"the newest backup is \d+ s old \(1:{url}\)", ottla(f"cluster health -b {shop.address}"))
+        assert "The newest backup in" in page(http, "/console")
         assert re.search(rf'^ottla_backup_age_seconds{{url="{url}"}} \d+$', page(http, "/metrics"), re.MULTILINE)
         ottla(f"backup verify {url}")
         ottla(f"backup restore {url} " + " ".join(f"--data {folder}/three/{node}/data" for node in (1, 2, 3)))
