@@ -2,8 +2,8 @@
 # Those that call `optimized` share the binary of the part `install`.
 
 long_parts=(
-  install features instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients http mirror chart
-  suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
+  install features instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients http mirror backup
+  chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
 )
 for version in $(awk '!/^#/ { print $1 }' RELEASES); do long_parts+=("upgrade-$version"); done
 long_parts+=(static-x86_64 static-aarch64 dist)
@@ -33,7 +33,7 @@ long_install() {
 # The tests build all features together. Here each set compiles alone, and the smallest one runs.
 long_features() {
   local set
-  for set in tools schemas console schemas,tools ""; do
+  for set in tools backup schemas console schemas,tools ""; do
     step cargo clippy --quiet --locked -p ottla --no-default-features --features "$set" -- -D warnings
   done
   step cargo test --quiet --locked -p ottla-testing --features schemas --test it
@@ -83,6 +83,13 @@ long_mirror() {
   step python3 conformance/mirror.py "$ottla" --rounds 20 --seed "$seed"
   step python3 conformance/mirror.py "$ottla" --kafka 4.4.0
   step env OTTLA_FIRST_SEED="$seed" OTTLA_MIRROR_SEEDS=30 cargo test --locked -p ottla-mirror whatever_fails
+}
+long_backup() {
+  optimized
+  tool weed from_conda seaweedfs
+  step needs weed python3 conformance/backup.py "$ottla" --rounds 20 --seed "$seed"
+  step needs weed python3 conformance/backup.py "$ottla" --kafka 4.4.0
+  step env OTTLA_FIRST_SEED="$seed" OTTLA_BACKUP_SEEDS=50 cargo test --locked -p ottla-backup whatever_fails
 }
 long_chart() {
   optimized

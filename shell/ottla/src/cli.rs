@@ -48,6 +48,10 @@ pub(crate) enum Command {
     /// Copy topics from one cluster to another, exactly once.
     #[cfg(feature = "schemas")]
     Mirror(MirrorFlags),
+    /// Back a running cluster up to a folder or a bucket, and restore it or one of its topics.
+    #[cfg(feature = "backup")]
+    #[command(subcommand, alias = "backups")]
+    Backup(crate::backup::BackupCommand),
     /// List, describe and abort transactions.
     #[command(subcommand, alias = "transactions")]
     #[cfg(feature = "tools")]

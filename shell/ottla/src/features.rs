@@ -59,6 +59,8 @@ pub(crate) fn check(config: &BrokerConfig) -> Result<(), String> {
         Err(needs("ottla.console.enable=true", "console"))
     } else if has_mirror && !cfg!(feature = "schemas") {
         Err(needs("a mirror (ottla.mirror.*)", "schemas"))
+    } else if keys.backup_url.is_some() && !cfg!(feature = "backup") {
+        Err(needs("ottla.backup.url", "backup"))
     } else {
         Ok(())
     }
@@ -76,6 +78,7 @@ pub(crate) fn refuse_line(error: &clap::Error) -> ! {
             "`tools` (topic, produce and the other commands for a running cluster)",
         ),
         (cfg!(feature = "schemas"), "`schemas` (mirror)"),
+        (cfg!(feature = "backup"), "`backup`"),
     ]);
     let Some(note) = note.filter(|_| error.kind() == ErrorKind::InvalidSubcommand) else {
         error.exit()

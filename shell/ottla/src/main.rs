@@ -21,13 +21,17 @@ mod readiness;
 mod mirror;
 #[cfg_attr(not(feature = "schemas"), path = "node_mirror/absent.rs")]
 mod node_mirror;
+#[cfg(feature = "backup")]
+mod backup;
+#[cfg_attr(not(feature = "backup"), path = "node_backup/absent.rs")]
+mod node_backup;
 
 mod config_command;
 mod health;
 mod server;
 mod storage;
 
-#[cfg(all(test, feature = "schemas", feature = "tools"))]
+#[cfg(all(test, feature = "schemas", feature = "backup"))]
 mod tests;
 
 use cli::{Cli, Command};
@@ -66,6 +70,8 @@ fn run(cli: Cli) -> Exit {
         Some(Command::Consume(flags)) => commands::consume::run(flags),
         #[cfg(feature = "schemas")]
         Some(Command::Mirror(flags)) => mirror::run(&flags),
+        #[cfg(feature = "backup")]
+        Some(Command::Backup(command)) => backup::run(&command),
         #[cfg(feature = "tools")]
         Some(Command::Group(command)) => commands::group::run(command),
         #[cfg(feature = "tools")]

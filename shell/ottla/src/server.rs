@@ -19,6 +19,7 @@ use crate::drop_in::zookeeper::meeting::{self, Meeting};
 use crate::join::{self, Joining};
 use crate::loading::{self, Loaded};
 use crate::logging::{self, report as log};
+use crate::node_backup::NodeBackup;
 use crate::node_mirror::{NodeMirror, RunningMirror};
 use crate::{exposure, features, readiness};
 
@@ -152,7 +153,7 @@ async fn serve(
     if let Err(error) = watched {
         return Served::Ended(refuse(&[format!("cannot start a thread: {error}")]));
     }
-    let (http, mirror) = match prepare(&env, &config).await {
+    let (http, mirror, backup) = match prepare(&env, &config).await {
         Ok(prepared) => prepared,
         Err(error) => return Served::Ended(refuse(&[error])),
     };
@@ -174,6 +175,7 @@ async fn serve(
     let parts = features::attach_schemas(&mut broker);
     logging::attach(&broker);
     let mut mirror = mirror.start(&broker);
+    let backup = backup.map(|backup| backup.start(&broker));
     if let Some(http) = &http {
         http.attach(&broker, mirror.page(&env), parts);
     }
@@ -202,6 +204,7 @@ async fn serve(
         never = readiness::feed_watchdog(&env) => match never {},
     };
     readiness::stopping();
+    drop(backup);
     stop(broker, (!failed).then_some(mirror), signals).await;
     tracing::info!("stopped");
     Served::Ended(if failed { Exit::Failed } else { Exit::Done })
@@ -220,8 +223,9 @@ fn warn_of_settings(broker: &Broker<OsEnv>, config: &BrokerConfig, loaded: &Load
 async fn prepare(
     env: &OsEnv,
     config: &BrokerConfig,
-) -> Result<(Option<HttpServer>, NodeMirror), String> {
+) -> Result<(Option<HttpServer>, NodeMirror, Option<NodeBackup>), String> {
     features::check(config)?;
+    let backup = NodeBackup::read(env, config)?;
     let mirror = NodeMirror::read(env, config)?;
     let http = match HttpServer::start(env, config, features::routes(config)).await {
         // Containers on the host's network share its ports.
@@ -231,7 +235,7 @@ async fn prepare(
         }
         http => http?,
     };
-    Ok((http, mirror))
+    Ok((http, mirror, backup))
 }
 
 /// A joining node whose id or port was taken forgets them. Any other node logs why it does not start.

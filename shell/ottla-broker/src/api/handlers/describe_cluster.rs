@@ -12,7 +12,7 @@ use ottla_protocol::private_fields::BuildName;
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::api::context::RequestContext;
-use crate::api::{nodes, operations};
+use crate::api::{backup_call, nodes, operations};
 use crate::node::Node;
 
 /// Endpoint type for brokers.
@@ -32,6 +32,12 @@ pub(crate) async fn handle<E: Env>(
             ..Default::default()
         };
     }
+    let backup = match backup_call::answer(node, context, &request.unknown_tagged_fields).await {
+        Ok(field) => field,
+        Err(code) => {
+            return DescribeClusterResponse { error_code: code.code(), ..Default::default() };
+        }
+    };
     let (controller_id, brokers) = match request.endpoint_type {
         CONTROLLERS => controllers(node, context),
         _ => {
@@ -46,6 +52,7 @@ pub(crate) async fn handle<E: Env>(
         unknown_tagged_fields: is_asked
             .then(|| NodeBuild::own().name().field())
             .into_iter()
+            .chain(backup)
             .collect(),
         error_message: None,
         endpoint_type: request.endpoint_type,
