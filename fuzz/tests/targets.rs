@@ -1,8 +1,8 @@
 //! Runs the targets on a stable compiler without libFuzzer: with their seeds and with reproducible mutations of them,
 //! each within its memory limit.
 
-use ottla_random::SplitMix;
 use ottla_fuzz::{TARGETS, bound};
+use ottla_random::SplitMix;
 
 /// Mutations per seed.
 const MUTATIONS: usize = 400;
