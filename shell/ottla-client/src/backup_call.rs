@@ -72,12 +72,12 @@ impl BackupCall {
     }
 
     pub fn answer_field(data: Bytes) -> RawTaggedField {
-        BackupBytes::field(data)
+        BackupBytes::field(data.into())
     }
 
     /// `None` if the broker does not know the call.
     pub fn answer_among(fields: &[RawTaggedField]) -> Option<Bytes> {
-        BackupBytes::among(fields)
+        BackupBytes::among(fields).map(Bytes::copy_from_slice)
     }
 
     fn read(input: &mut Decoder) -> Result<Option<BackupCall>, DecodeError> {

@@ -10,21 +10,27 @@ const REGISTRY: &[&str] = &["ottla-registry"];
 const SCHEMA_USERS: &[&str] = &["ottla-http-registry", "ottla-http-proxy", "ottla-mirror"];
 const CONSOLE: &[&str] = &["ottla-http-console", "ottla-console", "askama"];
 const TOOLS: &[&str] = &["ratatui-core", "hdrhistogram"];
+const BACKUP: &[&str] = &["ottla-backup", "object_store"];
 const BINARY: &[&str] = &["ottla-http", "ottla-tools", "clap"];
 const TEST_ORACLES: &[&str] = &["apache-avro"];
-const PARTS: [&[&str]; 7] =
-    [SCHEMA_LIBRARIES, REGISTRY, SCHEMA_USERS, CONSOLE, TOOLS, BINARY, TEST_ORACLES];
+const PARTS: [&[&str]; 8] =
+    [SCHEMA_LIBRARIES, REGISTRY, SCHEMA_USERS, CONSOLE, TOOLS, BACKUP, BINARY, TEST_ORACLES];
 
 /// A package, its features, and the parts that it builds. It builds no other part.
-const BUILDS: [(&str, &str, &[&[&str]]); 8] = [
+const BUILDS: [(&str, &str, &[&[&str]]); 9] = [
     ("ottla-broker", "", &[]),
     ("ottla-testing", "default", &[]),
     ("ottla-testing", "schemas", &[&["ottla-schema", "jsonschema", "protox"], REGISTRY]),
     ("ottla", "", &[BINARY]),
     ("ottla", "tools", &[BINARY, SCHEMA_LIBRARIES, TOOLS]),
+    ("ottla", "backup", &[BINARY, SCHEMA_LIBRARIES, TOOLS, BACKUP]),
     ("ottla", "schemas", &[BINARY, SCHEMA_LIBRARIES, REGISTRY, SCHEMA_USERS]),
     ("ottla", "console", &[BINARY, SCHEMA_LIBRARIES, REGISTRY, SCHEMA_USERS, CONSOLE]),
-    ("ottla", "default", &[BINARY, SCHEMA_LIBRARIES, REGISTRY, SCHEMA_USERS, CONSOLE, TOOLS]),
+    (
+        "ottla",
+        "default",
+        &[BINARY, SCHEMA_LIBRARIES, REGISTRY, SCHEMA_USERS, CONSOLE, TOOLS, BACKUP],
+    ),
 ];
 
 pub(super) fn check() -> Result<Vec<String>, String> {

@@ -957,6 +957,24 @@ impl FieldContent for BuildName {
     }
 }
 
+/// A call of a backup, and its answer: `BackupCall` in `shell/ottla-client/src/backup_call.rs` (ADR 56).
+#[derive(Debug)]
+pub enum BackupBytes {}
+
+impl BackupBytes {
+    pub const TAG: u32 = 10056;
+
+    #[inline]
+    pub fn field(bytes: Vec<u8>) -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: bytes.into() }
+    }
+
+    #[inline]
+    pub fn among(fields: &[RawTaggedField]) -> Option<&[u8]> {
+        content::find(fields, Self::TAG)
+    }
+}
+
 /// The build of a node that is only a controller. The broker leaves out those that do not answer it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ControllerBuild {

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_env::{Env, Task};
-use ottla_protocol::private_fields::LeadershipOffer;
 use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use ottla_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, alter_partition_response,
 };
+use ottla_protocol::private_fields::LeadershipOffer;
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_replica::leader::{AlterOutcome, Altered, Proposal};
 

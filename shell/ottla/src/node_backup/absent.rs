@@ -2,8 +2,8 @@
 
 use ottla_broker::Broker;
 use ottla_config::BrokerConfig;
-use ottla_env::os::OsEnv;
 use ottla_env::Task;
+use ottla_env::os::OsEnv;
 
 pub(crate) use AbsentBackup as NodeBackup;
 
