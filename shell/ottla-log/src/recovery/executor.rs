@@ -223,15 +223,18 @@ impl<'a, E: Env> Executor<'a, E> {
     fn take_in(&mut self, name: &DirName, replaces: Option<u64>) -> Result<bool, OpenError> {
         let disk = self.volume.env.disk();
         let path = self.volume.folder(&name.topic, name.partition);
+        // This round may have taken in a copy of the folder, under another name.
+        let is_taken = |owner: owner::FolderOwner| {
+            self.registry.by_id(owner.topic_id, name.partition).is_some()
+        };
+        if replaces.is_none() && owner::read(disk, &path)?.is_some_and(is_taken) {
+            return Ok(false);
+        }
         let mut record = match handover::read_folder(disk, self.volume.path(), name) {
             Ok(Some(record)) => record,
             Err(error @ OpenError::Disk { .. }) => return Err(error),
             Ok(None) | Err(_) => return Ok(false),
         };
-        // This round may have taken in a copy of the folder, under another name.
-        if replaces.is_none() && self.registry.by_id(record.id.topic_id, name.partition).is_some() {
-            return Ok(false);
-        }
         record.number = replaces.unwrap_or_else(|| self.registry.take_number());
         let folder = ArrivedFolder {
             record,
