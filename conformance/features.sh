@@ -21,6 +21,8 @@ refuses tools "$small" kafka-topics --list
 refuses tools "$small" cat -L
 refuses schemas "$small" mirror orders
 refuses schemas "$small" schema-registry-start
+refuses backup "$small" backup list
+refuses backup "${server[@]}" --set ottla.backup.url="file://$folder/backups"
 refuses console "$small" config check --set ottla.console.enable=true
 refuses console "${server[@]}" --set ottla.console.enable=true
 refuses schemas "${server[@]}" --set ottla.mirror.to=127.0.0.1:1 --set ottla.mirror.topics=orders
