@@ -110,7 +110,7 @@ impl<E: Env> BackupWriter<E> {
 
     async fn session(&mut self) -> BackupResult<WriterSession<E>> {
         if let Some(session) = self.session.take()
-            && self.vault.points_after(session.last_number).await?.is_empty()
+            && self.has_last_points(session.last_number, session.last_number).await?
         {
             return Ok(session);
         }
@@ -145,6 +145,13 @@ impl<E: Env> BackupWriter<E> {
         let (finder, last_number) =
             (CutFinder::after(newest.as_ref()), numbers.last().copied().unwrap_or(0));
         Ok(WriterSession { newest, last_number, copier, finder })
+    }
+
+    /// Whether the store has the points from `first` to `last`, and no later one. A store that has lost a point was emptied
+    /// or replaced, and lacks its packs too.
+    async fn has_last_points(&self, first: u64, last: u64) -> BackupResult<bool> {
+        let found = self.vault.points_after(first.saturating_sub(1)).await?;
+        Ok(found.into_iter().eq(first.max(1)..=last))
     }
 
     /// Only a full copy goes on behind a damaged point: that one may be of a later release.
@@ -192,7 +199,7 @@ impl<E: Env> BackupWriter<E> {
         let bytes = point.encode().map_err(|why| self.vault.damaged(&name, &why))?;
         self.vault.create(&name, bytes).await?;
         // The number of an expired point is free again.
-        if !self.vault.points_after(point.head.number).await?.is_empty() {
+        if !self.has_last_points(session.last_number, point.head.number).await? {
             self.vault.delete(&[name]).await?;
             return Err(BackupError::Overtaken);
         }

@@ -107,6 +107,23 @@ fn damage_fails_verify_and_restore_until_a_full_point_follows() {
 }
 
 #[test]
+fn a_running_writer_copies_everything_again_into_a_store_that_was_emptied() {
+    run(6, 1, async |site| {
+        site.create("t", 1, &[]).await;
+        site.write("t", 0..40).await;
+        let mut writer = site.writer_on(&site.env, options());
+        writer.create().await.unwrap();
+        let all = Vec::from_iter(site.store.objects().into_keys());
+        site.store.delete(&all).await.unwrap();
+        site.write("t", 40..80).await;
+        writer.create().await.unwrap();
+        assert_eq!(verified(site).await, (vec![1], vec![]));
+        let copy = site.restored("r", 1, PointChoice::Newest).await;
+        assert_eq!(copy.numbers("t").await, Vec::from_iter(0..80));
+    });
+}
+
+#[test]
 fn a_key_whose_tombstone_came_and_went_between_two_points_stays_deleted() {
     run(4, 1, async |site| {
         let settings = [
