@@ -59,9 +59,11 @@ impl BackupPoint {
         };
         let mut missed = Vec::new();
         for topic in self.topics.iter().filter(|topic| !is_purged(&topic.name)) {
-            let before = earlier.topic_by_id(topic.id).into_iter().flat_map(|one| &one.partitions);
-            for (index, (now, before)) in topic.partitions.iter().zip(before).enumerate() {
-                if let Ok(count @ 1..) = u64::try_from(now.start - before.end) {
+            let before = earlier.topic_by_id(topic.id);
+            for (index, now) in topic.partitions.iter().enumerate() {
+                // A partition that is new began at offset 0.
+                let end = before.and_then(|old| old.partitions.get(index)).map_or(0, |old| old.end);
+                if let Ok(count @ 1..) = u64::try_from(now.start - end) {
                     missed.push((format!("{}-{index}", topic.name), count));
                 }
             }

@@ -66,6 +66,20 @@ fn records_that_were_deleted_first_are_reported_once() {
 }
 
 #[test]
+fn deleted_records_of_a_topic_that_the_last_point_lacks_are_reported_too() {
+    run(12, 1, async |site| {
+        site.create("old", 1, &[]).await;
+        site.back_up().await;
+        site.create("t", 1, &[]).await;
+        site.write("t", 0..10).await;
+        site.admin().delete_records(&TopicPartition::new("t", 0), 7).await.unwrap();
+        let created = site.writer_on(&site.env, options()).create().await.unwrap();
+        assert!(created.fault.unwrap().starts_with("no point has 7 offsets of t-0"));
+        assert_eq!((created.head.missed, site.back_up().await.missed), (7, 0));
+    });
+}
+
+#[test]
 fn the_holes_and_the_empty_batches_of_a_compacted_topic_are_passed() {
     run(4, 1, async |site| {
         let settings = [
