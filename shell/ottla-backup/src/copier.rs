@@ -27,6 +27,8 @@ pub(crate) struct PackCopier<E: Env> {
     pack_bytes: usize,
     open_bytes: usize,
     uploads: VecDeque<Transfer<()>>,
+    /// Describes the first hole since the last point that no cleaner explains.
+    pub(crate) hole: Option<String>,
 }
 
 pub(crate) struct TopicCopy {
@@ -36,6 +38,7 @@ pub(crate) struct TopicCopy {
     is_listed: bool,
     /// The leader epoch in which each partition was compared with its copy, since the last point.
     pub(crate) compared: BTreeMap<usize, i32>,
+    pub(crate) is_compacted: bool,
     /// From this time on the cleaner may remove a tombstone whose key is in the copy.
     pub(crate) tombstones_until_ms: Option<i64>,
     /// The time at which a killed writer began the chain, until a point has it.
@@ -58,6 +61,7 @@ impl TopicCopy {
             open,
             is_listed: false,
             compared,
+            is_compacted: false,
             tombstones_until_ms: None,
             resumed_from_ms: None,
         }
@@ -80,7 +84,16 @@ impl<E: Env> PackCopier<E> {
     ) -> Self {
         let pack_bytes = (memory_bytes / PACKS_IN_MEMORY).clamp(PACK_BYTES_MIN, PACK_BYTES_MAX);
         let (topics, uploads) = Default::default();
-        PackCopier { client, vault, progress, topics, pack_bytes, open_bytes: 0, uploads }
+        PackCopier {
+            client,
+            vault,
+            progress,
+            topics,
+            pack_bytes,
+            open_bytes: 0,
+            uploads,
+            hole: None,
+        }
     }
 
     /// Takes the packs that a killed writer has left, of each topic that has something to copy.
@@ -199,6 +212,12 @@ impl<E: Env> PackCopier<E> {
                 format!("the cleaner may have removed tombstones of {place} since the last point");
             topic.begin_anew(now_ms, &reason);
             return Err(BackupError::Unsettled(reason));
+        }
+        if fresh.has_holes && !topic.is_compacted && self.hole.is_none() {
+            self.hole = Some(format!(
+                "{place} is not compacted, but lacks records at or after offset {}; if they come back, run `ottla backup create --full`",
+                fresh.span.offsets.start
+            ));
         }
         let offsets = fresh.span.offsets.end - fresh.span.offsets.start;
         self.progress.add(fresh.bytes.len() as u64, offsets.cast_unsigned());

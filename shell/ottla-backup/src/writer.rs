@@ -207,7 +207,8 @@ impl<E: Env> BackupWriter<E> {
             session.newest.as_ref().map(|earlier| point.missed_since(earlier)).unwrap_or_default();
         let keep_ms = i64::try_from(self.options.keep.as_millis()).unwrap_or(i64::MAX);
         let expired = retire::expire(&self.vault, &point, keep_ms).await;
-        let fault = missed_text(&missed).or(expired.err().map(|error| error.to_string()));
+        let lack = missed_text(&missed).or(session.copier.hole.take());
+        let fault = lack.or(expired.err().map(|error| error.to_string()));
         let head = point.head.clone();
         session.copier.topics.retain(|id, _| point.topic_by_id(*id).is_some());
         session.copier.topics.values_mut().for_each(|topic| topic.compared.clear());
@@ -297,7 +298,8 @@ impl<E: Env> BackupWriter<E> {
         }
         for topic in copier.topics.values_mut() {
             let retention_ms = compacted.get(&topic.chain.name);
-            if topic.chain.is_outworn(retention_ms.is_some(), now_ms) {
+            topic.is_compacted = retention_ms.is_some();
+            if topic.chain.is_outworn(topic.is_compacted, now_ms) {
                 topic.begin_anew(now_ms, "the topic has removed much of what the backup holds");
             }
             let is_continued = |point: &&BackupPoint| {

@@ -103,6 +103,30 @@ fn the_holes_and_the_empty_batches_of_a_compacted_topic_are_passed() {
     });
 }
 
+/// Goal: a leader that has lost a segment sends the same as this topic, which was compacted earlier.
+#[test]
+fn a_hole_in_a_topic_that_is_not_compacted_is_reported_once() {
+    run(13, 1, async |site| {
+        let settings = [
+            ("cleanup.policy", "compact"),
+            ("segment.ms", "100"),
+            ("min.cleanable.dirty.ratio", "0"),
+        ];
+        site.create("t", 1, &settings).await;
+        for numbers in [0..20, 0..20, 5..20, 99..100] {
+            site.write("t", numbers).await;
+            site.sim.sleep(Duration::from_secs(1)).await;
+        }
+        site.until_compacted("t", 21).await;
+        site.set(Resource::Topic("t".into()), "cleanup.policy", "delete").await;
+        site.sim.sleep(Duration::from_secs(1)).await;
+        let mut writer = site.writer_on(&site.env, options());
+        let fault = writer.create().await.unwrap().fault.unwrap();
+        assert!(fault.starts_with("t-0 is not compacted, but lacks records"), "{fault}");
+        assert_eq!(writer.create().await.unwrap().fault, None);
+    });
+}
+
 async fn commit_both_kinds(site: &Site<'_>, offset: i64) {
     let offsets = BTreeMap::from([(TopicPartition::new("t", 0), offset)]);
     site.admin().set_group_offsets(&"readers".into(), &offsets).await.unwrap();
