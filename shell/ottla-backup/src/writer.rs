@@ -110,7 +110,7 @@ impl<E: Env> BackupWriter<E> {
 
     async fn session(&mut self) -> BackupResult<WriterSession<E>> {
         if let Some(session) = self.session.take()
-            && self.vault.points_after(session.last_number).await?.is_empty()
+            && self.has_last_points(session.last_number, session.last_number).await?
         {
             return Ok(session);
         }
@@ -145,6 +145,13 @@ impl<E: Env> BackupWriter<E> {
         let (finder, last_number) =
             (CutFinder::after(newest.as_ref()), numbers.last().copied().unwrap_or(0));
         Ok(WriterSession { newest, last_number, copier, finder })
+    }
+
+    /// Whether the store has the points from `first` to `last`, and no later one. A store that has lost a point was emptied
+    /// or replaced, and lacks its packs too.
+    async fn has_last_points(&self, first: u64, last: u64) -> BackupResult<bool> {
+        let found = self.vault.points_after(first.saturating_sub(1)).await?;
+        Ok(found.into_iter().eq(first.max(1)..=last))
     }
 
     /// Only a full copy goes on behind a damaged point: that one may be of a later release.
@@ -192,7 +199,7 @@ impl<E: Env> BackupWriter<E> {
         let bytes = point.encode().map_err(|why| self.vault.damaged(&name, &why))?;
         self.vault.create(&name, bytes).await?;
         // The number of an expired point is free again.
-        if !self.vault.points_after(point.head.number).await?.is_empty() {
+        if !self.has_last_points(session.last_number, point.head.number).await? {
             self.vault.delete(&[name]).await?;
             return Err(BackupError::Overtaken);
         }
@@ -200,7 +207,8 @@ impl<E: Env> BackupWriter<E> {
             session.newest.as_ref().map(|earlier| point.missed_since(earlier)).unwrap_or_default();
         let keep_ms = i64::try_from(self.options.keep.as_millis()).unwrap_or(i64::MAX);
         let expired = retire::expire(&self.vault, &point, keep_ms).await;
-        let fault = missed_text(&missed).or(expired.err().map(|error| error.to_string()));
+        let lack = missed_text(&missed).or(session.copier.hole.take());
+        let fault = lack.or(expired.err().map(|error| error.to_string()));
         let head = point.head.clone();
         session.copier.topics.retain(|id, _| point.topic_by_id(*id).is_some());
         session.copier.topics.values_mut().for_each(|topic| topic.compared.clear());
@@ -290,7 +298,8 @@ impl<E: Env> BackupWriter<E> {
         }
         for topic in copier.topics.values_mut() {
             let retention_ms = compacted.get(&topic.chain.name);
-            if topic.chain.is_outworn(retention_ms.is_some(), now_ms) {
+            topic.is_compacted = retention_ms.is_some();
+            if topic.chain.is_outworn(topic.is_compacted, now_ms) {
                 topic.begin_anew(now_ms, "the topic has removed much of what the backup holds");
             }
             let is_continued = |point: &&BackupPoint| {

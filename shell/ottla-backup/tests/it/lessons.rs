@@ -66,6 +66,20 @@ fn records_that_were_deleted_first_are_reported_once() {
 }
 
 #[test]
+fn deleted_records_of_a_topic_that_the_last_point_lacks_are_reported_too() {
+    run(12, 1, async |site| {
+        site.create("old", 1, &[]).await;
+        site.back_up().await;
+        site.create("t", 1, &[]).await;
+        site.write("t", 0..10).await;
+        site.admin().delete_records(&TopicPartition::new("t", 0), 7).await.unwrap();
+        let created = site.writer_on(&site.env, options()).create().await.unwrap();
+        assert!(created.fault.unwrap().starts_with("no point has 7 offsets of t-0"));
+        assert_eq!((created.head.missed, site.back_up().await.missed), (7, 0));
+    });
+}
+
+#[test]
 fn the_holes_and_the_empty_batches_of_a_compacted_topic_are_passed() {
     run(4, 1, async |site| {
         let settings = [
@@ -86,6 +100,30 @@ fn the_holes_and_the_empty_batches_of_a_compacted_topic_are_passed() {
             copy.offsets("t", OffsetSpec::Latest).await,
             site.offsets("t", OffsetSpec::Latest).await
         );
+    });
+}
+
+/// Goal: a leader that has lost a segment sends the same as this topic, which was compacted earlier.
+#[test]
+fn a_hole_in_a_topic_that_is_not_compacted_is_reported_once() {
+    run(13, 1, async |site| {
+        let settings = [
+            ("cleanup.policy", "compact"),
+            ("segment.ms", "100"),
+            ("min.cleanable.dirty.ratio", "0"),
+        ];
+        site.create("t", 1, &settings).await;
+        for numbers in [0..20, 0..20, 5..20, 99..100] {
+            site.write("t", numbers).await;
+            site.sim.sleep(Duration::from_secs(1)).await;
+        }
+        site.until_compacted("t", 21).await;
+        site.set(Resource::Topic("t".into()), "cleanup.policy", "delete").await;
+        site.sim.sleep(Duration::from_secs(1)).await;
+        let mut writer = site.writer_on(&site.env, options());
+        let fault = writer.create().await.unwrap().fault.unwrap();
+        assert!(fault.starts_with("t-0 is not compacted, but lacks records"), "{fault}");
+        assert_eq!(writer.create().await.unwrap().fault, None);
     });
 }
 
