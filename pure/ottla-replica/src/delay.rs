@@ -38,7 +38,7 @@ impl Stalls {
         }
     }
 
-    pub(crate) fn is_long(&self, limit_ms: i32) -> bool {
+    fn is_long(&self, limit_ms: i32) -> bool {
         self.current_ms > 0 && self.current_ms >= limit_ms / 2
     }
 

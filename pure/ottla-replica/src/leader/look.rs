@@ -110,7 +110,7 @@ impl Leader {
             follower.is_late = is_member && follower.stalls.is_late(look.limit_ms);
             if !is_member && follower.is_eligible && follower.end != UNKNOWN {
                 follower.probation.note(follower.end, majority_end, pause_ms, look.limit_ms);
-                if follower.stalls.is_long(look.limit_ms) {
+                if follower.stalls.is_late(look.limit_ms) {
                     follower.probation.restart();
                 }
             }

@@ -162,6 +162,21 @@ fn a_distant_follower_stays_and_returns_after_a_hiccup() {
 }
 
 #[test]
+fn stalls_that_remove_no_follower_keep_none_outside() {
+    let mut partition = Partition::new(3, 2);
+    let stall_often = |partition: &mut Partition| {
+        for _ in 0..5 {
+            partition.run(1000).writes_take(3, FROZEN).run(210).writes_take(3, 2);
+        }
+    };
+    stall_often(&mut partition);
+    assert_eq!(partition.changes, []);
+    partition.run(1000).writes_take(3, FROZEN).run(1000).writes_take(3, 2);
+    stall_often(&mut partition);
+    assert_eq!(partition.sets(), [&[1, 2][..], &[1, 2, 3]]);
+}
+
+#[test]
 fn a_follower_that_is_far_behind_under_full_load_stays() {
     let mut partition = Partition::new(3, 2);
     partition.writers[2].batch = 9;
