@@ -58,8 +58,8 @@ pub(super) async fn rebalance(admin: &Admin<OsEnv>, flags: &Rebalance) -> Comman
     admin.elect_leaders(Election::Preferred, None).await?;
     if planner.is_partial {
         return Err(Failure::Other(format!(
-            "the cluster is balanced only in part ({copied} replicas copied): a broker is down, or a move is hindered as named above. \
-             Run this again when that is mended"
+            "the cluster is balanced only in part ({copied} replicas copied): a broker is down, a replica is out of sync or damaged \
+             (see `ottla cluster health`), or a move is hindered as named above. Run this again when that is mended"
         )));
     }
     output::print(&format!("balanced: {copied} replicas copied\n"));

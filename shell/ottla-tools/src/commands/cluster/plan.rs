@@ -36,7 +36,7 @@ pub(super) struct MovePlanner<'a> {
     traffic: TrafficByPartition,
     /// The brokers that were named as silent.
     named: BTreeSet<i32>,
-    /// The last plan has left out a broker that is down, or has named a hindrance.
+    /// The last plan has left out a broker or a partition, or has named a hindrance.
     pub(super) is_partial: bool,
 }
 
@@ -90,9 +90,7 @@ impl<'a> MovePlanner<'a> {
         view.add_traffic(&self.traffic);
         let plan = ottla_balance::plan(&view, &self.goals);
         self.goals.relieved.extend(plan.relieved);
-        let is_left_out =
-            |broker: &BrokerView| !broker.is_up && broker.future == BrokerFuture::Stays;
-        self.is_partial = !plan.hindrances.is_empty() || view.brokers.values().any(is_left_out);
+        self.is_partial = !plan.hindrances.is_empty() || has_left_out(&view);
         let under_way = under_way(&view, self.leaving);
         Ok(MoveProposal { moves: plan.moves, hindrances: plan.hindrances, under_way })
     }
@@ -191,6 +189,13 @@ fn view_of(topics: &Cluster, moving: &BTreeMap<TopicPartition, Reassignment>) ->
     BalanceView { topics: topics.collect(), ..BalanceView::default() }
 }
 
+/// A plan leaves out the brokers that are down, and the partitions with a replica that is out of sync or damaged.
+fn has_left_out(view: &BalanceView) -> bool {
+    let is_down = |broker: &BrokerView| !broker.is_up && broker.future == BrokerFuture::Stays;
+    let mut replicas = view.topics.values().flatten().flat_map(|partition| &partition.replicas);
+    view.brokers.values().any(is_down) || replicas.any(|one| !one.is_in_sync || one.is_damaged)
+}
+
 /// The reassignments that empty the leaving node. Without one, those that wait for no broker that is down.
 fn under_way(view: &BalanceView, leaving: Option<i32>) -> Vec<TopicPartition> {
     let is_up = |id: i32| view.brokers.get(&id).is_some_and(|broker| broker.is_up);
@@ -243,4 +248,20 @@ pub(super) fn json(proposed: &ProposedMove) -> Value {
         "goal": proposed.reason.goal(),
         "reason": proposed.reason.to_string(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BalanceView, PartitionView, has_left_out};
+
+    #[test]
+    fn a_partition_with_a_replica_outside_the_isr_is_left_out() {
+        let view = |isr: &[i32]| {
+            let mut view = BalanceView::default();
+            view.topics.insert("t".into(), vec![PartitionView::new(0, &[1, 2, 3], isr, &[], &[])]);
+            view
+        };
+        assert!(has_left_out(&view(&[1, 2])));
+        assert!(!has_left_out(&view(&[1, 2, 3])));
+    }
 }
