@@ -46,6 +46,8 @@ pub struct Inventory {
     /// Folders and segments with records that no log accounts for. The next start takes them in or sets them aside.
     pub unknown: Vec<PathBuf>,
     pub aside: Vec<AsideLog>,
+    /// The next start replaces the manifest, and forgets its content.
+    pub has_damaged_manifest: bool,
     /// The steps of the next start in this directory, before it is settled with the node's other ones.
     pub repairs: Vec<StartRepair>,
 }
@@ -64,7 +66,7 @@ pub fn check<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
 /// Also returns the plan, unless the directory has no checkpoint. In that plan a missing segment is a gap, also if a start would
 /// mark it: the operator must know of it, and may accept its loss.
 fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Option<StartPlan>), OpenError> {
-    let manifest = manifest::read(disk, root)?;
+    let (manifest, sources) = manifest::read_files(disk, root)?;
     let directory =
         read_identity(disk, root)?.and_then(|found| found.directory_id).unwrap_or(Uuid::ZERO);
     let mut found = survey(disk, root, directory)?;
@@ -73,7 +75,8 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Option<Start
         found.checkpoint = handover::unused_export(disk, root)?;
     }
     let aside = found.aside.iter().map(|note| note.log.clone()).collect();
-    let mut inventory = Inventory { aside, ..Inventory::default() };
+    let mut inventory =
+        Inventory { aside, has_damaged_manifest: sources.is_damaged, ..Inventory::default() };
     // An export keeps the list of losses, and the next adoption goes on with it.
     if case_of(&found) == RecoveryCase::New {
         return Ok((Inventory { losses: manifest.losses, ..inventory }, None));

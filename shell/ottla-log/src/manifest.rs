@@ -48,7 +48,11 @@ pub(crate) fn update<D: Disk>(
     Ok(disk.sync_dir(root).map_err(DiskError::at(SYNC, root))?)
 }
 
-fn read_files<D: Disk>(disk: &D, root: &Path) -> Result<(DirManifest, ManifestSources), OpenError> {
+/// Also returns the state of the files.
+pub(crate) fn read_files<D: Disk>(
+    disk: &D,
+    root: &Path,
+) -> Result<(DirManifest, ManifestSources), OpenError> {
     let mut files = BTreeMap::new();
     for name in FILES {
         let path = root.join(name);

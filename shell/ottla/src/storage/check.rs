@@ -26,8 +26,9 @@ pub(super) fn check(config: &BrokerConfig) -> Exit {
             }
         };
         let found = found.and_then(|found| Ok((found, read_checksums(root)?)));
-        if !found.as_ref().is_ok_and(|(found, damage)| found.losses.is_empty() && damage.is_empty())
-        {
+        if !found.as_ref().is_ok_and(|(found, damage)| {
+            found.losses.is_empty() && !found.has_damaged_manifest && damage.is_empty()
+        }) {
             exit = Exit::Failed;
         }
         let text = match found {
@@ -84,6 +85,12 @@ fn describe(found: &Inventory) -> String {
             "no checkpoint to compare with: the directory is new, or Apache Kafka's\n".to_owned()
         }
     };
+    if found.has_damaged_manifest {
+        text.push_str(
+            "  damaged: ottla.manifest; a start replaces it. A node that came from Apache Kafka then needs \
+             `ottla storage export` to go back\n",
+        );
+    }
     // Writing to a string cannot fail.
     for loss in &found.losses {
         let _ = writeln!(text, "  missing: {loss}");

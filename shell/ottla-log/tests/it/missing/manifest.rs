@@ -103,6 +103,17 @@ fn a_damaged_manifest_heals_unless_it_had_a_gap() {
 }
 
 #[test]
+fn a_check_reports_a_damaged_manifest_until_a_start_has_replaced_it() {
+    let is_reported =
+        |disk: &SimDisk| inspect::check(disk, Path::new("/a")).unwrap().has_damaged_manifest;
+    let disk = Node::filled().stop(Stop::InOrder);
+    assert!(!is_reported(&disk));
+    disk.flip_bit(Path::new(MANIFEST), 30, 0).unwrap();
+    assert!(is_reported(&disk));
+    assert!(!is_reported(&Node::start(&disk).stop(Stop::InOrder)));
+}
+
+#[test]
 fn a_check_lists_the_repairs_of_the_next_start() {
     let disk = without_a_segment();
     copy_folder((&disk, "/a/t-0"), (&disk, "/a/old-0"));
