@@ -91,7 +91,7 @@ pub fn read_identity<D: Disk>(disk: &D, root: &Path) -> Result<Option<MetaProper
         return Err(OpenError::Foreign { path: root.to_path_buf(), what: what.to_owned() });
     }
     let found = (!text.is_empty()).then(|| meta_properties::parse(&text)).transpose();
-    let cure = "Without this file, a start prints its right lines if ottla.node has them";
+    let cure = "Without this file, a start prints its right lines if ottla.manifest has them";
     found.map_err(|error| OpenError::Corrupt { path, what: format!("{error}. {cure}") })
 }
 
