@@ -80,11 +80,7 @@ pub(super) async fn create_parts<E: Env>(
     let queues = QueueDriver::new(&handles, &partitions, &metadata, &channel, &coordinators);
     let NodeHandles { env, identity, config, data_dirs, meters } = handles;
     Ok(Arc::new(Node {
-        security: NodeSecurity {
-            authorizer: Authorizer::of(&config.get()),
-            quotas: QuotaLedger::new(&config.get()),
-            audit: Arc::new(AuditLog::new(&config.get())),
-        },
+        security: security(&config),
         env,
         identity,
         config,
@@ -110,6 +106,14 @@ pub(super) async fn create_parts<E: Env>(
         coordinators,
         queues,
     }))
+}
+
+fn security(config: &ConfigCell) -> NodeSecurity {
+    NodeSecurity {
+        authorizer: Authorizer::of(&config.get()),
+        quotas: QuotaLedger::new(&config.get()),
+        audit: Arc::new(AuditLog::new(&config.get())),
+    }
 }
 
 /// Starts the drivers that a node needs before it joins its cluster.

@@ -63,15 +63,23 @@ async fn move_all(
     throttle: &mut MoveThrottle,
     at_once: usize,
 ) -> CommandResult<usize> {
-    let (admin, mut copied) = (planner.admin, 0);
+    let admin = planner.admin;
+    let mut copied = 0;
+    let mut has_just_moved = false;
     loop {
         let proposal = planner.propose().await?;
         let MoveProposal { moves, under_way, .. } = &proposal;
         let round = first_moves(moves, at_once);
         if round.is_empty() && under_way.is_empty() {
+            // A broker learns of the end of a move after the controller, and shows the new replica as out of sync until then.
+            if std::mem::take(&mut has_just_moved) && planner.is_partial {
+                admin.client().env().sleep(2 * LOOK_PAUSE).await;
+                continue;
+            }
             proposal.name_hindrances();
             return Ok(copied);
         }
+        has_just_moved = true;
         let copies: usize = round.iter().map(|one| one.copies()).sum();
         // The balancer or another command moves replicas too. The rest of the plan builds on their result.
         if copies == 0 && !under_way.is_empty() {
