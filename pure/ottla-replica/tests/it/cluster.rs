@@ -71,7 +71,7 @@ impl Cluster {
                 self.pass(1 + ms);
             }
             93 => self.tick(id),
-            94 => self.look(id),
+            94 => self.look(id, true),
             95 => self.crash(id),
             96 => self.restart(id),
             97 => self.nodes[id].log.checkpointed = self.nodes[id].log.high_watermark,
@@ -197,9 +197,8 @@ impl Cluster {
     }
 
     /// With this limit, a follower that has not advanced between two looks is late.
-    fn look(&mut self, id: usize) {
-        let look =
-            leader::DelayLook { pause_ms: 1000, limit_ms: 1000, is_awaited: true, advancing: &[] };
+    fn look(&mut self, id: usize, is_awaited: bool) {
+        let look = leader::DelayLook { pause_ms: 1000, limit_ms: 1000, is_awaited, advancing: &[] };
         self.lead(id, |node, now_ms, out| {
             let Role::Leader(leader) = &mut node.role else { return };
             (0..2).for_each(|_| leader.handle(now_ms, leader::LeaderEvent::Look(look), out));
@@ -326,7 +325,10 @@ impl Cluster {
                 while self.nodes[id].seen < self.controller.history.len() {
                     self.learn(id);
                 }
-                self.tick(id);
+                match &self.nodes[id].role {
+                    Role::Leader(leader) if leader.has_probation() => self.look(id, false),
+                    _ => self.tick(id),
+                }
                 self.sync(id);
                 if let Some(request) = self.nodes[id].fetch(self.now_ms) {
                     self.messages.push(Message::Fetch(request));

@@ -168,6 +168,7 @@ impl<E: Env> HostedPartition<E> {
         // First, so that a wait that begins during this look asks for the next one.
         self.replica.is_watched.store(false, Ordering::SeqCst);
         let is_awaited = self.replica.commits.is_awaited();
+        let mut is_changing = false;
         self.as_leader(|leader| {
             if leader.has_probation() {
                 leader.note_deleted(self.log.deleted_to());
@@ -176,7 +177,12 @@ impl<E: Env> HostedPartition<E> {
             if is_awaited || leader.has_probation() {
                 self.replica.watch();
             }
+            is_changing = leader.isr().is_pending();
         });
+        // A wait that the removal of a follower ends was a wait for that follower.
+        if is_changing {
+            self.note_slowest_replica();
+        }
     }
 
     /// Tells the requests that wait for a commit which of the in-sync replicas has the fewest records.

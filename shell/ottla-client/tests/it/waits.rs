@@ -93,8 +93,18 @@ fn the_slow_disk_of_a_leader_or_of_a_follower_is_named() {
 }
 
 #[test]
-fn a_request_that_never_gets_its_answer_counts() {
+fn a_wait_that_ends_with_the_removal_of_a_follower_names_it() {
     World::run(2, 3, async |world| {
+        let (leader, follower) = replicas(world).await;
+        world.sim.cut(name(leader), name(follower));
+        assert_longest(&watch(world, write(world, 1)).await.produce, "replica", follower);
+    });
+}
+
+#[test]
+fn a_request_that_never_gets_its_answer_counts() {
+    let settings = vec![Setting::flag("ottla.replica.delay.max.ms", "0")];
+    World::run_with(2, 3, settings, async |world| {
         let (leader, follower) = replicas(world).await;
         world.sim.cut(name(leader), name(follower));
         let split = watch(world, write(world, 1)).await;
