@@ -18,7 +18,7 @@ pub(crate) struct Stalls {
     /// Its position at the last look.
     seen_end: i64,
     current_ms: i32,
-    /// Stalls of half the limit or more that came before this one, without a shorter one between them.
+    /// Stalls of half the limit or more that came before this one, without a quick write between them.
     long_before: u8,
 }
 
@@ -30,8 +30,11 @@ impl Stalls {
     /// Notes a look. `behind_ms` counts unless the replica has advanced.
     pub(crate) fn note(&mut self, end: i64, behind_ms: i32, limit_ms: i32) {
         if self.has_advanced(end) {
-            let long_before = self.long_before.saturating_add(1);
-            let long_before = if self.is_long(limit_ms) { long_before } else { 0 };
+            // The looks may miss the beginning of a stall, so one that seems a little shorter does not end the row.
+            let long_before = match self.current_ms > limit_ms / 4 {
+                true => self.long_before.saturating_add(self.is_long(limit_ms).into()),
+                false => 0,
+            };
             *self = Stalls { seen_end: end, current_ms: 0, long_before };
         } else {
             self.current_ms = self.current_ms.saturating_add(behind_ms);

@@ -155,9 +155,7 @@ fn a_leader_with_a_slow_disk_hands_over() {
         let written = Written::start(cluster, &[]).await;
         let slow = written.leader;
         Hiccup::SlowDisk.set(cluster, slow, true);
-        let begun = cluster.client.now();
         assert_eq!(written.write_for(FAULT * 4).await.1, ErrorCode::NotLeaderOrFollower.code());
-        eprintln!("TOOK {:?}", cluster.client.now() - begun);
         cluster.client.sleep(Duration::from_secs(1)).await;
         let leader = usize::try_from(written.state().await.leader_id).unwrap() - 1;
         assert_ne!(leader, slow);
