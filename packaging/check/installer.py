@@ -64,7 +64,7 @@ def dist_removes_only_its_own_files(scratch: Path) -> None:
         ("debian.iso", sys.executable, "files of no release"),
         ("ottla-9.0.0.tgz", "no-binary", "no-binary"),
     ]:
-        out = scratch / f"folder of {name}"
+        out = scratch / f"{name} folder"
         out.mkdir()
         (out / name).write_text("")
         (out / "SHA256SUMS").write_text(f"{'0' * 64}  {name}\n")
