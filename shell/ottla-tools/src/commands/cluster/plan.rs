@@ -36,7 +36,7 @@ pub(super) struct MovePlanner<'a> {
     traffic: TrafficByPartition,
     /// The brokers that were named as silent.
     named: BTreeSet<i32>,
-    /// The last plan has left out a broker or a partition, or has named a hindrance.
+    /// The last plan has left out a broker or a partition, or a move is hindered.
     pub(super) is_partial: bool,
 }
 
@@ -90,7 +90,9 @@ impl<'a> MovePlanner<'a> {
         view.add_traffic(&self.traffic);
         let plan = ottla_balance::plan(&view, &self.goals);
         self.goals.relieved.extend(plan.relieved);
-        self.is_partial = !plan.hindrances.is_empty() || has_left_out(&view);
+        // A full disk that no move can relieve is a warning: the plan has left nothing out.
+        let is_hindered = plan.hindrances.iter().any(|one| one.partition.is_some());
+        self.is_partial = is_hindered || has_left_out(&view);
         let under_way = under_way(&view, self.leaving);
         Ok(MoveProposal { moves: plan.moves, hindrances: plan.hindrances, under_way })
     }
