@@ -36,7 +36,7 @@ from harness.node import PORT_MARKS, Node, free_port
 GUIDES = REPOSITORY / "docs" / "guide"
 KAFKAJS = REPOSITORY / "conformance" / "kafkajs"
 PAGES = """retention transactions queues first-application groups acknowledgements acls logins commands cluster configuration
-balance http monitoring production quotas scripts slow streams tables tls upgrades"""
+backup balance http monitoring production quotas scripts secure slow streams tables tls upgrades"""
 BLOCK = re.compile(r"^```(\w+) ?([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # A command goes on in the next line after a backslash, and within quotes.
 COMMAND = re.compile(r"""^\$ ((?:'[^']*'|"[^"]*"|\\\n|.)*)\n((?:(?!\$ ).*\n)*)""", re.MULTILINE)
@@ -159,6 +159,8 @@ def run_page(binary: Path, name: str) -> bool:
             "NODE_URL": f"http://127.0.0.1:{http}",
             "PORT": str(free_port()),
             "XDG_CONFIG_HOME": str(folder),
+            # On a busy machine a follower would leave the ISR at times, and the checks compare it.
+            "OTTLA_REPLICA_DELAY_MAX_MS": "10000",
         }
         ports = {"9092": int(node.address.split(":")[1]), "9404": http, "9094": free_port()}
         terminal = Terminal(folder, variables, ports, ending)

@@ -7,10 +7,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers};
+use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers, ReplicaSelector};
 use ottla_env::{Disk, Env};
 use ottla_protocol::findings::NodeFinding;
-use ottla_registry::SchemaRegistry;
+use ottla_validation::SchemaJudge;
 
 use crate::callers::CallerGateway;
 use crate::drivers::audit;
@@ -67,7 +67,7 @@ pub struct Broker<E: Env> {
     bound: Vec<(String, SocketAddr)>,
     tasks: NodeTasks<E>,
     /// The node has only a weak reference, so this one keeps the registry.
-    schemas: Option<Arc<SchemaRegistry>>,
+    schemas: Option<Arc<dyn SchemaJudge>>,
 }
 
 /// Source of a node's id. This decides how long it waits if another live broker has the same id.
@@ -194,16 +194,12 @@ impl<E: Env> Broker<E> {
         let _first_stays = self.node.mirror_findings.set(findings);
     }
 
-    /// Gives this node the registry with which it validates records. Only the first call has an effect.
-    pub fn attach_schemas(&mut self, schemas: Arc<SchemaRegistry>) {
+    /// Gives this node the registry with which it validates records. Until then, topics with validation ask their
+    /// producers to retry. Only the first call has an effect.
+    pub fn attach_schemas(&mut self, schemas: Arc<dyn SchemaJudge>) {
         if self.node.schemas.set(Arc::downgrade(&schemas)).is_ok() {
             self.schemas = Some(schemas);
         }
-    }
-
-    /// The registry of [`Broker::attach_schemas`].
-    pub fn schemas(&self) -> Option<&Arc<SchemaRegistry>> {
-        self.schemas.as_ref()
     }
 
     /// The id of this node's cluster.
@@ -402,6 +398,7 @@ fn data_dir_options(
         is_broker: config.is_broker(),
         lost_directories: config.ottla.log_dirs_lost.clone(),
         expects_kafka: disk.is_shared(),
+        serves_from_followers: config.replication.replica_selector != ReplicaSelector::Leader,
         wal_cap_bytes: u64::try_from(config.ottla.wal_size_max).unwrap_or(0),
         is_wal_cap_fixed: config.layers.is_set("ottla.wal.size.max"),
         retention_check_ms: u64::try_from(config.log.retention_check_interval_ms).unwrap_or(1),

@@ -5,8 +5,10 @@ use std::sync::{Arc, OnceLock, Weak};
 use ottla_env::Env;
 use ottla_metadata::authorizer::Authorizer;
 use ottla_protocol::findings::NodeFinding;
-use ottla_registry::SchemaRegistry;
+use ottla_quorum::RaftDriver;
+use ottla_validation::SchemaJudge;
 
+use crate::backups::NodeBackups;
 use crate::drivers::NodeHandles;
 use crate::drivers::channel::ControllerChannel;
 use crate::drivers::controller::ControllerDriver;
@@ -16,7 +18,6 @@ use crate::drivers::metadata::MetadataDriver;
 use crate::drivers::moves::MoveDriver;
 use crate::drivers::producer_ids::ProducerIds;
 use crate::drivers::queues::QueueDriver;
-use crate::drivers::raft::RaftDriver;
 use crate::drivers::replica::ReplicaDriver;
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::DataDirs;
@@ -44,7 +45,8 @@ pub(crate) struct Node<E: Env> {
     /// The problems of the mirror that runs beside this node, if there is one.
     pub(crate) mirror_findings: OnceLock<Box<dyn Fn() -> Vec<NodeFinding> + Send + Sync>>,
     /// Weak, because the registry is a client of this node. Until it is set, topics with validation take no records.
-    pub(crate) schemas: OnceLock<Weak<SchemaRegistry>>,
+    pub(crate) schemas: OnceLock<Weak<dyn SchemaJudge>>,
+    pub(crate) backups: NodeBackups,
     pub(crate) telemetry: ClientTelemetry,
     pub(crate) record_times: tokio::sync::Mutex<RecordTimes>,
     /// Rejected batches of idempotent producers. Later batches must wait until these have been retried.

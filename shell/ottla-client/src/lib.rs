@@ -10,9 +10,13 @@ pub mod error;
 pub mod extensions;
 #[doc(hidden)]
 pub mod wait_report;
+#[doc(hidden)]
+pub mod backup_call;
 mod node_build;
 pub mod login;
 pub mod options;
+#[doc(hidden)]
+pub mod web;
 #[doc(hidden)]
 pub mod issuer;
 pub mod bearer;

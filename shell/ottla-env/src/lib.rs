@@ -30,7 +30,13 @@ pub mod disk;
 
 pub mod net;
 
+pub mod store;
+
 pub mod buffer;
+
+pub mod probe;
+
+mod warning_pause;
 
 pub mod os;
 
@@ -44,6 +50,7 @@ pub use net::{Listener, Stream};
 pub use task::{Stopped, Task};
 pub use time::MonoTime;
 pub use usage::ProcessUsage;
+pub use warning_pause::WarningPause;
 
 /// The environment of one node. Cheap to clone; all clones belong to the same node.
 pub trait Env: Clone + Send + Sync + 'static {

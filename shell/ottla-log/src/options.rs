@@ -1,30 +1,14 @@
 //! Arguments and results of the log's functions. Plain values.
 
-use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_protocol::{Str, Uuid};
+pub use ottla_format::id::TopicIdPartition;
+use ottla_repair::roll_call::RollTerms;
 use smallvec::SmallVec;
 
 use crate::producers::TransactionRule;
 use crate::validate::BatchOrigin;
-
-/// Identifies a partition by the topic's id. The name alone is not enough: a topic that is deleted and created again
-/// gets another id.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TopicIdPartition {
-    pub topic: Str,
-    pub topic_id: Uuid,
-    pub partition: i32,
-}
-
-impl std::fmt::Display for TopicIdPartition {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}-{}", self.topic, self.partition)
-    }
-}
 
 /// Index of a data directory among those of the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,6 +69,8 @@ pub struct DataDirOptions {
     pub lost_directories: Vec<String>,
     /// Keeps Apache Kafka from starting on the directory, and looks for its traces; see `handover`.
     pub expects_kafka: bool,
+    /// Consumers may read from followers, so their records stay in the page cache like those of a leader.
+    pub serves_from_followers: bool,
     /// Size of one preallocated file of the write-ahead log.
     pub wal_file_bytes: u64,
     /// Limit for all files of the write-ahead log. Appends are refused as busy before it is reached.
@@ -116,14 +102,12 @@ pub struct DataDirOptions {
     pub aside_retention_ms: i64,
     /// Interval of the search for expired producers.
     pub producer_check_ms: u64,
-    /// The losses of all directories before this start, for folders that were moved by hand. `DataDirs::open` sets them.
-    pub node_losses: Arc<[(TopicIdPartition, Range<i64>)]>,
 }
 
 impl DataDirOptions {
-    pub(crate) fn is_lost(&self, directory: Uuid) -> bool {
-        let id = directory.to_string();
-        self.lost_directories.iter().any(|lost| lost == "*" || *lost == id)
+    pub(crate) fn roll_terms(&self) -> RollTerms<'_> {
+        let DataDirOptions { is_controller, is_broker, ref lost_directories, .. } = *self;
+        RollTerms { is_controller, is_broker, lost_directories }
     }
 
     /// Default options.
@@ -138,6 +122,7 @@ impl DataDirOptions {
             is_broker: true,
             lost_directories: Vec::new(),
             expects_kafka: false,
+            serves_from_followers: false,
             wal_file_bytes: 64 << 20,
             wal_cap_bytes: 1 << 30,
             is_wal_cap_fixed: false,
@@ -153,7 +138,6 @@ impl DataDirOptions {
             retention_check_ms: 300_000,
             aside_retention_ms: 604_800_000,
             producer_check_ms: 600_000,
-            node_losses: Arc::default(),
         }
     }
 

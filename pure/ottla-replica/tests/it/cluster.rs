@@ -1,11 +1,11 @@
 //! Simulated cluster: nodes, messages in flight, the clock, and the committed records.
 
+use ottla_random::SplitMix;
 use ottla_replica::leader::{self, Proposal};
 
 use crate::controller::{Controller, Ruling};
 use crate::log::{Log, Record};
 use crate::node::{FetchRequest, FetchResponse, LAG_MS, Node, Role};
-use crate::random::Random;
 
 enum Message {
     Fetch(FetchRequest),
@@ -16,7 +16,7 @@ enum Message {
 
 pub(crate) struct Cluster {
     seed: u64,
-    random: Random,
+    random: SplitMix,
     now_ms: i64,
     min_insync: usize,
     nodes: Vec<Node>,
@@ -30,7 +30,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn new(seed: u64) -> Cluster {
-        let mut random = Random::new(seed);
+        let mut random = SplitMix::new(seed);
         let count = 3 + random.below(3);
         let min_insync = 1 + random.below(2);
         let nodes = (0..count).map(|id| Node::new(id as i32, id as i64)).collect();
@@ -70,7 +70,8 @@ impl Cluster {
                 let ms = self.random.below(20) as i64;
                 self.pass(1 + ms);
             }
-            93..95 => self.tick(id),
+            93 => self.tick(id),
+            94 => self.look(id, true),
             95 => self.crash(id),
             96 => self.restart(id),
             97 => self.nodes[id].log.checkpointed = self.nodes[id].log.high_watermark,
@@ -195,6 +196,16 @@ impl Cluster {
         });
     }
 
+    /// With this limit, a follower that has not advanced between two looks is late.
+    fn look(&mut self, id: usize, is_awaited: bool) {
+        let look = leader::DelayLook { pause_ms: 1000, limit_ms: 1000, is_awaited, advancing: &[] };
+        self.lead(id, |node, now_ms, out| {
+            let Role::Leader(leader) = &mut node.role else { return };
+            (0..2).for_each(|_| leader.handle(now_ms, leader::LeaderEvent::Look(look), out));
+        });
+        self.tick(id);
+    }
+
     fn crash(&mut self, id: usize) {
         let node = &mut self.nodes[id];
         if !node.is_up {
@@ -314,7 +325,10 @@ impl Cluster {
                 while self.nodes[id].seen < self.controller.history.len() {
                     self.learn(id);
                 }
-                self.tick(id);
+                match &self.nodes[id].role {
+                    Role::Leader(leader) if leader.has_probation() => self.look(id, false),
+                    _ => self.tick(id),
+                }
                 self.sync(id);
                 if let Some(request) = self.nodes[id].fetch(self.now_ms) {
                     self.messages.push(Message::Fetch(request));

@@ -95,7 +95,7 @@ fn a_folder_from_a_directory_that_cannot_be_read_waits_for_it() {
 
 #[test]
 fn a_file_that_cannot_be_read_costs_only_its_directory() {
-    for file in ["/b/ottla.losses", "/b/log-start-offset-checkpoint", "/b/ottla.exported"] {
+    for file in ["/b/ottla.manifest", "/b/log-start-offset-checkpoint", "/b/ottla.exported"] {
         let disk = unused();
         disk.plan(DiskFault::new(Errno::InputOutput).at(file).times(u64::MAX));
         assert_eq!(served(&disk, &[]).unwrap(), kept(), "{file}");
@@ -125,7 +125,7 @@ fn a_move_out_of_the_only_exported_directory_is_refused() {
     let disk = exported();
     move_by_hand(&disk);
     let node = adopt(&disk);
-    node.disk.plan(DiskFault::new(Errno::InputOutput).at("/a/ottla.handover"));
+    node.disk.plan(DiskFault::new(Errno::InputOutput).at("/a/ottla.manifest"));
     let disk = node.stop(Stop::InOrder);
     disk.rename(Path::new("/b/t-0"), Path::new("/a/t-0")).unwrap();
     assert!(refusal(&disk).contains("Move it back"));
@@ -327,4 +327,18 @@ fn a_loss_at_the_end_of_an_exported_log_is_accepted_after_a_start() {
     let disk = adopt(&disk).stop(Stop::InOrder);
     assert_eq!(accept(&disk).unwrap(), 1);
     assert_eq!(adopt(&disk).lost(), []);
+}
+
+/// Only the directory with the gap forgets the last run. The note of the other one must not speak for both.
+#[test]
+fn a_loss_after_an_export_costs_the_node_its_claim_to_all_records() {
+    for is_removed in [false, true] {
+        let node = adopt(&unused());
+        node.dirs.note_run(5, ottla_log::RunStage::Running);
+        let disk = node.stop(Stop::InOrder);
+        if is_removed {
+            disk.remove_file(&segment(6)).unwrap();
+        }
+        assert_eq!(adopt(&disk).dirs.intact_run().is_none(), is_removed);
+    }
 }

@@ -36,6 +36,8 @@ pub(super) struct MovePlanner<'a> {
     traffic: TrafficByPartition,
     /// The brokers that were named as silent.
     named: BTreeSet<i32>,
+    /// The last plan has left out a broker or a partition, or a move is hindered.
+    pub(super) is_partial: bool,
 }
 
 /// A plan for the cluster as it is.
@@ -50,8 +52,14 @@ impl<'a> MovePlanner<'a> {
     /// Plans for all goals.
     pub(super) async fn for_balance(admin: &'a Admin<OsEnv>) -> CommandResult<MovePlanner<'a>> {
         let (goals, named) = (PlanGoals::default(), BTreeSet::new());
-        let mut planner =
-            MovePlanner { admin, leaving: None, goals, traffic: BTreeMap::new(), named };
+        let mut planner = MovePlanner {
+            admin,
+            leaving: None,
+            goals,
+            traffic: BTreeMap::new(),
+            named,
+            is_partial: false,
+        };
         let brokers = planner.brokers().await?;
         admin.describe_cluster().await?;
         let notes = |loads: BTreeMap<i32, BrokerLoad>| -> BTreeMap<_, _> {
@@ -69,7 +77,7 @@ impl<'a> MovePlanner<'a> {
     pub(super) fn for_leaving(admin: &'a Admin<OsEnv>, id: i32) -> MovePlanner<'a> {
         let goals = PlanGoals { relieves_disks: false, ..PlanGoals::default() };
         let (traffic, named) = Default::default();
-        MovePlanner { admin, leaving: Some(id), goals, traffic, named }
+        MovePlanner { admin, leaving: Some(id), goals, traffic, named, is_partial: false }
     }
 
     pub(super) async fn propose(&mut self) -> CommandResult<MoveProposal> {
@@ -82,6 +90,9 @@ impl<'a> MovePlanner<'a> {
         view.add_traffic(&self.traffic);
         let plan = ottla_balance::plan(&view, &self.goals);
         self.goals.relieved.extend(plan.relieved);
+        // A full disk that no move can relieve is a warning: the plan has left nothing out.
+        let is_hindered = plan.hindrances.iter().any(|one| one.partition.is_some());
+        self.is_partial = is_hindered || has_left_out(&view);
         let under_way = under_way(&view, self.leaving);
         Ok(MoveProposal { moves: plan.moves, hindrances: plan.hindrances, under_way })
     }
@@ -180,6 +191,13 @@ fn view_of(topics: &Cluster, moving: &BTreeMap<TopicPartition, Reassignment>) ->
     BalanceView { topics: topics.collect(), ..BalanceView::default() }
 }
 
+/// A plan leaves out the brokers that are down, and the partitions with a replica that is out of sync or damaged.
+fn has_left_out(view: &BalanceView) -> bool {
+    let is_down = |broker: &BrokerView| !broker.is_up && broker.future == BrokerFuture::Stays;
+    let mut replicas = view.topics.values().flatten().flat_map(|partition| &partition.replicas);
+    view.brokers.values().any(is_down) || replicas.any(|one| !one.is_in_sync || one.is_damaged)
+}
+
 /// The reassignments that empty the leaving node. Without one, those that wait for no broker that is down.
 fn under_way(view: &BalanceView, leaving: Option<i32>) -> Vec<TopicPartition> {
     let is_up = |id: i32| view.brokers.get(&id).is_some_and(|broker| broker.is_up);
@@ -232,4 +250,20 @@ pub(super) fn json(proposed: &ProposedMove) -> Value {
         "goal": proposed.reason.goal(),
         "reason": proposed.reason.to_string(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BalanceView, PartitionView, has_left_out};
+
+    #[test]
+    fn a_partition_with_a_replica_outside_the_isr_is_left_out() {
+        let view = |isr: &[i32]| {
+            let mut view = BalanceView::default();
+            view.topics.insert("t".into(), vec![PartitionView::new(0, &[1, 2, 3], isr, &[], &[])]);
+            view
+        };
+        assert!(has_left_out(&view(&[1, 2])));
+        assert!(!has_left_out(&view(&[1, 2, 3])));
+    }
 }
