@@ -184,7 +184,7 @@ pub struct Checkpoint {
 pub enum CheckpointError {
     /// A later release wrote it.
     Version(u16),
-    /// It is damaged.
+    /// The checkpoint is damaged. The text names the cause.
     Corrupt(String),
 }
 

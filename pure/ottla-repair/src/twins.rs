@@ -45,7 +45,7 @@ pub enum TwinRepair {
         dir: usize,
         why: AsideReason,
     },
-    /// It is from a backup, or from a disk that was given up and is back. The log in `kept` may lack records too.
+    /// The duplicate comes from a backup, or from a lost disk that is back. The log in `kept` may lack records too.
     SetDuplicateAside {
         dir: usize,
         kept: usize,

@@ -14,7 +14,7 @@ pub const EPOCH_BYTES: usize = 32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochFile {
     pub epoch: u64,
-    /// Where the session's first group begins.
+    /// Position of this epoch's first group in the write-ahead log.
     pub start_lsn: u64,
 }
 

@@ -69,7 +69,7 @@ struct Chunk {
     fresh: bool,
     /// Cut the file at `position` first.
     cut: bool,
-    /// Nobody is likely to read these batches soon.
+    /// These batches are a copy on a follower, so the page cache need not keep them.
     is_unread: bool,
     /// The buffers that hold the batches; then, for each batch, the index of its buffer and its range there.
     buffers: SmallVec<[TailBytes; 4]>,
