@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use harness::OwnedChild;
 
 /// A scenario: its name, its arguments, and its share of the time.
-const SCENARIOS: [(&str, &[&str], u64); 19] = [
+const SCENARIOS: [(&str, &[&str], u64); 21] = [
     ("quorum", &["--height", "quorum"], 2),
     ("partition", &["--height", "partition"], 2),
     ("controller", &["--height", "controller"], 1),
@@ -25,6 +25,8 @@ const SCENARIOS: [(&str, &[&str], u64); 19] = [
     ("queues-3", &["--height", "queues", "--nodes", "3"], 3),
     ("operator-1", &["--height", "operator", "--nodes", "1"], 1),
     ("operator-3", &["--height", "operator", "--nodes", "3"], 6),
+    ("tier-1", &["--height", "tier", "--nodes", "1"], 1),
+    ("tier-3", &["--height", "tier", "--nodes", "3"], 6),
     ("balance", &["--height", "balance"], 2),
     ("log-life", &["--height", "log-life"], 1),
     ("group-life", &["--height", "group-life"], 1),

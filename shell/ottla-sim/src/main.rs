@@ -23,11 +23,12 @@ const USAGE: &str =
   --height H  scenario. swarm: whole clusters with all kinds of faults; transactions, consumers,
               compaction, queues: the same with transactional clients, groups of KIP-848, the log
               cleaner, or the workers of a share group;
+              tier: one of these or operator, with tiered topics and an object store that fails;
               operator: clusters whose operator replaces, restores and mixes up disks, and moves replicas;
               balance: clusters with the balancer on, in which a broker joins, one dies and a disk fills;
               quorum, partition, controller: state machines alone; broker: one broker with power cuts;
               log, log-life: the log alone; group-life: one shard of consumer groups alone
-  --nodes N   number of nodes for swarm, transactions, consumers, compaction, queues and operator (1)
+  --nodes N   number of nodes for swarm, transactions, consumers, compaction, queues, operator and tier (1)
   --flush M   ottla.flush: wal (no record may be lost) or none (losses are reported)
   --plant P   activate this planted bug (with the feature `planted`)
   --each      print one line per seed for programs, and continue after a failure
@@ -58,6 +59,9 @@ fn main() -> ExitCode {
         "{} seeds, {} records acknowledged, {} read back, {} power cuts, {} kills",
         summary.seeds, summary.acknowledged, summary.read_back, summary.cuts, summary.kills
     );
+    if matches!(plan.height, Height::Tier(_)) {
+        println!("{}", summary.tiered);
+    }
     let Some((seed, report)) = summary.failed else { return ExitCode::SUCCESS };
     for violation in report.violations.iter().take(SHOWN) {
         println!("  {violation}");
@@ -139,6 +143,7 @@ fn parse(args: &[String]) -> Result<RunPlan, String> {
     | Height::Consumers(of)
     | Height::Queues(of)
     | Height::Operator(of)
+    | Height::Tier(of)
     | Height::Compaction(of) = &mut plan.height
     {
         *of = nodes.max(1);
@@ -200,8 +205,9 @@ fn height(word: &str) -> Result<Height, String> {
         "compaction" => Ok(Height::Compaction(1)),
         "queues" => Ok(Height::Queues(1)),
         "operator" => Ok(Height::Operator(1)),
+        "tier" => Ok(Height::Tier(1)),
         _ => Err(format!(
-            "--height is swarm, transactions, consumers, compaction, queues, operator, balance, quorum, \
+            "--height is swarm, transactions, consumers, compaction, queues, operator, tier, balance, quorum, \
              partition, controller, broker, log, log-life or group-life, not {word}"
         )),
     }

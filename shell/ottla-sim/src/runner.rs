@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::checkers::Violation;
 use crate::node::Flush;
-use crate::scenarios::swarm::Focus;
+use crate::scenarios::swarm::{Focus, TierCounts};
 use crate::scenarios::{
     ScenarioReport, balance, controller, group_life, log_life, log_power_cut, partition, power_cut,
     quorum, swarm,
@@ -40,6 +40,8 @@ pub enum Height {
     Queues(u8),
     /// A cluster whose operator replaces, restores and mixes up disks, and moves replicas.
     Operator(u8),
+    /// A swarm or an operator, with tiered topics and an object store that fails.
+    Tier(u8),
     /// A cluster with the balancer on, in which a broker joins, one dies and a disk fills.
     Balance,
 }
@@ -60,6 +62,7 @@ impl Height {
             Height::Compaction(nodes) => format!("compaction --nodes {nodes}"),
             Height::Queues(nodes) => format!("queues --nodes {nodes}"),
             Height::Operator(nodes) => format!("operator --nodes {nodes}"),
+            Height::Tier(nodes) => format!("tier --nodes {nodes}"),
             Height::Consumers(nodes) => format!("consumers --nodes {nodes}"),
         }
     }
@@ -86,6 +89,7 @@ pub struct SeedSummary {
     pub read_back: usize,
     pub cuts: u32,
     pub kills: u32,
+    pub tiered: TierCounts,
     /// The first seed that failed, with its report.
     pub failed: Option<(u64, ScenarioReport)>,
 }
@@ -101,6 +105,7 @@ pub fn run(plan: &RunPlan) -> SeedSummary {
         summary.read_back += report.read_back;
         summary.cuts += report.cuts;
         summary.kills += report.kills;
+        summary.tiered += report.tiered;
         if plan.each {
             println!("{}", row(seed, &report));
         } else if plan.verbose {
@@ -141,6 +146,7 @@ fn run_one(seed: u64, plan: &RunPlan) -> ScenarioReport {
         Height::Compaction(nodes) => swarm(nodes, Focus::Compaction),
         Height::Queues(nodes) => swarm(nodes, Focus::Queues),
         Height::Operator(nodes) => swarm(nodes, Focus::Operator),
+        Height::Tier(nodes) => swarm(nodes, Focus::Tier),
     };
     catch_unwind(AssertUnwindSafe(run_scenario)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
@@ -211,6 +217,7 @@ fn from_swarm(swarm: swarm::SwarmOutcome) -> ScenarioReport {
         read_back: swarm.read_back,
         cuts: swarm.cuts,
         kills: swarm.kills,
+        tiered: swarm.tiered,
         took_ms: swarm.took_ms,
         steps: swarm.steps,
         choice: swarm.choice,
@@ -269,6 +276,9 @@ pub fn line(seed: u64, report: &ScenarioReport) -> String {
         report.took_ms
     );
     line.push_str(&format!(", {} steps, trace {:016x}", report.steps, report.trace_hash));
+    if report.tiered != TierCounts::default() {
+        line.push_str(&format!("\n  {}", report.tiered));
+    }
     if !report.choice.is_empty() {
         line.push_str(&format!("\n  {}", report.choice));
     }

@@ -27,6 +27,7 @@ pub struct ScenarioReport {
     pub read_back: usize,
     pub cuts: u32,
     pub kills: u32,
+    pub tiered: swarm::TierCounts,
     /// Virtual time of the run.
     pub took_ms: u64,
     /// Steps of tasks, if they are counted.
@@ -46,6 +47,7 @@ fn report(sim: &Sim, history: &ClientHistory, ending: &FinalState) -> ScenarioRe
         read_back: ending.partitions.values().map(|end| end.records.len()).sum(),
         cuts: history.cuts,
         kills: history.kills,
+        tiered: swarm::TierCounts::default(),
         took_ms: sim.now().as_millis(),
         steps: sim.steps(),
         choice: String::new(),

@@ -93,9 +93,9 @@ impl Seat {
 
 /// Machines, and the settings that make their nodes a cluster.
 pub(crate) struct Cluster {
-    sim: Sim,
+    pub(crate) sim: Sim,
     seats: Vec<Seat>,
-    client: SimEnv,
+    pub(crate) client: SimEnv,
     /// The first node founds the quorum and the others join it. The configuration lists no voters.
     is_founded: bool,
     /// The configuration has the cluster's id.

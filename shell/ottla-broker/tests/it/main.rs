@@ -32,5 +32,6 @@ mod replication;
 mod rights;
 mod start;
 mod swaps;
+mod tier;
 mod tls;
 mod transactions;

@@ -24,20 +24,20 @@ use crate::cluster::{Cluster, create_request, metadata};
 use crate::world::{Client, Node, on_sim};
 
 const GROUP: &str = "work:ers";
-const ACCEPT: i8 = 1;
+pub(crate) const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
-const REJECT: i8 = 3;
-const EARLIEST: (&str, &str) = ("share.auto.offset.reset", "earliest");
+pub(crate) const REJECT: i8 = 3;
+pub(crate) const EARLIEST: (&str, &str) = ("share.auto.offset.reset", "earliest");
 
 /// A share session for partition 0 of `jobs`.
-struct QueueWorker {
+pub(crate) struct QueueWorker {
     client: Client<SimEnv>,
     request: ShareFetchRequest,
     topic_id: Uuid,
 }
 
 impl QueueWorker {
-    async fn new(node: &Node<SimEnv>, member: &str) -> Self {
+    pub(crate) async fn new(node: &Node<SimEnv>, member: &str) -> Self {
         let mut client = node.connect().await;
         let topic_id = metadata(&mut client, &["jobs"]).await.topics[0].topic_id;
         let request = ShareFetchRequest {
@@ -75,7 +75,7 @@ impl QueueWorker {
         response.responses.pop().and_then(|mut topic| topic.partitions.pop()).unwrap_or_default()
     }
 
-    async fn fetch(&mut self, acks: &[(i64, i64, i8)]) -> Vec<(i64, i64, i16)> {
+    pub(crate) async fn fetch(&mut self, acks: &[(i64, i64, i8)]) -> Vec<(i64, i64, i16)> {
         let posted = self.post(acks).await;
         acquired(&self.answer(posted).await)
     }
@@ -87,7 +87,7 @@ fn acquired(answer: &PartitionData) -> Vec<(i64, i64, i16)> {
     ranges.map(|one| (one.first_offset, one.last_offset, one.delivery_count)).collect()
 }
 
-async fn configure(node: &Node<SimEnv>, settings: &[(&str, &str)]) {
+pub(crate) async fn configure(node: &Node<SimEnv>, settings: &[(&str, &str)]) {
     let config = |(name, value): &(&str, &str)| AlterableConfig {
         name: Str::copy_from(name),
         value: Some(Str::copy_from(value)),
@@ -106,7 +106,7 @@ async fn configure(node: &Node<SimEnv>, settings: &[(&str, &str)]) {
 }
 
 /// Lets a member join until it has a partition. The group then has state for `jobs`.
-async fn join(nodes: &[Node<SimEnv>]) {
+pub(crate) async fn join(nodes: &[Node<SimEnv>]) {
     let find = FindCoordinatorRequest { key: GROUP.into(), ..Default::default() };
     let request = ShareGroupHeartbeatRequest {
         group_id: GROUP.into(),
@@ -153,7 +153,7 @@ async fn counts(node: &Node<SimEnv>) -> Vec<QueueCounts> {
 }
 
 /// Waits for the first records of `dlq.jobs`.
-async fn dead_letters(node: &Node<SimEnv>) -> Vec<Record> {
+pub(crate) async fn dead_letters(node: &Node<SimEnv>) -> Vec<Record> {
     let partition =
         fetch_request::FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() };
     let topic = fetch_request::FetchTopic {

@@ -28,11 +28,11 @@ use crate::world::{Client, Node, Place, batch, produce_request};
 const ID: &str = "copier";
 const GROUP: &str = "readers";
 /// The last Produce versions of the older and the newer protocol that name topics.
-const OLDER: i16 = 11;
+pub(crate) const OLDER: i16 = 11;
 const NEWER: i16 = 12;
 
 /// A transactional producer with one connection.
-struct Writer<E: Env> {
+pub(crate) struct Writer<E: Env> {
     client: Client<E>,
     env: E,
     version: i16,
@@ -42,7 +42,7 @@ struct Writer<E: Env> {
 }
 
 impl<E: Env> Writer<E> {
-    async fn begin(node: &Node<E>, version: i16) -> Writer<E> {
+    pub(crate) async fn begin(node: &Node<E>, version: i16) -> Writer<E> {
         let mut client = node.connect().await;
         let keys = vec![Str::from(ID)];
         let find =
@@ -81,7 +81,7 @@ impl<E: Env> Writer<E> {
     }
 
     /// Writes a record, after adding the partition if the protocol wants it.
-    async fn write(&mut self, value: &str) {
+    pub(crate) async fn write(&mut self, value: &str) {
         if self.version == OLDER {
             let topic = AddPartitionsToTxnTopic {
                 name: Str::from("t"),
@@ -147,7 +147,7 @@ impl<E: Env> Writer<E> {
     }
 
     /// Ends the transaction, and waits until its markers are written.
-    async fn end(&mut self, committed: bool) {
+    pub(crate) async fn end(&mut self, committed: bool) {
         self.decide(committed).await;
         let expected = if committed { "CompleteCommit" } else { "CompleteAbort" };
         let describe = DescribeTransactionsRequest {

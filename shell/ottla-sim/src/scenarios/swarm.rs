@@ -21,6 +21,7 @@ mod rebuilt;
 mod replicas;
 mod rot;
 mod settled;
+mod tier;
 mod trouble;
 mod work;
 
@@ -42,6 +43,8 @@ use choice::Choice;
 pub use choice::Focus;
 use cluster::SwarmCluster;
 use diary::Diary;
+pub use tier::TierCounts;
+use tier::TroubledStore;
 use trouble::SwarmTrouble;
 use work::{FLEETING, SHORT, STEADY, SwarmSetup};
 
@@ -75,6 +78,7 @@ pub struct SwarmOutcome {
     pub troubles: u32,
     pub cuts: u32,
     pub kills: u32,
+    pub tiered: TierCounts,
     /// Virtual time of the run.
     pub took_ms: u64,
     /// Number of polls of all tasks.
@@ -94,6 +98,8 @@ struct SwarmRun<'a> {
     later: Random,
     /// Random numbers for the clients that the run is about.
     focused: Random,
+    /// The object store, if the run has tiered topics.
+    store: Option<TroubledStore<'a>>,
     /// The losses that the operator has caused, if any.
     losses: Option<Kept>,
     /// Number of rounds of probes so far.
@@ -109,10 +115,6 @@ pub fn run(seed: u64, nodes: usize, flush: Flush) -> SwarmOutcome {
 pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOutcome {
     log::install(None);
     let sim = Sim::new(seed);
-    sim.set_limits(
-        TIME_LIMIT,
-        if focus == Focus::Operator { OPERATOR_STEP_LIMIT } else { STEP_LIMIT },
-    );
     sim.set_spin_limits(BUSY);
     let mut random = Random::new(seed.rotate_left(32) ^ 0x7377_6172_6d00 ^ nodes as u64);
     let mut later = Random::new(seed.rotate_left(16) ^ 0x6d6f_7665 ^ nodes as u64);
@@ -120,8 +122,12 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
     let mut focused = Random::new(seed.rotate_left(8) ^ 0x666f_6375 ^ nodes as u64);
     let choice = Choice::new(nodes, &mut random, &mut later).and_passing(&mut passing);
     let choice = choice.and_focus(focus, &mut focused);
-    let cluster = SwarmCluster::new(&sim, flush, &choice);
+    let steps = if choice.operator.is_some() { OPERATOR_STEP_LIMIT } else { STEP_LIMIT };
+    sim.set_limits(TIME_LIMIT, steps);
+    let mut cluster = SwarmCluster::new(&sim, flush, &choice);
     let clients: Vec<SimEnv> = (1..=CLIENTS).map(|n| cluster::client(&sim, n)).collect();
+    let store = choice.tier.map(|tier| TroubledStore::new(&sim, tier, &mut focused));
+    cluster.store = store.as_ref().map(|troubled| troubled.store.clone());
     let troubled = [Random::new(random.next_u64()), passing];
     let trouble = SwarmTrouble::new(&sim, &choice, &cluster, CLIENTS, troubled);
     let setup = setup(&choice, &cluster);
@@ -134,6 +140,7 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
         random,
         later,
         focused,
+        store,
         losses: None,
         probes: 0,
     };
@@ -152,8 +159,10 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
     }
     let (records, jobs) = (run.setup.diary.counts(), run.setup.queue.lock().counts());
     let [acknowledged, observed, read_back] = [0, 1, 2].map(|at| records[at] + jobs[at]);
+    let tiered = run.setup.tier.lock().counts;
     SwarmOutcome {
         violations,
+        tiered,
         choice: choice.to_string(),
         acknowledged,
         observed,
@@ -176,6 +185,7 @@ fn setup(choice: &Choice, cluster: &SwarmCluster<'_>) -> Arc<SwarmSetup> {
         seen: Mutex::default(),
         table: Mutex::default(),
         queue: Mutex::default(),
+        tier: Mutex::default(),
         stopping: AtomicBool::new(false),
         lives: AtomicU64::new(0),
         fleeting_ids: Mutex::default(),
@@ -196,13 +206,18 @@ impl SwarmRun<'_> {
         let randoms = [&mut self.random, &mut self.later, &mut self.focused];
         let mut tasks = work::begin(&self.clients, &self.setup, randoms);
         tasks.extend(queue::begin(&self.clients, &self.setup, &mut self.focused));
-        self.trouble.make(&mut self.cluster).await;
+        tasks.extend(self.begin_tier().await?);
+        let store = self.store.clone();
+        TroubledStore::during(store.as_ref(), self.trouble.make(&mut self.cluster)).await;
         self.trouble.cure_all(&mut self.cluster);
         self.until_repaired().await?;
-        self.operate().await?;
-        let calm_since = self.sim.now();
+        TroubledStore::during(store.as_ref(), self.operate()).await?;
         // Clients begin nothing new, and finish their current calls.
         self.setup.stopping.store(true, Ordering::Relaxed);
+        if let Some(store) = &store {
+            store.until_no_call_hangs().await;
+        }
+        let calm_since = self.sim.now();
         self.until_all_serve(CALM_LIMIT).await?;
         self.check_served_metadata().await?;
         for (worker, task) in tasks {

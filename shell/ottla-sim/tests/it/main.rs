@@ -9,6 +9,7 @@ mod queues;
 mod scripted_log;
 mod scripted_node;
 mod swarm;
+mod tier;
 mod transactions;
 
 use ottla_sim::node::Flush;

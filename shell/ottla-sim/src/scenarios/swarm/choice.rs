@@ -6,6 +6,7 @@ use ottla_env::sim::Random;
 
 use super::deeds::OperatorWork;
 use super::queue::QueueWork;
+use super::tier::TierWork;
 use crate::passing::{Passing, is_chosen};
 
 /// Percentage of clusters that begin at an older metadata version.
@@ -142,6 +143,8 @@ pub enum Focus {
     Queues,
     /// An operator who works on disks, settings and replicas, and makes mistakes.
     Operator,
+    /// One of the others, with tiered topics and an object store that fails.
+    Tier,
 }
 
 /// Percentage of focused runs without other workloads, which are quicker.
@@ -235,6 +238,7 @@ pub(super) struct Choice {
     pub(super) compaction: Option<CompactionWork>,
     pub(super) operator: Option<OperatorWork>,
     pub(super) queue: Option<QueueWork>,
+    pub(super) tier: Option<TierWork>,
 }
 
 /// How replicas move between log directories.
@@ -300,6 +304,7 @@ impl Choice {
             compaction: None,
             operator: None,
             queue: None,
+            tier: None,
         };
         // This draws no number, so that older seeds keep their other options.
         let large_write_bytes = [1, 3_000, 128 << 10, 128 << 10][(choice.trouble_ms % 4) as usize];
@@ -322,6 +327,9 @@ impl Choice {
         }
         if focus == Focus::Operator {
             return self.and_operator(random);
+        }
+        if focus == Focus::Tier {
+            return self.and_tier(random);
         }
         if random.chance(ALONE_PERCENT) {
             self.work.clear();
@@ -383,6 +391,31 @@ impl Choice {
         Choice { operator: Some(operator), ..self }
     }
 
+    /// A run with the tier is short and has small segments, so that few records make many objects.
+    fn and_tier(self, random: &mut Random) -> Choice {
+        let focus = match random.below(100) {
+            0..30 => Focus::Records,
+            30..50 => Focus::Transactions,
+            50..55 => Focus::Consumers,
+            55..70 => Focus::Queues,
+            _ => Focus::Operator,
+        };
+        let mut choice = self.and_focus(focus, random);
+        choice.segment_bytes = random.between(1 << 11, 1 << 14);
+        if choice.operator.is_none() {
+            choice.trouble_ms = random.between(3_000, 16_000);
+            choice.pace_ms = [150, 400][random.index(2)];
+            choice.padding = [400, 400, 2_000][random.index(3)];
+            (choice.producers, choice.members) = (1, choice.members.min(2));
+            choice.partitions = choice.partitions.min(2);
+            choice.calm_ms = choice.calm_ms.min(4_000);
+            if !choice.has(ClientWork::Plain) && !choice.has(ClientWork::Idempotent) {
+                choice.work.push(ClientWork::Idempotent);
+            }
+        }
+        Choice { tier: Some(TierWork::new(&choice, random)), ..choice }
+    }
+
     /// Whether acknowledged records may be lost, because the operator risks them.
     pub(super) fn has_gamble(&self) -> bool {
         self.operator.as_ref().is_some_and(|operator| operator.gamble.is_some())
@@ -418,6 +451,9 @@ impl std::fmt::Display for Choice {
         }
         if let Some(queue) = &self.queue {
             write!(f, ", {queue:?}")?;
+        }
+        if let Some(tier) = &self.tier {
+            write!(f, ", {tier:?}")?;
         }
         if self.consumers > 0 {
             write!(f, ", {} consumers", self.consumers)?;

@@ -49,6 +49,7 @@ impl SwarmRun<'_> {
         self.until_group_is_stable(&admin, calm_since).await?;
         self.until_owned(&env, calm_since).await?;
         self.note_offsets(&admin).await?;
+        self.until_evicted().await?;
         let mut starts = BTreeMap::new();
         for partition in &partitions {
             let start = self.read_back(&env, &admin, partition).await?;
@@ -57,7 +58,12 @@ impl SwarmRun<'_> {
         self.compare_copies(&env).await?;
         self.check_table(&env, &admin).await?;
         let places = self.until_moved(&env, &admin, calm_since).await?;
+        let served = self.close_tier().await?;
         self.watch_idle().await;
+        if self.store.is_some() {
+            self.compare_files(&admin, &starts, &places).await?;
+            return self.compare_bucket(&served);
+        }
         if self.cluster.len() == 1 && places.is_empty() && self.setup.choice.operator.is_none() {
             return Ok(());
         }
@@ -324,7 +330,8 @@ impl SwarmRun<'_> {
         }
         let filled = |files: &Files| !files.batches.is_empty();
         let is_there = |by_node: &BTreeMap<i32, Files>| by_node.values().any(filled);
-        if !by_partition.get("steady-0").is_some_and(is_there) {
+        // With a tier `compare_bucket` looks for each batch that was read.
+        if self.store.is_none() && !by_partition.get("steady-0").is_some_and(is_there) {
             return Err("the nodes have no files of a partition that was read".to_owned());
         }
         for (partition, by_node) in by_partition {

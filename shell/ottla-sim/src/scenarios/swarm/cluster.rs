@@ -5,12 +5,14 @@ use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use ottla_config::{Layers, Setting};
 use ottla_env::Env;
-use ottla_env::sim::{LossPlan, Sim, SimDisk, SimEnv};
+use ottla_env::sim::{LossPlan, Sim, SimDisk, SimEnv, SimStore};
+use ottla_env::store::Store;
 use tokio::sync::oneshot;
 
 use super::choice::{Choice, CompactionWork, Moves, SwarmFault};
@@ -59,6 +61,8 @@ pub(super) struct SwarmCluster<'a> {
     compaction: Option<CompactionWork>,
     operator: Option<OperatorWork>,
     queue: Option<QueueWork>,
+    /// The object store of tiered topics.
+    pub(super) store: Option<SimStore>,
     /// The scrubber has a short interval.
     is_scrubbed: bool,
     /// Number of brokers; they are the first nodes.
@@ -92,6 +96,7 @@ impl<'a> SwarmCluster<'a> {
             compaction,
             operator: choice.operator.clone(),
             queue: choice.queue,
+            store: None,
             is_scrubbed: choice.faults.contains(&SwarmFault::BitFlip),
             brokers,
             members,
@@ -152,7 +157,7 @@ impl<'a> SwarmCluster<'a> {
         let (stop, stopping) = oneshot::channel();
         let (ended, end) = oneshot::channel();
         let layers = self.layers(index, env.ip());
-        env.spawn("node", serve(env.clone(), layers, report, stopping, ended));
+        env.spawn("node", serve(env.clone(), layers, self.store.clone(), report, stopping, ended));
         self.members[index].process = Process::Starting(started);
         self.members[index].stop = Some((stop, end));
     }
@@ -163,7 +168,8 @@ impl<'a> SwarmCluster<'a> {
         let (report, started) = oneshot::channel();
         let (stop, stopping) = oneshot::channel();
         let layers = self.layers(index, env.ip());
-        env.spawn("node", serve(env.clone(), layers, report, stopping, oneshot::channel().0));
+        let (store, ended) = (self.store.clone(), oneshot::channel().0);
+        env.spawn("node", serve(env.clone(), layers, store, report, stopping, ended));
         (started, stop)
     }
 
@@ -336,6 +342,7 @@ impl<'a> SwarmCluster<'a> {
         }
         settings.extend(self.compaction.into_iter().flat_map(CompactionWork::settings));
         settings.extend(self.queue.iter().flat_map(|queue| queue.node_settings(self.brokers)));
+        settings.extend(self.store.iter().map(|store| ("ottla.tier.url", store.url().to_owned())));
         let interval = ("ottla.scrub.interval.ms", SCRUB_INTERVAL.as_millis().to_string());
         settings.extend(self.is_scrubbed.then_some(interval));
         settings.push(("listeners", listeners.join(",")));
@@ -372,12 +379,16 @@ impl<'a> SwarmCluster<'a> {
 async fn serve(
     env: SimEnv,
     layers: Layers,
+    store: Option<SimStore>,
     started: oneshot::Sender<Result<(), String>>,
     stopping: oneshot::Receiver<()>,
     ended: oneshot::Sender<()>,
 ) {
     match ottla_on_sim::start(env.clone(), layers).await {
-        Ok(broker) => {
+        Ok(mut broker) => {
+            if let Some(store) = store {
+                ottla_on_sim::attach_tier(&mut broker, Arc::new(store));
+            }
             let _ = started.send(Ok(()));
             let asked = tokio::select! {
                 biased;

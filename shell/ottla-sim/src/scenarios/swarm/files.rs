@@ -41,23 +41,27 @@ fn read_partition(disk: &SimDisk, folder: &Path) -> std::io::Result<Files> {
         if !name.ends_with(".log") {
             continue;
         }
-        let bytes = Bytes::from(disk.read_file(&folder.join(name), SEGMENT_MAX)?);
-        let mut taken = 0;
-        for batch in batches(&bytes) {
-            let Ok((header, batch)) = batch else { break };
-            if header.verify_crc(&batch).is_err() {
-                break;
-            }
-            taken += batch.len();
-            found.batches.push(Stored {
-                base_offset: header.base_offset,
-                last_offset: header.last_offset(),
-                hash: hash(&batch),
-            });
-        }
-        found.trailing += bytes.len() - taken;
+        add_batches(&mut found, &disk.read_file(&folder.join(name), SEGMENT_MAX)?.into());
     }
     Ok(found)
+}
+
+/// Adds the batches of a segment, up to the first damaged one.
+pub(super) fn add_batches(found: &mut Files, bytes: &Bytes) {
+    let mut taken = 0;
+    for batch in batches(bytes) {
+        let Ok((header, batch)) = batch else { break };
+        if header.verify_crc(&batch).is_err() {
+            break;
+        }
+        taken += batch.len();
+        found.batches.push(Stored {
+            base_offset: header.base_offset,
+            last_offset: header.last_offset(),
+            hash: hash(&batch),
+        });
+    }
+    found.trailing += bytes.len() - taken;
 }
 
 /// The segments in a folder, the oldest first.

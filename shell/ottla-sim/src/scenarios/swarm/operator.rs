@@ -99,7 +99,9 @@ impl SwarmRun<'_> {
             let served = self.setup.diary.finals(STEADY, index);
             let served = served.into_iter().map(|(_, value)| value).collect();
             let acknowledged = self.setup.diary.acknowledged(STEADY, index);
-            let set_aside = self.set_aside(&name)?;
+            let mut set_aside = self.set_aside(&name)?;
+            // The objects of a history that was given up are set aside too.
+            set_aside.extend(self.tiered_values(STEADY, index)?);
             if let Some(wrong) = losses.holds(&name, &acknowledged, &served, &set_aside) {
                 self.wrong(&wrong.to_string());
             }

@@ -40,12 +40,11 @@ impl SwarmRun<'_> {
         let Some(queue) = self.setup.choice.queue else { return Ok(()) };
         let admin = self.admin();
         let failed = |error| format!("the queue cannot be made: {error}");
-        admin
-            .create_topic(&NewTopic::new(JOBS).partitions(queue.partitions), false)
-            .await
-            .map_err(failed)?;
+        let jobs = NewTopic::new(JOBS).partitions(queue.partitions);
+        let jobs = NewTopic { configs: self.setup.tier_settings(), ..jobs };
+        admin.create_topic(&jobs, false).await.map_err(failed)?;
         if !queue.has_late_dead_letters {
-            make_dead_letters(&admin).await?;
+            make_dead_letters(&admin, &self.setup).await?;
         }
         let settings = queue.group_settings().into_iter();
         let changes = Vec::from_iter(
@@ -55,8 +54,9 @@ impl SwarmRun<'_> {
     }
 }
 
-async fn make_dead_letters(admin: &Admin<SimEnv>) -> Result<(), String> {
-    let configs = vec![("errors.deadletterqueue.group.enable".into(), "true".into())];
+async fn make_dead_letters(admin: &Admin<SimEnv>, setup: &SwarmSetup) -> Result<(), String> {
+    let mut configs = setup.tier_settings();
+    configs.push(("errors.deadletterqueue.group.enable".into(), "true".into()));
     match admin
         .create_topic(&NewTopic { configs, ..NewTopic::new(DEAD_LETTERS).partitions(1) }, false)
         .await

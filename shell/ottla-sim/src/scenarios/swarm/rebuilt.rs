@@ -27,6 +27,8 @@ use crate::wire::RawConnection;
 const DESCRIBE_PRODUCERS_NEWEST: i16 = 0;
 const OFFSET_FOR_EPOCH_NEWEST: i16 = 4;
 const READ_COMMITTED: i8 = 1;
+/// Time that a fetch waits for records from the tier.
+const DOWNLOAD_MS: i32 = 2_000;
 /// Number of leader epochs whose ends are compared.
 const EPOCHS: i32 = 30;
 
@@ -115,7 +117,8 @@ impl SwarmRun<'_> {
         let mut states = BTreeMap::new();
         for id in replicas {
             let mut connection = self.connect_to(*id).await?;
-            let offsets = offsets_and_aborted(&mut connection, partition, start).await;
+            let is_tiered = self.store.is_some();
+            let offsets = offsets_and_aborted(&mut connection, partition, start, is_tiered).await;
             let offsets = offsets.map_err(|text| format!("{partition} on n{id}: {text}"))?;
             let producers = producers(&mut connection, partition).await?;
             states.insert(*id, format!("{offsets}, {producers}"));
@@ -139,11 +142,12 @@ async fn offsets_and_aborted(
     connection: &mut RawConnection<SimEnv>,
     partition: &TopicPartition,
     mut next: i64,
+    is_tiered: bool,
 ) -> Result<String, String> {
-    let mut aborted = BTreeSet::new();
+    let (mut aborted, mut max_wait_ms) = (BTreeSet::new(), 0);
     loop {
         let request = replicas::request(partition, next);
-        let request = FetchRequest { isolation_level: READ_COMMITTED, max_wait_ms: 0, ..request };
+        let request = FetchRequest { isolation_level: READ_COMMITTED, max_wait_ms, ..request };
         let answer = replicas::fetch(connection, &request).await?;
         if answer.error_code != 0 {
             return Err(format!("error {} at {next}", answer.error_code));
@@ -152,7 +156,12 @@ async fn offsets_and_aborted(
         aborted.extend(listed.map(|aborted| (aborted.first_offset, aborted.producer_id)));
         let records = answer.records.unwrap_or_default();
         match batches(&records).map_while(Result::ok).last() {
-            Some((header, _)) => next = header.next_offset(),
+            Some((header, _)) => (next, max_wait_ms) = (header.next_offset(), 0),
+            None if is_tiered && next < answer.last_stable_offset => {
+                if std::mem::replace(&mut max_wait_ms, DOWNLOAD_MS) > 0 {
+                    return Err(format!("the tier gives no record at {next}"));
+                }
+            }
             None => {
                 let (start, end) = (answer.log_start_offset, answer.high_watermark);
                 let stable = answer.last_stable_offset;

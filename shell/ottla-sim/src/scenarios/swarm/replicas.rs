@@ -23,7 +23,7 @@ const FETCH_BYTES: i32 = 1 << 20;
 pub(super) const WAITS_MAX: u32 = 20;
 
 /// A hash of each batch, by base offset.
-type BatchHashes = BTreeMap<i64, u64>;
+pub(super) type BatchHashes = BTreeMap<i64, u64>;
 
 /// Compares the replicas of a partition from `start` to `end`. Describes the first difference.
 pub(super) async fn compare(
@@ -45,7 +45,8 @@ pub(super) async fn compare(
     Ok(Equal::all(&format!("{partition} from {start} to {end}"), &found).map(|wrong| wrong.text))
 }
 
-async fn read(
+/// Reads a replica from `start` to `end`. Returns the first offset that it has, and its batches.
+pub(super) async fn read(
     env: &SimEnv,
     address: SocketAddr,
     partition: &TopicPartition,

@@ -28,7 +28,7 @@ use ottla_env::sim::{Random, SimEnv};
 use ottla_env::{Env, Task};
 use ottla_judge::RecordPlace;
 use ottla_judge::watch::LastValues;
-use ottla_protocol::Uuid;
+use ottla_protocol::{Str, Uuid};
 use parking_lot::Mutex;
 
 pub(super) use observer::ObservedLogs;
@@ -36,6 +36,7 @@ pub(super) use observer::ObservedLogs;
 use super::choice::{Choice, ClientWork};
 use super::diary::Diary;
 use super::queue::QueueHistory;
+use super::tier::TierHistory;
 
 /// A topic that all clients write and read.
 pub(super) const STEADY: &str = "steady";
@@ -86,6 +87,7 @@ pub(super) struct SwarmSetup {
     /// The writes to `TABLE`.
     pub(super) table: Mutex<LastValues>,
     pub(super) queue: Mutex<QueueHistory>,
+    pub(super) tier: Mutex<TierHistory>,
     /// Clients must begin nothing new.
     pub(super) stopping: AtomicBool,
     /// Counts deletions and creations of `FLEETING`. It may be missing while the number is odd.
@@ -128,7 +130,16 @@ impl SwarmSetup {
         if choice.has(ClientWork::Growth) {
             topics.push((GROWING, 1, Vec::new()));
         }
+        for (.., settings) in &mut topics {
+            settings.extend(choice.tier.iter().flat_map(|tier| tier.topic_settings()));
+        }
         topics
+    }
+
+    /// Settings that tier a topic, if the run has a tier.
+    pub(super) fn tier_settings(&self) -> Vec<(Str, Str)> {
+        let settings = self.choice.tier.iter().flat_map(|tier| tier.topic_settings());
+        settings.map(|(key, value)| (key.into(), value.into())).collect()
     }
 
     /// Names of topics that exist during the whole run. `FLEETING` is not among them.

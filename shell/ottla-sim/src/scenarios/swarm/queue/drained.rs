@@ -68,7 +68,7 @@ impl SwarmRun<'_> {
                 ));
             }
         }
-        super::make_dead_letters(&self.admin()).await?;
+        super::make_dead_letters(&self.admin(), &self.setup).await?;
         let drained = self.drain(&mut caller).await;
         self.read_jobs(queue).await?;
         let mut history = self.setup.queue.lock();

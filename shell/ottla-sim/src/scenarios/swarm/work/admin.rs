@@ -59,9 +59,10 @@ pub(in super::super) async fn recreate_once<E: Env>(setup: &SwarmSetup, admin: &
     let Some(&current) = former.last() else { return };
     setup.lives.fetch_add(1, Ordering::Relaxed);
     setup.diary.note(env.now(), who, What::TryDeleteTopic { topic, id: "" });
+    let new = NewTopic { configs: setup.tier_settings(), ..NewTopic::new(topic).partitions(1) };
     let id = loop {
         if delete(admin, current).await {
-            let id = match admin.create_topic(&NewTopic::new(topic).partitions(1), false).await {
+            let id = match admin.create_topic(&new, false).await {
                 Ok(id) => Some(id),
                 Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {
                     admin.describe_topic(&Str::from(topic)).await.ok().map(|topic| topic.id)

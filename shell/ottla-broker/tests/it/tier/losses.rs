@@ -1,0 +1,133 @@
+//! Local files and objects that are damaged, missing or moved.
+
+use std::path::Path;
+
+use ottla_env::Disk;
+use ottla_env::store::Store;
+
+use super::site::*;
+
+const SCRUB_OFTEN: (&str, &str) = ("ottla.scrub.interval.ms", "3000");
+
+#[test]
+fn a_lost_checkpoint_loses_no_tiered_record() {
+    for local in [EVICT_OLD, EVICT_ALL] {
+        on_site(ONE, &[], async |site| {
+            fill(site, local).await;
+            for name in ["/data/ottla.checkpoint", "/data/ottla.checkpoint.copy"] {
+                site.disk(0).remove_file(Path::new(name)).unwrap();
+            }
+            assert_goes_on(site).await;
+        });
+    }
+}
+
+#[test]
+fn a_folder_that_is_moved_by_hand_loses_no_tiered_record() {
+    for local in [EVICT_OLD, EVICT_ALL] {
+        on_site(ONE, &[("log.dirs", "/data,/more")], async |site| {
+            fill(site, local).await;
+            let mut folders = [Path::new("/data/t-0"), Path::new("/more/t-0")];
+            if site.segments(0).is_empty() {
+                folders.reverse();
+            }
+            site.disk(0).rename(folders[0], folders[1]).unwrap();
+            assert_goes_on(site).await;
+        });
+    }
+}
+
+/// Leaves a stopped node whose log begins at 6, with two leader epochs in the tier.
+async fn fill(site: &mut TierSite<'_>, local: (&str, &str)) {
+    site.create(&[TIERED, local]).await;
+    site.write(10).await;
+    site.cut_power(0);
+    site.start(0).await;
+    site.write(12).await;
+    site.admin().delete_records(&site.partition(), 6).await.unwrap();
+    site.until_evicted(if local == EVICT_ALL { 22 } else { 16 }).await;
+    site.sleep(2).await;
+    site.stop(0).await;
+}
+
+async fn assert_goes_on(site: &mut TierSite<'_>) {
+    site.start(0).await;
+    site.assert_serves(0, 6).await;
+    site.write(12).await;
+    site.until_evicted(28).await;
+    site.cut_power(0);
+    site.start(0).await;
+    site.assert_serves(0, 6).await;
+}
+
+#[test]
+fn a_damaged_or_missing_segment_is_served_from_the_bucket() {
+    for is_missing in [false, true] {
+        on_site(ONE, &[SCRUB_OFTEN], async |site| {
+            site.create(&[TIERED]).await;
+            site.write(18).await;
+            site.until("four segments are uploaded", async || site.objects().len() == 4).await;
+            site.stop(0).await;
+            let segment = &site.segments(0)[1];
+            match is_missing {
+                true => site.disk(0).remove_file(segment).unwrap(),
+                false => site.disk(0).flip_bit(segment, 1_000, 3).unwrap(),
+            }
+            site.start(0).await;
+            site.until_evicted(6).await;
+            site.assert_serves(0, 0).await;
+            site.until_healthy().await;
+        });
+    }
+}
+
+#[test]
+fn a_damaged_segment_is_not_uploaded() {
+    on_site(APART, &[], async |site| {
+        site.create_on(vec![vec![1, 2]], &[]).await;
+        site.write(18).await;
+        site.stop(0).await;
+        site.disk(0).flip_bit(&site.segments(0)[1], 1_000, 3).unwrap();
+        site.start(0).await;
+        site.until_healthy().await;
+        site.stop(1).await;
+        site.start(1).await;
+        site.set(&[TIERED, EVICT_ALL]).await;
+        site.until_evicted(18).await;
+        site.assert_serves(0, 0).await;
+    });
+}
+
+#[test]
+fn a_missing_or_damaged_object_is_an_error_and_a_finding() {
+    // No bytes: the object is deleted. The others are in its records and in its footer.
+    for flipped in [None, Some(1_000), Some(4 * BATCH_BYTES + 9)] {
+        on_site(ONE, &[SCRUB_OFTEN], async |site| {
+            site.create(&[TIERED, EVICT_ALL]).await;
+            site.write(12).await;
+            site.until_evicted(12).await;
+            let (name, bucket) = (site.objects().remove(1).0, &site.store.bucket);
+            let intact = bucket.objects()[&name].clone();
+            if let Some(at) = flipped {
+                let mut damaged = intact.to_vec();
+                damaged[at] ^= 4;
+                bucket.put(&name, damaged.into()).await.unwrap();
+            } else {
+                bucket.delete(std::slice::from_ref(&name)).await.unwrap();
+                site.until_problem("tier").await;
+            }
+            assert_eq!(site.fetch(0, 5).await.error_code, STORAGE_ERROR);
+            for offset in [8, 0] {
+                assert_eq!(values(&site.fetch(0, offset).await)[0].0, offset);
+            }
+            // Reads of other objects must not hide the fault.
+            site.sleep(10).await;
+            assert!(site.problems().await.concat().contains("t-0"), "{flipped:?}");
+            assert_eq!(site.offset(EARLIEST).await, 0);
+
+            bucket.put(&name, intact).await.unwrap();
+            site.assert_serves(0, 0).await;
+            site.until_healthy().await;
+        });
+    }
+}

@@ -1,0 +1,178 @@
+//! Checks of the tier after the last fault. Local records go, objects go when nobody needs them, and the searches by time
+//! were right.
+
+use std::path::Path;
+
+use ottla_client::{Consumer, ConsumerOptions, OffsetSpec, TopicPartition};
+use ottla_env::sim::{Random, SimEnv};
+
+use super::super::closing::LOOK;
+use super::super::work::caller::Caller;
+use super::super::work::{SHORT, STEADY};
+use super::super::{SwarmRun, files, replicas};
+use super::archivist::{EARLIEST, EARLIEST_LOCAL, LATEST, list_offset};
+use super::objects::ServedLog;
+
+impl SwarmRun<'_> {
+    /// Waits until each leader of `STEADY` has records only in the tier, so that the closing read meets it.
+    pub(in super::super) async fn until_evicted(&self) -> Result<(), String> {
+        if self.store.is_none() {
+            return Ok(());
+        }
+        let mut caller = self.caller();
+        self.until_tier_is(async || {
+            let (_, leaders) = caller.topic(STEADY).await.ok_or("no node names the leaders")?;
+            for (index, leader) in (0..).zip(leaders) {
+                let partition = TopicPartition::new(STEADY, index);
+                let [start, local, _] = bounds(&mut caller, leader, &partition).await?;
+                if local <= start {
+                    return Err(format!("n{leader} evicts nothing of {partition} from {start} on"));
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Returns the logs that the bucket and the files must hold.
+    pub(in super::super) async fn close_tier(&self) -> Result<Vec<ServedLog>, String> {
+        let Some(work) = self.setup.choice.tier else { return Ok(Vec::new()) };
+        let served = self.served_logs().await?;
+        self.judge_searches().await?;
+        self.until_tier_is(async || {
+            self.check_objects_went(&served)?;
+            if work.evicts_all {
+                self.check_records_went()?;
+            }
+            let status = self.admin().cluster_status().await.map_err(|error| error.to_string())?;
+            match status.problems().into_iter().find(|one| one.problem.contains("tier")) {
+                Some(problem) => Err(format!("{problem:?}")),
+                None => Ok(()),
+            }
+        })
+        .await?;
+        Ok(served)
+    }
+
+    async fn until_tier_is(
+        &self,
+        mut in_order: impl AsyncFnMut() -> Result<(), String>,
+    ) -> Result<(), String> {
+        let began = self.sim.now();
+        while let Err(text) = in_order().await {
+            if self.left(began).is_zero() {
+                return Err(format!("liveness: tier: {text}"));
+            }
+            self.sim.sleep(2 * LOOK).await;
+        }
+        Ok(())
+    }
+
+    fn caller(&self) -> Caller<SimEnv> {
+        Caller::new(&self.clients[0], &self.setup, &mut Random::new(0))
+    }
+
+    async fn served_logs(&self) -> Result<Vec<ServedLog>, String> {
+        let (env, mut caller, mut served) = (&self.clients[0], self.caller(), Vec::new());
+        let reported = self.metadata_of_all(env).await?.swap_remove(0);
+        for ((topic, index), (id, _, leader, _, _, replicas)) in reported {
+            if topic.starts_with("__") {
+                continue;
+            }
+            self.setup.tier.lock().ids.insert(topic.to_string(), id);
+            let partition = TopicPartition::new(topic, index);
+            let [mut start, local, end] = bounds(&mut caller, leader, &partition).await?;
+            if &*partition.topic == SHORT {
+                start = start.max(end - self.setup.kept_records());
+            }
+            let address = self.cluster.addresses()[leader as usize - 1];
+            let read = replicas::read(env, address, &partition, start, end).await;
+            let (_, batches) = read.map_err(|text| format!("tier: {partition}: {text}"))?;
+            self.setup.tier.lock().counts.evicted += (local - start).max(0);
+            served.push(ServedLog { partition, id, replicas, batches, kept: start..end });
+        }
+        Ok(served)
+    }
+
+    /// The bucket must keep no object of a deleted topic, and none below the start of a log.
+    fn check_objects_went(&self, served: &[ServedLog]) -> Result<(), String> {
+        let ids = self.setup.fleeting_ids.lock().clone();
+        for id in ids.iter().rev().skip(1) {
+            if let Some((_, object, _)) = self.objects_of(*id).first() {
+                return Err(format!("the topic {id} is deleted, but {object:?} stays"));
+            }
+        }
+        // After a loss, the bucket may keep the only copy of records that the log has given up.
+        let is_exact = |log: &&ServedLog| &*log.partition.topic != SHORT && self.losses.is_none();
+        for ServedLog { partition, id, kept, .. } in served.iter().filter(is_exact) {
+            for (index, object, _) in self.objects_of(*id) {
+                if index == partition.partition && object.offsets.end <= kept.start {
+                    return Err(format!("{partition} begins at {}, but {object:?} stays", kept.start));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// No replica may keep records of `STEADY` that are older than its local retention.
+    fn check_records_went(&self) -> Result<(), String> {
+        for (id, node) in (1..).zip(0..self.setup.choice.nodes) {
+            for directory in self.cluster.directories(node) {
+                for (name, found) in files::read(&self.cluster.disk(node), Path::new(directory))? {
+                    if let Some(batch) = found.batches.first().filter(|_| name.starts_with(STEADY)) {
+                        return Err(format!("n{id} keeps {name} from {} on", batch.base_offset));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn judge_searches(&self) -> Result<(), String> {
+        let searches = std::mem::take(&mut self.setup.tier.lock().searches);
+        for index in 0..self.setup.choice.partitions {
+            let own: Vec<_> = searches.iter().filter(|one| one.partition == index).collect();
+            let Some(end) = own.iter().map(|one| one.end.max(one.found + 1)).max() else { continue };
+            let times = self.times_below(TopicPartition::new(STEADY, index), end).await?;
+            for search in own {
+                let right = times.iter().find(|(_, time_ms)| *time_ms >= search.time_ms);
+                let right = right.map_or(-1, |(offset, _)| *offset);
+                if search.found != right && (search.found >= 0 || right < search.end) {
+                    return Err(format!("tier: the answer to {search:?} is {right}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The offsets and times of a partition's records, at least of those below `end`.
+    async fn times_below(&self, partition: TopicPartition, end: i64) -> Result<Vec<(i64, i64)>, String> {
+        let options = ConsumerOptions { reset: Some(OffsetSpec::Earliest), ..Default::default() };
+        let mut consumer = Consumer::new(self.admin().client().clone(), options);
+        consumer.assign([partition.clone()]);
+        let (began, mut times) = (self.sim.now(), Vec::new());
+        while consumer.position(&partition).is_none_or(|next| next < end) {
+            if self.left(began).is_zero() {
+                return Err(format!("liveness: {partition} cannot be read to {end}"));
+            }
+            let read = consumer.poll(LOOK).await.map_err(|error| format!("{partition}: {error}"))?;
+            times.extend(read.iter().map(|record| (record.offset, record.timestamp)));
+        }
+        let _ = consumer.close().await;
+        Ok(times)
+    }
+}
+
+/// The start, the local start and the end of a log.
+async fn bounds(
+    caller: &mut Caller<SimEnv>,
+    leader: i32,
+    partition: &TopicPartition,
+) -> Result<[i64; 3], String> {
+    let mut found = [EARLIEST, EARLIEST_LOCAL, LATEST];
+    for one in &mut found {
+        let listed = list_offset(caller, leader, partition, *one).await;
+        *one = listed.ok_or_else(|| format!("n{leader} lists no offset {one} of {partition}"))?;
+    }
+    Ok(found)
+}

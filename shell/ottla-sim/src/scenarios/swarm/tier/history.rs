@@ -1,0 +1,53 @@
+//! The part of a run's history that is about the tier.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::AddAssign;
+
+use ottla_protocol::Uuid;
+
+#[derive(Default)]
+pub(in super::super) struct TierHistory {
+    pub(in super::super) counts: TierCounts,
+    pub(super) searches: Vec<TimeSearch>,
+    /// The id of each topic at the end.
+    pub(super) ids: BTreeMap<String, Uuid>,
+}
+
+/// How much the runs have used the tier.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct TierCounts {
+    /// Offsets that leaders had only in the tier at the end, and served from there.
+    pub evicted: i64,
+    /// Records that a client read from the tier before the end.
+    pub read: usize,
+    /// Searches by time that ended in the tier.
+    pub found: usize,
+}
+
+/// An answered search by time in `STEADY`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TimeSearch {
+    pub(super) partition: i32,
+    pub(super) time_ms: i64,
+    /// The node had committed all records below this offset before the search.
+    pub(super) end: i64,
+    /// -1: there is no such record.
+    pub(super) found: i64,
+}
+
+impl AddAssign for TierCounts {
+    fn add_assign(&mut self, other: TierCounts) {
+        self.evicted += other.evicted;
+        self.read += other.read;
+        self.found += other.found;
+    }
+}
+
+impl fmt::Display for TierCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let TierCounts { evicted, read, found } = self;
+        write!(f, "{evicted} offsets evicted and read back; before the end, {read} records read ")?;
+        write!(f, "and {found} times found in the tier")
+    }
+}

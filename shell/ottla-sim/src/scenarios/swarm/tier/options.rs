@@ -1,0 +1,42 @@
+//! The options that a seed chooses for the tier, and the settings that follow from them.
+
+use ottla_env::sim::Random;
+
+use super::super::choice::Choice;
+
+#[derive(Debug, Clone, Copy)]
+pub(in super::super) struct TierWork {
+    local_ms: u64,
+    /// -2: no limit of its own.
+    local_bytes: i64,
+    /// Calls may hang until their caller gives up, which makes a run long.
+    pub(super) has_hangs: bool,
+    /// Longest phase of trouble, and longest time between two.
+    pub(super) lasts_ms: u64,
+    pub(super) calm_ms: u64,
+    /// The run ends only when no replica has local records.
+    pub(super) evicts_all: bool,
+}
+
+impl TierWork {
+    pub(in super::super) fn new(choice: &Choice, random: &mut Random) -> TierWork {
+        let segment_bytes = choice.segment_bytes;
+        TierWork {
+            local_ms: [100, 1_000, 5_000][random.index(3)],
+            local_bytes: [-2, 1, 2 * segment_bytes.cast_signed()][random.index(3)],
+            // The operator's patience is shorter than a row of calls that hang.
+            has_hangs: choice.operator.is_none() && random.chance(25),
+            lasts_ms: [300, 2_000, 7_000][random.index(3)],
+            calm_ms: [2_000, 8_000][random.index(2)],
+            evicts_all: random.chance(50),
+        }
+    }
+
+    pub(in super::super) fn topic_settings(self) -> [(&'static str, String); 3] {
+        [
+            ("remote.storage.enable", "true".to_owned()),
+            ("local.retention.ms", self.local_ms.to_string()),
+            ("local.retention.bytes", self.local_bytes.to_string()),
+        ]
+    }
+}
