@@ -20,6 +20,15 @@ pub(crate) fn mend<D: Disk>(disk: &D, folder: &Path) -> Result<(), DiskError> {
     Ok(())
 }
 
+/// The checkpoint or its copy, if only the other is whole.
+pub(crate) fn damaged<D: Disk>(disk: &D, folder: &Path) -> Result<Option<PathBuf>, DiskError> {
+    if !has_session(disk, folder)? {
+        return Ok(None);
+    }
+    let path = folder.join(FILE_NAME);
+    twin::damaged(disk, &path, BYTES_MAX, |bytes| Checkpoint::decode(bytes).is_ok())
+}
+
 /// Whether the directory has a checkpoint, whole or not.
 pub(crate) fn exists<D: Disk>(disk: &D, folder: &Path) -> Result<bool, DiskError> {
     let path = folder.join(FILE_NAME);

@@ -63,6 +63,16 @@ pub fn check<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
     Ok(inventory)
 }
 
+/// The files that are damaged or missing, and have a whole copy. The next start writes them again. Changes nothing.
+///
+/// # Errors
+/// If the node runs, and those of the disk.
+pub fn damaged_copies<D: Disk>(disk: &D, root: &Path) -> Result<Vec<PathBuf>, OpenError> {
+    let _lock = handover::lock(disk, root)?;
+    let found = [crate::checkpoint::damaged(disk, root)?, crate::wal::damaged_epoch(disk, root)?];
+    Ok(found.into_iter().flatten().collect())
+}
+
 /// Also returns the plan, unless the directory has no checkpoint. In that plan a missing segment is a gap, also if a start would
 /// mark it: the operator must know of it, and may accept its loss.
 fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Option<StartPlan>), OpenError> {

@@ -61,6 +61,23 @@ pub(crate) fn both<D: Disk>(
     Ok([read(path)?, read(&copy_of(path))?])
 }
 
+/// The one of the two that needs the other. A missing copy does not count: older releases wrote none.
+pub(crate) fn damaged<D: Disk>(
+    disk: &D,
+    path: &Path,
+    bytes_max: u64,
+    is_whole: fn(&[u8]) -> bool,
+) -> Result<Option<PathBuf>, DiskError> {
+    let copy = copy_of(path);
+    let has_copy = disk.try_exists(&copy).map_err(DiskError::at("look at", &copy))?;
+    let are_whole = both(disk, path, bytes_max)?.map(|one| one.is_some_and(|one| is_whole(&one)));
+    Ok(match are_whole {
+        [false, true] => Some(path.to_path_buf()),
+        [true, false] if has_copy => Some(copy),
+        _ => None,
+    })
+}
+
 /// Makes the two equal again if one of them `is_whole`. Nobody else may write them meanwhile.
 pub(crate) fn mend<D: Disk>(
     disk: &D,

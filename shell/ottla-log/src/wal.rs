@@ -58,7 +58,7 @@ pub(crate) use assembly::end_offset;
 #[cfg(feature = "fuzzing")]
 pub(crate) use checksum::Checksum;
 pub(crate) use entry::{EntryHead, EntryKind, WalEntry, entries};
-pub(crate) use epoch::{has_epoch, mend_epoch, read_epoch, write_epoch};
+pub(crate) use epoch::{damaged_epoch, has_epoch, mend_epoch, read_epoch, write_epoch};
 pub(crate) use files::SPARE;
 #[cfg(feature = "fuzzing")]
 pub(crate) use files::file_name;

@@ -1,7 +1,7 @@
 //! The file `wal/epoch` names the newest session. Each start replaces it before the first group is written, so that
 //! groups of earlier sessions are ignored.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ottla_env::Disk;
 use ottla_format::wal::epoch::{EPOCH_BYTES, EpochFile};
@@ -44,6 +44,12 @@ pub(crate) fn has_epoch<D: Disk>(disk: &D, root: &Path) -> Result<bool, DiskErro
     let path = root.join(PATH);
     let has = |path: &Path| disk.try_exists(path).map_err(DiskError::at("look at", path));
     Ok(has(&path)? || has(&twin::copy_of(&path))?)
+}
+
+/// The file of a directory or its copy, if only the other is whole.
+pub(crate) fn damaged_epoch<D: Disk>(disk: &D, root: &Path) -> Result<Option<PathBuf>, DiskError> {
+    let path = root.join(PATH);
+    twin::damaged(disk, &path, EPOCH_BYTES as u64, |bytes| EpochFile::decode(bytes).is_ok())
 }
 
 /// Makes the file of a directory and its copy equal.

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 use std::io::{IsTerminal, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ottla_config::BrokerConfig;
 use ottla_env::os::OsDisk;
@@ -25,14 +25,18 @@ pub(super) fn check(config: &BrokerConfig) -> Exit {
                 known.and_then(|_| inspect::check(&OsDisk, root)).map_err(|error| error.to_string())
             }
         };
-        let found = found.and_then(|found| Ok((found, read_checksums(root)?)));
+        let found = found.and_then(|found| {
+            let copies =
+                inspect::damaged_copies(&OsDisk, root).map_err(|error| error.to_string())?;
+            Ok((found, describe_copies(&copies) + &describe_damage(&read_checksums(root)?)))
+        });
         if !found.as_ref().is_ok_and(|(found, damage)| {
             found.losses.is_empty() && !found.has_damaged_manifest && damage.is_empty()
         }) {
             exit = Exit::Failed;
         }
         let text = match found {
-            Ok((found, damage)) => describe(&found) + &describe_damage(&damage),
+            Ok((found, damage)) => describe(&found) + &damage,
             Err(problem) => format!("{problem}\n"),
         };
         output::print(&format!("{}: {text}", root.display()));
@@ -63,6 +67,15 @@ fn read_checksums(root: &Path) -> Result<Vec<DamagedBytes>, String> {
         show("");
     }
     damage.map_err(|error| error.to_string())
+}
+
+fn describe_copies(paths: &[PathBuf]) -> String {
+    let mut text = String::new();
+    for path in paths {
+        let path = path.display();
+        let _ = writeln!(text, "  damaged: {path}; a start restores it from the other copy");
+    }
+    text
 }
 
 fn describe_damage(damage: &[DamagedBytes]) -> String {

@@ -114,6 +114,19 @@ fn a_check_reports_a_damaged_manifest_until_a_start_has_replaced_it() {
 }
 
 #[test]
+fn a_check_reports_a_damaged_file_that_has_a_whole_copy() {
+    let reported = |disk: &SimDisk| inspect::damaged_copies(disk, Path::new("/a")).unwrap();
+    for name in ["ottla.checkpoint", "ottla.checkpoint.copy", "wal/epoch", "wal/epoch.copy"] {
+        let disk = Node::filled().stop(Stop::InOrder);
+        assert_eq!(reported(&disk), Vec::<PathBuf>::new());
+        let path = Path::new("/a").join(name);
+        disk.flip_bit(&path, 16, 0).unwrap();
+        assert_eq!(reported(&disk), vec![path]);
+        assert_eq!(reported(&Node::start(&disk).stop(Stop::InOrder)), Vec::<PathBuf>::new());
+    }
+}
+
+#[test]
 fn a_check_lists_the_repairs_of_the_next_start() {
     let disk = without_a_segment();
     copy_folder((&disk, "/a/t-0"), (&disk, "/a/old-0"));
