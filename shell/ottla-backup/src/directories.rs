@@ -360,7 +360,7 @@ fn failed(path: &Path) -> impl Fn(io::Error) -> BackupError {
     move |error| BackupError::Refused(format!("cannot use {}: {error}", path.display()))
 }
 
-/// A node shows this text when it refuses the directory.
+/// [`read_identity`] knows the first word. Older releases show the text when they refuse the directory.
 const UNFINISHED: &str = "unfinished (run `ottla backup restore` again)";
 const PROGRESS: &str = "restore.progress";
 const PROGRESS_BYTES_MAX: u64 = 1 << 30;

@@ -1,5 +1,6 @@
 //! Kills of a backup and of a restore, second writers, and restores to other nodes.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use ottla_backup::{BackupError, BackupProgress, BackupSchedule, PointChoice, ver
 use ottla_client::{OffsetSpec, TopicPartition, TransactionOptions, TransactionWriter};
 use ottla_env::Env;
 use ottla_env::sim::StoreTrouble;
+use ottla_log::data_dir::read_identity;
 use parking_lot::Mutex;
 
 use crate::site::{Site, options, record, run};
@@ -61,7 +63,10 @@ fn a_restore_goes_on_after_a_power_cut_and_never_touches_other_files() {
         let restoring = copy.restore_node(0, PointChoice::Newest, &progress);
         interrupt(site, restoring, async || progress.percent() > 60).await;
         site.sim.power_cut("r0");
-        site.sim.restart("r0");
+        let machine = site.sim.restart("r0");
+        let identity = read_identity(machine.disk(), Path::new("/data"));
+        let refusal = identity.unwrap_err().to_string();
+        assert!(refusal.starts_with("/data: a restore into it has not finished"), "{refusal}");
         site.write("t", 600..610).await;
         site.back_up().await;
         let rest = BackupProgress::default();

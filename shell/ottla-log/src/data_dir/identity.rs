@@ -77,11 +77,16 @@ pub fn random_id<E: Env>(env: &E) -> Uuid {
 /// Reads `meta.properties`. `None` if the directory is not formatted.
 ///
 /// # Errors
-/// If the file cannot be read, is damaged, or is that of a broker with ZooKeeper.
+/// If the file cannot be read, is damaged, or is that of an unfinished restore or of a broker with ZooKeeper.
 pub fn read_identity<D: Disk>(disk: &D, root: &Path) -> Result<Option<MetaProperties>, OpenError> {
     let path = root.join(META_PROPERTIES);
     let bytes = disk.read_file_if_any(&path, 1 << 16).map_err(DiskError::at("read", &path))?;
     let text = String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned();
+    if text.starts_with("version=unfinished") {
+        let what = "a restore into it has not finished. Repeat the same `ottla backup restore` to go on, or empty the \
+                    directory";
+        return Err(OpenError::Foreign { path: root.to_path_buf(), what: what.to_owned() });
+    }
     if meta_properties::is_zookeepers(&text) {
         let what = "Apache Kafka wrote it in ZooKeeper mode, so the settings of its topics, their replicas and the ACLs \
                     are in ZooKeeper and not here. Its data is untouched. If this was the only broker, run \
