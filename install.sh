@@ -18,6 +18,14 @@ fail() {
 
 has() { command -v "$1" >/dev/null 2>&1; }
 
+# wget has no option against a redirect from https to http, so its log decides whether the file counts.
+wget_without_downgrade() {
+  wget -S -T 60 -O "$work/$1" "$place/$1" >"$work/wget.log" 2>&1 || { tail -n 3 "$work/wget.log" >&2; return 1; }
+  if [ "${place%%:*}" = https ] && grep -Eiq '^ *location: *(http|ftp):' "$work/wget.log"; then
+    fail "$place/$1 redirects to a place without https; nothing was installed"
+  fi
+}
+
 # Copies a file of the release to the working folder.
 fetch() {
   case $place in
@@ -27,7 +35,7 @@ fetch() {
         curl --fail --silent --show-error --location --proto-redir "=https,${place%%:*}" \
           --connect-timeout 30 --speed-limit 1 --speed-time 60 --output "$work/$1" "$place/$1"
       elif has wget; then
-        wget -q -T 60 -O "$work/$1" "$place/$1"
+        wget_without_downgrade "$1"
       else
         fail "a URL needs curl or wget"
       fi

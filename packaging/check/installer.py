@@ -3,17 +3,23 @@
 import hashlib
 import os
 import platform
+import shutil
+import ssl
 import subprocess
 import sys
 import tarfile
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from functools import partial
-from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from http.server import (
+    BaseHTTPRequestHandler,
+    SimpleHTTPRequestHandler,
+    ThreadingHTTPServer,
+)
 from pathlib import Path
 
-from containers import WAIT_SECONDS, expect, run
+from containers import WAIT_SECONDS, Failed, expect, run
 from installed import PACKAGING
 
 REPOSITORY = PACKAGING.parent
@@ -58,6 +64,34 @@ def install_sh_checks_before_it_installs(scratch: Path) -> None:
     expect(f"still runs {older}" in install(release, first_on_path=release).stdout, True)
 
 
+def install_sh_follows_no_redirect_from_https_to_http(scratch: Path) -> None:
+    """The checksums list no archive, so the error tells whether the script has trusted them."""
+    home = scratch / "redirects"
+    home.mkdir()
+    (home / "SHA256SUMS").write_text("")
+    key, certificate = home / "key.pem", home / "certificate.pem"
+    request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=127.0.0.1 -addext subjectAltName=IP:127.0.0.1"
+    run("openssl", *request.split(), "-keyout", key, "-out", certificate)
+    (home / ".wgetrc").write_text(f"ca_certificate = {certificate}\n")
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(certificate, key)
+    for program, refusal in [("curl", "cannot get"), ("wget", "without https")]:
+        path = home / program
+        path.mkdir()
+        for name in [program, "sh", "uname", "mktemp", "rm", "grep", "tail"]:
+            if not (found := shutil.which(name)):
+                raise Failed(f"this check needs {name}")
+            (path / name).symlink_to(found)
+        variables = {"PATH": str(path), "HOME": str(home), "CURL_CA_BUNDLE": str(certificate)}
+        for target_tls, error in [(tls, "lists no archive"), (None, refusal)]:
+            with served(home, target_tls) as target, serving(redirect_to(target), tls) as url:
+                command = ["sh", REPOSITORY / "install.sh", url]
+                done = subprocess.run(
+                    command, env=variables, capture_output=True, text=True, timeout=WAIT_SECONDS, check=False
+                )
+            expect((done.returncode, error in done.stderr or done.stderr), (1, True))
+
+
 def dist_removes_only_its_own_files(scratch: Path) -> None:
     """Other projects have a SHA256SUMS too. A wrong --binary must not cost the last release."""
     for name, binary, error in [
@@ -93,11 +127,28 @@ class QuietFiles(SimpleHTTPRequestHandler):
         pass
 
 
+def redirect_to(place: str) -> type[QuietFiles]:
+    class Redirect(QuietFiles):
+        def do_GET(self) -> None:
+            self.send_response(302)
+            self.send_header("Location", place + self.path)
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+
+    return Redirect
+
+
+def served(folder: Path, tls: ssl.SSLContext | None = None) -> AbstractContextManager[str]:
+    return serving(partial(QuietFiles, directory=str(folder)), tls)
+
+
 @contextmanager
-def served(folder: Path) -> Iterator[str]:
-    with ThreadingHTTPServer(("127.0.0.1", 0), partial(QuietFiles, directory=str(folder))) as server:
+def serving(handler: Callable[..., BaseHTTPRequestHandler], tls: ssl.SSLContext | None) -> Iterator[str]:
+    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, args=[0.05]).start()
         try:
-            yield f"http://127.0.0.1:{server.server_port}"
+            yield f"{'https' if tls else 'http'}://127.0.0.1:{server.server_port}"
         finally:
             server.shutdown()
