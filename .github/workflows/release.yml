@@ -32,7 +32,7 @@ jobs:
         with: { persist-credentials: false }
       - uses: actions/download-artifact@v4
         with: { name: dist, path: dist }
-      - run: .ci/check-tag "$GITHUB_REF_NAME" >notes.md
+      - run: .ci/check-tag "$GITHUB_REF_NAME" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" >notes.md
       - run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file notes.md dist/*
 
   installed:

@@ -60,6 +60,7 @@ def main() -> int:
             build("deb", "npm", "wheel")
             cases = [installer.install_sh_checks_before_it_installs, installer.dist_removes_only_its_own_files]
             cases += [installer.install_sh_follows_no_redirect_from_https_to_http, *installed.USES, *installed.SOURCES]
+            cases += [installer.the_release_notes_link_to_the_files_of_their_tag]
             return report({case.__name__: partial(case, scratch) for case in cases}, None)
         reason = containers.obstacle(scratch) if importlib.util.find_spec("yaml") else "PyYAML is not installed"
         if reason:

@@ -107,6 +107,17 @@ def dist_removes_only_its_own_files(scratch: Path) -> None:
         expect((error in done.stderr or done.stderr, sorted(os.listdir(out))), (True, ["SHA256SUMS", name]))
 
 
+def the_release_notes_link_to_the_files_of_their_tag(scratch: Path) -> None:
+    clone, others = scratch / "clone", "[b](https://example.org/b) [c](#c)"
+    (clone / ".ci").mkdir(parents=True)
+    script = shutil.copy(REPOSITORY / ".ci/check-tag", clone / ".ci")
+    (clone / "Cargo.toml").write_text('version = "9.0.0"\n')
+    (clone / "CHANGELOG.md").write_text(f"## 9.0.0\n[a](docs/a.md#part) {others} ([d](examples))\n## 8.0.0\nold\n")
+    files = "https://example.org/ottla/blob/v9.0.0"
+    notes = run(script, "v9.0.0", "https://example.org/ottla")
+    expect(notes, f"[a]({files}/docs/a.md#part) {others} ([d]({files}/examples))\n")
+
+
 def takes_the_release(release: Path, scratch: Path) -> str:
     run("sh", release / "install.sh", release, "--to", scratch / "bin")
     printed = run(REPOSITORY / ".ci/main-job", scratch / "bin/ottla").strip()
