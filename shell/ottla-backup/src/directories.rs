@@ -139,6 +139,7 @@ impl<E: Env> DirectoryRestore<'_, E> {
             self.stand.ends.len() == point.topics.len() && self.stand != RestoreStand::default();
         let (mut unfinished, mut locks) = (Vec::new(), Vec::new());
         for (node, path) in &self.nodes.directories {
+            config_of(path)?;
             let is_own =
                 |found: MetaProperties| found.cluster_id == cluster_id && found.node_id == *node;
             if is_written && read_identity(disk, path).is_ok_and(|found| found.is_some_and(is_own))
@@ -315,10 +316,7 @@ fn write_metadata<E: Env>(
     layout: &RestoredLayout<'_>,
 ) -> BackupResult {
     let refused = |text: String| BackupError::Refused(format!("{}: {text}", path.display()));
-    let config =
-        BrokerConfig::build(Layers::new([Setting::flag("log.dirs", path.to_string_lossy())]));
-    let config = config.map_err(|_| refused("no node can use this name".to_owned()))?;
-    write_rebuilt_snapshot(env, &config, METADATA_START, &layout.records())
+    write_rebuilt_snapshot(env, &config_of(path)?, METADATA_START, &layout.records())
         .map_err(failed(path))?;
     // The empty segment says where the metadata log begins.
     let segment =
@@ -330,6 +328,18 @@ fn write_metadata<E: Env>(
     let identity =
         MetaProperties { cluster_id: layout.cluster_id.to_string(), node_id, directory_id };
     write_identity(env, path, &identity).map_err(|error| refused(error.to_string()))
+}
+
+/// The settings of a node on this directory. A node reads the name as a list, which must not lead to another directory.
+fn config_of(path: &Path) -> BackupResult<BrokerConfig> {
+    let layers = Layers::new([Setting::flag("log.dirs", path.to_string_lossy())]);
+    match BrokerConfig::build(layers) {
+        Ok(config) if Path::new(&config.data_dir) == path => Ok(config),
+        _ => Err(BackupError::Refused(format!(
+            "no node can use the name {path:?}: give each node one --data, without a comma or a space at an end. Nothing \
+             was changed"
+        ))),
+    }
 }
 
 fn read_stand<D: Disk>(disk: &D, first: &Path, is_begun: bool) -> BackupResult<RestoreStand> {

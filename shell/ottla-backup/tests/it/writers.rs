@@ -4,10 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_backup::{BackupError, BackupProgress, BackupSchedule, PointChoice, verify};
+use ottla_backup::{
+    BackupError, BackupProgress, BackupSchedule, PointChoice, RestoreNodes, restore_directories,
+    verify,
+};
 use ottla_client::{OffsetSpec, TopicPartition, TransactionOptions, TransactionWriter};
-use ottla_env::Env;
 use ottla_env::sim::StoreTrouble;
+use ottla_env::{Disk, Env};
 use ottla_log::data_dir::read_identity;
 use parking_lot::Mutex;
 
@@ -77,6 +80,26 @@ fn a_restore_goes_on_after_a_power_cut_and_never_touches_other_files() {
         for used in [site, &copy] {
             let refusal = used.restore_node(0, PointChoice::Newest, &rest).await.unwrap_err();
             assert!(refusal.to_string().contains("neither empty"), "{refusal}");
+        }
+    });
+}
+
+#[test]
+fn a_restore_refuses_a_name_that_a_node_reads_as_another_directory() {
+    run(2, 1, async |site| {
+        site.create("t", 1, &[]).await;
+        site.back_up().await;
+        let machine = site.sim.node("r0");
+        let (vault, progress) = (site.vault_on(&machine), BackupProgress::default());
+        for name in ["/a,b", "/a "] {
+            let directories = vec![(1, name.into())];
+            let nodes = RestoreNodes { brokers: [1].into(), directories, step_bytes: 10_000 };
+            let restoring = restore_directories(&vault, PointChoice::Newest, &nodes, &progress);
+            let refusal = restoring.await.unwrap_err();
+            assert!(refusal.to_string().contains("no node can use the name"), "{refusal}");
+            for path in ["/a", name] {
+                assert!(!machine.disk().try_exists(Path::new(path)).unwrap(), "{path}");
+            }
         }
     });
 }
