@@ -26,12 +26,12 @@ pub fn open(env: &OsEnv, url: &str, variables: &StoreVariables) -> Result<Arc<dy
     };
     let Some((scheme, rest)) = url.split_once("://") else {
         // A backup that was meant for a bucket must not land in a folder called `s3:`.
-        let is_mistyped =
-            |scheme| scheme == "file" || CLOUDS.iter().any(|one| one.scheme == scheme);
-        return match url.split_once(':') {
-            Some((scheme, _)) if is_mistyped(scheme) => Err(format!("write {scheme}://; {FORMS}")),
-            _ => folder(url),
-        };
+        let head = url.split_once(':').or(url.split_once("//")).map(|(head, _)| head);
+        let scheme = head.unwrap_or_default().to_ascii_lowercase();
+        if scheme == "file" || CLOUDS.iter().any(|one| one.scheme == scheme.as_str()) {
+            return Err(format!("write {scheme}://; {FORMS}"));
+        }
+        return folder(url);
     };
     match CLOUDS.iter().find(|cloud| cloud.scheme == scheme) {
         Some(cloud) => bucket(cloud, rest, variables),

@@ -84,6 +84,8 @@ fn a_wrong_url_is_refused_without_its_secret() {
             ("az://bucket/a?sig=hunter2", "no query"),
             ("https://id:hunter2@localhost/a", "AWS_ENDPOINT_URL"),
             ("s3:/bucket", "write s3://"),
+            ("S3:/bucket", "write s3://"),
+            ("s3//bucket/a", "write s3://"),
             ("s3://", "no bucket"),
             ("file://relative", "absolute"),
             ("", "no folder"),
