@@ -14,6 +14,7 @@ use crate::review;
 use crate::share_settings;
 use crate::snapshot::{BrokerConfig, LISTENERS_ARE_FIXED};
 use crate::streams_limits;
+use crate::tier_settings;
 use crate::value;
 
 /// Operations of IncrementalAlterConfigs.
@@ -152,17 +153,18 @@ pub fn check_topic(config: &BrokerConfig, settings: &Overrides) -> Result<(), Al
              max.compaction.lag.ms ({most})"
         )));
     }
-    if settings
-        .get("remote.storage.enable")
-        .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
-    {
-        return Err(AlterRefusal::InvalidConfig(
-            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured \
-             with remote log storage."
-                .into(),
-        ));
-    }
-    Ok(())
+    tier_settings::fault(config, &effective)
+        .map_or(Ok(()), |message| Err(AlterRefusal::InvalidConfig(message)))
+}
+
+/// Checks that a change of a topic's settings leaves no records behind in the tier (KIP-950).
+pub fn check_topic_change(
+    config: &BrokerConfig,
+    current: &Overrides,
+    next: &Overrides,
+) -> Result<(), AlterRefusal> {
+    tier_settings::fault_of_change(&config.topic_config(current), &config.topic_config(next))
+        .map_or(Ok(()), |message| Err(AlterRefusal::InvalidConfig(message.into())))
 }
 
 /// Checks a group's own settings.

@@ -57,6 +57,7 @@ mod group_limits;
 mod share_settings;
 mod snapshot;
 
+mod tier_settings;
 pub mod alter;
 pub mod explain;
 pub mod implied;

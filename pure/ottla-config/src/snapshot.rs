@@ -23,6 +23,7 @@ use crate::keys::node::NodeConfig;
 use crate::keys::ottla::OttlaConfig;
 use crate::keys::quorum::QuorumConfig;
 use crate::keys::quota::QuotaConfig;
+use crate::keys::remote::RemoteConfig;
 use crate::keys::replication::ReplicationConfig;
 use crate::keys::sasl::SaslConfig;
 use crate::keys::security::SecurityConfig;
@@ -65,6 +66,7 @@ pub struct BrokerConfig {
     pub replication: ReplicationConfig,
     pub security: SecurityConfig,
     pub quota: QuotaConfig,
+    pub remote: RemoteConfig,
     pub sasl: SaslConfig,
     pub ottla: OttlaConfig,
     /// Settings of a topic that has none of its own.
@@ -366,6 +368,7 @@ fn read_groups(layers: Layers) -> Result<BrokerConfig, Vec<ConfigError>> {
                 replication: ReplicationConfig::read(&mut reader)?,
                 security: SecurityConfig::read(&mut reader)?,
                 quota: QuotaConfig::read(&mut reader)?,
+                remote: RemoteConfig::read(&mut reader)?,
                 sasl: SaslConfig::read(&mut reader)?,
                 ottla: OttlaConfig::read(&mut reader)?,
                 topic_defaults: TopicConfig::read(&mut topic_reader)?,

@@ -20,7 +20,8 @@ pub use encode::{Builder, encode_name};
 /// Name of the file in the data directory.
 pub const FILE_NAME: &str = "ottla.checkpoint";
 const MAGIC: u32 = 0x4f43_4b50;
-const VERSION: u16 = 2;
+/// Only a directory with a tiered log gets this version, so that earlier releases refuse no other.
+const VERSION_WITH_TIER: u16 = 3;
 /// The first version that knows about the log cleaner.
 const VERSION_WITH_CLEANER: u16 = 2;
 const HEADER_BYTES: usize = 80;
@@ -170,6 +171,15 @@ pub struct PartitionRecord {
     pub aborted: Vec<AbortedTransaction>,
     /// The offset at which the last round of cleaning has ended. 0 before the first.
     pub cleaned_end: i64,
+    /// The records from here to `log_start` are in the tier. `None` for a log that has never been tiered, or has forgotten it.
+    pub tier_start: Option<i64>,
+}
+
+impl PartitionRecord {
+    /// The first offset that is not deleted.
+    pub fn earliest(&self) -> i64 {
+        self.tier_start.map_or(self.log_start, |start| start.min(self.log_start))
+    }
 }
 
 /// A decoded checkpoint.

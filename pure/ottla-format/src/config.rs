@@ -37,6 +37,50 @@ pub struct Cleanup {
     pub compact: bool,
 }
 
+/// Settings of tiered storage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TierSettings {
+    /// `remote.storage.enable`.
+    pub is_on: bool,
+    /// `remote.log.copy.disable`.
+    pub is_read_only: bool,
+    /// `remote.log.delete.on.disable`.
+    pub deletes_when_off: bool,
+    /// -1 means no limit.
+    pub local_retention_ms: i64,
+    /// -1 means no limit.
+    pub local_retention_bytes: i64,
+    /// A closed segment waits for its upload until it has this age, or so many bytes behind it. -1 leaves it to local retention.
+    pub copy_lag_ms: i64,
+    pub copy_lag_bytes: i64,
+}
+
+impl TierSettings {
+    /// Whether records move to the tier.
+    pub fn uploads(&self) -> bool {
+        self.is_on && !self.is_read_only
+    }
+
+    /// Whether the records in the tier are to be deleted. A topic that is merely off keeps them.
+    pub fn is_given_up(&self) -> bool {
+        !self.is_on && self.deletes_when_off
+    }
+}
+
+impl Default for TierSettings {
+    fn default() -> TierSettings {
+        TierSettings {
+            is_on: false,
+            is_read_only: false,
+            deletes_when_off: false,
+            local_retention_ms: -1,
+            local_retention_bytes: -1,
+            copy_lag_ms: 0,
+            copy_lag_bytes: -1,
+        }
+    }
+}
+
 /// Settings of one log. The names are Kafka's, with `_` instead of `.`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LogConfig {
@@ -69,6 +113,7 @@ pub struct LogConfig {
     pub preallocate: bool,
     /// A producer id expires after this time without a write. It is a setting of the broker, not of the topic.
     pub producer_id_expiration_ms: i64,
+    pub tier: TierSettings,
 }
 
 impl Default for LogConfig {
@@ -98,6 +143,7 @@ impl Default for LogConfig {
             min_cleanable_dirty_ratio: 0.5,
             preallocate: false,
             producer_id_expiration_ms: DAY_MS,
+            tier: TierSettings::default(),
         }
     }
 }

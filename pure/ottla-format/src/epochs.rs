@@ -2,6 +2,7 @@
 //!
 //! Epochs and first offsets strictly increase. The answer for an unknown epoch is [`UNDEFINED`].
 
+use bytes::{Buf, BufMut, Bytes};
 use smallvec::SmallVec;
 
 /// An epoch's first offset.
@@ -106,6 +107,35 @@ impl EpochCache {
         }
         self.entries.drain(..before - 1);
         self.entries[0].start_offset = start_offset;
+    }
+
+    /// Takes the epochs below `offset` from another record of the same history.
+    pub fn continue_from(&mut self, earlier: &EpochCache, offset: i64) {
+        let mut later = std::mem::replace(self, earlier.clone());
+        later.truncate_from_start(offset);
+        self.truncate_from_end(offset);
+        for entry in later.entries {
+            self.assign(entry.epoch, entry.start_offset);
+        }
+    }
+
+    /// Appends the number of entries, and each epoch with its first offset.
+    pub fn encode(&self, into: &mut Vec<u8>) {
+        into.put_u32(self.entries.len() as u32);
+        for entry in &self.entries {
+            into.put_i32(entry.epoch);
+            into.put_i64(entry.start_offset);
+        }
+    }
+
+    /// Takes [`EpochCache::encode`] from the front of `bytes`. `None` if it is cut short or out of order.
+    pub fn decode(bytes: &mut Bytes) -> Option<EpochCache> {
+        let mut entries = Vec::new();
+        for _ in 0..bytes.try_get_u32().ok()? {
+            let (epoch, start_offset) = (bytes.try_get_i32().ok()?, bytes.try_get_i64().ok()?);
+            entries.push(EpochEntry { epoch, start_offset });
+        }
+        EpochCache::from_entries(entries)
     }
 
     /// Removes all epochs, because the log has no records left.

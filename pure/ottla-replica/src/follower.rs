@@ -49,6 +49,8 @@ pub enum LeaderResponse {
     Diverging { leaders: EpochEnd, own: EpochEnd },
     /// The fetch offset is outside the leader's log.
     OutOfRange,
+    /// The leader has the records at the fetch offset only in the tier.
+    Tiered,
     /// The node returned another error, for example because it does not lead the partition.
     Refused,
 }
@@ -92,6 +94,8 @@ pub enum FollowerAction {
     RaiseLogStart(i64),
     /// Ask the leader for the start and end of its log.
     AskBounds,
+    /// Delete all records, and continue at the end of the tier.
+    BeginAtTierEnd,
 }
 
 /// State of a follower.
@@ -237,6 +241,10 @@ impl Follower {
             LeaderResponse::OutOfRange => {
                 self.phase = FollowerPhase::WaitingForBounds;
                 out.push(FollowerAction::AskBounds);
+            }
+            LeaderResponse::Tiered => {
+                self.phase = FollowerPhase::Busy;
+                out.push(FollowerAction::BeginAtTierEnd);
             }
             LeaderResponse::Refused => self.back_off(now_ms),
         }

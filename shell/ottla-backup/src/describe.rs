@@ -62,6 +62,9 @@ fn without_topics(
     let mut listed = BTreeSet::new();
     records.retain(|record| match record {
         MetadataRecord::Topic(topic) => !listed.insert((topic.name.clone(), topic.topic_id)),
+        MetadataRecord::Config(one) if one.resource_type == ResourceType::Topic.code() => {
+            !is_tiers(&one.name)
+        }
         _ => true,
     });
     let seen: BTreeSet<_> =
@@ -72,6 +75,11 @@ fn without_topics(
         ))),
         None => Ok(records),
     }
+}
+
+/// The backup has the records of the tier, and a restore makes them local.
+fn is_tiers(topic_key: &str) -> bool {
+    topic_key.starts_with("remote.") || topic_key.starts_with("local.retention.")
 }
 
 async fn described<E: Env>(
@@ -102,9 +110,6 @@ async fn described<E: Env>(
     };
     let mut records = Vec::new();
     for topic in of_topics(client, layout, None).await? {
-        // The backup has the records of Kafka's tier, and a restore makes them local.
-        let is_tiers =
-            |name: &str| name.starts_with("remote.") || name.starts_with("local.retention.");
         let own = topic
             .configs
             .into_iter()

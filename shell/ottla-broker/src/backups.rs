@@ -127,7 +127,7 @@ impl Drop for PassedCommit<'_> {
     }
 }
 
-fn rough(age: Duration) -> String {
+pub(crate) fn rough(age: Duration) -> String {
     match age.as_secs() {
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ ..7_200 => format!("{} min", seconds / 60),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers, ReplicaSelector};
+use ottla_env::store::Store;
 use ottla_env::{Disk, Env};
 use ottla_protocol::findings::NodeFinding;
 use ottla_validation::SchemaJudge;
@@ -17,6 +18,7 @@ use crate::drivers::audit;
 use crate::drivers::cleaner;
 use crate::drivers::disk::{watch_calls, watch_directories};
 use crate::drivers::repair;
+use crate::drivers::tier::TierDriver;
 use crate::founding::{self, Beginning};
 use crate::home::find_metadata;
 use crate::identity::ConfigCell;
@@ -32,6 +34,7 @@ use crate::phase::{NodePhase, PhaseSender};
 use crate::resource_limits::ResourceLimits;
 use crate::security::keyring::Keyring;
 use crate::security::users;
+use crate::tier::NodeTier;
 
 mod start_error;
 mod wiring;
@@ -199,6 +202,20 @@ impl<E: Env> Broker<E> {
     pub fn attach_schemas(&mut self, schemas: Arc<dyn SchemaJudge>) {
         if self.node.schemas.set(Arc::downgrade(&schemas)).is_ok() {
             self.schemas = Some(schemas);
+        }
+    }
+
+    /// Gives this node the store of `ottla.tier.url`. Until then, readers of the tier are asked to retry. Only the first
+    /// call has an effect.
+    pub fn attach_tier(&mut self, store: Arc<dyn Store>) {
+        let (node, config) = (&self.node, self.node.config.get());
+        // A quarter of the budget.
+        let memory_bytes = resource_limits(&node.env, &config).requests;
+        let own = (&node.identity, node.config.clone());
+        let tier = NodeTier::new(node.env.clone(), store, own, memory_bytes);
+        if config.is_broker() && node.partitions.node_wide().tier.set(Arc::clone(&tier)).is_ok() {
+            let driver = || TierDriver::new(tier, Arc::clone(&node.partitions));
+            self.tasks.drivers.push(node.tier.get_or_init(driver).start());
         }
     }
 

@@ -28,6 +28,8 @@ mod home;
 
 mod founding;
 
+mod tier;
+
 mod partition;
 
 mod drivers;

@@ -8,5 +8,6 @@ pub(crate) use ottla_log::{
     DataDir, DataDirOptions, DataDirs, FileRange, FileRun, FlushMode, Headway, LogConfig, LogDoubt,
     LogError, LogGap, Loss, Mark, MovedOffset, Offsets, OpenError, PartitionLog, ProgressListener,
     ReadError, ReadOptions, ReadOutcome, ReadView, RemovalReason, RepairError, RunStage,
-    ScrubPlace, SegmentPatch, Sendable, Slices, TimestampedOffset, TopicIdPartition, WorkPiece,
+    ScrubPlace, SegmentPatch, Sendable, Slices, TierFront, TimestampedOffset, TopicIdPartition,
+    WorkPiece,
 };

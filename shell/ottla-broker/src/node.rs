@@ -19,6 +19,7 @@ use crate::drivers::moves::MoveDriver;
 use crate::drivers::producer_ids::ProducerIds;
 use crate::drivers::queues::QueueDriver;
 use crate::drivers::replica::ReplicaDriver;
+use crate::drivers::tier::TierDriver;
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::DataDirs;
 use crate::loggers::Loggers;
@@ -47,6 +48,8 @@ pub(crate) struct Node<E: Env> {
     /// Weak, because the registry is a client of this node. Until it is set, topics with validation take no records.
     pub(crate) schemas: OnceLock<Weak<dyn SchemaJudge>>,
     pub(crate) backups: NodeBackups,
+    /// Empty on a node without a store.
+    pub(crate) tier: OnceLock<Arc<TierDriver<E>>>,
     pub(crate) telemetry: ClientTelemetry,
     pub(crate) record_times: tokio::sync::Mutex<RecordTimes>,
     /// Rejected batches of idempotent producers. Later batches must wait until these have been retried.

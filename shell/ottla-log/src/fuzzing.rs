@@ -220,6 +220,7 @@ pub fn checkpoint_seeds() -> Vec<Vec<u8>> {
             producers: crate::producers::Producers::new(),
             aborted: Vec::new(),
             cleaned_end: 4,
+            tier_start: Some(0),
         });
     }
     vec![Builder::new().finish(&empty), one.finish(&empty)]

@@ -44,11 +44,15 @@ pub enum RemovalReason {
     AsideRedundant,
     /// `ottla storage aside drop`, or the operator has accepted the loss of damaged records.
     Operator,
+    /// The node has seen objects with these records in the tier.
+    Tiered,
+    /// `remote.log.delete.on.disable`.
+    TierDisabled,
 }
 
 impl RemovalReason {
     /// All reasons, in the order of their declaration.
-    pub const ALL: [RemovalReason; 17] = [
+    pub const ALL: [RemovalReason; 19] = [
         Self::TopicDeleted,
         Self::ReplicaRemoved,
         Self::RetentionTime,
@@ -66,6 +70,8 @@ impl RemovalReason {
         Self::AsideForSpace,
         Self::AsideRedundant,
         Self::Operator,
+        Self::Tiered,
+        Self::TierDisabled,
     ];
 
     /// The name in log lines and metrics.
@@ -88,6 +94,8 @@ impl RemovalReason {
             Self::AsideForSpace => "aside_for_space",
             Self::AsideRedundant => "aside_redundant",
             Self::Operator => "operator",
+            Self::Tiered => "tiered",
+            Self::TierDisabled => "tier_disabled",
         }
     }
 }
@@ -109,15 +117,15 @@ impl Ledger {
         why: RemovalReason,
         now_ms: i64,
     ) {
-        use RemovalReason::{AsideExpired, AsideForSpace, Compacted, Empty, Snapshot};
+        use RemovalReason::{AsideExpired, AsideForSpace, Compacted, Empty, Snapshot, Tiered};
         self.counts[why as usize].fetch_add(1, Ordering::Relaxed);
         let (reason, from, to) = (why.name(), offsets.start, offsets.end);
         match why {
             AsideExpired | AsideForSpace => {
                 tracing::warn!(%log, reason, from, to, "removed a log that was set aside");
             }
-            // The cleaner and the writer of snapshots have lines of their own.
-            _ if matches!(why, Compacted | Snapshot | Empty)
+            // The cleaner and the writer of snapshots have lines of their own. Tiered records are not gone.
+            _ if matches!(why, Compacted | Snapshot | Empty | Tiered)
                 || from >= to
                 || !self.may_log(now_ms) =>
             {

@@ -70,7 +70,7 @@ pub use pacer::WorkPiece;
 pub use partition::{
     CleaningHold, CleaningNeed, ColdRead, ColdRecords, FileRun, FormerRole, LogDoubt, MovedOffset,
     PURGED_AND_DAMAGED, PartitionLog, ProgressListener, ReadOutcome, ReadView, SegmentPatch,
-    SegmentScrub, Sendable, has_records_below,
+    SegmentScrub, Sendable, TierFront, has_records_below,
 };
 pub use rewrite::SegmentRewrite;
 pub use validate::BatchOrigin;

@@ -188,10 +188,13 @@ impl DataDirOptions {
     }
 }
 
-/// Offsets of a log: `log_start <= last_stable <= high_watermark <= log_end`. If DeleteRecords moves the log start past
+/// Offsets of a log: `earliest <= log_start <= last_stable <= high_watermark <= log_end`. If DeleteRecords moves the log start past
 /// an open transaction, the last stable offset is the log start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Offsets {
+    /// The start that clients and followers see. The records from here to `log_start` are only in the tier.
+    pub earliest: i64,
+    /// The start of the records on this node.
     pub log_start: i64,
     /// `read_committed` consumers read up to here.
     pub last_stable: i64,
@@ -201,6 +204,13 @@ pub struct Offsets {
     pub durable_end: i64,
     /// The offset of the next record.
     pub log_end: i64,
+}
+
+impl Offsets {
+    /// Whether readers need the tier for the first records.
+    pub fn has_tiered(&self) -> bool {
+        self.earliest < self.log_start
+    }
 }
 
 /// Options of an append.

@@ -28,6 +28,7 @@ mod scan;
 mod scrub;
 mod state;
 mod store;
+mod tier;
 mod truncate;
 mod view;
 mod warm;
@@ -51,6 +52,7 @@ use crate::unsynced::Unsynced;
 use crate::volume::Volume;
 use crate::wal::{Staged, StoreAnswer};
 use state::LogState;
+pub use state::TierFront;
 pub(crate) use state::{Replacement, ReplacementStage};
 
 pub use cleaning::CleaningNeed;

@@ -5,6 +5,7 @@
 
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use ottla_broker::callers::{CallerGateway, CallerLogin, CallerRefusal, Credentials, HttpCaller};
 use ottla_broker::storage::{self, SavedMetadata};
@@ -27,6 +28,12 @@ pub fn start(env: OsEnv, layers: Layers) -> StartingOsNode {
 #[inline(never)]
 pub fn start_as(claim: Claim, env: OsEnv, layers: Layers) -> StartingOsNode {
     Box::pin(Broker::start_as(claim, env, layers))
+}
+
+/// Gives a node the store of its tier: see [`Broker::attach_tier`].
+#[inline(never)]
+pub fn attach_tier(broker: &mut Broker<OsEnv>, store: Arc<dyn ottla_env::store::Store>) {
+    broker.attach_tier(store);
 }
 
 /// Stops a node: see [`Broker::shutdown`].

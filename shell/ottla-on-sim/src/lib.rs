@@ -4,6 +4,7 @@
 //! The functions here are not generic and box their futures: their callers only link (ADR 31).
 
 use std::pin::Pin;
+use std::sync::Arc;
 
 use ottla_broker::{Broker, Claim, StartError};
 use ottla_config::Layers;
@@ -21,6 +22,12 @@ pub fn start(env: SimEnv, layers: Layers) -> StartingSimNode {
 #[inline(never)]
 pub fn start_as(claim: Claim, env: SimEnv, layers: Layers) -> StartingSimNode {
     Box::pin(Broker::start_as(claim, env, layers))
+}
+
+/// Gives a node the store of its tier: see [`Broker::attach_tier`].
+#[inline(never)]
+pub fn attach_tier(broker: &mut Broker<SimEnv>, store: Arc<dyn ottla_env::store::Store>) {
+    broker.attach_tier(store);
 }
 
 /// Stops a node: see [`Broker::shutdown`].

@@ -164,8 +164,13 @@ async fn serve(
     ready: mpsc::SyncSender<String>,
     released: oneshot::Receiver<()>,
 ) -> Result<(), String> {
+    let no_folder = "ottla.tier.url of a test broker must be an absolute path";
+    let url = layers.set_value("ottla.tier.url");
+    let tier =
+        url.map(|url| ottla_env::os::FolderStore::at(&env, url).ok_or(no_folder)).transpose()?;
     let mut broker =
         ottla_on_os::start(env.clone(), layers).await.map_err(|error| error.to_string())?;
+    tier.into_iter().for_each(|store| ottla_on_os::attach_tier(&mut broker, store));
     attach_schemas(&mut broker);
     let serving = async {
         let address =

@@ -155,6 +155,7 @@ fn check(loaded: &Loaded) -> Exit {
         let config = BrokerConfig::build(loaded.layers.clone()).map_err(texts)?;
         ottla_broker::check_security(&env, &config).map_err(texts)?;
         crate::features::check(&config).map_err(|fault| vec![fault])?;
+        crate::features::tier_store(&env, &config).map_err(|fault| vec![fault])?;
         crate::node_backup::NodeBackup::read(&env, &config).map_err(|fault| vec![fault])?;
         crate::node_mirror::NodeMirror::read(&env, &config).map(drop).map_err(|fault| vec![fault])
     });

@@ -6,6 +6,7 @@ use clap::error::ErrorKind;
 use ottla_broker::Broker;
 use ottla_config::BrokerConfig;
 use ottla_env::os::OsEnv;
+use ottla_env::store::Store;
 use ottla_http::{Extensions, RouteTable, monitoring};
 use ottla_tools::exit::Exit;
 use ottla_tools::output;
@@ -64,6 +65,22 @@ pub(crate) fn check(config: &BrokerConfig) -> Result<(), String> {
     } else {
         Ok(())
     }
+}
+
+/// Opens the store of `ottla.tier.url`. It sends no request: a store that fails must not keep a node from starting.
+pub(crate) fn tier_store(
+    env: &OsEnv,
+    config: &BrokerConfig,
+) -> Result<Option<Arc<dyn Store>>, String> {
+    let Some(url) = config.ottla.tier_url.as_ref().filter(|_| config.is_broker()) else {
+        return Ok(None);
+    };
+    #[cfg(feature = "backup")]
+    let store = ottla_store::open(env, url, &ottla_store::StoreVariables::of_process());
+    #[cfg(not(feature = "backup"))]
+    let store = ottla_env::os::FolderStore::at(env, url)
+        .ok_or_else(|| needs("a store other than an absolute path", "backup"));
+    store.map(Some).map_err(|fault| format!("ottla.tier.url: {fault}"))
 }
 
 pub(crate) fn needs(thing: &str, feature: &str) -> String {

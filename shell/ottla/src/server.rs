@@ -3,12 +3,14 @@
 
 use std::convert::Infallible;
 use std::process::exit;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker::{Broker, Claim, LifecycleError, StartError};
 use ottla_config::{BrokerConfig, Remark, SettingOrigin, remarks};
 use ottla_env::Env;
 use ottla_env::os::{self, OsEnv, ShutdownSignals};
+use ottla_env::store::Store;
 use ottla_http::HttpServer;
 use ottla_tools::exit::Exit;
 use ottla_tools::output::announce;
@@ -153,7 +155,7 @@ async fn serve(
     if let Err(error) = watched {
         return Served::Ended(refuse(&[format!("cannot start a thread: {error}")]));
     }
-    let (http, mirror, backup) = match prepare(&env, &config).await {
+    let (http, mirror, backup, tier) = match prepare(&env, &config).await {
         Ok(prepared) => prepared,
         Err(error) => return Served::Ended(refuse(&[error])),
     };
@@ -172,6 +174,7 @@ async fn serve(
         Ok(broker) => broker,
         Err(error) => return not_started(&error, &config, joining),
     };
+    tier.into_iter().for_each(|store| ottla_on_os::attach_tier(&mut broker, store));
     let parts = features::attach_schemas(&mut broker);
     logging::attach(&broker);
     let mut mirror = mirror.start(&broker);
@@ -223,9 +226,10 @@ fn warn_of_settings(broker: &Broker<OsEnv>, config: &BrokerConfig, loaded: &Load
 async fn prepare(
     env: &OsEnv,
     config: &BrokerConfig,
-) -> Result<(Option<HttpServer>, NodeMirror, Option<NodeBackup>), String> {
+) -> Result<(Option<HttpServer>, NodeMirror, Option<NodeBackup>, Option<Arc<dyn Store>>), String> {
     features::check(config)?;
     let backup = NodeBackup::read(env, config)?;
+    let tier = features::tier_store(env, config)?;
     let mirror = NodeMirror::read(env, config)?;
     let http = match HttpServer::start(env, config, features::routes(config)).await {
         // Containers on the host's network share its ports.
@@ -235,7 +239,7 @@ async fn prepare(
         }
         http => http?,
     };
-    Ok((http, mirror, backup))
+    Ok((http, mirror, backup, tier))
 }
 
 /// A joining node whose id or port was taken forgets them. Any other node logs why it does not start.

@@ -19,6 +19,7 @@ const FLOORS: &[(&str, &str, u8)] = &[
     ("pure", "ottla-balance", 2),
     ("pure", "ottla-format", 2),
     ("pure", "ottla-repair", 3),
+    ("pure", "ottla-tier", 3),
     ("pure", "ottla-raft", 2),
     ("pure", "ottla-metadata", 2),
     ("pure", "ottla-replica", 3),

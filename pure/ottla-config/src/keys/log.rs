@@ -1,9 +1,7 @@
 //! Keys of the log: directories, segments, retention and compaction.
 
 use crate::check::{Check, at_least};
-use crate::keys::reason::{
-    CHECKPOINT, DIR_FAILURE, DUE_TIMES, NO_TIERS, ONE_MOVER, OWN_BUFFERS, RECOVERY,
-};
+use crate::keys::reason::{CHECKPOINT, DIR_FAILURE, DUE_TIMES, ONE_MOVER, OWN_BUFFERS, RECOVERY};
 use crate::keys::synonym::{FLUSH_INTERVAL, RETENTION, ROLL, ROLL_JITTER};
 
 keys! {
@@ -47,6 +45,14 @@ keys! {
             "log.cleaner.io.max.bytes.per.second", ClusterWide, Medium;
     }
     shared {
+        /// Size of a partition's local log once its segments are in remote storage.
+        Long "log.local.retention.bytes" = "-2", at_least(-2), ClusterWide, Medium;
+        /// Age of a partition's local segments once they are in remote storage.
+        Long "log.local.retention.ms" = "-2", at_least(-2), ClusterWide, Medium;
+        /// Distance from the log end, in bytes, at which a segment is copied to remote storage.
+        Long "log.remote.copy.lag.bytes" = "-1", at_least(-1), ClusterWide, Medium;
+        /// Age a segment must reach before it is copied to remote storage.
+        Long "log.remote.copy.lag.ms" = "0", at_least(-1), ClusterWide, Medium;
         /// How long records are kept.
         Long "log.retention.ms" = null, Check::Any, ClusterWide, High, from RETENTION;
         /// How long records are kept, used if log.retention.ms is not set.
@@ -122,14 +128,6 @@ keys! {
             ReadOnly, Low internal => DUE_TIMES;
         /// How long a broker with a failed directory waits until the controller knows about it.
         Long "log.dir.failure.timeout.ms" = "30000", at_least(1), ReadOnly, Low => DIR_FAILURE;
-        /// Size of a partition's local log once its segments are in remote storage.
-        Long "log.local.retention.bytes" = "-2", at_least(-2), ClusterWide, Medium => NO_TIERS;
-        /// Age of a partition's local segments once they are in remote storage.
-        Long "log.local.retention.ms" = "-2", at_least(-2), ClusterWide, Medium => NO_TIERS;
-        /// Distance from the log end, in bytes, at which a segment is copied to remote storage.
-        Long "log.remote.copy.lag.bytes" = "-1", at_least(-1), ClusterWide, Medium => NO_TIERS;
-        /// Age a segment must reach before it is copied to remote storage.
-        Long "log.remote.copy.lag.ms" = "0", at_least(-1), ClusterWide, Medium => NO_TIERS;
         /// Threads that load logs at start and flush them at stop.
         Int "num.recovery.threads.per.data.dir" = "2", at_least(1), ClusterWide, High => RECOVERY;
         /// Threads that move replicas between directories.

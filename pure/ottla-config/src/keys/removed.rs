@@ -18,8 +18,8 @@ const PREFIXES: &[(&str, &str)] = &[
     ("confluent.", RUNTIME),
     ("cruise.control.", RUNTIME),
     ("password.encoder.", GONE),
-    ("rlmm.config.", "this version does not support tiered storage"),
-    ("rsm.config.", "this version does not support tiered storage"),
+    ("rlmm.config.", "Ottla's tier needs no plugin, and is turned on by ottla.tier.url"),
+    ("rsm.config.", "Ottla's tier needs no plugin, and is turned on by ottla.tier.url"),
 ];
 
 const REMOVED: &[(&str, &str)] = &[

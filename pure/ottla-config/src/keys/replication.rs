@@ -1,7 +1,7 @@
 //! Keys of replication.
 
 use crate::check::{Check, at_least};
-use crate::keys::reason::{CHECKPOINT, NO_PURGATORY, NO_TIERS, OPERATING_SYSTEM};
+use crate::keys::reason::{CHECKPOINT, NO_PURGATORY, OPERATING_SYSTEM, TIER_END};
 use crate::replication::ReplicaSelector;
 
 keys! {
@@ -70,7 +70,7 @@ keys! {
             ReadOnly, High => OPERATING_SYSTEM;
         /// Whether a new follower starts at the last offset in remote storage.
         Boolean "follower.fetch.last.tiered.offset.enable" = "false", Check::Any,
-            ClusterWide, Medium => NO_TIERS;
+            ClusterWide, Medium => TIER_END;
         /// Purge interval of waiting fetches.
         Int "fetch.purgatory.purge.interval.requests" = "1000", Check::Any,
             ReadOnly, Medium => NO_PURGATORY;

@@ -2,7 +2,6 @@
 
 use crate::check::{Check, at_least, between};
 use crate::definition::Synonym;
-use crate::keys::reason::NO_TIERS;
 use crate::replication::ThrottledReplicas;
 use crate::value::{CleanupPolicy, CompressionType, TimestampType};
 
@@ -144,28 +143,28 @@ keys! {
         /// Whether share groups may use this topic for records that they have given up.
         takes_dead_letters: bool = "false", Check::Any,
             "errors.deadletterqueue.group.enable", ClusterWide, Medium;
+        /// Whether closed segments move to the bucket of `ottla.tier.url`. A compacted topic cannot have it.
+        is_tiered: bool = "false", Check::Any, "remote.storage.enable", ClusterWide, Medium;
+        /// Size that a tiered partition keeps on each node; -2 is retention.bytes.
+        local_retention_bytes: i64 = "-2", at_least(-2), "local.retention.bytes", ClusterWide, Medium,
+            from &[Synonym { name: "log.local.retention.bytes", factor: 1 }];
+        /// How long a tiered partition keeps records on each node; -2 is retention.ms.
+        local_retention_ms: i64 = "-2", at_least(-2), "local.retention.ms", ClusterWide, Medium,
+            from &[Synonym { name: "log.local.retention.ms", factor: 1 }];
+        /// A closed segment is uploaded once so many bytes follow it; -1 is local.retention.bytes.
+        copy_lag_bytes: i64 = "-1", at_least(-1), "remote.copy.lag.bytes", ClusterWide, Medium,
+            from &[Synonym { name: "log.remote.copy.lag.bytes", factor: 1 }];
+        /// A closed segment is uploaded once it has this age; -1 is local.retention.ms.
+        copy_lag_ms: i64 = "0", at_least(-1), "remote.copy.lag.ms", ClusterWide, Medium,
+            from &[Synonym { name: "log.remote.copy.lag.ms", factor: 1 }];
+        /// Whether uploads stop. The records in the tier stay readable until they expire.
+        is_tier_read_only: bool = "false", Check::Any, "remote.log.copy.disable", ClusterWide, Medium;
+        /// Whether the records in the tier are deleted when remote.storage.enable is turned off.
+        deletes_tier_when_off: bool = "false", Check::Any, "remote.log.delete.on.disable",
+            ClusterWide, Medium;
     }
     shared {
     }
     accepted {
-        /// Size of a partition's local log once its segments are in remote storage.
-        Long "local.retention.bytes" = "-2", at_least(-2), ClusterWide, Medium,
-            from &[Synonym { name: "log.local.retention.bytes", factor: 1 }] => NO_TIERS;
-        /// Age of a partition's local segments once they are in remote storage.
-        Long "local.retention.ms" = "-2", at_least(-2), ClusterWide, Medium,
-            from &[Synonym { name: "log.local.retention.ms", factor: 1 }] => NO_TIERS;
-        /// Distance from the log end, in bytes, at which a segment is copied to remote storage.
-        Long "remote.copy.lag.bytes" = "-1", at_least(-1), ClusterWide, Medium,
-            from &[Synonym { name: "log.remote.copy.lag.bytes", factor: 1 }] => NO_TIERS;
-        /// Age a segment must reach before it is copied to remote storage.
-        Long "remote.copy.lag.ms" = "0", at_least(-1), ClusterWide, Medium,
-            from &[Synonym { name: "log.remote.copy.lag.ms", factor: 1 }] => NO_TIERS;
-        /// Whether copying to remote storage is stopped.
-        Boolean "remote.log.copy.disable" = "false", Check::Any, ClusterWide, Medium => NO_TIERS;
-        /// Whether remote segments are deleted when remote storage is turned off.
-        Boolean "remote.log.delete.on.disable" = "false", Check::Any,
-            ClusterWide, Medium => NO_TIERS;
-        /// Whether segments move to remote storage.
-        Boolean "remote.storage.enable" = "false", Check::Any, ClusterWide, Medium => NO_TIERS;
     }
 }

@@ -6,7 +6,7 @@ use ottla_protocol::{Str, Uuid};
 
 use super::{
     Checkpoint, CheckpointError, CheckpointHeader, CopyState, HEADER_BYTES, MAGIC, PartitionRecord,
-    SegmentRecord, VERSION, VERSION_WITH_CLEANER,
+    SegmentRecord, VERSION_WITH_CLEANER, VERSION_WITH_TIER,
 };
 use crate::epochs::EpochEntry;
 use crate::id::TopicIdPartition;
@@ -24,7 +24,7 @@ pub(super) fn checkpoint(bytes: &[u8]) -> Result<Checkpoint, CheckpointError> {
     if magic != MAGIC {
         return Err(corrupt("it is not a checkpoint: its first bytes are wrong"));
     }
-    if !(1..=VERSION).contains(&version) {
+    if !(1..=VERSION_WITH_TIER).contains(&version) {
         return Err(CheckpointError::Version(version));
     }
     let flags = head.u16()?;
@@ -109,6 +109,7 @@ fn partition(from: &mut Cursor<'_>, version: u16) -> Result<PartitionRecord, Che
             })
         })?,
         cleaned_end: 0,
+        tier_start: None,
     };
     if version >= VERSION_WITH_CLEANER {
         record.cleaned_end = from.i64()?;
@@ -118,7 +119,11 @@ fn partition(from: &mut Cursor<'_>, version: u16) -> Result<PartitionRecord, Che
             swapped.ok_or_else(unknown)?.is_swap = true;
         }
     }
+    if version >= VERSION_WITH_TIER && !from.rest.is_empty() {
+        record.tier_start = Some(from.i64()?);
+    }
     let ordered = (0..=high_watermark).contains(&log_start)
+        && record.earliest() >= 0
         && high_watermark <= log_end
         && record.segments.windows(2).all(|pair| pair[0].base_offset < pair[1].base_offset)
         && record.segments.last().is_none_or(|last| last.base_offset <= log_end);

@@ -2,13 +2,16 @@
 
 use ottla_protocol::records::crc32c;
 
-use super::{CheckpointHeader, HEADER_BYTES, MAGIC, PartitionRecord, VERSION};
+use super::{
+    CheckpointHeader, HEADER_BYTES, MAGIC, PartitionRecord, VERSION_WITH_CLEANER, VERSION_WITH_TIER,
+};
 use crate::id::TopicIdPartition;
 
 /// An unfinished checkpoint.
 pub struct Builder {
     bytes: Vec<u8>,
     partitions: u32,
+    version: u16,
 }
 
 impl Default for Builder {
@@ -19,7 +22,7 @@ impl Default for Builder {
 
 impl Builder {
     pub fn new() -> Builder {
-        Builder { bytes: vec![0; HEADER_BYTES], partitions: 0 }
+        Builder { bytes: vec![0; HEADER_BYTES], partitions: 0, version: VERSION_WITH_CLEANER }
     }
 
     /// Adds a partition.
@@ -27,6 +30,10 @@ impl Builder {
         let at = self.bytes.len();
         self.bytes.extend_from_slice(&[0; 4]);
         put_partition(&mut self.bytes, partition);
+        if let Some(tier_start) = partition.tier_start {
+            self.bytes.extend_from_slice(&tier_start.to_be_bytes());
+            self.version = VERSION_WITH_TIER;
+        }
         let length = count(self.bytes.len() - at - 4);
         self.bytes[at..at + 4].copy_from_slice(&length.to_be_bytes());
         self.partitions += 1;
@@ -37,7 +44,7 @@ impl Builder {
         let body_bytes = (self.bytes.len() - HEADER_BYTES) as u64;
         let head = &mut self.bytes[..HEADER_BYTES];
         head[0..4].copy_from_slice(&MAGIC.to_be_bytes());
-        head[4..6].copy_from_slice(&VERSION.to_be_bytes());
+        head[4..6].copy_from_slice(&self.version.to_be_bytes());
         head[6..8].copy_from_slice(&u16::from(header.clean).to_be_bytes());
         head[12..16].copy_from_slice(&self.partitions.to_be_bytes());
         head[16..24].copy_from_slice(&body_bytes.to_be_bytes());

@@ -65,6 +65,7 @@ fn record(number: u64, topic: &str, offsets: (i64, i64, i64), segments: usize) -
             last_stable_offset: 3,
         }],
         cleaned_end: offsets.0,
+        tier_start: None,
     }
 }
 
@@ -108,8 +109,8 @@ fn damage_is_found() {
 #[test]
 fn a_later_version_gets_its_own_error() {
     let mut bytes = encode(&[], false);
-    bytes[5] = 3;
-    assert_eq!(Checkpoint::decode(&bytes), Err(CheckpointError::Version(3)));
+    bytes[5] = 4;
+    assert_eq!(Checkpoint::decode(&bytes), Err(CheckpointError::Version(4)));
 }
 
 #[test]

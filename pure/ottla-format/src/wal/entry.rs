@@ -21,11 +21,12 @@ pub enum EntryKind {
     Delete = 3,
     /// Removes the records at `offset` and after it.
     Truncate = 4,
-    /// Removes the records below `offset`.
+    /// Removes the records below `offset`. If `extra` is [`TIERED`], only from this disk.
     LogStart = 5,
     /// Leader epoch `extra` begins at `offset`.
     Epoch = 6,
-    /// Removes all records. The next one gets `offset`.
+    /// Removes all records. The next one gets `offset`. If `extra` is [`TIERED`], the payload has the log's start in the tier,
+    /// and its epochs and producers up to `offset`.
     Restart = 7,
     /// Records below `offset` are committed. From here on, followers move the high watermark (`extra` 1) or this disk
     /// alone (0).
@@ -39,7 +40,12 @@ pub enum EntryKind {
     ///
     /// With number 0, it takes the place of appends to partitions that have such an entry with an open end.
     Stored = 10,
+    /// The log's records from `offset` to its local start are in the tier. The payload has their leader epochs.
+    Tier = 11,
 }
+
+/// See [`EntryKind::LogStart`] and [`EntryKind::Restart`].
+pub const TIERED: i64 = 1;
 
 /// See [`EntryKind::Stored`].
 pub const OPEN_END: i64 = i64::MAX;
@@ -57,6 +63,7 @@ impl EntryKind {
             8 => EntryKind::Commit,
             9 => EntryKind::Move,
             10 => EntryKind::Stored,
+            11 => EntryKind::Tier,
             _ => return None,
         })
     }

@@ -55,7 +55,8 @@ pub(super) fn validate(
             let invalid =
                 |message| Refusal::new(ottla_protocol::ErrorCode::InvalidTopicException, message);
             topic_name::validate(&resource.name).map_err(invalid)?;
-            validate_topic(soft, next)
+            validate_topic(soft, next)?;
+            Ok(alter::check_topic_change(&soft.config, current, next)?)
         }
         ResourceType::Group => Ok(alter::check_group(&soft.config, next)?),
         ResourceType::ClientMetrics => Ok(alter::check_client_metrics(next)?),

@@ -77,7 +77,7 @@ impl ComparedLog<'_> {
         lower_start(record, &wanted, &segments);
         // A segment that was read may begin with deleted records.
         if let Some(mut cache) = EpochCache::from_entries(record.epochs.clone()) {
-            cache.truncate_from_start(record.log_start);
+            cache.truncate_from_start(record.earliest());
             record.epochs = cache.entries().to_vec();
         }
         record.segments = segments;

@@ -241,6 +241,7 @@ impl Node {
                 follower::FollowerAction::RaiseLogStart(to) => {
                     self.log.raise_start(usize::try_from(to).unwrap());
                 }
+                follower::FollowerAction::BeginAtTierEnd => unreachable!("the model has no tier"),
                 follower::FollowerAction::AskBounds => {
                     unreachable!("the response already had the bounds")
                 }

@@ -40,6 +40,8 @@ pub(crate) struct FetchedPartition<F> {
     /// Index among the requested partitions.
     pub(crate) place: usize,
     pub(crate) error: Option<ErrorCode>,
+    /// The error does not end the wait for other partitions, or the client would ask in a loop while a store is down.
+    pub(crate) is_error_patient: bool,
     pub(crate) high_watermark: i64,
     pub(crate) last_stable_offset: i64,
     pub(crate) log_start_offset: i64,
@@ -96,6 +98,7 @@ impl<F: File> FetchedPartition<F> {
             partition: key.partition,
             place: 0,
             error: None,
+            is_error_patient: false,
             high_watermark: UNKNOWN,
             last_stable_offset: UNKNOWN,
             log_start_offset: UNKNOWN,

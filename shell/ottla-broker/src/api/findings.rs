@@ -6,6 +6,7 @@ use ottla_metadata::image::MetadataImage;
 use ottla_protocol::findings::NodeFinding;
 
 use crate::drivers::coordinators::Coordinators;
+use crate::drivers::tier::without_store;
 use crate::log::{AsideLog, AsideReason, Loss};
 use crate::node::Node;
 
@@ -16,6 +17,7 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
     let image = node.metadata.image();
     let mut findings = node.mirror_findings.get().map_or_else(Vec::new, |mirror| mirror());
     findings.extend(of_backups(node, &image));
+    findings.extend(of_tier(node));
     let mut add = |problem: &str, places: &mut dyn Iterator<Item = String>| {
         let finding = |place| NodeFinding { problem: problem.to_owned(), place };
         findings.extend(places.take(FINDINGS_MAX).map(finding));
@@ -67,6 +69,15 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
         add(problem, &mut places.into_iter());
     }
     findings
+}
+
+fn of_tier<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
+    match node.tier.get() {
+        Some(tier) => tier.findings(),
+        // The node gets its store right after its start.
+        None if node.config.get().ottla.tier_url.is_some() => Vec::new(),
+        None => without_store(&node.partitions),
+    }
 }
 
 /// All brokers know the same, so only the first one speaks.

@@ -92,6 +92,7 @@ pub(super) async fn create_parts<E: Env>(
         mirror_findings: Default::default(),
         schemas: Default::default(),
         backups: Default::default(),
+        tier: Default::default(),
         telemetry: Default::default(),
         record_times: Default::default(),
         refusals: Refusals::default(),

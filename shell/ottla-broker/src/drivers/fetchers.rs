@@ -31,6 +31,8 @@ mod doubts;
 
 mod line;
 
+mod tier_end;
+
 mod absorb;
 
 mod run;

@@ -39,6 +39,8 @@ pub(crate) mod repair;
 
 pub(crate) mod cleaner;
 
+pub(crate) mod tier;
+
 pub(crate) mod lifecycle;
 
 pub(crate) mod producer_ids;

@@ -80,6 +80,11 @@ impl<E: Env> ReplicaDriver<E> {
             let home =
                 |(topic_id, index)| Some(self.data_dirs.partition(topic_id, index)?.directory_id());
             self.proofs.lock().note(image, records, &home);
+            for record in records.iter().filter(|_| self.config.get().ottla.tier_url.is_some()) {
+                if let MetadataRecord::RemoveTopic(removed) = record {
+                    self.registry.node_wide().deleted_topics.lock().insert(removed.topic_id);
+                }
+            }
         }
     }
 

@@ -307,6 +307,18 @@ catalogue! {
         SCRUB_AGE: Gauge[dir] = "ottla_log_scrub_age_seconds";
         /// Age of the newest point of a backup. A node knows it from the backup's next report after its start.
         BACKUP_AGE: Gauge[url] = "ottla_backup_age_seconds";
+        /// Bytes of records that this node has uploaded to the tier.
+        TIER_UPLOADED: Counter[] = "ottla_tier_uploaded_bytes_total";
+        /// Bytes that this node has read from the tier.
+        TIER_DOWNLOADED: Counter[] = "ottla_tier_downloaded_bytes_total";
+        /// Calls to the tier's store.
+        TIER_REQUESTS: Counter[] = "ottla_tier_requests_total";
+        /// Calls to the tier's store that have failed or got no answer.
+        TIER_FAILURES: Counter[] = "ottla_tier_failures_total";
+        /// Age of the oldest segment that waits for its upload by this node; 0 if none does.
+        TIER_WAITING: Gauge[] = "ottla_tier_waiting_seconds";
+        /// Memory that readers of the tier use.
+        TIER_CACHE: Gauge[] = "ottla_tier_cache_bytes";
         /// Size of the data directory's file system.
         DISK_SIZE: Gauge[dir] = "ottla_disk_size_bytes";
         /// Free space of the data directory's file system.

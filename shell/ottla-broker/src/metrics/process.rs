@@ -54,6 +54,19 @@ pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     page.family(m::BACKUP_AGE, |page| {
         backups.iter().for_each(|(url, age)| page.row(&[&url.as_str()], age.as_secs()));
     });
+    if let Some(driver) = node.tier.get() {
+        let bucket = &driver.tier.bucket;
+        for (metric, count) in [
+            (m::TIER_UPLOADED, &bucket.uploaded_bytes),
+            (m::TIER_DOWNLOADED, &bucket.downloaded_bytes),
+            (m::TIER_REQUESTS, &bucket.requests),
+            (m::TIER_FAILURES, &bucket.failures),
+        ] {
+            page.single(metric, count.load(std::sync::atomic::Ordering::Relaxed));
+        }
+        page.single(m::TIER_WAITING, driver.oldest_waiting().map_or(0, |(age, _)| age.as_secs()));
+        page.single(m::TIER_CACHE, driver.tier.cache.used_bytes() as u64);
+    }
 }
 
 fn write_memory<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>, usage: &ProcessUsage) {

@@ -31,6 +31,8 @@ pub(crate) enum PartitionFetchResponse {
     /// epoch.
     Diverging(EpochEnd),
     OutOfRange,
+    /// The leader has these records only in the tier.
+    Tiered,
     /// The follower's log ends with records in an accepted gap of the leader, which begins at this offset. The leader's
     /// stand-in would not end the transactions that these records open.
     WithinGap {
@@ -76,6 +78,7 @@ pub(crate) struct AppliedFetch {
     pub(crate) cut: Option<Cut>,
     /// The follower needs the start and end offset of the leader's log.
     pub(crate) asks_for_bounds: bool,
+    pub(crate) begins_at_tier_end: bool,
 }
 
 /// A change of the log that blocks, because it reads or deletes files.
@@ -312,7 +315,7 @@ impl<E: Env> HostedPartition<E> {
                 let gap = EpochEnd { epoch: 0, end_offset: own.log_end };
                 match own.log_start < own.log_end {
                     true => LeaderResponse::Diverging { leaders: gap, own: gap },
-                    false => LeaderResponse::Overlapping { log_start: own.log_end },
+                    false => LeaderResponse::Overlapping { log_start: self.start_of_anew(own) },
                 }
             }
             PartitionFetchResponse::Records { records, log_start, .. }
@@ -341,8 +344,16 @@ impl<E: Env> HostedPartition<E> {
                 LeaderResponse::Diverging { leaders: *leaders, own: EpochEnd { epoch, end_offset } }
             }
             PartitionFetchResponse::OutOfRange => LeaderResponse::OutOfRange,
+            PartitionFetchResponse::Tiered => LeaderResponse::Tiered,
             PartitionFetchResponse::Refused => LeaderResponse::Refused,
         }
+    }
+
+    /// The offset at which a log begins anew that has a gap at its front. A restart says that all records before it are
+    /// deleted, and the tiered ones are not.
+    fn start_of_anew(&self, own: &LogBounds) -> i64 {
+        let offsets = self.log.offsets();
+        if offsets.has_tiered() { offsets.earliest.min(own.log_end) } else { own.log_end }
     }
 
     /// Whether the leader may have dropped a tombstone or a marker that belongs to a record of this log.
@@ -374,6 +385,7 @@ impl<E: Env> HostedPartition<E> {
             }
             FollowerAction::RaiseHighWatermark(offset) => self.log.advance_high_watermark(offset),
             FollowerAction::AskBounds => taken.asks_for_bounds = true,
+            FollowerAction::BeginAtTierEnd => taken.begins_at_tier_end = true,
             FollowerAction::Truncate { .. }
             | FollowerAction::Restart { .. }
             | FollowerAction::RaiseLogStart(_) => {
@@ -438,7 +450,8 @@ fn cut_of(action: FollowerAction) -> Option<Cut> {
         FollowerAction::RaiseLogStart(offset) => Some(Cut::LogStart(offset)),
         FollowerAction::Append
         | FollowerAction::RaiseHighWatermark(_)
-        | FollowerAction::AskBounds => None,
+        | FollowerAction::AskBounds
+        | FollowerAction::BeginAtTierEnd => None,
     }
 }
 
@@ -446,6 +459,7 @@ fn cut_of(action: FollowerAction) -> Option<Cut> {
 pub(crate) fn found_error(code: ErrorCode) -> PartitionFetchResponse {
     match code {
         ErrorCode::OffsetOutOfRange => PartitionFetchResponse::OutOfRange,
+        ErrorCode::OffsetMovedToTieredStorage => PartitionFetchResponse::Tiered,
         _ => PartitionFetchResponse::Refused,
     }
 }

@@ -380,7 +380,7 @@ impl<E: Env> HostedPartition<E> {
 
     /// The lowest log start offset of all live replicas. Only the leader knows it.
     pub(crate) fn low_watermark(&self, is_alive: impl Fn(i32) -> bool) -> Result<i64, ErrorCode> {
-        let own = self.log.offsets().log_start;
+        let own = self.log.offsets().earliest;
         match &*self.replica.role.lock() {
             ReplicaRole::Alone => Ok(own),
             ReplicaRole::Leader(leader) => Ok(leader.low_watermark(own, is_alive)),

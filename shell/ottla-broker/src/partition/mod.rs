@@ -13,6 +13,8 @@ mod replica;
 
 pub(crate) mod hosted;
 
+mod tiered;
+
 pub(crate) mod gap_field;
 
 pub(crate) mod follow;

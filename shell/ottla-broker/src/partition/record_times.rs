@@ -10,6 +10,7 @@ use ottla_protocol::records::{batches, records};
 use super::hosted::HostedPartition;
 use super::replica_context::PartitionKey;
 use crate::log::ReadOptions;
+use crate::tier::TierRead;
 
 /// Limit for the remembered searches of one generation.
 const REMEMBERED_MAX: usize = 128 << 10;
@@ -48,7 +49,7 @@ impl RecordTimes {
         may_read: impl Fn() -> bool,
     ) -> Option<NextRecord> {
         let offsets = partition.log.offsets();
-        let (from, end) = (offset.max(offsets.log_start), offsets.high_watermark);
+        let (from, end) = (offset.max(offsets.earliest), offsets.high_watermark);
         let key = ((partition.topic_id(), partition.index()), partition.leader_epoch(), from);
         let known = self.newer.get(&key).copied().or_else(|| self.older.remove(&key));
         let mut search = known.unwrap_or(NextSearch { offset: from, timestamp: None, holds_to: 0 });
@@ -80,11 +81,19 @@ fn read<E: Env>(
     from: i64,
     options: &ReadOptions,
 ) -> Option<(i64, Option<i64>)> {
-    let slices = partition.log.read_blocking(from, options).ok()?;
+    let (slices, aborted) = if from < partition.log.offsets().log_start {
+        match partition.read_tiered(from, options).ok()? {
+            TierRead::Records(slices, aborted) => (slices, Some(aborted)),
+            TierRead::Local(offset) => return Some((offset, None)),
+            TierRead::Deleted => return None,
+        }
+    } else {
+        (partition.log.read_blocking(from, options).ok()?, None)
+    };
     let next = if slices.next_offset > from { slices.next_offset } else { options.upper };
-    let aborted = partition.log.aborted_transactions(from, next).into_iter();
+    let aborted = aborted.unwrap_or_else(|| partition.log.aborted_transactions(from, next));
     let aborted: BTreeMap<_, _> =
-        aborted.map(|one| ((one.producer_id, one.first_offset), one.last_offset)).collect();
+        aborted.iter().map(|one| ((one.producer_id, one.first_offset), one.last_offset)).collect();
     for batch in batches(&slices.into_bytes()) {
         let (header, batch) = batch.ok()?;
         let (producer, base) = (header.producer_id, header.base_offset);

@@ -1,8 +1,9 @@
 //! State that all replicas of this node share: the node's id, the clock, the replication settings and throttles.
 //! Leaders leave their requests for ISR changes here, and the ISR driver sends them to the controller.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use ottla_env::Env;
 use ottla_protocol::Uuid;
@@ -12,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::identity::ConfigCell;
+use crate::tier::NodeTier;
 
 /// A partition: the topic's id and the partition's index.
 pub(crate) type PartitionKey = (Uuid, i32);
@@ -34,6 +36,10 @@ pub(crate) struct ReplicaContext<E: Env> {
     /// The throttles for records sent to followers, and for fetched ones.
     sending: Mutex<Throttle>,
     fetching: Mutex<Throttle>,
+    /// Empty on a node without a store.
+    pub(crate) tier: OnceLock<Arc<NodeTier<E>>>,
+    /// Deleted topics that may have objects in the tier, and no mark there yet.
+    pub(crate) deleted_topics: Mutex<BTreeSet<Uuid>>,
 }
 
 impl<E: Env> ReplicaContext<E> {
@@ -51,6 +57,8 @@ impl<E: Env> ReplicaContext<E> {
             misplacement_noted: Notify::new(),
             sending: Mutex::default(),
             fetching: Mutex::default(),
+            tier: OnceLock::new(),
+            deleted_topics: Mutex::default(),
         }
     }
 

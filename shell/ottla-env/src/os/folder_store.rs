@@ -30,6 +30,14 @@ impl FolderStore {
         FolderStore { env, url: root.display().to_string(), root }
     }
 
+    /// The store at an absolute path or `file:///FOLDER`, for builds without the clouds. `None` for anything else.
+    pub fn at(env: &OsEnv, url: &str) -> Option<Arc<dyn Store>> {
+        let path = Path::new(url.strip_prefix("file://").unwrap_or(url));
+        // The clouds' builds decode such a URL, so it would name another folder there.
+        let is_plain = path.is_absolute() && !(url.starts_with("file://") && url.contains('%'));
+        is_plain.then(|| Arc::new(FolderStore::new(env.clone(), path.components().collect())) as _)
+    }
+
     fn unfinished(&self) -> PathBuf {
         self.root.join(UNFINISHED).join(format!("{:016x}", self.env.random_u64()))
     }

@@ -285,6 +285,7 @@ fn partition<D: Disk>(
         copying: CopyState::default(),
         epochs: log.epochs.entries().to_vec(),
         aborted: log.aborted.entries().to_vec(),
+        tier_start: None,
         cleaned_end: Some(of(&offsets.cleaned))
             .filter(|end| (0..=log.log_end).contains(end))
             .unwrap_or(0),

@@ -63,6 +63,14 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
         return Err(refusal(path, what));
     }
     if let Some(records) = &records {
+        if let Some(record) = records.iter().find(|record| record.earliest() < record.log_start) {
+            let what = format!(
+                "Apache Kafka cannot read the records that {} has only in the tier. Start Ottla, copy or delete \
+                 them, stop it, and run `ottla storage export`",
+                record.id
+            );
+            return Err(refusal(path, what));
+        }
         refuse_surplus(disk, path, records)?;
         root.update_manifest(|manifest| manifest.is_handing_over = true)?;
         let arrivals = root.manifest()?.arrivals;

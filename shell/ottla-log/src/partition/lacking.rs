@@ -56,6 +56,11 @@ impl<E: Env> PartitionLog<E> {
 
     /// The offset below which the records were deleted. Missing files may have raised the log start further.
     pub fn deleted_to(&self) -> i64 {
+        self.whole_start().min(self.offsets().earliest)
+    }
+
+    /// The local start without the gaps at the log's front.
+    pub fn whole_start(&self) -> i64 {
         LogGap::deleted_to(&self.gaps(), self.offsets().log_start)
     }
 

@@ -118,10 +118,14 @@ impl<E: Env> PartitionLog<E> {
             let start = (theirs.role.is_start_guessed, theirs.role.may_lead);
             (theirs.offsets.log_end, (*theirs.derived.producers).clone(), doubts, start)
         };
+        let front = original.state.lock().front();
         let mut payload = log_end.to_be_bytes().to_vec();
         producers.encode(&mut payload);
         let mut state = self.state.lock();
         super::truncate::check_exists(&state)?;
+        if let Some(front) = &front {
+            self.stage_front(&mut state, front)?;
+        }
         let copying = CopyState { is_copy: false, ..state.role.copying };
         let (offset, extra) = copying.to_entry();
         let head = EntryHead { kind: EntryKind::Move, number: self.number, offset, extra };

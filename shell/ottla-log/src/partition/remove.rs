@@ -4,8 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_env::Env;
+use ottla_format::wal::entry::TIERED;
 
-use super::{LogState, PartitionLog};
+use super::{LogState, PartitionLog, TierFront};
 use crate::checkpoint::encode_name;
 use crate::ledger::RemovalReason;
 use crate::volume::DeletedFolder;
@@ -13,13 +14,15 @@ use crate::wal::{EntryHead, EntryKind, EntryPayload, StageError, Urgency};
 
 /// The records that an entry removes.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum RemovedPart {
+pub(super) enum RemovedPart<'a> {
     /// Those from this offset on.
     From(i64),
     /// Those below this offset.
     Below(i64),
-    /// All. The log continues at this offset.
-    All(i64),
+    /// The local ones below this offset. The tier has them.
+    Local(i64),
+    /// All. The log continues at this offset, behind a tier if it has one.
+    All(i64, Option<&'a TierFront>),
 }
 
 impl<E: Env> PartitionLog<E> {
@@ -27,17 +30,26 @@ impl<E: Env> PartitionLog<E> {
     pub(super) fn stage_removal(
         self: &Arc<Self>,
         state: &mut LogState,
-        part: RemovedPart,
+        part: RemovedPart<'_>,
         why: RemovalReason,
     ) -> Result<u64, StageError> {
         let (start, end) = (state.offsets.log_start, state.offsets.log_end);
+        let earliest = state.tier_start.unwrap_or(start).min(start);
         let (kind, offset, removed) = match part {
             RemovedPart::From(offset) => (EntryKind::Truncate, offset, offset..end),
-            RemovedPart::Below(offset) => (EntryKind::LogStart, offset, start..offset),
-            RemovedPart::All(offset) => (EntryKind::Restart, offset, start..end),
+            RemovedPart::Below(offset) => (EntryKind::LogStart, offset, earliest..offset),
+            RemovedPart::Local(offset) => (EntryKind::LogStart, offset, start..offset),
+            RemovedPart::All(offset, _) => (EntryKind::Restart, offset, start..end),
         };
-        let head = EntryHead { kind, number: self.number, offset, extra: 0 };
-        let lsn = self.stage(state, &head, EntryPayload::new(0, |_| {}), Urgency::MustGo)?.lsn;
+        let (extra, bytes) = match part {
+            RemovedPart::Local(_) => (TIERED, Vec::new()),
+            RemovedPart::All(_, Some(front)) => (TIERED, front.encode()),
+            _ => (0, Vec::new()),
+        };
+        let head = EntryHead { kind, number: self.number, offset, extra };
+        let payload =
+            EntryPayload::new(bytes.len(), |room: &mut [u8]| room.copy_from_slice(&bytes));
+        let lsn = self.stage(state, &head, payload, Urgency::MustGo)?.lsn;
         if !removed.is_empty() {
             self.note_removed(removed, why);
         }
@@ -49,10 +61,10 @@ impl<E: Env> PartitionLog<E> {
             state.cleaning.restarts += 1;
         }
         self.volume.losses.update(&self.id, lsn, |loss| match part {
-            // The records would be gone by now in any case.
-            RemovedPart::Below(offset) => loss.keep_from(offset),
+            // The records would be gone by now in any case, or the tier has them.
+            RemovedPart::Below(offset) | RemovedPart::Local(offset) => loss.keep_from(offset),
             RemovedPart::From(offset) => offset > loss.offsets.start,
-            RemovedPart::All(_) => false,
+            RemovedPart::All(..) => false,
         });
         Ok(lsn)
     }

@@ -5,6 +5,7 @@ mod cleaning;
 mod derived;
 mod files;
 mod offsets;
+mod tier;
 mod wal_progress;
 
 use std::sync::Arc;
@@ -24,6 +25,7 @@ pub(crate) use cleaning::{CleaningState, DroppedFiles, Replacement, ReplacementS
 use derived::DerivedState;
 use files::{FileWork, SegmentList};
 use offsets::LogOffsets;
+pub use tier::TierFront;
 pub(crate) use wal_progress::WalProgress;
 
 /// The state of a partition.
@@ -33,6 +35,8 @@ pub(crate) struct LogState {
     pub(crate) is_configured: bool,
     pub(crate) deleted: bool,
     pub(crate) offsets: LogOffsets,
+    /// See [`PartitionRecord::tier_start`].
+    pub(crate) tier_start: Option<i64>,
     /// The newest batches, in memory.
     pub(crate) tail: Lazy<Tail>,
     pub(crate) derived: DerivedState,
@@ -57,6 +61,7 @@ impl LogState {
             is_configured: false,
             deleted: false,
             offsets: LogOffsets::empty_at(0),
+            tier_start: None,
             tail: Lazy::new(),
             derived: DerivedState::new(),
             guards: Lazy::new(),
@@ -78,6 +83,7 @@ impl LogState {
                 high_watermark: record.high_watermark,
                 ..LogOffsets::empty_at(record.log_end)
             },
+            tier_start: record.tier_start,
             derived: DerivedState::restore(
                 record.log_end,
                 record.epochs,
@@ -135,6 +141,7 @@ impl LogState {
             producers: (*self.derived.producers).clone(),
             aborted: self.derived.aborted.entries().to_vec(),
             cleaned_end: self.cleaning.cleaned_end,
+            tier_start: self.tier_start,
         }
     }
 
@@ -143,7 +150,14 @@ impl LogState {
         let LogOffsets { log_start, high_watermark, durable_end, log_end, .. } = self.offsets;
         let unstable = self.derived.producers.first_unstable_offset().unwrap_or(i64::MAX);
         let last_stable = unstable.max(log_start).min(high_watermark);
-        Offsets { log_start, last_stable, high_watermark, durable_end, log_end }
+        Offsets {
+            earliest: self.earliest(),
+            log_start,
+            last_stable,
+            high_watermark,
+            durable_end,
+            log_end,
+        }
     }
 
     /// Adds a batch that is in the write-ahead log. Records enter the log through this function, and in a recovery also through
@@ -211,13 +225,13 @@ impl LogState {
         self.raise_high_watermark(offset)
     }
 
-    /// Moves the log start forward. Returns the segments that are removed from the list, see
-    /// [`LogState::remove_expired`].
+    /// Moves the local start forward. A deletion needs [`LogState::raise_tier_start`] first. Returns the segments that are removed
+    /// from the list, see [`LogState::remove_expired`].
     pub(crate) fn raise_log_start(&mut self, offset: i64) -> Vec<SegmentRecord> {
         assert!(offset <= self.offsets.log_end, "the log start is at most the log end");
         if offset > self.offsets.log_start {
             self.offsets.raise_log_start(offset);
-            self.derived.truncate_from_start(offset);
+            self.derived.truncate_from_start(offset, self.tier_start.unwrap_or(offset));
         }
         self.remove_expired()
     }
@@ -268,7 +282,7 @@ impl LogState {
         self.wal.clear();
         (self.role.presumed_commit, self.role.doubt) = (0, None);
         self.role.is_start_guessed = false;
-        self.offsets = LogOffsets::empty_at(offset);
+        (self.offsets, self.tier_start) = (LogOffsets::empty_at(offset), None);
         self.cancel_cleaning();
         if let Some(cleaning) = self.cleaning.existing() {
             cleaning.cleaned_end = 0;

@@ -15,7 +15,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 use super::remove::RemovedPart;
 use super::role::{AppendSource, LogDoubt};
 use super::scan::{LogPrefix, PrefixQuestion};
-use super::{LogState, PartitionLog};
+use super::{LogState, PartitionLog, TierFront};
 use crate::checkpoint::{CopyState, SegmentRecord};
 use crate::error::DiskError;
 use crate::fault::{AppendError, LogError};
@@ -140,7 +140,7 @@ impl<E: Env> PartitionLog<E> {
     /// # Errors
     /// If the log may not be truncated in its role, or the directory is offline.
     pub fn restart_at(self: &Arc<Self>, offset: i64) -> Result<u64, LogError> {
-        self.restart_in(None, offset)
+        self.restart_in(None, offset, None)
     }
 
     /// Like [`PartitionLog::restart_at`], for a follower in `epoch`. Rejected if the log's role has changed since.
@@ -148,13 +148,31 @@ impl<E: Env> PartitionLog<E> {
     /// # Errors
     /// Those of [`PartitionLog::restart_at`].
     pub fn restart_following(self: &Arc<Self>, epoch: i32, offset: i64) -> Result<u64, LogError> {
-        // The leader has deleted the records below `offset`, unless it never had them.
-        let is_passed_over = self.state.lock().role.doubt == Some(LogDoubt::PassedOver);
-        self.save_committed(epoch, if is_passed_over { 0 } else { offset })?;
-        self.restart_in(Some(epoch), offset)
+        self.restart_behind(epoch, offset, None)
     }
 
-    fn restart_in(self: &Arc<Self>, epoch: Option<i32>, offset: i64) -> Result<u64, LogError> {
+    /// Like [`PartitionLog::restart_following`]. With a `front`, the tier has the records before `offset`.
+    ///
+    /// # Errors
+    /// Those of [`PartitionLog::restart_at`].
+    pub fn restart_behind(
+        self: &Arc<Self>,
+        epoch: i32,
+        offset: i64,
+        front: Option<TierFront>,
+    ) -> Result<u64, LogError> {
+        // The leader has deleted or tiered the records below `offset`, unless it never had them.
+        let is_passed_over = self.state.lock().role.doubt == Some(LogDoubt::PassedOver);
+        self.save_committed(epoch, if is_passed_over { 0 } else { offset })?;
+        self.restart_in(Some(epoch), offset, front)
+    }
+
+    fn restart_in(
+        self: &Arc<Self>,
+        epoch: Option<i32>,
+        offset: i64,
+        front: Option<TierFront>,
+    ) -> Result<u64, LogError> {
         let _files = self.files.lock();
         let mut state = self.state.lock();
         check_exists(&state)?;
@@ -162,11 +180,13 @@ impl<E: Env> PartitionLog<E> {
         check_names(&state)?;
         let why = match offset >= state.offsets.log_end {
             true if self.id.topic_id == Uuid::ONE => RemovalReason::Snapshot,
+            true if front.is_some() => RemovalReason::Tiered,
             true => RemovalReason::LeaderLogStart,
             false => RemovalReason::LeaderTruncation,
         };
-        let lsn = self.stage_removal(&mut state, RemovedPart::All(offset), why)?;
-        let removed = state.restart(offset);
+        let front = front.or_else(|| state.empty_front(offset));
+        let lsn = self.stage_removal(&mut state, RemovedPart::All(offset, front.as_ref()), why)?;
+        let removed = state.restart_behind(offset, front);
         self.remove_segments(&mut state, removed, lsn);
         Ok(lsn)
     }
@@ -201,7 +221,8 @@ impl<E: Env> PartitionLog<E> {
         let is_missing =
             || self.volume.losses.of(&self.id).iter().any(|loss| loss.offsets.start < offset);
         let is_asked = matches!(why, RemovalReason::DeleteRecords | RemovalReason::LeaderLogStart);
-        if is_asked && offset <= state.offsets.log_start && is_missing() {
+        if is_asked && offset <= state.tier_start.unwrap_or(state.offsets.log_start) && is_missing()
+        {
             // Missing files have raised the log start. It goes down again when they are back, but not below this entry.
             self.stage_removal(&mut state, RemovedPart::Below(offset), why)?;
         }
@@ -232,10 +253,11 @@ impl<E: Env> PartitionLog<E> {
         if !is_within(&state) {
             return Ok(None);
         }
-        let part = RemovedPart::All(first.base_offset);
+        let front = state.empty_front(first.base_offset);
+        let part = RemovedPart::All(first.base_offset, front.as_ref());
         let lsn = self.stage_removal(&mut state, part, RemovalReason::LeaderLogStart)?;
         let log_start = state.offsets.log_start;
-        let removed = state.restart(first.base_offset);
+        let removed = state.restart_behind(first.base_offset, front);
         self.remove_segments(&mut state, removed, lsn);
         Ok(Some(log_start))
     }
@@ -271,12 +293,14 @@ impl<E: Env> PartitionLog<E> {
     /// log; the flusher then calls this again soon.
     pub(crate) fn retain(self: &Arc<Self>, now_ms: i64) -> Result<usize, LogError> {
         let _files = self.files.lock();
+        let whole_start = self.whole_start();
         let mut state = self.state.lock();
         if state.deleted || !state.is_configured || state.segments.list.is_empty() {
             return Ok(0);
         }
-        // A copy takes the log start of its original, whose segments may end at other offsets.
-        if state.role.copying.is_copy {
+        // A copy takes the log start of its original, whose segments may end at other offsets. Tiered records are older than
+        // all segments, and go first.
+        if state.role.copying.is_copy || state.tier_start.is_some_and(|start| start < whole_start) {
             return Ok(0);
         }
         if state.cleaning.is_busy() {
@@ -298,7 +322,9 @@ impl<E: Env> PartitionLog<E> {
         let is_by_time = delete.last() == Some(&Breach::Time);
         let why =
             if is_by_time { RemovalReason::RetentionTime } else { RemovalReason::RetentionSize };
-        self.advance_log_start(&mut state, new_log_start, why)?;
+        if new_log_start > state.offsets.log_start {
+            self.advance_log_start(&mut state, new_log_start, why)?;
+        }
         if roll_active || state.has_expired() {
             // The last checkpoint may still list these segments, also if it has this log start already.
             let lsn = self.stage_control(&mut state, EntryKind::LogStart, new_log_start, 0)?;
@@ -397,19 +423,20 @@ impl<E: Env> PartitionLog<E> {
         self.read_segments(question)
     }
 
-    fn advance_log_start(
+    pub(super) fn advance_log_start(
         self: &Arc<Self>,
         state: &mut LogState,
         offset: i64,
         why: RemovalReason,
     ) -> Result<DeletedRecords, LogError> {
-        if offset <= state.offsets.log_start {
-            return Ok(DeletedRecords {
-                log_start: state.offsets.log_start,
-                lsn: state.wal.applied_lsn,
-            });
+        if offset >= state.offsets.log_start {
+            self.attach_here(state)?;
+        }
+        if offset <= state.tier_start.unwrap_or(state.offsets.log_start) {
+            return Ok(DeletedRecords { log_start: state.earliest(), lsn: state.wal.applied_lsn });
         }
         let lsn = self.stage_removal(state, RemovedPart::Below(offset), why)?;
+        state.raise_tier_start(offset);
         let removed = state.raise_log_start(offset);
         self.expire_segments(state, &removed, lsn);
         if state.has_expired() {
@@ -478,7 +505,7 @@ impl<E: Env> PartitionLog<E> {
     }
 }
 
-fn facts(segment: &SegmentRecord) -> SegmentFacts {
+pub(super) fn facts(segment: &SegmentRecord) -> SegmentFacts {
     SegmentFacts {
         base_offset: segment.base_offset,
         size: segment.size,
@@ -503,7 +530,7 @@ fn check_names(state: &LogState) -> Result<(), LogError> {
 }
 
 /// Rejects changes while a copy is about to replace the log: the copy would not have them.
-fn check_moving(state: &LogState) -> Result<(), LogError> {
+pub(super) fn check_moving(state: &LogState) -> Result<(), LogError> {
     if state.role.source == AppendSource::Frozen {
         let message = "the partition is being moved to another log directory; retry".to_owned();
         return Err(LogError::Refused { code: ErrorCode::NotLeaderOrFollower, message });

@@ -13,6 +13,7 @@
 //!   address.
 //! - A client that leaves a partition out of its session while it still holds records of it does not wait longer than it
 //!   needs for these records (`fetch/left_out.rs`).
+//! - Consumers read the tier too (`fetch/tiered.rs`). A follower gets OFFSET_MOVED_TO_TIERED_STORAGE there (KIP-405).
 //! - On controller listeners: fetches the metadata log (`ottla-quorum`).
 
 use std::sync::Arc;
@@ -44,6 +45,7 @@ mod measure;
 mod pass;
 mod quota;
 mod request;
+mod tiered;
 
 use pass::{FetchPass, FetchTerms};
 
@@ -204,6 +206,7 @@ async fn read_until_enough<E: Env>(
             () = &mut timer => return pass,
             () = &mut refilled => return pass,
             () = unthrottled(node, &pass) => {}
+            () = tiered::loaded(&pass.tier.waits) => {}
             () = reached(phase, NodePhase::Draining) => return pass,
         }
     }

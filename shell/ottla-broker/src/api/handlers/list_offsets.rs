@@ -6,11 +6,13 @@
 //! - v0 answers with a list of offsets. Kafka 4 does not support v0, but older clients still use it.
 //! - INVALID_REQUEST for partitions that the request names twice. UNSUPPORTED_VERSION for positions that were added in
 //!   a later version.
-//! - Ottla has no tiered storage: the earliest local offset is the log start offset, and no offset is tiered.
+//! - Answers that need the tier are found together, within `remote.list.offsets.request.timeout.ms` or the request's own limit.
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use ottla_client::extensions::TrafficReport;
 use ottla_env::Env;
 use ottla_plant::{Plant, planted};
@@ -62,6 +64,7 @@ pub(crate) async fn handle<E: Env>(
     if TrafficReport::is_asked(&request.unknown_tagged_fields) {
         response.unknown_tagged_fields.push(traffic::report(node, context).field());
     }
+    let mut tiered = Vec::new();
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         let mut answers = HashSet::new();
@@ -77,13 +80,69 @@ pub(crate) async fn handle<E: Env>(
                 let reader = OffsetReader { is_consumer, wants_leader, reads_committed };
                 find(node, &topic.name, asked, &reader, context.version).await
             };
+            let outcome = outcome.map(|found| match found {
+                FoundOffset::Known(found) => found,
+                FoundOffset::InTier(search) => {
+                    tiered.push(((response.topics.len(), partitions.len()), search));
+                    NOT_FOUND
+                }
+            });
             partitions.push(answered(asked.partition_index, outcome, context.version));
         }
         let name = topic.name.clone();
         let topic = ListOffsetsTopicResponse { name, partitions, ..Default::default() };
         response.topics.push(topic);
     }
+    let usual_ms = node.config.get().remote.list_offsets_timeout_ms;
+    let limit_ms = if request.timeout_ms > 0 { request.timeout_ms.into() } else { usual_ms };
+    let limit = Duration::from_millis(limit_ms.unsigned_abs());
+    let mut searches = Vec::new();
+    for (_, search) in &tiered {
+        searches.push(node.env.timeout(limit, search.run(&node.env)));
+    }
+    for (((topic, at), _), outcome) in tiered.iter().zip(join_all(searches).await) {
+        let answer = &mut response.topics[*topic].partitions[*at];
+        let outcome = outcome.unwrap_or(Err(ErrorCode::RequestTimedOut));
+        *answer = answered(answer.partition_index, outcome, context.version);
+    }
     response
+}
+
+enum FoundOffset<E: Env> {
+    Known(TimestampedOffset),
+    InTier(TierSearch<E>),
+}
+
+/// A question that may have to wait for the store.
+struct TierSearch<E: Env> {
+    partition: Arc<HostedPartition<E>>,
+    timestamp: i64,
+    upper: i64,
+    /// A follower does not wait, because it fetches other partitions on the same connection.
+    is_patient: bool,
+}
+
+impl<E: Env> TierSearch<E> {
+    async fn run(&self, env: &E) -> Result<TimestampedOffset, ErrorCode> {
+        let (partition, failed) = (&self.partition, ErrorCode::KafkaStorageError);
+        if !matches!(self.timestamp, LATEST_TIERED | EARLIEST_PENDING_UPLOAD) {
+            return look_up(env, partition, self.timestamp, self.upper).await;
+        }
+        let tier = partition.tier().ok_or(failed)?;
+        let newest = match self.is_patient {
+            true => tier.patiently(|| tier.newest(&partition.log)).await,
+            false => tier.newest(&partition.log).ok(),
+        };
+        Ok(match (newest.ok_or(failed)?, self.timestamp) {
+            (None, LATEST_TIERED) => NOT_FOUND,
+            (None, _) => position(partition, partition.earliest()?),
+            (Some(last), LATEST_TIERED) => {
+                let (offset, leader_epoch) = (last.offsets.end - 1, last.epoch);
+                TimestampedOffset { offset, timestamp: NONE, leader_epoch }
+            }
+            (Some(last), _) => position(partition, last.offsets.end),
+        })
+    }
 }
 
 /// The partitions that the request names more than once.
@@ -122,7 +181,7 @@ async fn find<E: Env>(
     asked: &ListOffsetsPartition,
     reader: &OffsetReader,
     version: i16,
-) -> Result<TimestampedOffset, ErrorCode> {
+) -> Result<FoundOffset<E>, ErrorCode> {
     let (index, epoch) = (asked.partition_index, asked.current_leader_epoch);
     let partition = match reader.wants_leader {
         true => led_partition(node, topic, index, epoch)?,
@@ -147,17 +206,30 @@ async fn find<E: Env>(
         _ => offsets.log_end,
     };
     let leader_epoch = partition.leader_epoch();
-    match asked.timestamp {
-        LATEST => Ok(TimestampedOffset { offset: upper, timestamp: NONE, leader_epoch }),
-        EARLIEST | EARLIEST_LOCAL => {
-            let (offset, timestamp) = (offsets.log_start, NONE);
-            // A log without records has the epoch of its next record.
-            let leader_epoch = epoch_of(&partition, offset).unwrap_or(leader_epoch);
-            Ok(TimestampedOffset { offset, timestamp, leader_epoch })
+    let needs_tier = match asked.timestamp {
+        LATEST | EARLIEST | EARLIEST_LOCAL => false,
+        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => {
+            offsets.has_tiered() || partition.log.config().tier.is_on
         }
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(NOT_FOUND),
-        timestamp => look_up(node, partition, timestamp, upper).await,
+        _ => offsets.has_tiered(),
+    };
+    if needs_tier {
+        let (timestamp, is_patient) = (asked.timestamp, reader.is_consumer);
+        return Ok(FoundOffset::InTier(TierSearch { partition, timestamp, upper, is_patient }));
     }
+    Ok(FoundOffset::Known(match asked.timestamp {
+        LATEST => TimestampedOffset { offset: upper, timestamp: NONE, leader_epoch },
+        EARLIEST => position(&partition, partition.earliest()?),
+        EARLIEST_LOCAL => position(&partition, offsets.log_start),
+        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => NOT_FOUND,
+        timestamp => look_up(&node.env, &partition, timestamp, upper).await?,
+    }))
+}
+
+/// An offset with its leader epoch. A log without records there has the epoch of its next record.
+fn position<E: Env>(partition: &HostedPartition<E>, offset: i64) -> TimestampedOffset {
+    let leader_epoch = epoch_of(partition, offset).unwrap_or(partition.leader_epoch());
+    TimestampedOffset { offset, timestamp: NONE, leader_epoch }
 }
 
 /// Whether the answer depends on the high watermark.
@@ -165,19 +237,15 @@ fn depends_on_high_watermark(timestamp: i64) -> bool {
     timestamp == LATEST || timestamp == MAX_TIMESTAMP || timestamp >= 0
 }
 
-/// Searches the records. May read from the disk.
+/// Searches the records. May read from the disk and from the tier.
 async fn look_up<E: Env>(
-    node: &Arc<Node<E>>,
-    partition: Arc<HostedPartition<E>>,
+    env: &E,
+    partition: &HostedPartition<E>,
     timestamp: i64,
     upper: i64,
 ) -> Result<TimestampedOffset, ErrorCode> {
-    let found = node.env.run_blocking(move || match timestamp {
-        MAX_TIMESTAMP => partition.log.max_timestamp_offset(upper),
-        timestamp => partition.log.offset_for_timestamp(timestamp, upper),
-    });
-    let found = found.await.map_err(|_stopped| ErrorCode::KafkaStorageError)?;
-    found.map(|found| found.unwrap_or(NOT_FOUND)).map_err(|error| error.kafka_code())
+    let wanted = Some(timestamp).filter(|timestamp| *timestamp != MAX_TIMESTAMP);
+    Ok(partition.search(env, wanted, upper).await?.unwrap_or(NOT_FOUND))
 }
 
 /// The leader epoch of the record at `offset`: the lowest epoch that ends after it.

@@ -442,7 +442,7 @@ fn log_start_beside<E: Env>(partition: &HostedPartition<E>, code: ErrorCode) -> 
         | ErrorCode::RecordListTooLarge
         | ErrorCode::CorruptMessage
         | ErrorCode::KafkaStorageError => NONE,
-        _ => partition.log.offsets().log_start,
+        _ => partition.log.offsets().earliest,
     }
 }
 

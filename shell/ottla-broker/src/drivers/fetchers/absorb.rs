@@ -13,6 +13,7 @@ use ottla_replica::follower::EpochEnd;
 use super::Fetchers;
 use super::line::LeaderConnection;
 use super::members::{DueFetch, FetchSchedule};
+use super::tier_end::begin_at_tier_end;
 use crate::log::{AppendError, LogError, LogGap, Mark, ReadError};
 use crate::partition::follow::{AppliedFetch, Cut, PartitionFetchResponse, found_error};
 use crate::partition::gap_field;
@@ -209,6 +210,10 @@ async fn truncate_if_asked<E: Env>(
     (taken, gaps): (&AppliedFetch, &[LogGap]),
 ) -> Option<(Cut, u64)> {
     let (partition, epoch) = (&due.partition, due.point.leader_epoch);
+    if taken.begins_at_tier_end {
+        let lsn = begin_at_tier_end(fetchers, leader, line, due, gaps).await?;
+        return Some((Cut::Restart { at: partition.log.offsets().log_start }, lsn));
+    }
     let mut cut_now = taken.cut;
     if taken.asks_for_bounds {
         match line.bounds(fetchers, leader, partition, epoch).await {

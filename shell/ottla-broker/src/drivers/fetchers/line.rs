@@ -23,7 +23,9 @@ use crate::security::keyring::PeerRole;
 
 /// ListOffsets timestamps that ask for the end and the start of a log.
 const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
+pub(super) const EARLIEST: i64 = -2;
+/// The timestamp that asks for the last offset in the tier.
+pub(super) const LATEST_TIERED: i64 = -5;
 /// First version of Fetch with `replica_state`, which has the follower's broker epoch.
 const WITH_REPLICA_STATE: i16 = 15;
 /// Value of the field `replica_id` from version 15 on.
@@ -111,19 +113,21 @@ impl<E: Env> LeaderConnection<E> {
         partition: &HostedPartition<E>,
         leader_epoch: i32,
     ) -> Result<(i64, i64), Error> {
-        let log_start = self.offset(fetchers, leader, partition, leader_epoch, EARLIEST).await?;
-        let log_end = self.offset(fetchers, leader, partition, leader_epoch, LATEST).await?;
+        let (log_start, _) =
+            self.offset(fetchers, leader, partition, leader_epoch, EARLIEST).await?;
+        let (log_end, _) = self.offset(fetchers, leader, partition, leader_epoch, LATEST).await?;
         Ok((log_start, log_end))
     }
 
-    async fn offset(
+    /// Asks the leader for an offset, and the leader epoch there.
+    pub(super) async fn offset(
         &mut self,
         fetchers: &Fetchers<E>,
         leader: i32,
         partition: &HostedPartition<E>,
         leader_epoch: i32,
         timestamp: i64,
-    ) -> Result<i64, Error> {
+    ) -> Result<(i64, i32), Error> {
         let connection = self.connected(fetchers, leader).await?;
         let requested = ListOffsetsPartition {
             partition_index: partition.index(),
@@ -144,7 +148,7 @@ impl<E: Env> LeaderConnection<E> {
         let response: ListOffsetsResponse = connection.call(&request, Duration::ZERO).await?;
         let answer = response.topics.first().and_then(|topic| topic.partitions.first());
         match answer {
-            Some(answer) if answer.error_code == 0 => Ok(answer.offset),
+            Some(answer) if answer.error_code == 0 => Ok((answer.offset, answer.leader_epoch)),
             Some(answer) => {
                 let code = ErrorCode::from_code_or_unknown(answer.error_code);
                 Err(Error::Invalid(format!("the leader answered {code}")))

@@ -76,7 +76,7 @@ impl FollowerSession {
                 leader_epoch: one.point.leader_epoch,
                 offset: one.point.offset,
                 last_fetched_epoch: one.point.last_fetched_epoch,
-                log_start: one.partition.log.offsets().log_start,
+                log_start: one.partition.log.offsets().earliest,
                 gaps: one.partition.own_gaps(),
                 max_bytes: terms.partition_max_bytes,
                 directory: one.partition.log.directory_id(),

@@ -89,7 +89,7 @@ async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i3
         machine.allow_ranges(ranges_max);
         machine.resume_given_up(given_up);
         machine.resume_pauses(&pauses);
-        machine.advance(now, queue.partition.log.offsets().log_start);
+        machine.advance(now, queue.partition.log.offsets().earliest);
         state.machine = Some(machine);
     });
     queue.has_loaded.send_replace(true);
@@ -98,19 +98,18 @@ async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i3
 
 /// Applies `share.auto.offset.reset`.
 async fn first_offset<E: Env>(queue: &LedQueue<E>) -> Result<i64, ErrorCode> {
-    let log = Arc::clone(&queue.partition.log);
-    let (knows_end, offsets) = (queue.partition.knows_committed_end(), log.offsets());
+    let partition = &queue.partition;
+    let (knows_end, offsets) = (partition.knows_committed_end(), partition.log.offsets());
     match queue.settings().offset_reset {
-        ShareOffsetReset::Earliest => Ok(offsets.log_start),
+        ShareOffsetReset::Earliest => partition.earliest(),
         // A new leader's high watermark may lie below records that are older than the group.
         _ if !knows_end => Err(ErrorCode::OffsetNotAvailable),
         ShareOffsetReset::Latest => Ok(offsets.high_watermark),
         ShareOffsetReset::ByDuration { ms } => {
             let (since_ms, upper) =
                 (queue.env.wall_ms().saturating_sub(ms).max(0), offsets.high_watermark);
-            let found = queue.env.run_blocking(move || log.offset_for_timestamp(since_ms, upper));
-            let found = found.await.map_err(|_stopped| ErrorCode::KafkaStorageError)?;
-            Ok(found.map_err(|error| error.kafka_code())?.map_or(upper, |found| found.offset))
+            let found = partition.search(&queue.env, Some(since_ms), upper).await?;
+            Ok(found.map_or(upper, |found| found.offset))
         }
     }
 }

@@ -10,6 +10,7 @@ use ottla_queue::{DeadLetterBatch, DeadRange, LogReading};
 
 use super::QueueDriver;
 use super::led::LedQueue;
+use super::read::QueueRead;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Limit for a batch of letters, and for the batches that are read for it. Only a single letter may be larger.
@@ -68,7 +69,7 @@ async fn write<E: Env>(
         partition: queue.key.partition,
         timestamp: driver.env.wall_ms(),
         keeps_headers: settings.keeps_headers,
-        log_start: queue.partition.log.offsets().log_start,
+        log_start: queue.partition.log.offsets().earliest,
         max_bytes: message_bytes_max.min(BATCH_BYTES_MAX),
     };
     let dead = dead.to_vec();
@@ -130,12 +131,16 @@ async fn originals<E: Env>(
 ) -> Result<Option<LogReading>, String> {
     let offsets = queue.partition.log.offsets();
     let kept =
-        dead.iter().map(|range| range.offsets.start.max(offsets.log_start)..range.offsets.end);
+        dead.iter().map(|range| range.offsets.start.max(offsets.earliest)..range.offsets.end);
     let wanted: Vec<_> = kept.filter(|offsets| !offsets.is_empty()).collect();
     if wanted.is_empty() {
         return Ok(None);
     }
     let (reading, mut offset_bytes) = (LogReading::new(wanted, BATCH_BYTES_MAX, true), 256);
-    let read = queue.read(reading, offsets.high_watermark, false, &mut offset_bytes).await;
-    Ok(Some(read.map_err(|error| error.name())?.ok_or("the log has changed during the read")?))
+    let terms = (offsets.high_watermark, false);
+    match queue.read(reading, terms, true, &mut offset_bytes).await.map_err(|error| error.name())? {
+        QueueRead::Complete(reading) => Ok(Some(reading)),
+        QueueRead::LogChanged => Err("the log has changed during the read".into()),
+        QueueRead::AwaitsTier => Err("the tier does not return the record".into()),
+    }
 }

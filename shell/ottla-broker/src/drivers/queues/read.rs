@@ -5,13 +5,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_env::Env;
+use ottla_log::index::AbortedTransaction;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::share_fetch_response::AcquiredRecords;
 use ottla_queue::{AcquireTerms, LockHolder, LogReading, QueueRefusal, QueueRules, QueueStep};
 
 use super::led::LedQueue;
 use super::settings::QueueSettings;
-use crate::log::{PartitionLog, ReadError, ReadOptions, ReadOutcome, Slices};
+use crate::log::{ReadError, ReadOptions, ReadOutcome, Slices};
+use crate::partition::registry::HostedPartition;
+use crate::tier::{TierDelay, TierRead};
 
 /// Size of one step of a scan.
 const SCAN_BYTES: usize = 256 << 10;
@@ -19,6 +22,7 @@ const SCAN_BYTES: usize = 256 << 10;
 const STEPS_MAX: usize = 64;
 /// A read takes this much more than its offsets are expected to need.
 const SPARE_BYTES: usize = 1024;
+const TIER_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// The room that is left in the answer to a fetch.
 #[derive(Debug, Clone, Copy)]
@@ -33,8 +37,16 @@ pub(crate) struct TakeLimits {
 pub(crate) enum TakeOutcome {
     Records(Bytes, Vec<AcquiredRecords>),
     Nothing,
-    /// The queue asks for offsets of which the log returns nothing. Waiting for the queue would end at once.
+    /// The queue asks for offsets of which the log returns nothing yet. Waiting for the queue would end at once.
     Stuck,
+}
+
+pub(super) enum QueueRead {
+    Complete(LogReading),
+    /// Retention or the cleaner has changed the log meanwhile.
+    LogChanged,
+    /// The records are on their way from the tier.
+    AwaitsTier,
 }
 
 impl<E: Env> LedQueue<E> {
@@ -70,11 +82,12 @@ impl<E: Env> LedQueue<E> {
                     (reading, *examines)
                 }
             };
-            let read = self.read(reading, terms.upper, settings.reads_committed, &mut offset_bytes);
-            let Some(mut reading) = read.await? else { continue };
-            if reading.is_empty() {
-                return Ok(TakeOutcome::Stuck);
-            }
+            let sight = (terms.upper, settings.reads_committed);
+            let mut reading = match self.read(reading, sight, false, &mut offset_bytes).await? {
+                QueueRead::Complete(reading) if !reading.is_empty() => reading,
+                QueueRead::LogChanged => continue,
+                QueueRead::Complete(_) | QueueRead::AwaitsTier => return Ok(TakeOutcome::Stuck),
+            };
             let rules = examines.then(|| self.rules(&settings));
             if let Some(rules) = rules.clone() {
                 reading = self.examine(reading, rules, matches!(step, QueueStep::Scan(_))).await?;
@@ -133,26 +146,42 @@ impl<E: Env> LedQueue<E> {
         })
     }
 
-    /// Completes a reading. `None` if retention or the cleaner has changed the log meanwhile. `offset_bytes` is the usual
-    /// size of a record: a read from the disk costs by its bytes, so it asks for little more than it needs.
+    /// Completes a reading. `offset_bytes` is the usual size of a record: a read from the disk costs by its bytes, so it asks
+    /// for little more than it needs. A fetch has other queues, and so `waits_for_tier` only to end a reading that has begun.
     pub(super) async fn read(
         &self,
         reading: LogReading,
-        upper: i64,
-        hides_aborted: bool,
+        (upper, hides_aborted): (i64, bool),
+        waits_for_tier: bool,
         offset_bytes: &mut usize,
-    ) -> Result<Option<LogReading>, ErrorCode> {
-        let log = Arc::clone(&self.partition.log);
+    ) -> Result<QueueRead, ErrorCode> {
+        let partition = Arc::clone(&self.partition);
         let mut reads =
-            QueueReads { log, reading, upper, hides_aborted, offset_bytes: *offset_bytes };
+            QueueReads { partition, reading, upper, hides_aborted, offset_bytes: *offset_bytes };
         let mut end = reads.run(false)?;
-        if end == ReadsEnd::NeedsDisk {
-            // Scattered records need many reads, and a change of thread may take longer than each.
-            let rest = self.env.run_blocking(move || reads.run(true).map(|end| (reads, end)));
-            (reads, end) = rest.await.map_err(|_| ErrorCode::KafkaStorageError)??;
+        loop {
+            *offset_bytes = reads.offset_bytes;
+            match end {
+                ReadsEnd::Complete => return Ok(QueueRead::Complete(reads.reading)),
+                ReadsEnd::LogChanged => return Ok(QueueRead::LogChanged),
+                ReadsEnd::NeedsDisk => {
+                    // Scattered records need many reads, and a change of thread may take longer than each.
+                    let rest =
+                        self.env.run_blocking(move || reads.run(true).map(|end| (reads, end)));
+                    (reads, end) = rest.await.map_err(|_| ErrorCode::KafkaStorageError)??;
+                }
+                ReadsEnd::NeedsTier(TierDelay::Loading(wait)) => {
+                    if !waits_for_tier && reads.reading.is_empty() {
+                        return Ok(QueueRead::AwaitsTier);
+                    }
+                    if self.env.timeout(TIER_WAIT_MAX, wait.ended()).await.is_err() {
+                        return Ok(QueueRead::AwaitsTier);
+                    }
+                    end = reads.run(false)?;
+                }
+                ReadsEnd::NeedsTier(_) => return Ok(QueueRead::AwaitsTier),
+            }
         }
-        *offset_bytes = reads.offset_bytes;
-        Ok((end == ReadsEnd::Complete).then_some(reads.reading))
     }
 
     async fn read_once(&self, from: i64, options: &ReadOptions) -> Result<Slices, ReadError> {
@@ -188,28 +217,42 @@ impl<E: Env> LedQueue<E> {
 
 /// The reads of the log that one reading needs.
 struct QueueReads<E: Env> {
-    log: Arc<PartitionLog<E>>,
+    partition: Arc<HostedPartition<E>>,
     reading: LogReading,
     upper: i64,
     hides_aborted: bool,
     offset_bytes: usize,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
 enum ReadsEnd {
     Complete,
     NeedsDisk,
+    NeedsTier(TierDelay),
     LogChanged,
 }
 
 impl<E: Env> QueueReads<E> {
     fn run(&mut self, may_block: bool) -> Result<ReadsEnd, ErrorCode> {
-        let Self { log, reading, upper, hides_aborted, offset_bytes } = self;
+        let Self { partition, reading, upper, hides_aborted, offset_bytes } = self;
+        let log = &partition.log;
         while let Some((Range { start, end }, bytes_left)) = reading.next_read() {
             let expected = usize::try_from(end - start).unwrap_or(0).saturating_mul(*offset_bytes);
             let max_bytes = expected.saturating_add(expected / 8 + SPARE_BYTES).min(bytes_left);
             let view = log.begin_read();
             let options = ReadOptions { max_bytes, min_one_batch: true, upper: *upper };
+            let mut start = start;
+            if (view.offsets.earliest..view.offsets.log_start).contains(&start) {
+                match partition.read_tiered(start, &options) {
+                    Ok(TierRead::Records(slices, mut aborted)) => {
+                        aborted.retain(|_| *hides_aborted);
+                        absorb(reading, (&slices, &aborted), offset_bytes)?;
+                        continue;
+                    }
+                    Ok(TierRead::Local(offset)) => start = offset,
+                    Ok(TierRead::Deleted) => return Ok(ReadsEnd::LogChanged),
+                    Err(delay) => return Ok(ReadsEnd::NeedsTier(delay)),
+                }
+            }
             let read = match log.read(start, &options) {
                 Ok(ReadOutcome::Hot(slices)) => Ok(slices),
                 Ok(ReadOutcome::Cold(cold)) if may_block => cold.run(),
@@ -228,14 +271,22 @@ impl<E: Env> QueueReads<E> {
                 }
                 Err(error) => return Err(error.kafka_code()),
             };
-            let aborted =
-                aborted.iter().map(|one| (one.producer_id, one.first_offset..one.last_offset));
-            let absorbed = reading.absorb(&slices.chunks, &aborted.collect::<Vec<_>>());
-            absorbed.map_err(|_| ErrorCode::CorruptMessage)?;
-            *offset_bytes = reading.offset_bytes().unwrap_or(*offset_bytes);
+            absorb(reading, (&slices, &aborted), offset_bytes)?;
         }
         Ok(ReadsEnd::Complete)
     }
+}
+
+fn absorb(
+    reading: &mut LogReading,
+    (slices, aborted): (&Slices, &[AbortedTransaction]),
+    offset_bytes: &mut usize,
+) -> Result<(), ErrorCode> {
+    let aborted = aborted.iter().map(|one| (one.producer_id, one.first_offset..one.last_offset));
+    let absorbed = reading.absorb(&slices.chunks, &aborted.collect::<Vec<_>>());
+    absorbed.map_err(|_| ErrorCode::CorruptMessage)?;
+    *offset_bytes = reading.offset_bytes().unwrap_or(*offset_bytes);
+    Ok(())
 }
 
 /// Keeps waiting fetches asleep while one reads. They would only queue up behind it.

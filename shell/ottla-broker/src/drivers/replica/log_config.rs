@@ -2,7 +2,7 @@
 
 use ottla_config::{BrokerConfig, CompressionType, TimestampType, TopicConfig};
 
-use ottla_log::config::{Cleanup, CompressionTarget, LogConfig, TimestampKind};
+use ottla_log::config::{Cleanup, CompressionTarget, LogConfig, TierSettings, TimestampKind};
 
 pub(super) fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfig {
     // Sizes are positive: the configuration rejects others.
@@ -11,6 +11,7 @@ pub(super) fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfi
     let is_compacted = topic.cleanup_policy.compact;
     let segment_ms_max = if is_compacted { topic.max_compaction_lag_ms } else { i64::MAX };
     let internal_bytes = topic.internal_segment_bytes.filter(|bytes| *bytes > 0);
+    let (local_retention_ms, local_retention_bytes) = topic.local_retention();
     LogConfig {
         segment_bytes: size(internal_bytes.unwrap_or(topic.segment_bytes)),
         segment_ms: topic.segment_ms.min(segment_ms_max),
@@ -49,5 +50,14 @@ pub(super) fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfi
         min_cleanable_dirty_ratio: topic.min_cleanable_dirty_ratio,
         preallocate: topic.preallocate,
         producer_id_expiration_ms: broker.log.producer_id_expiration_ms.into(),
+        tier: TierSettings {
+            is_on: topic.is_tiered,
+            is_read_only: topic.is_tier_read_only || is_compacted,
+            deletes_when_off: topic.deletes_tier_when_off,
+            local_retention_ms,
+            local_retention_bytes,
+            copy_lag_ms: topic.copy_lag_ms,
+            copy_lag_bytes: topic.copy_lag_bytes,
+        },
     }
 }

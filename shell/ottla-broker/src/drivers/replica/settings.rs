@@ -11,7 +11,7 @@ use ottla_metadata::image::{MetadataImage, TopicImage};
 use super::ReplicaDriver;
 use super::log_config::log_config;
 use super::validation::validation;
-use crate::partition::registry::TopicSettings;
+use crate::partition::registry::{TopicSettings, is_internal};
 use crate::security::users;
 
 impl<E: Env> ReplicaDriver<E> {
@@ -79,7 +79,10 @@ impl<E: Env> ReplicaDriver<E> {
         let lacks_default = self.invalid_keys.lock().iter().any(|key| key.starts_with("log."));
         if lacks_default || BrokerConfig::invalid_topic_keys(overrides).next().is_some() {
             (log.retention_ms, log.retention_bytes, log.min_compaction_lag_ms) = (-1, -1, i64::MAX);
+            log.tier.deletes_when_off = false;
         }
+        // Coordinators load their logs from the disk.
+        log.tier.is_on &= !is_internal(&topic.name);
         if broker.ottla.retention_paused {
             (log.retention_ms, log.retention_bytes) = (-1, -1);
         }

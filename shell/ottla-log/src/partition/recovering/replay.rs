@@ -2,12 +2,14 @@
 //! Entries that the checkpoint covers are skipped, so replay may be repeated.
 
 use ottla_env::Env;
+use ottla_format::wal::entry::TIERED;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::records::batches;
 
 use super::{LogState, RecoveringLog};
 use crate::checkpoint::CopyState;
 use crate::error::DiskError;
+use crate::partition::TierFront;
 use crate::partition::moving::replay_producers;
 use crate::partition::scan::LogPrefix;
 use crate::producers::end_marker;
@@ -32,26 +34,21 @@ impl<E: Env> RecoveringLog<E> {
         let offset = entry.head.offset;
         match entry.head.kind {
             EntryKind::Append => self.replay_append(entry)?,
-            EntryKind::Truncate => {
-                let _files = self.files.lock();
-                if offset < self.state.lock().offsets.log_end {
-                    let prefix = self.read_prefix(offset);
-                    let prefix = prefix.map_err(EntryError::Disk)?;
-                    // Anything may follow the cut in the file: the flusher may have written there before the crash.
-                    // The live truncation has found the damage before it.
-                    let prefix = LogPrefix { offset, damage: None, ..prefix };
-                    self.truncate_state(&mut self.state.lock(), prefix, 0);
-                    self.mark_dirty(&mut self.state.lock());
-                } else {
-                    self.state.lock().derived.epochs.truncate_from_end(offset);
-                }
-            }
+            EntryKind::Truncate => self.replay_truncation(offset).map_err(EntryError::Disk)?,
             EntryKind::LogStart if planted(Plant::TrimForgotten) => {}
             EntryKind::Delete if planted(Plant::DeletedTopicReturns) => {}
-            EntryKind::LogStart => self.replay_start(offset),
+            EntryKind::LogStart => {
+                if entry.head.extra != TIERED {
+                    self.state.lock().raise_tier_start(offset);
+                }
+                self.replay_start(offset);
+            }
+            EntryKind::Tier => self.state.lock().attach(&self.front_in(entry)?),
             EntryKind::Restart => {
+                let front =
+                    (entry.head.extra == TIERED).then(|| self.front_in(entry)).transpose()?;
                 let mut state = self.state.lock();
-                let removed = state.restart(offset);
+                let removed = state.restart_behind(offset, front);
                 self.remove_segments(&mut state, removed, 0);
                 self.mark_dirty(&mut state);
             }
@@ -88,9 +85,17 @@ impl<E: Env> RecoveringLog<E> {
         let behind = state.offsets.log_end.saturating_add(1);
         state.derived.epochs.truncate_from_end(behind);
         state.role.purged_end = state.offsets.log_end;
+        // Likewise, it may keep a deletion and take its records.
+        state.tier_start = state.tier_start.map(|start| start.min(state.offsets.log_start));
     }
 
-    /// Raises the log start, at most to the log end.
+    fn front_in(&self, entry: &WalEntry) -> Result<TierFront, EntryError> {
+        let malformed = || format!("{}: its start in the tier is malformed", self.id);
+        TierFront::decode(entry.payload.clone())
+            .ok_or_else(|| EntryError::Contradiction(malformed()))
+    }
+
+    /// Raises the local start, at most to the log end.
     pub(crate) fn replay_start(&self, offset: i64) {
         let mut state = self.state.lock();
         let offset = offset.min(state.offsets.log_end);
@@ -108,6 +113,20 @@ impl<E: Env> RecoveringLog<E> {
     /// The log has all entries up to position `lsn`.
     pub(crate) fn note_applied(&self, lsn: u64) {
         self.state.lock().wal.applied_lsn = lsn;
+    }
+
+    fn replay_truncation(&self, offset: i64) -> Result<(), DiskError> {
+        let _files = self.files.lock();
+        if offset < self.state.lock().offsets.log_end {
+            // Anything may follow the cut in the file: the flusher may have written there before the crash.
+            // The live truncation has found the damage before it.
+            let prefix = LogPrefix { offset, damage: None, ..self.read_prefix(offset)? };
+            self.truncate_state(&mut self.state.lock(), prefix, 0);
+            self.mark_dirty(&mut self.state.lock());
+        } else {
+            self.state.lock().derived.epochs.truncate_from_end(offset);
+        }
+        Ok(())
     }
 
     fn replay_append(&self, entry: &WalEntry) -> Result<(), EntryError> {

@@ -106,9 +106,10 @@ impl DerivedState {
         }
     }
 
-    /// Drops aborted transactions that end below the log start.
-    pub(super) fn truncate_from_start(&mut self, log_start: i64) {
-        self.epochs.truncate_from_start(log_start);
+    /// Drops aborted transactions that end below the local start. The epochs of tiered records stay, because they tell this log's
+    /// objects from those of another history.
+    pub(super) fn truncate_from_start(&mut self, log_start: i64, tier_start: i64) {
+        self.epochs.truncate_from_start(tier_start.min(log_start));
         if let Some(aborted) = self.aborted.existing() {
             aborted.truncate_from_start(log_start);
         }

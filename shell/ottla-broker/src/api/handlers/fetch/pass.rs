@@ -10,6 +10,7 @@ use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::{ErrorCode, Str};
 use ottla_replica::leader::FollowerFetch;
 
+use super::tiered::TierPass;
 use super::{FileOf, leaders, request, sent_offsets};
 use crate::api::access::RequestAccess;
 use crate::api::fetch_response::{DivergingEpoch, FetchedBytes, FetchedPartition};
@@ -111,6 +112,7 @@ pub(super) struct FetchPass<F> {
     pub(super) throttled_for: Option<i64>,
     /// Index of the partition with which the next pass begins. All partitions get their turn, even if answers are full.
     pub(super) next_start: usize,
+    pub(super) tier: TierPass,
 }
 
 /// Reads all partitions of a request, within its limits.
@@ -128,6 +130,7 @@ pub(super) async fn read<E: Env>(
         is_urgent: false,
         throttled_for: None,
         next_start: start,
+        tier: TierPass::default(),
     };
     if !is_incremental {
         pass.fetched.reserve(count);
@@ -136,11 +139,12 @@ pub(super) async fn read<E: Env>(
         let at = (start + step) % count;
         let (key, interest) = interests.get_index(at).expect("the index is below the count");
         let left = reader.max_bytes.saturating_sub(pass.bytes);
-        let mut fetched = read_one(node, reader, key, interest, left, pass.bytes == 0).await;
+        let mut fetched =
+            read_one(node, reader, (key, interest), (left, pass.bytes == 0), &mut pass.tier).await;
         fetched.place = at;
         pass.bytes += fetched.bytes;
         pass.throttled_for = pass.throttled_for.into_iter().chain(fetched.throttled_for).min();
-        pass.is_urgent |= fetched.error.is_some()
+        pass.is_urgent |= fetched.error.is_some() && !fetched.is_error_patient
             || fetched.diverging.is_some()
             || fetched.preferred_replica >= 0
             || fetched.has_backlog
@@ -201,10 +205,9 @@ async fn read_cold<E: Env>(
 async fn read_one<E: Env>(
     node: &Arc<Node<E>>,
     reader: &FetchTerms,
-    key: &InterestKey,
-    interest: &Interest,
-    left: usize,
-    min_one_batch: bool,
+    (key, interest): (&InterestKey, &Interest),
+    (left, min_one_batch): (usize, bool),
+    tier: &mut TierPass,
 ) -> FetchedPartition<FileOf<E>> {
     let mut fetched = FetchedPartition::empty(key);
     let outcome = match look(node, reader, key, interest, &mut fetched) {
@@ -213,24 +216,21 @@ async fn read_one<E: Env>(
         Ok(Some(Visible { partition, view, upper })) => {
             let own = usize::try_from(interest.max_bytes).unwrap_or(0);
             let options = ReadOptions { max_bytes: own.min(left), min_one_batch, upper };
-            let run = match partition.log.read_for_sending(interest.fetch_offset, &options) {
-                Ok(Sendable::Hot(slices)) => Ok(PartitionRead::of(slices)),
-                Ok(Sendable::Warm(run)) => Ok(PartitionRead::in_file(run)),
-                Ok(Sendable::Cold(cold)) => {
-                    let disk = AwaitedThing::Known(WaitCause::Disk);
-                    let _wait = reader
-                        .is_application()
-                        .then(|| node.meters.begin_wait(WaitSide::Fetch, disk));
-                    read_cold(&node.env, reader, &partition, cold, upper).await
+            let from = match interest.fetch_offset {
+                from if from < view.offsets.log_start => {
+                    tier.read(&partition, (from, &options), &mut fetched)
                 }
-                Err(error) => Err(error.kafka_code()),
+                from => Ok(Some(from)),
             };
-            run.and_then(|run| {
-                // If no records were read, they may not have fitted into the rest of the answer.
-                fetched.has_backlog = run.next_offset < upper && (run.bytes > 0 || !min_one_batch);
-                fill(&mut fetched, reader, &partition, (&view, interest.fetch_offset), run)?;
-                Ok(partition)
-            })
+            match from {
+                Ok(Some(from)) => {
+                    let local = (&view, from, &options);
+                    read_local(node, reader, &partition, local, &mut fetched)
+                        .await
+                        .map(|()| partition)
+                }
+                other => other.map(|_| partition),
+            }
         }
     };
     match outcome {
@@ -243,6 +243,7 @@ async fn read_one<E: Env>(
         Err(error) => {
             let mut fetched = FetchedPartition {
                 error: Some(error),
+                is_error_patient: fetched.is_error_patient,
                 gaps: fetched.gaps,
                 ..FetchedPartition::empty(key)
             };
@@ -261,6 +262,42 @@ async fn read_one<E: Env>(
             fetched
         }
     }
+}
+
+async fn read_local<E: Env>(
+    node: &Node<E>,
+    reader: &FetchTerms,
+    partition: &HostedPartition<E>,
+    (view, from, options): (&ReadView, i64, &ReadOptions),
+    fetched: &mut FetchedPartition<FileOf<E>>,
+) -> Result<(), ErrorCode> {
+    let run = match partition.log.read_for_sending(from, options) {
+        Ok(Sendable::Hot(slices)) => Ok(PartitionRead::of(slices)),
+        Ok(Sendable::Warm(run)) => Ok(PartitionRead::in_file(run)),
+        Ok(Sendable::Cold(cold)) => {
+            let disk = AwaitedThing::Known(WaitCause::Disk);
+            let _wait =
+                reader.is_application().then(|| node.meters.begin_wait(WaitSide::Fetch, disk));
+            read_cold(&node.env, reader, partition, cold, options.upper).await
+        }
+        Err(error) => Err(error.kafka_code()),
+    };
+    let filled = run.and_then(|run| {
+        // If no records were read, they may not have fitted into the rest of the answer.
+        fetched.has_backlog =
+            run.next_offset < options.upper && (run.bytes > 0 || !options.min_one_batch);
+        fill(fetched, reader, partition, (view, from), run)
+    });
+    // The records have moved to the tier during the read. The client asks again, and must not reset its offset.
+    let is_tiered = |now: Offsets| (now.earliest..now.log_start).contains(&from);
+    if filled == Err(ErrorCode::OffsetOutOfRange)
+        && !reader.is_repair
+        && is_tiered(partition.log.offsets())
+    {
+        fetched.has_backlog = true;
+        return Ok(());
+    }
+    filled
 }
 
 /// Records that were read from a partition.
@@ -328,6 +365,10 @@ fn look<E: Env>(
     }
     let view = partition.log.begin_read();
     let mut offsets = view.offsets;
+    if reader.is_repair {
+        // A repair compares what the disks have.
+        offsets.earliest = offsets.log_start;
+    }
     note_offsets(fetched, offsets);
     if reader.reads_committed {
         fetched.aborted = Some(Vec::new());
@@ -336,8 +377,10 @@ fn look<E: Env>(
     if fetched.diverging.is_some() {
         return Ok(None);
     }
-    if interest.fetch_offset < offsets.log_start || interest.fetch_offset > offsets.log_end {
-        return Err(out_of_range(&partition, reader, interest));
+    let is_outside =
+        interest.fetch_offset < offsets.log_start || interest.fetch_offset > offsets.log_end;
+    if is_outside && let Some(error) = outside_log(&partition, reader, interest, &offsets) {
+        return Err(error);
     }
     if let FetchingClient::Consumer { rack: Some(rack), .. } = &reader.client
         && let Some(nearer) = nearer_replica(node, &partition, rack, interest.fetch_offset)
@@ -353,7 +396,7 @@ fn look<E: Env>(
             offset: interest.fetch_offset,
             log_start: interest.log_start_offset,
             gaps: interest.gaps,
-            deleted_to: LogGap::deleted_to(&fetched.gaps, offsets.log_start),
+            deleted_to: LogGap::deleted_to(&fetched.gaps, offsets.earliest),
             log_end: offsets.log_end,
         });
         // This fetch may have moved the high watermark.
@@ -366,6 +409,19 @@ fn look<E: Env>(
     }
     let upper = reader.visible_end(&offsets);
     Ok((interest.fetch_offset < upper).then_some(Visible { partition, view, upper }))
+}
+
+/// The error for an offset outside the local log. `None` for a consumer of the tier.
+fn outside_log<E: Env>(
+    partition: &HostedPartition<E>,
+    reader: &FetchTerms,
+    interest: &Interest,
+    offsets: &Offsets,
+) -> Option<ErrorCode> {
+    if !(offsets.earliest..offsets.log_start).contains(&interest.fetch_offset) {
+        return Some(out_of_range(partition, reader, interest));
+    }
+    (reader.sight() == Sight::All).then_some(ErrorCode::OffsetMovedToTieredStorage)
 }
 
 /// The error for an offset outside this log. A consumer without a rack and an epoch takes this node for the leader, and
@@ -479,7 +535,7 @@ fn state_of<E: Env>(node: &Node<E>, id: i32, broker_epoch: i64) -> FollowerState
 fn note_offsets<F>(fetched: &mut FetchedPartition<F>, offsets: Offsets) {
     fetched.high_watermark = offsets.high_watermark;
     fetched.last_stable_offset = offsets.last_stable;
-    fetched.log_start_offset = offsets.log_start;
+    fetched.log_start_offset = offsets.earliest;
 }
 
 /// Adds the records from offset `from` on, if they belong to the same view of the log as the rest of the answer.

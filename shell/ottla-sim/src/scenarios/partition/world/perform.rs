@@ -105,7 +105,8 @@ impl PartitionWorld {
                     self.watchers.commits(id, term, from, mark, &disk);
                 }
                 follower::FollowerAction::RaiseLogStart(_)
-                | follower::FollowerAction::AskBounds => {}
+                | follower::FollowerAction::AskBounds
+                | follower::FollowerAction::BeginAtTierEnd => {}
             }
         }
         if changed {

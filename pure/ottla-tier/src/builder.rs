@@ -1,0 +1,85 @@
+//! Makes the bytes of an object from the batches of a log, and checks each batch on the way.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use ottla_format::epochs::EpochCache;
+use ottla_format::index::{AbortedTransaction, TxnIndex};
+use ottla_format::producers::{Producers, end_marker};
+use ottla_protocol::records::{batches, crc32c};
+
+use crate::index::{TierChunk, TierIndex};
+use crate::object::TierObject;
+
+/// An object that is being uploaded.
+pub struct TierObjectBuilder {
+    object: TierObject,
+    chunks: Vec<TierChunk>,
+    /// Each object continues the producers of the one before it, so no log needs a snapshot at the end of each segment.
+    producers: Producers,
+    next_offset: i64,
+}
+
+impl TierObjectBuilder {
+    /// `producers` are those at the object's first offset.
+    pub fn new(object: TierObject, producers: Producers) -> TierObjectBuilder {
+        let next_offset = object.offsets.start;
+        TierObjectBuilder { object, chunks: Vec::new(), producers, next_offset }
+    }
+
+    /// The offsets that have not been added yet.
+    pub fn rest(&self) -> Range<i64> {
+        self.next_offset..self.object.offsets.end
+    }
+
+    /// Adds the next chunk.
+    ///
+    /// # Errors
+    /// If a batch is out of order, or does not fit the object's name.
+    pub fn add(&mut self, chunk: &Bytes) -> Result<(), String> {
+        let mut max_timestamp = -1;
+        let start = self.chunks.last().map_or(0, |last| last.bytes.end);
+        for (number, batch) in batches(chunk).enumerate() {
+            let (header, batch) = batch.map_err(|error| error.to_string())?;
+            // DeleteRecords may have left the log's start within the first batch.
+            let is_first = start == 0 && number == 0;
+            let first = if is_first { header.last_offset() } else { header.base_offset };
+            if first < self.next_offset || header.next_offset() > self.object.offsets.end {
+                return Err(format!("the batch at offset {} is out of order", header.base_offset));
+            }
+            let marker = end_marker(&header, &batch).map_err(|error| error.to_string())?;
+            self.producers.apply(&header, marker);
+            self.next_offset = header.next_offset();
+            max_timestamp = max_timestamp.max(header.max_timestamp);
+        }
+        if max_timestamp > self.object.newest_ms {
+            return Err(format!("the segment has the unexpected timestamp {max_timestamp}"));
+        }
+        self.producers.on_high_watermark(self.next_offset);
+        let (bytes, end_offset) = (start..start + chunk.len() as u64, self.next_offset);
+        self.chunks.push(TierChunk { bytes, end_offset, max_timestamp, crc: crc32c(chunk) });
+        Ok(())
+    }
+
+    /// The bytes that follow the batches. `aborted` are the transactions that overlap the object. Producers that have
+    /// not written since `idle_before_ms` are left out.
+    ///
+    /// # Errors
+    /// If the batches have another size than the name says.
+    pub fn finish(
+        mut self,
+        aborted: &[AbortedTransaction],
+        mut epochs: EpochCache,
+        idle_before_ms: i64,
+    ) -> Result<Vec<u8>, String> {
+        let (found, expected) = (self.chunks.last().map_or(0, |c| c.bytes.end), self.object.bytes);
+        if found != expected {
+            return Err(format!("the segment has {found} bytes instead of {expected}"));
+        }
+        let mut index = TxnIndex::new();
+        aborted.iter().for_each(|one| index.append(*one));
+        epochs.truncate_from_end(self.object.offsets.end);
+        self.producers.expire(idle_before_ms, 0);
+        Ok(TierIndex::encode(&self.object, &self.chunks, (&index, &epochs), &self.producers))
+    }
+}

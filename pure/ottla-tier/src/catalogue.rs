@@ -1,0 +1,105 @@
+//! The objects of one partition, as a listing of the bucket has shown them. The bucket is the only record of them.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use crate::log::TieredLog;
+use crate::object::TierObject;
+
+/// Objects may overlap, and may be of several histories. Each question therefore names the log.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TierCatalogue {
+    /// In the order of their names, which is that of their ends.
+    pub(crate) objects: Vec<TierObject>,
+    /// The starts that leaders have written before they deleted objects.
+    pub(crate) starts: BTreeSet<i64>,
+}
+
+impl TierCatalogue {
+    /// Takes a listing of all names after [`TierObject::before`] of `from`, each with its object's size. Other names are
+    /// left alone. An object that is too short for its name counts as missing.
+    pub fn replace_from<'a>(&mut self, from: i64, listed: impl Iterator<Item = (&'a str, u64)>) {
+        self.objects.truncate(self.first_behind(from));
+        self.starts.clear();
+        for (name, size) in listed {
+            let is_new = |one: &TierObject| one.offsets.end > from && size > one.bytes;
+            self.objects.extend(TierObject::parse(name).filter(is_new));
+            self.starts.extend(TierObject::parse_start(name));
+        }
+    }
+
+    pub fn forget(&mut self, object: &TierObject) {
+        self.objects.retain(|one| one != object);
+    }
+
+    /// The object with this last offset and epoch.
+    pub fn ending_with(&self, last_offset: i64, epoch: i32) -> Option<&TierObject> {
+        let later = self.objects[self.first_behind(last_offset)..].iter();
+        later.take_while(|one| one.offsets.end - 1 == last_offset).find(|one| one.epoch == epoch)
+    }
+
+    /// The log's object that has `offset`. If several have, the one that ends first.
+    pub fn holding(&self, log: &TieredLog, offset: i64) -> Option<&TierObject> {
+        let mut later = self.objects[self.first_behind(offset)..].iter();
+        later.find(|one| one.offsets.start <= offset && log.owns(one))
+    }
+
+    /// The log's objects from the one with `offset` on, up to the first hole.
+    pub fn chain<'a, 'b>(
+        &'a self,
+        log: &'b TieredLog,
+        offset: i64,
+    ) -> impl Iterator<Item = &'a TierObject> + use<'a, 'b> {
+        std::iter::successors(self.holding(log, offset), |one| self.holding(log, one.offsets.end))
+    }
+
+    /// The object with the last offset that is uploaded.
+    pub fn newest(&self, log: &TieredLog) -> Option<&TierObject> {
+        let below = || self.only_tiered(log).filter_map(Result::ok).last();
+        self.chain(log, log.whole_start).last().or_else(below)
+    }
+
+    /// The first offset that waits for its upload.
+    pub fn end(&self, log: &TieredLog) -> i64 {
+        self.chain(log, log.whole_start).last().map_or(log.whole_start, |last| last.offsets.end)
+    }
+
+    /// The objects with the records that the log has given to the tier, and the holes between them.
+    pub fn only_tiered<'a, 'b>(
+        &'a self,
+        log: &'b TieredLog,
+    ) -> impl Iterator<Item = Result<&'a TierObject, Range<i64>>> + use<'a, 'b> {
+        let mut offset = log.earliest;
+        std::iter::from_fn(move || {
+            let from = Some(offset).filter(|from| *from < log.whole_start)?;
+            if let Some(object) = self.holding(log, from) {
+                offset = object.offsets.end;
+                return Some(Ok(object));
+            }
+            let later = self.objects[self.first_behind(from)..].iter().filter(|one| log.owns(one));
+            offset = later.map(|one| one.offsets.start).fold(log.whole_start, i64::min);
+            Some(Err(from..offset))
+        })
+    }
+
+    /// For a log that does not know its start in the tier: that start, and the object that knows the epochs up to its local
+    /// records. A hole is no deletion, so only a written start hides objects.
+    pub fn front(&self, log: &TieredLog) -> Option<(i64, &TierObject)> {
+        let first_epoch = log.epochs.entries().first().map_or(i32::MAX, |first| first.epoch);
+        let is_earlier =
+            |one: &TierObject| one.offsets.end <= log.log_start && one.epoch <= first_epoch;
+        let fitting = || {
+            let below = self.objects.iter().filter(|one| one.offsets.start < log.log_start);
+            below.filter(|one| is_earlier(one) || log.owns(one))
+        };
+        let last = fitting().max_by_key(|one| (one.offsets.end.min(log.log_start), one.epoch))?;
+        let first = fitting().map(|one| one.offsets.start).min()?;
+        let start = self.starts.last().map_or(first, |written| *written);
+        (start < log.log_start).then_some((start, last))
+    }
+
+    /// The index of the first object that ends behind `offset`.
+    pub(crate) fn first_behind(&self, offset: i64) -> usize {
+        self.objects.partition_point(|one| one.offsets.end <= offset)
+    }
+}

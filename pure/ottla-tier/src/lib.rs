@@ -1,0 +1,20 @@
+//! Tiered storage as values: the objects of a partition in the bucket, their bytes, and the next step of a replica (ADR 58).
+//! `docs/storage-format.md` describes the names and the bytes.
+//!
+//! Modules are listed lowest first: each uses only those above it.
+
+mod object;
+mod log;
+mod index;
+mod builder;
+mod catalogue;
+mod step;
+#[cfg(test)]
+mod tests;
+
+pub use builder::TierObjectBuilder;
+pub use catalogue::TierCatalogue;
+pub use index::{TierChunk, TierIndex};
+pub use log::TieredLog;
+pub use object::TierObject;
+pub use step::{TierStep, TierTurn, TierUpload};

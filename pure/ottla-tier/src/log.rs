@@ -1,0 +1,76 @@
+//! One replica's log, as far as the tier must know it.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use ottla_format::config::{Cleanup, LogConfig};
+use ottla_format::epochs::EpochCache;
+use ottla_format::retention::{Bounds, SegmentFacts, plan};
+
+use crate::object::TierObject;
+
+/// `earliest <= whole_start <= log_start <= last_stable <= high_watermark <= log_end`.
+#[derive(Debug, Clone)]
+pub struct TieredLog {
+    /// False until the log knows its start in the tier. `earliest` is 0 so long.
+    pub is_attached: bool,
+    /// The start that clients see.
+    pub earliest: i64,
+    /// The log has given the records below to the tier. Missing files may have raised `log_start` further.
+    pub whole_start: i64,
+    /// The start of the local records.
+    pub log_start: i64,
+    pub last_stable: i64,
+    pub high_watermark: i64,
+    /// The end of the last segment.
+    pub flushed_end: i64,
+    pub log_end: i64,
+    /// From `earliest` on.
+    pub epochs: EpochCache,
+    pub segments: Vec<SegmentFacts>,
+    /// Damaged and missing records whose loss nobody has accepted, in ascending order.
+    pub flaws: Vec<Range<i64>>,
+    pub config: Arc<LogConfig>,
+    /// The wall clock at this look.
+    pub now_ms: i64,
+}
+
+impl TieredLog {
+    /// Whether the object has this log's records. After an unclean election the bucket has those of two histories
+    /// (KAFKA-15241).
+    pub fn owns(&self, object: &TierObject) -> bool {
+        object.offsets.end <= self.log_end && self.epoch_at(object.offsets.end - 1) == object.epoch
+    }
+
+    /// The epoch for the name of an object that ends with `offset`.
+    pub fn epoch_at(&self, offset: i64) -> i32 {
+        self.epochs.epoch_for_offset(offset).unwrap_or(0)
+    }
+
+    /// The offset below which local retention wants no local records.
+    pub fn wanted_start(&self) -> i64 {
+        let tier = &self.config.tier;
+        if !tier.uploads() {
+            return self.log_start;
+        }
+        let local = LogConfig {
+            retention_ms: tier.local_retention_ms,
+            retention_bytes: tier.local_retention_bytes,
+            cleanup_policy: Cleanup { delete: true, compact: false },
+            ..LogConfig::default()
+        };
+        let bounds = Bounds {
+            log_start: self.log_start,
+            high_watermark: self.last_stable.min(self.flushed_end),
+            log_end: self.flushed_end,
+        };
+        plan(&self.segments, &bounds, self.now_ms, &local).new_log_start
+    }
+
+    /// The segments with their offsets.
+    pub fn spans(&self) -> impl Iterator<Item = (&SegmentFacts, Range<i64>)> {
+        let ends = self.segments.iter().skip(1).map(|next| next.base_offset);
+        let ends = ends.chain([self.flushed_end]);
+        self.segments.iter().zip(ends).map(|(one, end)| (one, one.base_offset..end))
+    }
+}

@@ -1,0 +1,56 @@
+//! The name of an object. It says all that a replica needs to know without a read.
+
+use std::fmt;
+use std::ops::Range;
+
+/// Records of one partition in the bucket. An object never changes: a second upload under its name has the same records.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TierObject {
+    /// The object has every record that the log had at these offsets.
+    pub offsets: Range<i64>,
+    /// The leader epoch of the last offset. With that offset it identifies all records up to there.
+    pub epoch: i32,
+    /// No record has a later timestamp. Retention counts from here.
+    pub newest_ms: i64,
+    /// The size of the batches, with which the object begins.
+    pub bytes: u64,
+}
+
+impl TierObject {
+    /// Reads a name without its folder.
+    pub fn parse(name: &str) -> Option<TierObject> {
+        let fields = name.strip_suffix(".tier")?.split('-').map(|field| field.parse().ok());
+        let [last, epoch, first, newest_ms, bytes]: [i64; 5] =
+            fields.collect::<Option<Vec<_>>>()?.try_into().ok()?;
+        let object = TierObject {
+            offsets: first..last.checked_add(1)?,
+            epoch: epoch.try_into().ok()?,
+            newest_ms,
+            bytes: bytes.try_into().ok()?,
+        };
+        (first <= last && object.to_string() == name).then_some(object)
+    }
+
+    /// A name before those of all objects that end behind `offset`, and after all others.
+    pub fn before(offset: i64) -> String {
+        format!("{offset:020}")
+    }
+
+    /// The name of the empty object which says that the records below `offset` are deleted. It sorts after all others.
+    pub fn start_name(offset: i64) -> String {
+        format!("start-{offset:020}")
+    }
+
+    pub(crate) fn parse_start(name: &str) -> Option<i64> {
+        let offset = name.strip_prefix("start-")?.parse().ok()?;
+        (offset >= 0 && TierObject::start_name(offset) == name).then_some(offset)
+    }
+}
+
+impl fmt::Display for TierObject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let TierObject { offsets, epoch, newest_ms, bytes } = self;
+        let (first, last) = (offsets.start, offsets.end - 1);
+        write!(f, "{last:020}-{epoch:010}-{first:020}-{newest_ms}-{bytes}.tier")
+    }
+}

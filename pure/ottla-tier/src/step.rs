@@ -1,0 +1,198 @@
+//! Decides the next step of a replica. An idle one has none, and so sends no request.
+
+use std::ops::Range;
+
+use ottla_format::retention::Breach;
+
+use crate::catalogue::TierCatalogue;
+use crate::log::TieredLog;
+use crate::object::TierObject;
+
+/// A replica's role, and what its pauses after failures allow.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct TierTurn {
+    /// The leader epoch, if this node leads.
+    pub leads_in: Option<i32>,
+    /// The catalogue is from a listing in this leadership. Nothing expires by an older one (KAFKA-20732).
+    pub is_listed: bool,
+    /// A follower may look for objects that its catalogue lacks.
+    pub may_look: bool,
+    /// A store that refuses deletions must not hold the uploads up.
+    pub may_delete: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TierStep {
+    /// Learn the log's start in the tier.
+    Attach,
+    /// List all objects.
+    List,
+    /// Raise the log's start, because retention or an earlier leader has deleted the records below it.
+    Expire(i64, Breach),
+    /// Raise the log's start to its local records, because the topic has left the tier.
+    Leave,
+    /// List the objects of the local records, and remove those records by [`TierCatalogue::evictable`].
+    Evict,
+    /// Write `start` unless the bucket has it, and then delete these names.
+    Delete {
+        start: Option<i64>,
+        names: Vec<String>,
+    },
+    Upload(TierUpload),
+}
+
+/// Records of one segment that are due.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TierUpload {
+    pub offsets: Range<i64>,
+    pub newest_ms: i64,
+    /// Known if the offsets are a whole segment.
+    pub bytes: Option<u64>,
+    /// The last write to the segment.
+    pub waits_since_ms: i64,
+}
+
+impl TierCatalogue {
+    /// Steps that free the disk come first.
+    pub fn next_step(&self, log: &TieredLog, turn: TierTurn) -> Option<TierStep> {
+        let tier = &log.config.tier;
+        if !log.is_attached {
+            return tier.is_on.then_some(TierStep::Attach);
+        }
+        if tier.is_given_up() && log.earliest < log.whole_start {
+            return Some(TierStep::Leave);
+        }
+        let evicts = || self.evictable(log).map(|_| TierStep::Evict);
+        let Some(epoch) = turn.leads_in else {
+            let looks = turn.may_look && log.wanted_start() > log.log_start;
+            return looks.then_some(TierStep::Evict).or_else(evicts);
+        };
+        if !turn.is_listed {
+            return (log.log_end > 0).then_some(TierStep::List);
+        }
+        let expired = self.deleted_before(log).or_else(|| self.expired(log));
+        (expired.map(|(offset, why)| TierStep::Expire(offset, why)))
+            .or_else(evicts)
+            .or_else(|| self.deletion(log, epoch).filter(|_| turn.may_delete))
+            .or_else(|| self.due(log).filter(|due| is_whole(log, due)).map(TierStep::Upload))
+    }
+
+    /// The object up to whose end the local records may go.
+    ///
+    /// The local start is always the end of an object. A truncation above it then leaves all objects below it valid.
+    pub fn evictable(&self, log: &TieredLog) -> Option<&TierObject> {
+        let committed = |one: &&TierObject| one.offsets.end <= log.high_watermark;
+        let chain: Vec<_> = self.chain(log, log.whole_start).take_while(committed).collect();
+        let last = chain.last().filter(|_| !log.config.tier.is_given_up())?;
+        // The bucket has the records that the disk has lost.
+        let mended = log.flaws.iter().map(|flaw| flaw.end).filter(|end| *end <= last.offsets.end);
+        let due = Some(log.wanted_start()).filter(|wanted| *wanted > log.log_start);
+        let wanted = mended.chain(due).max()?;
+        Some(chain.iter().find(|one| one.offsets.end >= wanted).unwrap_or(last))
+    }
+
+    /// The oldest records that wait for their upload. They end below the last stable offset, so the log knows all of
+    /// their aborted transactions.
+    pub fn due(&self, log: &TieredLog) -> Option<TierUpload> {
+        let (tier, from) = (&log.config.tier, self.end(log));
+        if !tier.uploads() {
+            return None;
+        }
+        if from < log.log_start {
+            // Missing files have raised the start. An object without batches tells readers to go on behind them.
+            let (offsets, newest_ms) = (from..log.log_start, 0);
+            return Some(TierUpload {
+                offsets,
+                newest_ms,
+                bytes: Some(0),
+                waits_since_ms: log.now_ms,
+            });
+        }
+        let mut later = log.spans().skip_while(|(_, offsets)| offsets.end <= from);
+        let (segment, offsets) = later.next().filter(|(_, span)| span.end <= log.last_stable)?;
+        let behind = later.map(|(one, _)| one.size).reduce(|sum, size| sum + size);
+        let age_ms = log.now_ms.saturating_sub(segment.largest_timestamp()).max(0);
+        let has_waited = behind.is_some_and(|bytes| {
+            (0..=age_ms).contains(&tier.copy_lag_ms)
+                || u64::try_from(tier.copy_lag_bytes).is_ok_and(|lag| bytes >= lag)
+        });
+        (has_waited || offsets.end <= log.wanted_start()).then(|| TierUpload {
+            offsets: from..offsets.end,
+            newest_ms: segment.largest_timestamp().max(0),
+            bytes: (from <= offsets.start).then_some(segment.size),
+            waits_since_ms: segment.modified_ms,
+        })
+    }
+
+    /// The end of the last hole that a written start explains: an earlier leader has deleted objects, and this replica
+    /// had not heard of it. A start alone removes nothing, because it may be of another history.
+    fn deleted_before(&self, log: &TieredLog) -> Option<(i64, Breach)> {
+        let written = *self.starts.last().filter(|start| **start > log.earliest)?;
+        let holes = self.only_tiered(log).filter_map(Result::err);
+        let last = holes.take_while(|hole| hole.start < written).last()?;
+        Some((last.end.min(written), Breach::LogStart))
+    }
+
+    /// The log's start by the topic's retention, as far as it lies in the tier. The log's own retention goes on from there.
+    /// Bytes that may be in two places count as none, so that too few records go rather than too many.
+    fn expired(&self, log: &TieredLog) -> Option<(i64, Breach)> {
+        let config = Some(&log.config).filter(|config| config.cleanup_policy.delete)?;
+        let sized = || {
+            self.only_tiered(log).filter_map(Result::ok).scan(i64::MIN, |end, one| {
+                let overlaps = one.offsets.start < std::mem::replace(end, one.offsets.end)
+                    || one.offsets.end > log.whole_start;
+                Some((one, if overlaps { 0 } else { one.bytes }))
+            })
+        };
+        let mut excess = u64::try_from(config.retention_bytes).map_or(0, |limit| {
+            let local = log.segments.iter().filter(|one| one.base_offset >= log.log_start);
+            let sizes = local.map(|one| one.size).chain(sized().map(|(_, bytes)| bytes));
+            sizes.sum::<u64>().saturating_sub(limit)
+        });
+        let mut start = None;
+        for (object, bytes) in sized() {
+            let why = if excess > 0 && excess >= bytes {
+                Breach::Size
+            } else if (0..log.now_ms.saturating_sub(object.newest_ms))
+                .contains(&config.retention_ms)
+            {
+                Breach::Time
+            } else {
+                break;
+            };
+            excess = excess.saturating_sub(bytes);
+            start = Some((object.offsets.end.min(log.whole_start), why));
+        }
+        start
+    }
+
+    /// The objects below the log's start, whatever their history. A deposed leader leaves those of later epochs alone.
+    fn deletion(&self, log: &TieredLog, epoch: i32) -> Option<TierStep> {
+        let below = if log.config.tier.is_given_up() { i64::MAX } else { log.earliest };
+        let objects = self.objects[..self.first_behind(below)].iter();
+        let objects = objects.filter(|one| one.epoch <= epoch).take(DELETIONS_MAX);
+        let mut names: Vec<String> = objects.map(TierObject::to_string).collect();
+        let is_passed = self.objects.first().is_some_and(|one| one.offsets.start < log.earliest);
+        let is_written = self.starts.last().is_some_and(|start| *start >= log.earliest);
+        let start = (is_passed && !is_written).then_some(log.earliest);
+        let newest = start.or(self.starts.last().copied()).unwrap_or(0);
+        names.extend(self.starts.range(..newest).map(|start| TierObject::start_name(*start)));
+        (start.is_some() || !names.is_empty()).then_some(TierStep::Delete { start, names })
+    }
+
+    /// Notes that a [`TierStep::Delete`] is done.
+    pub fn note_deleted(&mut self, start: Option<i64>, names: &[String]) {
+        let names: std::collections::BTreeSet<&String> = names.iter().collect();
+        self.objects.retain(|one| !names.contains(&one.to_string()));
+        self.starts.retain(|start| !names.contains(&TierObject::start_name(*start)));
+        self.starts.extend(start);
+    }
+}
+
+/// One upload replaces three copies, so it waits until the log has all of its records, or their loss is accepted.
+fn is_whole(log: &TieredLog, due: &TierUpload) -> bool {
+    !log.flaws.iter().any(|flaw| flaw.start < due.offsets.end && due.offsets.start < flaw.end)
+}
+
+/// Objects that one step deletes.
+const DELETIONS_MAX: usize = 1000;

@@ -1,0 +1,79 @@
+//! A follower that needs records which its leader has given to the tier begins anew at the tier's end. The object there has the
+//! producers and the epochs.
+//!
+//! The fetcher serves other partitions too, so it never waits for the store. It starts a load and backs off, and a later fetch
+//! finds the result.
+
+use std::sync::Arc;
+
+use ottla_env::Env;
+
+use super::Fetchers;
+use super::line::{EARLIEST, LATEST_TIERED, LeaderConnection};
+use super::members::DueFetch;
+use crate::log::{LogError, LogGap, TierFront};
+
+/// Returns the position in the write-ahead log to wait for, once the log has restarted.
+pub(super) async fn begin_at_tier_end<E: Env>(
+    fetchers: &Fetchers<E>,
+    leader: i32,
+    line: &mut LeaderConnection<E>,
+    due: &DueFetch<E>,
+    gaps: &[LogGap],
+) -> Option<u64> {
+    let (partition, epoch) = (&due.partition, due.point.leader_epoch);
+    let outcome = attempt(fetchers, leader, line, due, gaps).await;
+    let now_ms = fetchers.node_wide.now_ms();
+    match outcome {
+        Ok(Some(_)) => partition.done(epoch, now_ms),
+        Ok(None) => partition.cut_failed(epoch, now_ms),
+        Err(ref why) => {
+            let problem = "cannot begin this replica at the end of the tier";
+            line.trouble.partition_failed(partition.log.id(), problem, why, now_ms);
+            partition.cut_failed(epoch, now_ms);
+        }
+    }
+    outcome.ok().flatten()
+}
+
+async fn attempt<E: Env>(
+    fetchers: &Fetchers<E>,
+    leader: i32,
+    line: &mut LeaderConnection<E>,
+    due: &DueFetch<E>,
+    gaps: &[LogGap],
+) -> Result<Option<u64>, String> {
+    let (partition, epoch) = (&due.partition, due.point.leader_epoch);
+    let Some(tier) = fetchers.node_wide.tier.get() else {
+        let is_starting = fetchers.config.get().ottla.tier_url.is_some();
+        return if is_starting { Ok(None) } else { Err("this node has no ottla.tier.url".into()) };
+    };
+    let objects = tier.of(partition.log.id());
+    let loaded = objects.take_beginning(epoch).filter(|(at, _)| *at > due.point.offset);
+    let position = if loaded.is_some() { EARLIEST } else { LATEST_TIERED };
+    let asked = line.offset(fetchers, leader, partition, epoch, position).await;
+    let (offset, offset_epoch) = asked.map_err(|error| error.to_string())?;
+    let Some((at, front)) = loaded else {
+        if offset < due.point.offset {
+            return Err("the leader lacks the files of these records, and so does the tier".into());
+        }
+        tier.load_beginning(&objects, epoch, (offset, offset_epoch));
+        return Ok(None);
+    };
+    if offset >= at {
+        return Ok(None);
+    }
+    let (log, gaps) = (Arc::clone(&partition.log), gaps.to_vec());
+    let restarted = fetchers.env.run_blocking(move || {
+        // These may be the only copy of records that the leader has lost.
+        for gap in gaps.iter().filter(|gap| gap.offsets.start < at) {
+            log.copy_aside(gap.offsets.clone())?;
+        }
+        log.restart_behind(epoch, at, Some(TierFront { start: offset, ..front }))
+    });
+    match restarted.await {
+        Ok(Ok(lsn)) => Ok(Some(lsn)),
+        Ok(Err(LogError::Busy)) | Err(_) => Ok(None),
+        Ok(Err(error)) => Err(error.to_string()),
+    }
+}

@@ -1,0 +1,242 @@
+//! Moves the records of tiered topics to the bucket, and removes them there (ADR 58). It looks at each replica twice a second,
+//! and carries out the step that `ottla-tier` decides. A look sends no request.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use ottla_env::{Env, MonoTime, Task};
+use ottla_tier::{TierStep, TierTurn, TieredLog};
+use parking_lot::Mutex;
+
+use super::disk::milliseconds;
+use crate::partition::registry::{HostedPartition, PartitionRegistry};
+use crate::partition::replica_context::PartitionKey;
+use crate::tier::{NodeTier, TierFault};
+
+mod findings;
+mod steps;
+mod sweep;
+
+pub(crate) use findings::without_store;
+
+pub(crate) struct TierDriver<E: Env> {
+    pub(crate) tier: Arc<NodeTier<E>>,
+    registry: Arc<PartitionRegistry<E>>,
+    replicas: Mutex<BTreeMap<PartitionKey, ReplicaSchedule>>,
+    /// The cause, while the objects of deleted topics cannot be removed.
+    sweep_fault: Mutex<Option<String>>,
+}
+
+/// The times of one replica's steps.
+#[derive(Default)]
+struct ReplicaSchedule {
+    /// A step is under way, or waits for its turn.
+    is_busy: bool,
+    /// The leader epoch and the time of the last whole listing.
+    listed: Option<(i32, MonoTime)>,
+    /// The last time at which a step has moved something, or nothing was due.
+    moved: MonoTime,
+    work: Backoff,
+    deletions: Backoff,
+    /// A follower's looks for the objects below the start that it wants.
+    looks: (i64, Backoff),
+    checks: Backoff,
+}
+
+/// Pauses that double.
+#[derive(Default)]
+struct Backoff {
+    count: u32,
+    until: MonoTime,
+    fault: Option<String>,
+}
+
+impl<E: Env> TierDriver<E> {
+    pub(crate) fn new(tier: Arc<NodeTier<E>>, registry: Arc<PartitionRegistry<E>>) -> Arc<Self> {
+        let (replicas, sweep_fault) = Default::default();
+        Arc::new(TierDriver { tier, registry, replicas, sweep_fault })
+    }
+
+    /// The driver gets a thread of its own, so that the checksums of uploads delay no client.
+    pub(crate) fn start(self: &Arc<Self>) -> Task {
+        let driver = Arc::clone(self);
+        self.tier.env.spawn_dedicated("ottla-tier", async move {
+            tokio::join!(biased; driver.run(), driver.sweep_all(), driver.check_damaged());
+        })
+    }
+
+    async fn run(&self) {
+        let env = &self.tier.env;
+        let (mut waiting, mut running) = (VecDeque::new(), FuturesUnordered::new());
+        let mut next_look = env.sleep_until(env.now());
+        loop {
+            tokio::select! {
+                biased;
+                () = &mut next_look => {
+                    let began = env.now();
+                    waiting.extend(self.look_at_all());
+                    next_look = env.sleep(LOOK_PAUSE.max(env.now().since(began) * LOOK_SHARE));
+                }
+                Some(again) = running.next() => waiting.extend::<Option<_>>(again),
+            }
+            while running.len() < STEPS_AT_ONCE
+                && let Some(partition) = waiting.pop_front()
+            {
+                running.push(self.take_turn(partition));
+            }
+        }
+    }
+
+    /// Returns the replicas that have a step and are not busy, and makes them busy.
+    fn look_at_all(&self) -> Vec<Arc<HostedPartition<E>>> {
+        let (mut due, mut seen) = (Vec::new(), BTreeSet::new());
+        for (partition, log) in self.tiered() {
+            seen.insert(key_of(&partition));
+            self.with_schedule(&partition, |schedule| {
+                if !schedule.is_busy && self.next_step(&partition, &log, schedule).is_some() {
+                    schedule.is_busy = true;
+                    due.push(Arc::clone(&partition));
+                }
+            });
+        }
+        self.replicas.lock().retain(|key, schedule| schedule.is_busy || seen.contains(key));
+        self.tier.retain(|key| seen.contains(key));
+        self.tier.cache.tidy();
+        due
+    }
+
+    fn tiered(&self) -> impl Iterator<Item = (Arc<HostedPartition<E>>, TieredLog)> {
+        let topics = self.registry.topics().into_iter();
+        let partitions = topics.flat_map(|topic| Vec::from_iter(topic.partitions().cloned()));
+        let online = partitions.filter(|one| one.check_replica().is_ok() && !one.log.is_offline());
+        online.filter_map(|partition| partition.log.tiered().map(|log| (partition, log)))
+    }
+
+    /// Carries out one step. Returns the replica if it has moved on, and so may have another.
+    async fn take_turn(
+        &self,
+        partition: Arc<HostedPartition<E>>,
+    ) -> Option<Arc<HostedPartition<E>>> {
+        let view = partition.log.begin_read();
+        let next = partition.log.tiered().and_then(|log| {
+            let step = self.with_schedule(&partition, |own| self.next_step(&partition, &log, own));
+            step.map(|step| (log, step))
+        });
+        let mut has_moved = false;
+        if let Some((log, step)) = next {
+            let is_deletion = matches!(step, TierStep::Delete { .. });
+            let outcome = self.carry_out(&partition, (view, &log), step).await;
+            has_moved = outcome == Ok(true);
+            // The log has changed its role, or has left this node.
+            let is_excused = partition.log.is_deleted() || partition.log.is_frozen();
+            let fault = outcome.err().filter(|_| !is_excused);
+            self.note(&partition, is_deletion, has_moved, fault);
+        }
+        self.with_schedule(&partition, |schedule| schedule.is_busy = has_moved);
+        has_moved.then_some(partition)
+    }
+
+    fn next_step(
+        &self,
+        partition: &HostedPartition<E>,
+        log: &TieredLog,
+        schedule: &mut ReplicaSchedule,
+    ) -> Option<TierStep> {
+        let now = self.tier.env.now();
+        let leads_in = partition.term().ok().map(|term| term.epoch);
+        let scrub_ms = self.tier.bucket.config.get().ottla.scrub_interval_ms;
+        let is_fresh = |at| scrub_ms <= 0 || now.since(at) < milliseconds(scrub_ms);
+        let wanted = log.wanted_start();
+        if schedule.looks.0 != wanted {
+            schedule.looks = (wanted, Backoff::default());
+        }
+        let turn = TierTurn {
+            leads_in,
+            is_listed: schedule
+                .listed
+                .is_some_and(|(epoch, at)| leads_in == Some(epoch) && is_fresh(at)),
+            may_look: schedule.looks.1.until <= now,
+            may_delete: schedule.deletions.until <= now,
+        };
+        let step = self.tier.of(partition.log.id()).known.lock().catalogue.next_step(log, turn);
+        if step.is_none() && wanted <= log.log_start {
+            (schedule.moved, schedule.work) = (now, Backoff::default());
+        }
+        if step.is_none() && turn.may_delete {
+            schedule.deletions = Backoff::default();
+        }
+        // Retention needs no store, and must go on while that is down.
+        let is_local = |step: &TierStep| matches!(step, TierStep::Expire(..) | TierStep::Leave);
+        step.filter(|step| schedule.work.until <= now || is_local(step))
+    }
+
+    fn note(
+        &self,
+        partition: &HostedPartition<E>,
+        is_deletion: bool,
+        has_moved: bool,
+        fault: Option<TierFault>,
+    ) {
+        let now = self.tier.env.now();
+        let is_first = self.with_schedule(partition, |schedule| {
+            let backoff = if is_deletion { &mut schedule.deletions } else { &mut schedule.work };
+            let Some(fault) = &fault else {
+                *backoff = Backoff::default();
+                match has_moved {
+                    true => schedule.moved = now,
+                    false => schedule.looks.1.lengthen(now, LOOK_PAUSE_MAX),
+                }
+                return false;
+            };
+            backoff.fault = Some(fault.to_string());
+            backoff.lengthen(now, RETRY_PAUSE_MAX);
+            backoff.count == FAILURES_REPORTED
+        });
+        let is_alone =
+            || self.replicas.lock().values().filter(|one| one.fault().is_some()).count() == 1;
+        if let Some(fault) = fault.filter(|_| is_first && is_alone()) {
+            tracing::error!(partition = %partition.log.id(), "tiered storage fails, and is retried: {fault}");
+        }
+    }
+
+    fn with_schedule<T>(
+        &self,
+        partition: &HostedPartition<E>,
+        act: impl FnOnce(&mut ReplicaSchedule) -> T,
+    ) -> T {
+        let new = || ReplicaSchedule { moved: self.tier.env.now(), ..ReplicaSchedule::default() };
+        act(self.replicas.lock().entry(key_of(partition)).or_insert_with(new))
+    }
+}
+
+impl ReplicaSchedule {
+    /// A single failure is nothing that a person must look at.
+    fn fault(&self) -> Option<&str> {
+        let lasting = [&self.work, &self.deletions].into_iter();
+        lasting.filter(|one| one.count >= FAILURES_REPORTED).find_map(|one| one.fault.as_deref())
+    }
+}
+
+impl Backoff {
+    fn lengthen(&mut self, now: MonoTime, longest: Duration) {
+        self.until = now + (PAUSE_MIN * (1 << self.count.min(20))).min(longest);
+        self.count += 1;
+    }
+}
+
+fn key_of<E: Env>(partition: &HostedPartition<E>) -> PartitionKey {
+    (partition.topic_id(), partition.index())
+}
+
+const LOOK_PAUSE: Duration = Duration::from_millis(500);
+/// With very many partitions the pause is this many times as long as a look.
+const LOOK_SHARE: u32 = 50;
+const STEPS_AT_ONCE: usize = 32;
+const PAUSE_MIN: Duration = Duration::from_millis(400);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The leader's segment may stay open for good, so a follower of an idle partition all but stops looking.
+const LOOK_PAUSE_MAX: Duration = Duration::from_secs(86_400);
+const FAILURES_REPORTED: u32 = 2;

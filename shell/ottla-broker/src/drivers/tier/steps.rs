@@ -1,0 +1,155 @@
+//! Carries out the steps of one replica.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_env::Env;
+use ottla_log::retention::Breach;
+use ottla_tier::{TierObject, TierStep, TieredLog};
+
+use super::TierDriver;
+use crate::log::{LogError, PartitionLog, ReadView, RemovalReason, TierFront};
+use crate::partition::registry::HostedPartition;
+use crate::tier::TierFault;
+
+impl<E: Env> TierDriver<E> {
+    /// Returns whether the step has changed anything.
+    pub(super) async fn carry_out(
+        &self,
+        partition: &HostedPartition<E>,
+        (view, facts): (ReadView, &TieredLog),
+        step: TierStep,
+    ) -> Result<bool, TierFault> {
+        let (tier, log) = (&self.tier, &partition.log);
+        let objects = tier.of(log.id());
+        match step {
+            TierStep::Attach => self.attach(log, facts).await?,
+            TierStep::List => {
+                let listed = (partition.leader_epoch(), tier.env.now());
+                tier.list(&objects, 0).await?;
+                self.with_schedule(partition, |schedule| schedule.listed = Some(listed));
+            }
+            TierStep::Expire(offset, breach) => {
+                let why = match breach {
+                    Breach::Time => RemovalReason::RetentionTime,
+                    Breach::Size => RemovalReason::RetentionSize,
+                    Breach::LogStart => RemovalReason::LeaderLogStart,
+                };
+                return self.expire(partition, offset, why).await;
+            }
+            TierStep::Leave => {
+                return self
+                    .expire(partition, facts.whole_start, RemovalReason::TierDisabled)
+                    .await;
+            }
+            TierStep::Evict => return self.evict(log, facts.whole_start).await,
+            TierStep::Delete { start, names } => {
+                // First, or the next leader would take the deleted objects for lost ones.
+                if let Some(start) = start {
+                    tier.bucket
+                        .put(&objects.path(&TierObject::start_name(start)), Bytes::new())
+                        .await?;
+                }
+                let paths: Vec<String> = names.iter().map(|name| objects.path(name)).collect();
+                if !paths.is_empty() {
+                    tier.bucket.delete(&paths).await?;
+                }
+                objects.known.lock().catalogue.note_deleted(start, &names);
+            }
+            TierStep::Upload(due) => tier.upload(log, (view, facts), due).await?,
+        }
+        Ok(true)
+    }
+
+    /// A log that begins at 0 needs no store for this.
+    async fn attach(&self, log: &Arc<PartitionLog<E>>, facts: &TieredLog) -> Result<(), TierFault> {
+        let (objects, log_start) = (self.tier.of(log.id()), facts.log_start);
+        let mut front = TierFront { start: log.whole_start(), ..TierFront::default() };
+        if log_start > 0 {
+            self.tier.list(&objects, 0).await?;
+            let found =
+                objects.known.lock().catalogue.front(facts).map(|(at, one)| (at, one.clone()));
+            if let Some((start, last)) = found {
+                (front.start, front.epochs) =
+                    (start, self.tier.read_index(&objects, &last).await?.epochs);
+                tracing::info!(partition = %log.id(), start, "found the start of this log in the tier");
+            }
+        }
+        self.change(log, move |log| log.attach(log_start, &front)).await
+    }
+
+    /// The proof is a listing of this very moment, and a read: the keys may allow only writes.
+    async fn evict(&self, log: &Arc<PartitionLog<E>>, from: i64) -> Result<bool, TierFault> {
+        let objects = self.tier.of(log.id());
+        self.tier.list(&objects, from).await?;
+        let Some(facts) = log.tiered().filter(|facts| facts.whole_start >= from) else {
+            return Ok(false);
+        };
+        let Some(last) = objects.known.lock().catalogue.evictable(&facts).cloned() else {
+            return Ok(false);
+        };
+        match self.tier.read_index(&objects, &last).await {
+            Ok(_) => {}
+            Err(fault @ TierFault::Failed(_)) => return Err(fault),
+            // The leader uploads these records again.
+            Err(fault) => {
+                objects.known.lock().catalogue.forget(&last);
+                return Err(fault);
+            }
+        }
+        self.change(log, move |log| log.evict_to(facts.whole_start, &last)).await?;
+        Ok(log.whole_start() > from)
+    }
+
+    async fn expire(
+        &self,
+        partition: &HostedPartition<E>,
+        offset: i64,
+        why: RemovalReason,
+    ) -> Result<bool, TierFault> {
+        self.change(&partition.log, move |log| log.expire_tiered(offset, why)).await?;
+        partition.watchers().wake_all();
+        Ok(true)
+    }
+
+    async fn change(
+        &self,
+        log: &Arc<PartitionLog<E>>,
+        change: impl FnOnce(&Arc<PartitionLog<E>>) -> Result<(), LogError> + Send + 'static,
+    ) -> Result<(), TierFault> {
+        let log = Arc::clone(log);
+        let changed = self.tier.env.run_blocking(move || change(&log)).await;
+        changed.map_err(TierFault::of)?.map_err(TierFault::of)
+    }
+
+    /// Ends the findings of damaged objects that somebody has put back.
+    pub(super) async fn check_damaged(&self) {
+        loop {
+            self.tier.env.sleep(CHECK_PAUSE_MIN).await;
+            for (partition, facts) in self.tiered() {
+                let (objects, now) = (self.tier.of(partition.log.id()), self.tier.env.now());
+                let first = {
+                    let damaged = &mut objects.known.lock().damaged;
+                    damaged.retain(|(one, _)| one.offsets.end > facts.earliest);
+                    damaged.first().map(|(one, _)| one.clone())
+                };
+                let is_due = self.with_schedule(&partition, |own| {
+                    let is_due = first.is_some() && own.checks.until <= now;
+                    match first {
+                        None => own.checks = Default::default(),
+                        Some(_) if is_due => own.checks.lengthen(now, CHECK_PAUSE_MAX),
+                        Some(_) => {}
+                    }
+                    is_due
+                });
+                if let Some(object) = first.filter(|_| is_due) {
+                    self.tier.check_again(&objects, &object).await;
+                }
+            }
+        }
+    }
+}
+
+const CHECK_PAUSE_MIN: Duration = Duration::from_secs(10);
+const CHECK_PAUSE_MAX: Duration = Duration::from_secs(3600);

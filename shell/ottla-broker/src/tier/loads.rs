@@ -1,0 +1,179 @@
+//! Reads the parts of objects and checks them. Each kind has a form that awaits the store, and one that only starts a load.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_env::Env;
+use ottla_tier::{TierChunk, TierIndex, TierObject};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::cache::{CachedPart, CachedValue, LoadEnd, Reserved, SlotKey};
+use super::{NodeTier, PartitionTier, TierDelay, TierFault};
+use crate::log::TierFront;
+
+impl<E: Env> NodeTier<E> {
+    pub(crate) async fn read_index(
+        &self,
+        partition: &PartitionTier,
+        object: &TierObject,
+    ) -> Result<TierIndex, TierFault> {
+        let (path, at) = (partition.path(object), object.bytes);
+        let mut bytes = self.bucket.get(&path, at..at + INDEX_GUESS_BYTES).await?;
+        let size = TierIndex::size(&bytes).map_err(|damage| damaged(&path, &damage.what))?;
+        if size > bytes.len() && size <= INDEX_BYTES_MAX {
+            bytes = self.bucket.get(&path, at..at + size as u64).await?;
+        }
+        TierIndex::decode(object, &bytes).map_err(|damage| damaged(&path, &damage.what))
+    }
+
+    /// The state of the log at the object's end.
+    pub(super) async fn read_front(
+        &self,
+        partition: &PartitionTier,
+        object: &TierObject,
+    ) -> Result<TierFront, TierFault> {
+        let (index, path) = (self.read_index(partition, object).await?, partition.path(object));
+        let bytes = self.bucket.get(&path, index.producers.clone()).await?;
+        let producers = index.decode_producers(bytes).map_err(|why| damaged(&path, &why.what))?;
+        Ok(TierFront { start: 0, epochs: index.epochs, producers })
+    }
+
+    /// Lists a partition whose catalogue lacks what a reader needs. If it still does afterwards, readers get errors for a
+    /// while.
+    pub(super) fn await_listing(self: &Arc<Self>, partition: &Arc<PartitionTier>) -> TierDelay {
+        let (tier, own) = (Arc::clone(self), Arc::clone(partition));
+        let load = async move { tier.list(&own, 0).await.map(|()| LoadEnd::Pause(LISTING_PAUSE)) };
+        let key = (partition.folder.clone(), CachedPart::Listing);
+        self.cached(key, load).err().unwrap_or(TierDelay::Failed)
+    }
+
+    pub(super) fn index(
+        self: &Arc<Self>,
+        partition: &Arc<PartitionTier>,
+        object: &TierObject,
+    ) -> Result<Arc<Reserved<TierIndex>>, TierDelay> {
+        let key = (partition.path(object), CachedPart::Index);
+        let (tier, partition, object) = (Arc::clone(self), Arc::clone(partition), object.clone());
+        let load = async move {
+            let guess = tier.cache.reserve(INDEX_GUESS_BYTES).await;
+            let read = tier.read_index(&partition, &object).await;
+            partition.note(&object, &read);
+            drop(guess);
+            let value = read?;
+            let _memory = tier.cache.reserve(2 * (value.producers.start - object.bytes)).await;
+            Ok(LoadEnd::Value(CachedValue::Index(Arc::new(Reserved { value, _memory }))))
+        };
+        match self.cached(key, load)? {
+            CachedValue::Index(index) => Ok(index),
+            CachedValue::Chunk(_) => unreachable!("the key names an index"),
+        }
+    }
+
+    /// `memory` is reserved for the chunk already, if there is some.
+    pub(super) fn chunk(
+        self: &Arc<Self>,
+        partition: &Arc<PartitionTier>,
+        object: &TierObject,
+        (number, chunk): (usize, &TierChunk),
+        memory: Option<OwnedSemaphorePermit>,
+    ) -> Result<Bytes, TierDelay> {
+        let (path, chunk) = (partition.path(object), chunk.clone());
+        let key = (path.clone(), CachedPart::Chunk(number));
+        let (tier, partition, object) = (Arc::clone(self), Arc::clone(partition), object.clone());
+        let load = async move {
+            let _memory = match memory {
+                Some(memory) => memory,
+                None => tier.cache.reserve(chunk.bytes.end - chunk.bytes.start).await,
+            };
+            let read = tier.bucket.get(&path, chunk.bytes.clone()).await.and_then(|bytes| {
+                chunk.check(&bytes).map(|()| bytes).map_err(|damage| damaged(&path, &damage))
+            });
+            partition.note(&object, &read);
+            // A second upload of these records may have other chunks.
+            let value = read.inspect_err(|_| tier.cache.forget(&(path, CachedPart::Index)))?;
+            Ok(LoadEnd::Value(CachedValue::Chunk(Bytes::from_owner(Reserved { value, _memory }))))
+        };
+        match self.cached(key, load)? {
+            CachedValue::Chunk(bytes) => Ok(bytes),
+            CachedValue::Index(_) => unreachable!("the key names a chunk"),
+        }
+    }
+
+    /// Starts to load the state behind the object with this last offset and epoch, for a follower in `leader_epoch`.
+    pub(crate) fn load_beginning(
+        self: &Arc<Self>,
+        partition: &Arc<PartitionTier>,
+        leader_epoch: i32,
+        (last_offset, epoch): (i64, i32),
+    ) {
+        let key = (partition.folder.clone(), CachedPart::Beginning);
+        let (tier, partition) = (Arc::clone(self), Arc::clone(partition));
+        let load = async move {
+            tier.list(&partition, 0).await?;
+            let found = partition.known.lock().catalogue.ending_with(last_offset, epoch).cloned();
+            let object = found.ok_or_else(|| TierFault::of("this node finds no such object"))?;
+            let read = tier.read_front(&partition, &object).await;
+            partition.note(&object, &read);
+            partition.known.lock().beginning = Some((leader_epoch, object.offsets.end, read?));
+            Ok(LoadEnd::Pause(FAILURE_PAUSE))
+        };
+        let _the_next_fetch_looks = self.cached(key, load);
+    }
+
+    /// Runs `load` only if the slot is empty. The task ends by itself, because each call to the store has a time limit.
+    fn cached(
+        self: &Arc<Self>,
+        key: SlotKey,
+        load: impl Future<Output = Result<LoadEnd, TierFault>> + Send + 'static,
+    ) -> Result<CachedValue, TierDelay> {
+        self.cache.get(key, |key, waiters| {
+            let tier = Arc::clone(self);
+            let _detached = self.env.spawn("tier-load", async move {
+                let end = load.await.unwrap_or_else(|fault| {
+                    tracing::debug!(name = key.0, %fault, "cannot read from the tier");
+                    LoadEnd::Pause(FAILURE_PAUSE)
+                });
+                tier.cache.end(key, end);
+                drop(waiters);
+            });
+        })
+    }
+
+    /// Reads a whole object again that has been damaged, because somebody may have put it back.
+    pub(crate) async fn check_again(&self, partition: &PartitionTier, object: &TierObject) {
+        let path = partition.path(object);
+        let check = async {
+            self.read_front(partition, object).await?;
+            for chunk in self.read_index(partition, object).await?.chunks {
+                let _memory = self.cache.reserve(chunk.bytes.end - chunk.bytes.start).await;
+                let bytes = self.bucket.get(&path, chunk.bytes.clone()).await?;
+                chunk.check(&bytes).map_err(|damage| damaged(&path, &damage))?;
+            }
+            Ok(())
+        };
+        let outcome: Result<(), TierFault> = check.await;
+        partition.note(object, &outcome);
+        if matches!(outcome, Ok(()) | Err(TierFault::Missing(_))) {
+            partition.known.lock().damaged.retain(|(one, _)| one != object);
+        }
+    }
+}
+
+impl PartitionTier {
+    /// The result of [`NodeTier::load_beginning`]: an offset, and the state before it.
+    pub(crate) fn take_beginning(&self, leader_epoch: i32) -> Option<(i64, TierFront)> {
+        let (epoch, offset, front) = self.known.lock().beginning.take()?;
+        (epoch == leader_epoch).then_some((offset, front))
+    }
+}
+
+fn damaged(path: &str, what: &impl std::fmt::Display) -> TierFault {
+    TierFault::Damaged(format!("the object {path} is damaged: {what}"))
+}
+
+/// Enough for a segment of 2 GiB with a thousand aborted transactions.
+const INDEX_GUESS_BYTES: u64 = 64 << 10;
+const INDEX_BYTES_MAX: usize = 1 << 30;
+const FAILURE_PAUSE: Duration = Duration::from_millis(500);
+const LISTING_PAUSE: Duration = Duration::from_secs(3);

@@ -1,0 +1,128 @@
+//! Finds offsets in a log and its tier, for ListOffsets and for share groups. The callers set time limits.
+
+use std::sync::Arc;
+
+use ottla_env::Env;
+use ottla_log::segment::{TimestampOffset, find_timestamp};
+use ottla_protocol::ErrorCode;
+use ottla_tier::{TierObject, TieredLog};
+
+use super::{NodeTier, TierDelay};
+use crate::log::{PartitionLog, TimestampedOffset};
+
+type SearchResult<T = Option<TimestampedOffset>> = Result<T, ErrorCode>;
+
+impl<E: Env> NodeTier<E> {
+    /// The object with the last uploaded offset.
+    pub(crate) fn newest(
+        self: &Arc<Self>,
+        log: &PartitionLog<E>,
+    ) -> Result<Option<TierObject>, TierDelay> {
+        let partition = self.of(log.id());
+        let Some(log) = log.tiered() else { return Ok(None) };
+        if !log.is_attached && log.log_start > 0 {
+            return Err(TierDelay::Failed);
+        }
+        let known = partition.known.lock();
+        let newest = known.is_listed.then(|| known.catalogue.newest(&log).cloned());
+        drop(known);
+        newest.ok_or_else(|| self.await_listing(&partition))
+    }
+
+    /// The first record below `upper` whose timestamp is at least `timestamp`.
+    pub(crate) async fn offset_for_timestamp(
+        self: &Arc<Self>,
+        log: &Arc<PartitionLog<E>>,
+        timestamp: i64,
+        upper: i64,
+    ) -> SearchResult {
+        let mut from = 0;
+        loop {
+            let facts = log.tiered().ok_or(UNAVAILABLE)?;
+            from = facts.earliest.max(from);
+            while from < facts.log_start {
+                let object = self.object_at(log, &facts, from).await?;
+                if let Some(found) = self.find_in(log, &object, timestamp, from).await? {
+                    return Ok(Some(found).filter(|found| found.offset < upper));
+                }
+                from = object.offsets.end;
+            }
+            let own = Arc::clone(log);
+            let found = self.env.run_blocking(move || own.offset_for_timestamp(timestamp, upper));
+            let found = found.await.map_err(|_stopped| UNAVAILABLE)?;
+            // Otherwise records have left the disk during the search.
+            if log.offsets().log_start <= from {
+                return found.map_err(|error| error.kafka_code());
+            }
+        }
+    }
+
+    /// The first record with the largest timestamp. Kafka looks only at the local ones.
+    pub(crate) async fn max_timestamp_offset(
+        self: &Arc<Self>,
+        log: &Arc<PartitionLog<E>>,
+        upper: i64,
+    ) -> SearchResult {
+        let own = Arc::clone(log);
+        let local = self.env.run_blocking(move || own.max_timestamp_offset(upper)).await;
+        let local = local.map_err(|_stopped| UNAVAILABLE)?.map_err(|error| error.kafka_code())?;
+        let facts = log.tiered().ok_or(UNAVAILABLE)?;
+        let (mut from, mut times) = (facts.earliest, Vec::new());
+        while from < facts.log_start {
+            let object = self.object_at(log, &facts, from).await?;
+            times.extend((object.bytes > 0).then_some(object.newest_ms));
+            from = object.offsets.end;
+        }
+        times.retain(|time| local.is_none_or(|local| local.timestamp <= *time));
+        times.sort_unstable();
+        // The record with the time of the first object may be deleted.
+        for time in times.into_iter().rev().take(2) {
+            if let Some(found) = self.offset_for_timestamp(log, time, upper).await? {
+                return Ok(Some(found));
+            }
+        }
+        Ok(local)
+    }
+
+    async fn object_at(
+        self: &Arc<Self>,
+        log: &PartitionLog<E>,
+        facts: &TieredLog,
+        offset: i64,
+    ) -> SearchResult<TierObject> {
+        let partition = self.of(log.id());
+        self.patiently(|| self.holding(&partition, facts, offset)).await.ok_or(UNAVAILABLE)
+    }
+
+    async fn find_in(
+        self: &Arc<Self>,
+        log: &PartitionLog<E>,
+        object: &TierObject,
+        timestamp: i64,
+        from: i64,
+    ) -> SearchResult {
+        if object.newest_ms < timestamp {
+            return Ok(None);
+        }
+        let partition = self.of(log.id());
+        let index = self.patiently(|| self.index(&partition, object)).await.ok_or(UNAVAILABLE)?;
+        for (number, chunk) in index.value.chunks.iter().enumerate() {
+            if chunk.end_offset <= from || chunk.max_timestamp < timestamp {
+                continue;
+            }
+            let load = || self.chunk(&partition, object, (number, chunk), None);
+            let bytes = self.patiently(load).await.ok_or(UNAVAILABLE)?;
+            let search = move || find_timestamp(&bytes[..], 0, timestamp, from, UNPACKED_BYTES_MAX);
+            let found = self.env.run_blocking(search).await.map_err(|_stopped| UNAVAILABLE)?;
+            if let Some(found) = found.map_err(|_| ErrorCode::CorruptMessage)? {
+                let TimestampOffset { timestamp, offset, leader_epoch } = found;
+                return Ok(Some(TimestampedOffset { offset, timestamp, leader_epoch }));
+            }
+        }
+        Ok(None)
+    }
+}
+
+const UNAVAILABLE: ErrorCode = ErrorCode::KafkaStorageError;
+/// Limit for a decompressed batch.
+const UNPACKED_BYTES_MAX: usize = 256 << 20;

@@ -1,0 +1,134 @@
+//! The log's side of tiered storage (ADR 58): its two starts, and the removal of local records that the tier has. The log
+//! never calls a store.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use ottla_env::Env;
+use ottla_tier::{TierObject, TieredLog};
+
+use super::remove::RemovedPart;
+use super::truncate::{check_exists, check_moving, facts};
+use super::{LogState, PartitionLog, TierFront};
+use crate::fault::LogError;
+use crate::ledger::RemovalReason;
+use crate::loss::LogGap;
+use crate::wal::{EntryHead, EntryKind, EntryPayload, Urgency};
+
+impl<E: Env> PartitionLog<E> {
+    /// `None` for a log that belongs to no tier.
+    pub fn tiered(&self) -> Option<TieredLog> {
+        self.state.lock().is_tiered().then_some(())?;
+        let gaps = self.gaps();
+        let awaited = gaps.iter().filter(|gap| !gap.is_accepted).map(|gap| gap.offsets.clone());
+        let damaged = self.damage().into_iter().map(|damage| damage.offsets);
+        let mut flaws: Vec<Range<i64>> = awaited.chain(damaged).collect();
+        flaws.sort_by_key(|flaw| flaw.start);
+        let state = self.state.lock();
+        let offsets = state.reported_offsets();
+        let whole_start = LogGap::deleted_to(&gaps, offsets.log_start).max(offsets.earliest);
+        flaws.retain(|flaw| flaw.end > whole_start);
+        (!state.deleted).then(|| TieredLog {
+            is_attached: state.tier_start.is_some(),
+            earliest: offsets.earliest,
+            whole_start,
+            log_start: offsets.log_start,
+            last_stable: offsets.last_stable,
+            high_watermark: offsets.high_watermark,
+            flushed_end: state.offsets.flushed_end,
+            log_end: offsets.log_end,
+            epochs: state.derived.epochs.clone(),
+            segments: state.segments.list.iter().map(facts).collect(),
+            flaws,
+            config: Arc::clone(&state.config),
+            now_ms: self.volume.env.wall_ms(),
+        })
+    }
+
+    /// Whether the log must still ask the bucket for its start.
+    pub fn lacks_start(&self) -> bool {
+        let state = self.state.lock();
+        state.tier_start.is_none() && state.earliest() < state.offsets.log_start
+    }
+
+    /// Gives the log the start that the bucket has shown for the local start `log_start`. Does nothing if the log has changed.
+    ///
+    /// # Errors
+    /// If the log is being moved or was deleted, or the directory is offline.
+    pub fn attach(self: &Arc<Self>, log_start: i64, front: &TierFront) -> Result<(), LogError> {
+        let mut state = self.state.lock();
+        check_exists(&state)?;
+        check_moving(&state)?;
+        if state.tier_start.is_some() || state.offsets.log_start != log_start {
+            return Ok(());
+        }
+        self.stage_front(&mut state, front)
+    }
+
+    /// Removes the local records up to the end of `last`. The caller has seen objects with all of this log's records from
+    /// `from` to there. Does nothing if the log has changed so that they prove nothing. Blocks.
+    ///
+    /// # Errors
+    /// Those of [`PartitionLog::attach`].
+    pub fn evict_to(self: &Arc<Self>, from: i64, last: &TierObject) -> Result<(), LogError> {
+        let _files = self.files.lock();
+        let whole_start = self.whole_start();
+        let mut state = self.state.lock();
+        check_exists(&state)?;
+        check_moving(&state)?;
+        let end = last.offsets.end;
+        let is_proven = state.tier_start.is_some_and(|start| from <= whole_start.max(start))
+            && end <= state.offsets.high_watermark
+            && state.derived.epochs.epoch_for_offset(end - 1).unwrap_or(0) == last.epoch;
+        if !is_proven {
+            return Ok(());
+        }
+        let lsn = self.stage_removal(&mut state, RemovedPart::Local(end), RemovalReason::Tiered)?;
+        let mut removed = state.raise_log_start(end);
+        // As with retention, the active segment goes too.
+        if end == state.offsets.flushed_end && !state.cleaning.is_busy() {
+            removed.extend(state.segments.take());
+        }
+        self.expire_segments(&mut state, &removed, lsn);
+        Ok(())
+    }
+
+    /// Deletes the tiered records below `offset`, and no local ones. Blocks.
+    ///
+    /// # Errors
+    /// Those of [`PartitionLog::attach`].
+    pub fn expire_tiered(
+        self: &Arc<Self>,
+        offset: i64,
+        why: RemovalReason,
+    ) -> Result<(), LogError> {
+        let _files = self.files.lock();
+        let mut state = self.state.lock();
+        check_exists(&state)?;
+        check_moving(&state)?;
+        let offset = offset.min(state.offsets.log_start);
+        self.advance_log_start(&mut state, offset, why).map(drop)
+    }
+
+    /// A deletion that reaches the local start makes the question for the start in the tier needless.
+    pub(super) fn attach_here(self: &Arc<Self>, state: &mut LogState) -> Result<(), LogError> {
+        match state.empty_front(state.offsets.log_start) {
+            Some(front) if state.tier_start.is_none() => self.stage_front(state, &front),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn stage_front(
+        self: &Arc<Self>,
+        state: &mut LogState,
+        front: &TierFront,
+    ) -> Result<(), LogError> {
+        let (bytes, offset) = (front.encode(), front.start);
+        let head = EntryHead { kind: EntryKind::Tier, number: self.number, offset, extra: 0 };
+        let payload =
+            EntryPayload::new(bytes.len(), |room: &mut [u8]| room.copy_from_slice(&bytes));
+        self.stage(state, &head, payload, Urgency::MustGo)?;
+        state.attach(front);
+        Ok(())
+    }
+}
