@@ -1,12 +1,17 @@
 //! Kills of a backup and of a restore, second writers, and restores to other nodes.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_backup::{BackupError, BackupProgress, BackupSchedule, PointChoice, verify};
+use ottla_backup::{
+    BackupError, BackupProgress, BackupSchedule, PointChoice, RestoreNodes, restore_directories,
+    verify,
+};
 use ottla_client::{OffsetSpec, TopicPartition, TransactionOptions, TransactionWriter};
-use ottla_env::Env;
 use ottla_env::sim::StoreTrouble;
+use ottla_env::{Disk, Env};
+use ottla_log::data_dir::read_identity;
 use parking_lot::Mutex;
 
 use crate::site::{Site, options, record, run};
@@ -61,7 +66,10 @@ fn a_restore_goes_on_after_a_power_cut_and_never_touches_other_files() {
         let restoring = copy.restore_node(0, PointChoice::Newest, &progress);
         interrupt(site, restoring, async || progress.percent() > 60).await;
         site.sim.power_cut("r0");
-        site.sim.restart("r0");
+        let machine = site.sim.restart("r0");
+        let identity = read_identity(machine.disk(), Path::new("/data"));
+        let refusal = identity.unwrap_err().to_string();
+        assert!(refusal.starts_with("/data: a restore into it has not finished"), "{refusal}");
         site.write("t", 600..610).await;
         site.back_up().await;
         let rest = BackupProgress::default();
@@ -72,6 +80,26 @@ fn a_restore_goes_on_after_a_power_cut_and_never_touches_other_files() {
         for used in [site, &copy] {
             let refusal = used.restore_node(0, PointChoice::Newest, &rest).await.unwrap_err();
             assert!(refusal.to_string().contains("neither empty"), "{refusal}");
+        }
+    });
+}
+
+#[test]
+fn a_restore_refuses_a_name_that_a_node_reads_as_another_directory() {
+    run(2, 1, async |site| {
+        site.create("t", 1, &[]).await;
+        site.back_up().await;
+        let machine = site.sim.node("r0");
+        let (vault, progress) = (site.vault_on(&machine), BackupProgress::default());
+        for name in ["/a,b", "/a "] {
+            let directories = vec![(1, name.into())];
+            let nodes = RestoreNodes { brokers: [1].into(), directories, step_bytes: 10_000 };
+            let restoring = restore_directories(&vault, PointChoice::Newest, &nodes, &progress);
+            let refusal = restoring.await.unwrap_err();
+            assert!(refusal.to_string().contains("no node can use the name"), "{refusal}");
+            for path in ["/a", name] {
+                assert!(!machine.disk().try_exists(Path::new(path)).unwrap(), "{path}");
+            }
         }
     });
 }
