@@ -15,7 +15,8 @@ fn an_upload_that_hangs_is_given_up_and_retried() {
         site.store.set_for(StoreVerb::Put, CallFate::Hangs);
         site.write(20).await;
         let is_put = |(verb, _): &(StoreVerb, String)| *verb == StoreVerb::Put;
-        site.until("an upload begins", async || site.store.take_requests().iter().any(is_put)).await;
+        site.until("an upload begins", async || site.store.take_requests().iter().any(is_put))
+            .await;
         site.store.set(CallFate::Works);
         site.until_evicted(16).await;
         site.assert_serves(0, 0).await;

@@ -159,7 +159,12 @@ fn a_hundred_cold_partitions_share_a_fetch_with_a_hot_one() {
         let (mut client, value) = (site.node(0).connect().await, "v".repeat(500));
         for index in 1..=100 {
             let mut builder = BatchBuilder::new(BatchOptions::default());
-            builder.push(site.cluster.client.wall_ms() - 100_000, None, Some(value.as_bytes()), &[]);
+            builder.push(
+                site.cluster.client.wall_ms() - 100_000,
+                None,
+                Some(value.as_bytes()),
+                &[],
+            );
             let mut request = produce_request("t", builder.build());
             request.topic_data[0].partition_data[0].index = index;
             client.call(9, &request).await;
@@ -170,8 +175,10 @@ fn a_hundred_cold_partitions_share_a_fetch_with_a_hot_one() {
         let max_bytes = 30 * BATCH_BYTES as i32;
         let mut request = FetchRequest { max_bytes, max_wait_ms: 4_000, ..site.fetch_request(0) };
         let wanted = request.topics[0].partitions.remove(0);
-        request.topics[0].partitions =
-            (0..=100).rev().map(|partition| FetchPartition { partition, ..wanted.clone() }).collect();
+        request.topics[0].partitions = (0..=100)
+            .rev()
+            .map(|partition| FetchPartition { partition, ..wanted.clone() })
+            .collect();
         site.store.set(CallFate::Slow(Duration::from_millis(300)));
         let (began, mut rounds) = (site.cluster.client.now(), Vec::new());
         while !request.topics[0].partitions.is_empty() {
@@ -238,10 +245,14 @@ fn a_thousand_cold_readers_get_their_records_through_a_small_cache() {
             for (_, request, client) in &mut readers {
                 posted.push(client.post(12, request).await);
             }
-            for ((offset, request, mut client), id) in std::mem::take(&mut readers).into_iter().zip(posted) {
+            for ((offset, request, mut client), id) in
+                std::mem::take(&mut readers).into_iter().zip(posted)
+            {
                 let answer = client.answer::<FetchRequest>(12, id).await;
                 match values(&answer.responses[0].partitions[0]).first() {
-                    Some(found) => assert!(*found == (offset, site.written[offset as usize].0.clone())),
+                    Some(found) => {
+                        assert!(*found == (offset, site.written[offset as usize].0.clone()))
+                    }
                     None => readers.push((offset, request, client)),
                 }
                 if offset % 100 == 0 {
@@ -268,7 +279,9 @@ fn a_queue_and_its_dead_letters_read_the_tier() {
         queues::join(std::slice::from_ref(site.node(0))).await;
         let (mut worker, mut held) = (QueueWorker::new(site.node(0), "ann").await, Vec::new());
         site.until("the worker has all records", async || {
-            held.extend(worker.fetch(&[]).await.into_iter().flat_map(|(first, last, _)| first..=last));
+            held.extend(
+                worker.fetch(&[]).await.into_iter().flat_map(|(first, last, _)| first..=last),
+            );
             held == Vec::from_iter(0..10)
         })
         .await;

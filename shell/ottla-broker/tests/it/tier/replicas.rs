@@ -28,7 +28,9 @@ fn a_new_replica_copies_only_the_local_part_and_knows_the_producers() {
         site.admin().move_replicas(&moves).await.unwrap();
         site.until("the new replica leads", async || site.leader().await == 1).await;
         assert!((16..=20).contains(&site.offset(LOCAL).await));
-        assert!(site.metric(1, "ottla_tier_downloaded_bytes_total").await < 8.0 * BATCH_BYTES as f64);
+        assert!(
+            site.metric(1, "ottla_tier_downloaded_bytes_total").await < 8.0 * BATCH_BYTES as f64
+        );
 
         site.cut_power(1);
         site.start(1).await;

@@ -133,7 +133,8 @@ fn the_objects_of_a_deleted_topic_go_also_after_a_restart() {
             site.start(at).await;
         }
         site.store.set(CallFate::Works);
-        let are_gone = async || site.objects().iter().all(|(name, _)| former.iter().all(|one| one.0 != *name));
+        let are_gone =
+            async || site.objects().iter().all(|(name, _)| former.iter().all(|one| one.0 != *name));
         site.until("the former objects go", are_gone).await;
         site.assert_all_serve(0).await;
     });

@@ -80,7 +80,8 @@ pub(super) fn on_site(
         }
         cluster.until_live(&nodes[0], &[1, 2, 3][..roles.len()]).await;
         let (nodes, settings) = (nodes.into_iter().map(Some).collect(), settings.to_vec());
-        let mut site = TierSite { cluster, store, nodes, settings, topic: "t", written: Vec::new() };
+        let mut site =
+            TierSite { cluster, store, nodes, settings, topic: "t", written: Vec::new() };
         scenario(&mut site).await;
     });
 }
@@ -207,7 +208,8 @@ impl TierSite<'_> {
         let usual = usual.filter(|(key, _)| configs.iter().all(|(own, _)| own != key));
         let configs = configs.iter().copied().chain(usual);
         let configs = configs.map(|(key, value)| (Str::copy_from(key), Str::copy_from(value)));
-        let topic = NewTopic { assignments, configs: configs.collect(), ..NewTopic::new(self.topic) };
+        let topic =
+            NewTopic { assignments, configs: configs.collect(), ..NewTopic::new(self.topic) };
         self.admin().create_topic(&topic, false).await.unwrap();
     }
 

@@ -30,7 +30,8 @@ impl SwarmRun<'_> {
         if first > 0 {
             // An aged cluster has the topic from before.
             let settings = self.setup.tier_settings().into_iter();
-            let changes: Vec<_> = settings.map(|(key, value)| ConfigChange::Set(key, value)).collect();
+            let changes: Vec<_> =
+                settings.map(|(key, value)| ConfigChange::Set(key, value)).collect();
             let changed =
                 self.admin().alter_configs(&Resource::Topic(STEADY.into()), &changes, false).await;
             changed.map_err(|error| format!("{STEADY} cannot be tiered: {error}"))?;

@@ -53,7 +53,8 @@ pub(super) async fn list_offset<E: Env>(
     timestamp: i64,
 ) -> Option<i64> {
     let partition_index = partition.partition;
-    let partitions = vec![ListOffsetsPartition { partition_index, timestamp, ..Default::default() }];
+    let partitions =
+        vec![ListOffsetsPartition { partition_index, timestamp, ..Default::default() }];
     let topics =
         vec![ListOffsetsTopic { name: partition.topic.clone(), partitions, ..Default::default() }];
     let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
@@ -101,7 +102,9 @@ impl<E: Env> Archivist<E> {
         let answer = self.caller.call(node, &request, FETCH_NEWEST).await?;
         let answer = answer.responses.into_iter().next()?.partitions.into_iter().next()?;
         if is_leader && answer.error_code == ErrorCode::OffsetOutOfRange.code() {
-            self.wrong(&format!("n{node} says that offset {offset} of {partition} is out of range"));
+            self.wrong(&format!(
+                "n{node} says that offset {offset} of {partition} is out of range"
+            ));
         }
         let (at, now) = (place(STEADY, partition.partition), self.caller.env.now());
         self.setup.diary.note(now, "archivist", What::Seek { at });
@@ -113,7 +116,8 @@ impl<E: Env> Archivist<E> {
             }
             // As in Kafka, the client finds the damage that no scrubber has found yet.
             header.verify_crc(&batch).ok()?;
-            for record in records(&header, &batch, SEGMENT_MAX as usize).ok()?.map_while(Result::ok) {
+            for record in records(&header, &batch, SEGMENT_MAX as usize).ok()?.map_while(Result::ok)
+            {
                 let value = record.value.unwrap_or_default();
                 self.setup.diary.read(now, "archivist", at, (record.offset, name_of(&value)));
                 times.push(record.timestamp);

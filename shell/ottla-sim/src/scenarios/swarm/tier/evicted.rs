@@ -107,7 +107,10 @@ impl SwarmRun<'_> {
         for ServedLog { partition, id, kept, .. } in served.iter().filter(is_exact) {
             for (index, object, _) in self.objects_of(*id) {
                 if index == partition.partition && object.offsets.end <= kept.start {
-                    return Err(format!("{partition} begins at {}, but {object:?} stays", kept.start));
+                    return Err(format!(
+                        "{partition} begins at {}, but {object:?} stays",
+                        kept.start
+                    ));
                 }
             }
         }
@@ -119,7 +122,8 @@ impl SwarmRun<'_> {
         for (id, node) in (1..).zip(0..self.setup.choice.nodes) {
             for directory in self.cluster.directories(node) {
                 for (name, found) in files::read(&self.cluster.disk(node), Path::new(directory))? {
-                    if let Some(batch) = found.batches.first().filter(|_| name.starts_with(STEADY)) {
+                    if let Some(batch) = found.batches.first().filter(|_| name.starts_with(STEADY))
+                    {
                         return Err(format!("n{id} keeps {name} from {} on", batch.base_offset));
                     }
                 }
@@ -132,7 +136,9 @@ impl SwarmRun<'_> {
         let searches = std::mem::take(&mut self.setup.tier.lock().searches);
         for index in 0..self.setup.choice.partitions {
             let own: Vec<_> = searches.iter().filter(|one| one.partition == index).collect();
-            let Some(end) = own.iter().map(|one| one.end.max(one.found + 1)).max() else { continue };
+            let Some(end) = own.iter().map(|one| one.end.max(one.found + 1)).max() else {
+                continue;
+            };
             let times = self.times_below(TopicPartition::new(STEADY, index), end).await?;
             for search in own {
                 let right = times.iter().find(|(_, time_ms)| *time_ms >= search.time_ms);
@@ -146,7 +152,11 @@ impl SwarmRun<'_> {
     }
 
     /// The offsets and times of a partition's records, at least of those below `end`.
-    async fn times_below(&self, partition: TopicPartition, end: i64) -> Result<Vec<(i64, i64)>, String> {
+    async fn times_below(
+        &self,
+        partition: TopicPartition,
+        end: i64,
+    ) -> Result<Vec<(i64, i64)>, String> {
         let options = ConsumerOptions { reset: Some(OffsetSpec::Earliest), ..Default::default() };
         let mut consumer = Consumer::new(self.admin().client().clone(), options);
         consumer.assign([partition.clone()]);
@@ -155,7 +165,8 @@ impl SwarmRun<'_> {
             if self.left(began).is_zero() {
                 return Err(format!("liveness: {partition} cannot be read to {end}"));
             }
-            let read = consumer.poll(LOOK).await.map_err(|error| format!("{partition}: {error}"))?;
+            let read =
+                consumer.poll(LOOK).await.map_err(|error| format!("{partition}: {error}"))?;
             times.extend(read.iter().map(|record| (record.offset, record.timestamp)));
         }
         let _ = consumer.close().await;

@@ -31,17 +31,22 @@ impl SwarmRun<'_> {
     pub(super) fn objects_of(&self, id: Uuid) -> Vec<(i32, TierObject, Bytes)> {
         let id = id.to_string();
         let all = self.store.iter().flat_map(|troubled| troubled.store.objects());
-        let parsed = all.filter_map(|(name, bytes)| match name.split('/').collect::<Vec<_>>()[..] {
-            [_, topic, index, file] if topic == id => {
-                Some((index.parse().ok()?, TierObject::parse(file)?, bytes))
-            }
-            _ => None,
-        });
+        let parsed =
+            all.filter_map(|(name, bytes)| match name.split('/').collect::<Vec<_>>()[..] {
+                [_, topic, index, file] if topic == id => {
+                    Some((index.parse().ok()?, TierObject::parse(file)?, bytes))
+                }
+                _ => None,
+            });
         parsed.collect()
     }
 
     /// The names of all values in the objects of a partition.
-    pub(in super::super) fn tiered_values(&self, topic: &str, index: i32) -> io::Result<BTreeSet<String>> {
+    pub(in super::super) fn tiered_values(
+        &self,
+        topic: &str,
+        index: i32,
+    ) -> io::Result<BTreeSet<String>> {
         let id = self.setup.tier.lock().ids.get(topic).copied().unwrap_or_default();
         let mut found = BTreeSet::new();
         for (_, object, bytes) in self.objects_of(id).into_iter().filter(|one| one.0 == index) {

@@ -33,7 +33,10 @@ impl<'a> TroubledStore<'a> {
     }
 
     /// Troubles the store, if there is one, until `work` is done.
-    pub(in super::super) async fn during<T>(store: Option<&Self>, work: impl Future<Output = T>) -> T {
+    pub(in super::super) async fn during<T>(
+        store: Option<&Self>,
+        work: impl Future<Output = T>,
+    ) -> T {
         let Some(store) = store else { return work.await };
         let done = tokio::select! {
             biased;
