@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_env::{Env, MonoTime};
-use ottla_tier::TierIndex;
+use ottla_tier::{TierChunk, TierIndex};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
@@ -30,7 +30,14 @@ pub(super) enum CachedPart {
     Listing,
     Beginning,
     Index,
-    Chunk(usize),
+    /// Its place in the object. A second upload under the same name has the same batches, but may have other chunks.
+    Chunk(u64, u64),
+}
+
+impl CachedPart {
+    pub(super) fn of(chunk: &TierChunk) -> CachedPart {
+        CachedPart::Chunk(chunk.bytes.start, chunk.bytes.end)
+    }
 }
 
 #[derive(Clone)]

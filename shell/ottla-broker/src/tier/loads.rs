@@ -75,11 +75,11 @@ impl<E: Env> NodeTier<E> {
         self: &Arc<Self>,
         partition: &Arc<PartitionTier>,
         object: &TierObject,
-        (number, chunk): (usize, &TierChunk),
+        chunk: &TierChunk,
         memory: Option<OwnedSemaphorePermit>,
     ) -> Result<Bytes, TierDelay> {
         let (path, chunk) = (partition.path(object), chunk.clone());
-        let key = (path.clone(), CachedPart::Chunk(number));
+        let key = (path.clone(), CachedPart::of(&chunk));
         let (tier, partition, object) = (Arc::clone(self), Arc::clone(partition), object.clone());
         let load = async move {
             let _memory = match memory {

@@ -41,14 +41,14 @@ impl<E: Env> NodeTier<E> {
                 from = object.offsets.end;
                 continue;
             };
-            let chunk =
-                self.chunk(&partition, &object, (number, &index.value.chunks[number]), None)?;
+            let listed = &index.value.chunks[number];
+            let chunk = self.chunk(&partition, &object, listed, None)?;
             let ReadOptions { max_bytes, min_one_batch, upper } = *options;
             let (place, next_offset) =
                 TierChunk::select(&chunk, from..upper, max_bytes, min_one_batch);
             let is_spent = place.end == chunk.len();
             if is_spent {
-                self.cache.note_spent(&(partition.path(&object), CachedPart::Chunk(number)));
+                self.cache.note_spent(&(partition.path(&object), CachedPart::of(listed)));
             }
             // A reader that wants a single record, like a page of the console, needs nothing more.
             if is_spent || place.start > 0 && place.len() >= chunk.len() / 16 {
@@ -107,11 +107,11 @@ impl<E: Env> NodeTier<E> {
                 (object, first) = (partition.after(log, &object)?, 0);
                 continue;
             };
-            for (number, chunk) in index.value.chunks.iter().enumerate().skip(first).take(left) {
+            for chunk in index.value.chunks.iter().skip(first).take(left) {
                 left -= 1;
-                if !self.cache.has(&(partition.path(&object), CachedPart::Chunk(number))) {
+                if !self.cache.has(&(partition.path(&object), CachedPart::of(chunk))) {
                     let memory = self.cache.reserve_spare(chunk.bytes.end - chunk.bytes.start)?;
-                    let _loads = self.chunk(partition, &object, (number, chunk), Some(memory));
+                    let _loads = self.chunk(partition, &object, chunk, Some(memory));
                 }
             }
             (object, first) = (partition.after(log, &object)?, 0);

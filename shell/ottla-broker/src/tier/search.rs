@@ -106,11 +106,11 @@ impl<E: Env> NodeTier<E> {
         }
         let partition = self.of(log.id());
         let index = self.patiently(|| self.index(&partition, object)).await.ok_or(UNAVAILABLE)?;
-        for (number, chunk) in index.value.chunks.iter().enumerate() {
+        for chunk in &index.value.chunks {
             if chunk.end_offset <= from || chunk.max_timestamp < timestamp {
                 continue;
             }
-            let load = || self.chunk(&partition, object, (number, chunk), None);
+            let load = || self.chunk(&partition, object, chunk, None);
             let bytes = self.patiently(load).await.ok_or(UNAVAILABLE)?;
             let search = move || find_timestamp(&bytes[..], 0, timestamp, from, UNPACKED_BYTES_MAX);
             let found = self.env.run_blocking(search).await.map_err(|_stopped| UNAVAILABLE)?;
