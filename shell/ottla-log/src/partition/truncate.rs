@@ -218,6 +218,14 @@ impl<E: Env> PartitionLog<E> {
             );
             return Err(out_of_range(message));
         }
+        let is_unknown = state.tier_start.is_none() && state.is_tiered();
+        if is_unknown
+            && why == RemovalReason::DeleteRecords
+            && (1..state.offsets.log_start).contains(&offset)
+        {
+            let message = "the log has not found its start in the tier yet; retry".to_owned();
+            return Err(LogError::Refused { code: ErrorCode::KafkaStorageError, message });
+        }
         let is_missing =
             || self.volume.losses.of(&self.id).iter().any(|loss| loss.offsets.start < offset);
         let is_asked = matches!(why, RemovalReason::DeleteRecords | RemovalReason::LeaderLogStart);

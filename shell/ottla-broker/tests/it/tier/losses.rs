@@ -4,8 +4,10 @@ use std::path::Path;
 
 use ottla_env::Disk;
 use ottla_env::store::Store;
+use ottla_protocol::ErrorCode;
 
 use super::site::*;
+use super::store::CallFate;
 
 const SCRUB_OFTEN: (&str, &str) = ("ottla.scrub.interval.ms", "3000");
 
@@ -17,6 +19,11 @@ fn a_lost_checkpoint_loses_no_tiered_record() {
             for name in ["/data/ottla.checkpoint", "/data/ottla.checkpoint.copy"] {
                 site.disk(0).remove_file(Path::new(name)).unwrap();
             }
+            site.store.set(CallFate::Fails);
+            site.start(0).await;
+            let refusal = site.admin().delete_records(&site.partition(), 8).await.unwrap_err();
+            assert_eq!(refusal.code(), Some(ErrorCode::KafkaStorageError));
+            site.store.set(CallFate::Works);
             assert_goes_on(site).await;
         });
     }
@@ -32,6 +39,7 @@ fn a_folder_that_is_moved_by_hand_loses_no_tiered_record() {
                 folders.reverse();
             }
             site.disk(0).rename(folders[0], folders[1]).unwrap();
+            site.start(0).await;
             assert_goes_on(site).await;
         });
     }
@@ -51,7 +59,6 @@ async fn fill(site: &mut TierSite<'_>, local: (&str, &str)) {
 }
 
 async fn assert_goes_on(site: &mut TierSite<'_>) {
-    site.start(0).await;
     site.assert_serves(0, 6).await;
     site.write(12).await;
     site.until_evicted(28).await;
