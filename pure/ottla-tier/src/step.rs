@@ -81,7 +81,9 @@ impl TierCatalogue {
     ///
     /// The local start is always the end of an object. A truncation above it then leaves all objects below it valid.
     pub fn evictable(&self, log: &TieredLog) -> Option<&TierObject> {
-        let committed = |one: &&TierObject| one.offsets.end <= log.high_watermark;
+        // A segment that a later flush fills up to the local start would never go.
+        let bound = log.high_watermark.min(log.flushed_end);
+        let committed = |one: &&TierObject| one.offsets.end <= bound;
         let chain: Vec<_> = self.chain(log, log.whole_start).take_while(committed).collect();
         let last = chain.last().filter(|_| !log.config.tier.is_given_up())?;
         // The bucket has the records that the disk has lost.
