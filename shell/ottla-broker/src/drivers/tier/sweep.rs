@@ -47,7 +47,9 @@ impl<E: Env> TierDriver<E> {
         let unmarked = deleted.lock().clone();
         for id in unmarked {
             // An upload under way may still bring the topic's first object.
-            if self.replicas.lock().range((id, 0)..=(id, i32::MAX)).any(|(_, one)| one.is_busy) {
+            let is_busy =
+                self.replicas.lock().range((id, 0)..=(id, i32::MAX)).any(|(_, one)| one.is_busy);
+            if is_busy || self.registry.topic_by_id(id).is_some() {
                 continue;
             }
             if !bucket.list(&format!("{root}/{id}"), None).await?.is_empty() {
