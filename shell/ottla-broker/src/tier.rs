@@ -53,6 +53,8 @@ pub(crate) struct KnownObjects {
     pub(crate) is_listed: bool,
     /// Objects whose last read has found damage, each with the cause.
     pub(crate) damaged: Vec<(TierObject, String)>,
+    /// The last offset in the leader's tier, while this follower must begin behind it and finds no such object.
+    pub(crate) unseen: Option<i64>,
     /// The offset at which a follower in this leader epoch may begin, and the state before it.
     beginning: Option<(i32, i64, TierFront)>,
 }

@@ -112,6 +112,7 @@ impl<E: Env> NodeTier<E> {
         let load = async move {
             tier.list(&partition, 0).await?;
             let found = partition.known.lock().catalogue.ending_with(last_offset, epoch).cloned();
+            partition.known.lock().unseen = found.is_none().then_some(last_offset);
             let object = found.ok_or_else(|| TierFault::of("this node finds no such object"))?;
             let read = tier.read_front(&partition, &object).await;
             partition.note(&object, &read);

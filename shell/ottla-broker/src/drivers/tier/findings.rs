@@ -84,6 +84,14 @@ impl<E: Env> TierDriver<E> {
                 format!("{id} ({why})"),
             );
         }
+        if let Some(last) =
+            known.unseen.filter(|last| !partition.is_leader() && log.log_end <= *last)
+        {
+            add(
+                "replicas cannot catch up, because the tier lacks their leader's objects: all nodes need the same store",
+                format!("{id} (offset {last})"),
+            );
+        }
         // One segment may wait for good, because the leader's segment with its last records is still open.
         let wanted = log.wanted_start();
         let due = log.spans().filter(|(_, span)| log.log_start < span.end && span.end <= wanted);
