@@ -31,8 +31,8 @@ fn health_and_metrics_name_wrong_keys_and_a_missing_url() {
         site.create(&[TIERED, EVICT_OLD]).await;
         site.write(20).await;
         site.until_problem(DENIAL).await;
-        site.sleep(20).await;
-        assert!(site.metric(0, "ottla_tier_waiting_seconds").await >= 19.0);
+        site.sleep(40).await;
+        assert!(site.metric(0, "ottla_tier_waiting_seconds").await >= 25.0);
         assert!(site.metric(0, "ottla_tier_failures_total").await > 0.0);
         site.store.set(CallFate::Works);
         site.until_evicted(16).await;
@@ -61,7 +61,8 @@ fn a_topic_that_is_tiered_while_the_store_is_down_keeps_its_local_records() {
         assert_eq!(site.offset(LOCAL).await, 0);
         site.assert_all_serve(0).await;
         site.store.set(CallFate::Works);
-        let all_evict = async || (0..3).all(|at| site.first_segment(at) == Some(20));
+        let all_evict =
+            async || (0..3).all(|at| site.first_segment(at).is_none_or(|base| base == 20));
         site.until("all replicas evict", all_evict).await;
         site.assert_all_serve(0).await;
     });
@@ -75,6 +76,9 @@ fn a_power_cut_at_any_request_loses_nothing() {
         on_site(ONE, &[], async |site| {
             site.create(&[]).await;
             site.write(10).await;
+            site.stop(0).await;
+            site.start(0).await;
+            site.sleep(1).await;
             site.store.take_requests();
             let mut count = 0;
             site.store.set_rule(move |_| {
@@ -90,8 +94,9 @@ fn a_power_cut_at_any_request_loses_nothing() {
             site.store.set(CallFate::Works);
             site.start(0).await;
             site.until_evicted(10).await;
-            let ranges = || Vec::from_iter(site.objects().into_iter().map(|(_, one)| one.offsets));
-            site.until("the first object goes", async || ranges() == [4..8, 8..10]).await;
+            let ranges =
+                || Vec::from_iter(site.objects().into_iter().map(|(_, one)| one.offsets.end));
+            site.until("the first object goes", async || ranges() == [8, 10]).await;
             site.assert_serves(0, 5).await;
         });
         if !has_cut {

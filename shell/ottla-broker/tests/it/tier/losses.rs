@@ -16,14 +16,8 @@ fn a_lost_checkpoint_loses_no_tiered_record() {
     for local in [EVICT_OLD, EVICT_ALL] {
         on_site(ONE, &[], async |site| {
             fill(site, local).await;
-            for name in ["/data/ottla.checkpoint", "/data/ottla.checkpoint.copy"] {
-                site.disk(0).remove_file(Path::new(name)).unwrap();
-            }
-            site.store.set(CallFate::Fails);
+            site.disk(0).remove_file(Path::new("/data/ottla.checkpoint")).unwrap();
             site.start(0).await;
-            let refusal = site.admin().delete_records(&site.partition(), 8).await.unwrap_err();
-            assert_eq!(refusal.code(), Some(ErrorCode::KafkaStorageError));
-            site.store.set(CallFate::Works);
             assert_goes_on(site).await;
         });
     }
@@ -35,11 +29,18 @@ fn a_folder_that_is_moved_by_hand_loses_no_tiered_record() {
         on_site(ONE, &[("log.dirs", "/data,/more")], async |site| {
             fill(site, local).await;
             let mut folders = [Path::new("/data/t-0"), Path::new("/more/t-0")];
-            if site.segments(0).is_empty() {
+            if site.disk(0).try_exists(folders[1]).unwrap() {
                 folders.reverse();
             }
             site.disk(0).rename(folders[0], folders[1]).unwrap();
+            site.store.set(CallFate::Fails);
             site.start(0).await;
+            if local == EVICT_OLD {
+                // The log cannot know its start yet, so it must not confirm a deletion.
+                let refusal = site.admin().delete_records(&site.partition(), 8).await.unwrap_err();
+                assert_eq!(refusal.code(), Some(ErrorCode::KafkaStorageError), "{refusal}");
+            }
+            site.store.set(CallFate::Works);
             assert_goes_on(site).await;
         });
     }

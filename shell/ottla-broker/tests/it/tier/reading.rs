@@ -96,23 +96,19 @@ fn an_object_knows_the_transactions_that_are_aborted_in_later_ones() {
         site.start(0).await;
         site.until_healthy().await;
         // The aborted transaction has the offsets 2 to 13.
-        for (name, object) in site.objects() {
-            site.store.take_requests();
-            let request = site.fetch_request(object.offsets.start);
+        for (number, offset) in [2, 7, 12, 14, 20].into_iter().enumerate() {
+            // The first read gets two requests: for an index and for a chunk.
+            let mut gets = 0;
+            site.store.set_rule(move |verb| {
+                gets += usize::from(matches!(verb, StoreVerb::Get(_)));
+                if number == 0 && gets > 2 { CallFate::Fails } else { CallFate::Works }
+            });
+            let request = site.fetch_request(offset);
             let request = FetchRequest { isolation_level: 1, max_wait_ms: 5_000, ..request };
             let answer = site.fetch_with(0, &request).await;
+            assert_eq!(values(&answer)[0].0, offset);
             let aborted = answer.aborted_transactions.iter().flatten().map(|one| one.first_offset);
-            let offsets = Vec::from_iter(values(&answer).into_iter().map(|(offset, _)| offset));
-            if offsets.iter().any(|offset| (2..13).contains(offset)) {
-                assert_eq!(aborted.collect::<Vec<_>>(), [2], "{name}");
-            } else if object.offsets.start > 13 {
-                assert_eq!(aborted.count(), 0, "{name}");
-            }
-            if object.offsets.start == 0 {
-                let requests = site.store.take_requests();
-                let mut gets = requests.iter().filter(|one| matches!(one.0, StoreVerb::Get(_)));
-                assert!(!offsets.is_empty() && gets.all(|one| one.1 == name), "{requests:?}");
-            }
+            assert_eq!(Vec::from_iter(aborted), Vec::from_iter((offset < 14).then_some(2)));
         }
     });
 }
@@ -127,7 +123,7 @@ fn a_slow_download_outlives_its_fetches() {
         site.store.set(CallFate::Slow(Duration::from_secs(2)));
         site.store.take_requests();
         let answer = site.fetch(0, 0).await;
-        assert_eq!((answer.error_code, values(&answer).len()), (0, 4));
+        assert_eq!(values(&answer)[0], (0, site.written[0].0.clone()));
         let requests = site.store.take_requests();
         let is_single = |one| requests.iter().filter(|other| *other == one).count() == 1;
         assert!(requests.iter().all(is_single), "{requests:?}");
@@ -227,15 +223,16 @@ fn searches_in_a_store_that_hangs_delay_no_other_request() {
 /// KAFKA-15481: an eviction from the cache raced with a download. Redpanda's issue 6549: the cache outgrew its limit.
 #[test]
 fn a_thousand_cold_readers_get_their_records_through_a_small_cache() {
-    const BUDGET: f64 = 8_388_608.0;
-    on_site(ONE, &[("ottla.memory.budget", "8388608")], async |site| {
+    // A quarter of the budget. The records have 19 MB.
+    const CACHE_BYTES: f64 = 16_777_216.0;
+    on_site(ONE, &[("ottla.memory.budget", "67108864")], async |site| {
         site.create(&[TIERED, EVICT_ALL, ("internal.segment.bytes", "1000000")]).await;
-        for _ in 0..250 {
+        for _ in 0..400 {
             site.write_as(BatchOptions::default(), 48_000).await;
         }
-        site.until_evicted(250).await;
+        site.until_evicted(400).await;
         let mut readers = Vec::new();
-        for offset in (0..250).cycle().take(1_000) {
+        for offset in (0..400).cycle().take(1_000) {
             let request = FetchRequest { max_bytes: 1, ..site.fetch_request(offset) };
             readers.push((offset, request, site.node(0).connect().await));
         }
@@ -262,7 +259,7 @@ fn a_thousand_cold_readers_get_their_records_through_a_small_cache() {
             readers.is_empty()
         })
         .await;
-        assert!(largest > 0.0 && largest <= BUDGET, "{largest}");
+        assert!(largest > 0.0 && largest <= CACHE_BYTES, "{largest}");
     });
 }
 

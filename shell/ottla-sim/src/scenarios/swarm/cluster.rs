@@ -63,8 +63,8 @@ pub(super) struct SwarmCluster<'a> {
     queue: Option<QueueWork>,
     /// The object store of tiered topics.
     pub(super) store: Option<SimStore>,
-    /// The scrubber has a short interval.
-    is_scrubbed: bool,
+    /// Set if the scrubber has a short interval.
+    scrub_interval: Option<Duration>,
     /// Number of brokers; they are the first nodes.
     brokers: usize,
     members: Vec<SwarmNode>,
@@ -97,7 +97,10 @@ impl<'a> SwarmCluster<'a> {
             operator: choice.operator.clone(),
             queue: choice.queue,
             store: None,
-            is_scrubbed: choice.faults.contains(&SwarmFault::BitFlip),
+            scrub_interval: match choice.faults.contains(&SwarmFault::BitFlip) {
+                true => Some(SCRUB_INTERVAL),
+                false => choice.tier.and_then(|tier| tier.scrub_interval),
+            },
             brokers,
             members,
             addresses,
@@ -343,8 +346,8 @@ impl<'a> SwarmCluster<'a> {
         settings.extend(self.compaction.into_iter().flat_map(CompactionWork::settings));
         settings.extend(self.queue.iter().flat_map(|queue| queue.node_settings(self.brokers)));
         settings.extend(self.store.iter().map(|store| ("ottla.tier.url", store.url().to_owned())));
-        let interval = ("ottla.scrub.interval.ms", SCRUB_INTERVAL.as_millis().to_string());
-        settings.extend(self.is_scrubbed.then_some(interval));
+        let interval = self.scrub_interval.map(|interval| interval.as_millis().to_string());
+        settings.extend(interval.map(|interval| ("ottla.scrub.interval.ms", interval)));
         settings.push(("listeners", listeners.join(",")));
         settings.extend(self.begins_at.map(|name| ("ottla.metadata.version", name.to_owned())));
         settings.extend(self.operator.iter().flat_map(OperatorWork::settings));

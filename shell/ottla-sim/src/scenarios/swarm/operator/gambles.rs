@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_client::TopicPartition;
 use ottla_client::admin::Election;
 use ottla_judge::watch::Kept;
 
@@ -86,6 +87,12 @@ impl SwarmRun<'_> {
         self.start_shakily(node).await;
         self.until_serves(node).await?;
         self.elect_any_leader().await?;
+        if self.store.is_some() {
+            // Readers of a tiered log wait at missing files behind the tier, and so do uploads.
+            let partition = TopicPartition::new(STEADY, 0);
+            let accepted = self.admin().accept_loss(node as i32 + 1, &partition).await;
+            accepted.map_err(|error| format!("the loss cannot be accepted: {error}"))?;
+        }
         Ok(destroyed)
     }
 

@@ -1,5 +1,7 @@
 //! The options that a seed chooses for the tier, and the settings that follow from them.
 
+use std::time::Duration;
+
 use ottla_env::sim::Random;
 
 use super::super::choice::Choice;
@@ -9,6 +11,8 @@ pub(in super::super) struct TierWork {
     local_ms: u64,
     /// -2: no limit of its own.
     local_bytes: i64,
+    /// Only records in segments are uploaded, and a round of the scrubber puts them there. Otherwise that takes ten seconds.
+    pub(in super::super) scrub_interval: Option<Duration>,
     /// Calls may hang until their caller gives up, which makes a run long.
     pub(super) has_hangs: bool,
     /// Longest phase of trouble, and longest time between two.
@@ -24,6 +28,7 @@ impl TierWork {
         TierWork {
             local_ms: [100, 1_000, 5_000][random.index(3)],
             local_bytes: [-2, 1, 2 * segment_bytes.cast_signed()][random.index(3)],
+            scrub_interval: random.chance(75).then_some(Duration::from_millis(1_500)),
             // The operator's patience is shorter than a row of calls that hang.
             has_hangs: choice.operator.is_none() && random.chance(25),
             lasts_ms: [300, 2_000, 7_000][random.index(3)],
