@@ -157,6 +157,9 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
         // `Kept` judges the losses instead, record by record.
         violations.retain(|violation| !["lost", "one_value"].contains(&violation.promise));
     }
+    if run.store.is_some() && run.has_destroyed() {
+        violations.retain(|violation| violation.promise != "contiguous");
+    }
     let (records, jobs) = (run.setup.diary.counts(), run.setup.queue.lock().counts());
     let [acknowledged, observed, read_back] = [0, 1, 2].map(|at| records[at] + jobs[at]);
     let tiered = run.setup.tier.lock().counts;

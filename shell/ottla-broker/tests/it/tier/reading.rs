@@ -103,6 +103,7 @@ fn an_object_knows_the_transactions_that_are_aborted_in_later_ones() {
                 gets += usize::from(matches!(verb, StoreVerb::Get(_)));
                 if number == 0 && gets > 2 { CallFate::Fails } else { CallFate::Works }
             });
+            site.sleep(1).await;
             let request = site.fetch_request(offset);
             let request = FetchRequest { isolation_level: 1, max_wait_ms: 5_000, ..request };
             let answer = site.fetch_with(0, &request).await;

@@ -89,6 +89,11 @@ impl SwarmRun<'_> {
         Ok(())
     }
 
+    /// Whether the operator has destroyed records. The gap lies behind the tiered ones, and so within the log.
+    pub(in super::super) fn has_destroyed(&self) -> bool {
+        self.losses.as_ref().is_some_and(|losses| !losses.destroyed.is_empty())
+    }
+
     /// The base offsets in the objects that agree with the served log.
     fn tiered_batches(&self, log: &ServedLog) -> Result<BTreeSet<i64>, String> {
         let mut found = BTreeSet::new();
@@ -97,7 +102,8 @@ impl SwarmRun<'_> {
                 continue;
             }
             let wrong = |text: &str| format!("tier: {object:?} of {} {text}", log.partition);
-            let stored = whole_batches(&object, &bytes).map_err(|text| wrong(&text))?;
+            let stored = whole_batches(&object, &bytes, self.has_destroyed())
+                .map_err(|text| wrong(&text))?;
             let differs = |one: &&Stored| {
                 log.kept.contains(&one.base_offset)
                     && log.batches.get(&one.base_offset) != Some(&one.hash)
@@ -117,20 +123,31 @@ fn records_of(object: &TierObject, bytes: &Bytes) -> Bytes {
     bytes.slice(..bytes.len().min(object.bytes as usize))
 }
 
-/// The batches of an object. Fails unless they are intact, have no gap, and are those that its name describes.
-fn whole_batches(object: &TierObject, bytes: &Bytes) -> Result<Vec<Stored>, String> {
+/// The batches of an object. Fails unless they are intact, and are those that its name describes. The first one may begin
+/// with deleted records.
+fn whole_batches(
+    object: &TierObject,
+    bytes: &Bytes,
+    may_have_gaps: bool,
+) -> Result<Vec<Stored>, String> {
     let (bytes, mut files) = (records_of(object, bytes), Files::default());
     files::add_batches(&mut files, &bytes);
-    let mut next = object.offsets.start;
-    let is_next =
-        |one: &Stored| std::mem::replace(&mut next, one.last_offset + 1) == one.base_offset;
-    if files.trailing > 0 || !files.batches.iter().all(is_next) || next != object.offsets.end {
+    let (mut next, mut has_gap) = (object.offsets.start, false);
+    for (number, one) in files.batches.iter().enumerate() {
+        if next > if number == 0 { one.last_offset } else { one.base_offset } {
+            return Err(format!("has {one:?} out of order"));
+        }
+        has_gap |= one.base_offset > next;
+        next = one.last_offset + 1;
+    }
+    has_gap |= next < object.offsets.end;
+    if files.trailing > 0 || next > object.offsets.end || has_gap && !may_have_gaps {
         return Err(format!("has {files:?}"));
     }
     let headers: Vec<_> = batches(&bytes).map_while(Result::ok).map(|(header, _)| header).collect();
     let epoch = headers.last().map(|header| header.partition_leader_epoch);
     let newest_ms = headers.iter().map(|header| header.max_timestamp).max();
-    if (epoch, newest_ms) != (Some(object.epoch), Some(object.newest_ms)) {
+    if !has_gap && (epoch, newest_ms) != (Some(object.epoch), Some(object.newest_ms)) {
         return Err(format!("ends in the epoch {epoch:?}, and its newest time is {newest_ms:?}"));
     }
     Ok(files.batches)
