@@ -16,6 +16,7 @@ mod describe;
 mod cut;
 mod copier;
 mod retire;
+mod roll_call;
 mod writer;
 mod schedule;
 mod reader;

@@ -18,7 +18,7 @@ use crate::error::{BackupError, BackupResult};
 use crate::progress::BackupProgress;
 use crate::source::{self, EARLIEST, LATEST, SourceLayout, SourcePlace};
 use crate::vault::BackupVault;
-use crate::{describe, retire};
+use crate::{describe, retire, roll_call};
 
 #[derive(Debug, Clone)]
 pub struct BackupOptions {
@@ -56,6 +56,8 @@ struct WriterSession<E: Env> {
     last_number: u64,
     copier: PackCopier<E>,
     finder: CutFinder,
+    /// Points until the packs are listed again. So that listing costs one request a point, however large the backup is.
+    points_to_roll_call: u32,
 }
 
 impl Default for BackupOptions {
@@ -144,7 +146,7 @@ impl<E: Env> BackupWriter<E> {
         }
         let (finder, last_number) =
             (CutFinder::after(newest.as_ref()), numbers.last().copied().unwrap_or(0));
-        Ok(WriterSession { newest, last_number, copier, finder })
+        Ok(WriterSession { newest, last_number, copier, finder, points_to_roll_call: 0 })
     }
 
     /// Whether the store has the points from `first` to `last`, and no later one. A store that has lost a point was emptied
@@ -171,7 +173,7 @@ impl<E: Env> BackupWriter<E> {
     }
 
     async fn add_point(&self, session: &mut WriterSession<E>) -> BackupResult<CreatedPoint> {
-        let env = &self.vault.env;
+        let (env, lost) = (&self.vault.env, self.replace_lost_packs(session).await?);
         let (mut moved, mut unsettled) = ((env.now(), self.progress.bytes()), 0);
         let (point, pause) = loop {
             let error = match self.take_point(session).await {
@@ -207,13 +209,36 @@ impl<E: Env> BackupWriter<E> {
             session.newest.as_ref().map(|earlier| point.missed_since(earlier)).unwrap_or_default();
         let keep_ms = i64::try_from(self.options.keep.as_millis()).unwrap_or(i64::MAX);
         let expired = retire::expire(&self.vault, &point, keep_ms).await;
-        let lack = missed_text(&missed).or(session.copier.hole.take());
+        let lack = lost.or(missed_text(&missed)).or(session.copier.hole.take());
         let fault = lack.or(expired.err().map(|error| error.to_string()));
         let head = point.head.clone();
         session.copier.topics.retain(|id, _| point.topic_by_id(*id).is_some());
         session.copier.topics.values_mut().for_each(|topic| topic.compared.clear());
         (session.last_number, session.newest) = (head.number, Some(point));
         Ok(CreatedPoint { head, pause, fault })
+    }
+
+    /// Lets the next point copy the topics again that lack packs. Returns the text for the operator.
+    async fn replace_lost_packs(
+        &self,
+        session: &mut WriterSession<E>,
+    ) -> BackupResult<Option<String>> {
+        session.points_to_roll_call = session.points_to_roll_call.saturating_sub(1);
+        let is_due = session.points_to_roll_call == 0 && !self.options.is_full;
+        let Some(newest) = session.newest.as_ref().filter(|_| is_due) else { return Ok(None) };
+        let (ids, requests) = roll_call::incomplete_topics(&self.vault, newest).await?;
+        session.points_to_roll_call = requests;
+        let mut text = None;
+        for id in ids {
+            let Some(topic) = session.copier.topics.get_mut(&id) else { continue };
+            topic.begin_anew(self.vault.env.wall_ms(), "the store has lost packs of it");
+            text.get_or_insert(format!(
+                "the store has lost packs of \"{}\", so earlier points may be broken. This one has a new copy. Look for a \
+                 rule that deletes objects, and run `ottla backup verify`",
+                topic.chain.name
+            ));
+        }
+        Ok(text)
     }
 
     async fn take_point(

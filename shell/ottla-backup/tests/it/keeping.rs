@@ -62,7 +62,7 @@ fn an_idle_cluster_costs_the_same_requests_with_many_partitions() {
             assert_eq!(site.back_up().await.added_bytes, 0);
             calls.push(site.store.calls() - before);
         }
-        assert_eq!(calls, [6, 6]);
+        assert_eq!(calls, [7, 7]);
     });
 }
 
@@ -120,6 +120,23 @@ fn a_running_writer_copies_everything_again_into_a_store_that_was_emptied() {
         assert_eq!(verified(site).await, (vec![1], vec![]));
         let copy = site.restored("r", 1, PointChoice::Newest).await;
         assert_eq!(copy.numbers("t").await, Vec::from_iter(0..80));
+    });
+}
+
+#[test]
+fn a_writer_copies_a_topic_again_that_has_lost_a_pack_and_says_so() {
+    run(7, 1, async |site| {
+        site.create("t", 1, &[]).await;
+        site.write("t", 0..40).await;
+        let mut writer = site.writer_on(&site.env, options());
+        writer.create().await.unwrap();
+        site.store.delete(&site.packs()[..1]).await.unwrap();
+        let fault = writer.create().await.unwrap().fault.unwrap();
+        assert!(fault.starts_with("the store has lost packs of \"t\""), "{fault}");
+        assert_eq!(writer.create().await.unwrap().fault, None);
+        assert_eq!(verified(site).await, (vec![2, 3], vec![1]));
+        let copy = site.restored("r", 1, PointChoice::Newest).await;
+        assert_eq!(copy.numbers("t").await, Vec::from_iter(0..40));
     });
 }
 
