@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_config::alter::{
-    AlterOp, AlterRefusal, Alteration, altered, check_topic, without_removed,
+    AlterOp, AlterRefusal, Alteration, altered, check_topic, check_topic_change, without_removed,
 };
 use ottla_config::resolve::Overrides;
 use ottla_config::{BrokerConfig, Scope};
@@ -70,6 +70,35 @@ fn compaction_lags_must_not_cross() {
     let message =
         "conflict topic config setting min.compaction.lag.ms (10) > max.compaction.lag.ms (5)";
     assert_eq!(check_topic(&config, &crossed), Err(AlterRefusal::InvalidConfig(message.into())));
+}
+
+#[test]
+fn the_settings_of_a_tiered_topic_must_fit_together() {
+    let mut config = BrokerConfig::defaults();
+    config.ottla.tier_url = Some("/tier".to_owned());
+    let on = ("remote.storage.enable", "true");
+    let table: [(&[(&str, &str)], &str); 7] = [
+        (&[on, ("local.retention.ms", "1000"), ("remote.copy.lag.ms", "1000")], ""),
+        (&[on, ("cleanup.policy", "compact,delete")], "only supports topics with cleanup.policy"),
+        (&[on, ("local.retention.ms", "-1")], "must not be -1 as retention.ms"),
+        (
+            &[on, ("retention.bytes", "5"), ("local.retention.bytes", "6")],
+            "more than retention.bytes",
+        ),
+        (&[on, ("local.retention.ms", "5"), ("remote.copy.lag.ms", "6")], "remote.copy.lag.ms"),
+        (&[on, ("local.retention.ms", "5"), ("remote.log.copy.disable", "true")], "must be -2"),
+        (&[on, ("remote.log.copy.disable", "true")], ""),
+    ];
+    for (settings, expected) in table {
+        let refusal = check_topic(&config, &overrides(settings)).err();
+        let message = refusal.as_ref().map_or("", AlterRefusal::message);
+        assert!(
+            message.contains(expected) && message.is_empty() == expected.is_empty(),
+            "{message}"
+        );
+    }
+    let leaves = |next| check_topic_change(&config, &overrides(&[on]), &overrides(next)).is_ok();
+    assert!(!leaves(&[]) && leaves(&[on]) && leaves(&[("remote.log.delete.on.disable", "true")]));
 }
 
 #[test]

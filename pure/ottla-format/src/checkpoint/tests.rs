@@ -107,6 +107,14 @@ fn damage_is_found() {
 }
 
 #[test]
+fn only_a_tiered_log_raises_the_version() {
+    let plain = record(1, "t", (50, 2, 3), 2);
+    let both = [plain.clone(), PartitionRecord { tier_start: Some(0), ..plain }];
+    assert_eq!([encode(&both[..1], false)[5], encode(&both, false)[5]], [2, 3]);
+    assert_eq!(Checkpoint::decode(&encode(&both, false)).unwrap().partitions, both);
+}
+
+#[test]
 fn a_later_version_gets_its_own_error() {
     let mut bytes = encode(&[], false);
     bytes[5] = 4;

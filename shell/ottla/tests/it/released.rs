@@ -72,8 +72,12 @@ struct OpenedNode<'a> {
 
 impl<'a> OpenedNode<'a> {
     fn start(folder: &'a Folder) -> Self {
+        Self::start_with(folder, &[])
+    }
+
+    fn start_with(folder: &'a Folder, flags: &[&str]) -> Self {
         let mut server = ottla(folder);
-        server.args(["server", "--listen", "127.0.0.1:0", "--data", "data"]);
+        server.args(["server", "--listen", "127.0.0.1:0", "--data", "data"]).args(flags);
         let node = Node::start(server.args(["--set", "offsets.topic.num.partitions=3"]));
         OpenedNode { folder, node }
     }
@@ -229,6 +233,28 @@ fn a_mark_that_a_release_has_stored_can_be_accepted() {
         let accepted = node.run(&["cluster", "accept-loss", "t"]);
         assert_eq!(accepted, "Node 1 has given up the offsets 1 to 1 of t-0.\n");
         assert_eq!(node.run(&["consume", "t", "--exit"]), "0\n2\n");
+        node.run(&["cluster", "health"]);
+    }
+}
+
+/// A node that has lost the URL of its tier must keep the start of the log, and say what it lacks.
+#[test]
+fn the_tier_of_a_release_is_read_and_never_forgotten() {
+    for archive in archives("tiered") {
+        let folder = unpack(&archive);
+        let node = OpenedNode::start(&folder);
+        let health = finish(&mut node.command(&["cluster", "health"]));
+        assert!(health.code == Some(1) && health.out.contains("no ottla.tier.url"), "{health:?}");
+        node.node.signal("TERM");
+        node.node.wait();
+        let exported = finish(ottla(&folder).args(["storage", "export", "--set", "log.dirs=data"]));
+        assert!(
+            exported.code == Some(1) && exported.err.contains("only in the tier"),
+            "{exported:?}"
+        );
+        let node = OpenedNode::start_with(&folder, &["--set", "ottla.tier.url=tier"]);
+        node.produce("t", "6\n");
+        assert_eq!(node.run(&["consume", "t", "--exit"]), "1\n2\n3\n4\n5\n6\n");
         node.run(&["cluster", "health"]);
     }
 }
