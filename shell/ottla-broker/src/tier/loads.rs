@@ -75,11 +75,11 @@ impl<E: Env> NodeTier<E> {
         self: &Arc<Self>,
         partition: &Arc<PartitionTier>,
         object: &TierObject,
-        (number, chunk): (usize, &TierChunk),
+        chunk: &TierChunk,
         memory: Option<OwnedSemaphorePermit>,
     ) -> Result<Bytes, TierDelay> {
         let (path, chunk) = (partition.path(object), chunk.clone());
-        let key = (path.clone(), CachedPart::Chunk(number));
+        let key = (path.clone(), CachedPart::of(&chunk));
         let (tier, partition, object) = (Arc::clone(self), Arc::clone(partition), object.clone());
         let load = async move {
             let _memory = match memory {
@@ -112,6 +112,7 @@ impl<E: Env> NodeTier<E> {
         let load = async move {
             tier.list(&partition, 0).await?;
             let found = partition.known.lock().catalogue.ending_with(last_offset, epoch).cloned();
+            partition.known.lock().unseen = found.is_none().then_some(last_offset);
             let object = found.ok_or_else(|| TierFault::of("this node finds no such object"))?;
             let read = tier.read_front(&partition, &object).await;
             partition.note(&object, &read);

@@ -5,12 +5,14 @@ use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use ottla_config::{Layers, Setting};
 use ottla_env::Env;
-use ottla_env::sim::{LossPlan, Sim, SimDisk, SimEnv};
+use ottla_env::sim::{LossPlan, Sim, SimDisk, SimEnv, SimStore};
+use ottla_env::store::Store;
 use tokio::sync::oneshot;
 
 use super::choice::{Choice, CompactionWork, Moves, SwarmFault};
@@ -59,8 +61,10 @@ pub(super) struct SwarmCluster<'a> {
     compaction: Option<CompactionWork>,
     operator: Option<OperatorWork>,
     queue: Option<QueueWork>,
-    /// The scrubber has a short interval.
-    is_scrubbed: bool,
+    /// The object store of tiered topics.
+    pub(super) store: Option<SimStore>,
+    /// Set if the scrubber has a short interval.
+    scrub_interval: Option<Duration>,
     /// Number of brokers; they are the first nodes.
     brokers: usize,
     members: Vec<SwarmNode>,
@@ -92,7 +96,11 @@ impl<'a> SwarmCluster<'a> {
             compaction,
             operator: choice.operator.clone(),
             queue: choice.queue,
-            is_scrubbed: choice.faults.contains(&SwarmFault::BitFlip),
+            store: None,
+            scrub_interval: match choice.faults.contains(&SwarmFault::BitFlip) {
+                true => Some(SCRUB_INTERVAL),
+                false => choice.tier.and_then(|tier| tier.scrub_interval),
+            },
             brokers,
             members,
             addresses,
@@ -152,7 +160,7 @@ impl<'a> SwarmCluster<'a> {
         let (stop, stopping) = oneshot::channel();
         let (ended, end) = oneshot::channel();
         let layers = self.layers(index, env.ip());
-        env.spawn("node", serve(env.clone(), layers, report, stopping, ended));
+        env.spawn("node", serve(env.clone(), layers, self.store.clone(), report, stopping, ended));
         self.members[index].process = Process::Starting(started);
         self.members[index].stop = Some((stop, end));
     }
@@ -163,7 +171,8 @@ impl<'a> SwarmCluster<'a> {
         let (report, started) = oneshot::channel();
         let (stop, stopping) = oneshot::channel();
         let layers = self.layers(index, env.ip());
-        env.spawn("node", serve(env.clone(), layers, report, stopping, oneshot::channel().0));
+        let (store, ended) = (self.store.clone(), oneshot::channel().0);
+        env.spawn("node", serve(env.clone(), layers, store, report, stopping, ended));
         (started, stop)
     }
 
@@ -336,8 +345,9 @@ impl<'a> SwarmCluster<'a> {
         }
         settings.extend(self.compaction.into_iter().flat_map(CompactionWork::settings));
         settings.extend(self.queue.iter().flat_map(|queue| queue.node_settings(self.brokers)));
-        let interval = ("ottla.scrub.interval.ms", SCRUB_INTERVAL.as_millis().to_string());
-        settings.extend(self.is_scrubbed.then_some(interval));
+        settings.extend(self.store.iter().map(|store| ("ottla.tier.url", store.url().to_owned())));
+        let interval = self.scrub_interval.map(|interval| interval.as_millis().to_string());
+        settings.extend(interval.map(|interval| ("ottla.scrub.interval.ms", interval)));
         settings.push(("listeners", listeners.join(",")));
         settings.extend(self.begins_at.map(|name| ("ottla.metadata.version", name.to_owned())));
         settings.extend(self.operator.iter().flat_map(OperatorWork::settings));
@@ -372,12 +382,16 @@ impl<'a> SwarmCluster<'a> {
 async fn serve(
     env: SimEnv,
     layers: Layers,
+    store: Option<SimStore>,
     started: oneshot::Sender<Result<(), String>>,
     stopping: oneshot::Receiver<()>,
     ended: oneshot::Sender<()>,
 ) {
     match ottla_on_sim::start(env.clone(), layers).await {
-        Ok(broker) => {
+        Ok(mut broker) => {
+            if let Some(store) = store {
+                ottla_on_sim::attach_tier(&mut broker, Arc::new(store));
+            }
             let _ = started.send(Ok(()));
             let asked = tokio::select! {
                 biased;
