@@ -59,7 +59,7 @@ pub(crate) fn fault_of_change(current: &TopicConfig, next: &TopicConfig) -> Opti
 }
 
 const SYSTEM_OFF: &str = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote \
-                          log storage.";
+                          log storage. Set ottla.tier.url on every node first.";
 const COMPACTED: &str = "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an \
                          empty list.";
 const LEFT_BEHIND: &str = "It is invalid to disable remote storage without deleting remote data. To keep the records \

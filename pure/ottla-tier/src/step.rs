@@ -74,7 +74,10 @@ impl TierCatalogue {
         (expired.map(|(offset, why)| TierStep::Expire(offset, why)))
             .or_else(evicts)
             .or_else(|| self.deletion(log, epoch).filter(|_| turn.may_delete))
-            .or_else(|| self.due(log).filter(|due| is_whole(log, due)).map(TierStep::Upload))
+            .or_else(|| {
+                let due = self.due(log).filter(|due| is_whole(log, due) && !self.is_elsewhere(log));
+                due.map(TierStep::Upload)
+            })
     }
 
     /// The object up to whose end the local records may go.
@@ -85,7 +88,8 @@ impl TierCatalogue {
         let bound = log.high_watermark.min(log.flushed_end);
         let committed = |one: &&TierObject| one.offsets.end <= bound;
         let chain: Vec<_> = self.chain(log, log.whole_start).take_while(committed).collect();
-        let last = chain.last().filter(|_| !log.config.tier.is_given_up())?;
+        let last =
+            chain.last().filter(|_| !log.config.tier.is_given_up() && !self.is_elsewhere(log))?;
         // The bucket has the records that the disk has lost.
         let mended = log.flaws.iter().map(|flaw| flaw.end).filter(|end| *end <= last.offsets.end);
         let due = Some(log.wanted_start()).filter(|wanted| *wanted > log.log_start);
@@ -124,6 +128,23 @@ impl TierCatalogue {
             bytes: (from <= offsets.start).then_some(segment.size),
             waits_since_ms: segment.modified_ms,
         })
+    }
+
+    /// Whether the store has none of the log's tiered records, as with a mistyped URL or a folder that is not mounted. Further
+    /// records would be stranded there once that is mended.
+    pub fn is_elsewhere(&self, log: &TieredLog) -> bool {
+        log.earliest < log.whole_start && self.only_tiered(log).all(|part| part.is_err())
+    }
+
+    /// The size of the log's records in the tier, also of those that it has on its disk too.
+    pub fn bytes(&self, log: &TieredLog) -> u64 {
+        let objects = self.only_tiered(log).filter_map(Result::ok);
+        let local = self.chain(log, log.whole_start);
+        objects
+            .filter(|one| one.offsets.end <= log.whole_start)
+            .chain(local)
+            .map(|one| one.bytes)
+            .sum()
     }
 
     /// The end of the last hole that a written start explains: an earlier leader has deleted objects, and this replica

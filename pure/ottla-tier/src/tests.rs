@@ -155,6 +155,18 @@ fn only_a_written_start_explains_a_hole() {
 }
 
 #[test]
+fn a_store_without_any_of_the_tiered_records_gets_no_further_ones() {
+    let log = log(0, 30, |config| config.tier.local_retention_ms = 1);
+    assert_eq!(listed(&[], None).next_step(&log, LEADER), None);
+    assert_eq!(listed(&[object(30..40, 5)], None).next_step(&log, LEADER), None);
+    let catalogue = listed(&[object(20..30, 5), object(30..40, 5)], None);
+    assert_eq!(
+        (catalogue.next_step(&log, LEADER), catalogue.bytes(&log)),
+        (Some(TierStep::Evict), 20)
+    );
+}
+
+#[test]
 fn a_leader_writes_the_start_before_it_deletes_and_spares_later_epochs() {
     let objects = [object(0..10, 1), object(0..12, 3), object(0..14, 9), object(10..50, 5)];
     let (mut catalogue, log) = (listed(&objects, Some(3)), log(22, 30, |_| {}));

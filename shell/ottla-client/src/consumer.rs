@@ -217,6 +217,11 @@ impl<E: Env> Consumer<E> {
         (end >= 0).then_some(end)
     }
 
+    /// The partitions whose leader cannot read the next records, from its disk or from its tier. The consumer retries them.
+    pub fn unreadable(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.assigned.iter().filter(|(_, state)| state.is_unreadable).map(|(at, _)| at)
+    }
+
     /// Continues at an offset.
     ///
     /// # Errors

@@ -75,8 +75,12 @@ fn compaction_lags_must_not_cross() {
 #[test]
 fn the_settings_of_a_tiered_topic_must_fit_together() {
     let mut config = BrokerConfig::defaults();
-    config.ottla.tier_url = Some("/tier".to_owned());
     let on = ("remote.storage.enable", "true");
+    let refusal = check_topic(&config, &overrides(&[on])).unwrap_err();
+    assert!(
+        refusal.message().ends_with("remote log storage. Set ottla.tier.url on every node first.")
+    );
+    config.ottla.tier_url = Some("/tier".to_owned());
     let table: [(&[(&str, &str)], &str); 7] = [
         (&[on, ("local.retention.ms", "1000"), ("remote.copy.lag.ms", "1000")], ""),
         (&[on, ("cleanup.policy", "compact,delete")], "only supports topics with cleanup.policy"),

@@ -9,8 +9,10 @@ use ottla_config::alter::{self, AlterRefusal};
 const ANSWERS: &str = include_str!("facts/alter-answers.tsv");
 
 /// Responses that differ on purpose.
-const OWN_ANSWERS: &[(&str, &str)] =
-    &[("message.format.version", "dropped without an error: tools still send it")];
+const OWN_ANSWERS: &[(&str, &str)] = &[
+    ("message.format.version", "dropped without an error: tools still send it"),
+    ("remote.storage.enable", "Kafka's text, and then the key to set"),
+];
 
 #[test]
 fn responses_match_kafka() {

@@ -65,6 +65,10 @@ pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
             page.single(metric, count.load(std::sync::atomic::Ordering::Relaxed));
         }
         page.single(m::TIER_WAITING, driver.oldest_waiting().map_or(0, |(age, _)| age.as_secs()));
+        let sizes = driver.topic_bytes();
+        page.family(m::TIER_SIZE, |page| {
+            sizes.iter().for_each(|(topic, bytes)| page.row(&[&topic.as_str()], *bytes));
+        });
         page.single(m::TIER_CACHE, driver.tier.cache.used_bytes() as u64);
     }
 }

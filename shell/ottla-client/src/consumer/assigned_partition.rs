@@ -17,6 +17,8 @@ pub(super) struct AssignedPartition {
     pub(super) in_flight: bool,
     /// No fetch is sent before this time. Set after a failure.
     pub(super) not_before: MonoTime,
+    /// The leader has answered with a storage error since the last records.
+    pub(super) is_unreadable: bool,
     pub(super) high_watermark: i64,
     pub(super) last_stable_offset: i64,
     /// Leader epoch of the last record handed out.
@@ -33,6 +35,7 @@ impl AssignedPartition {
             paused: false,
             in_flight: false,
             not_before: MonoTime::default(),
+            is_unreadable: false,
             high_watermark: -1,
             last_stable_offset: -1,
             leader_epoch: -1,

@@ -333,7 +333,8 @@ impl<E: Env> Consumer<E> {
                 }
                 None => return Err(error),
             },
-            _ if error.is_retriable() => {
+            code if error.is_retriable() => {
+                state.is_unreadable |= code == ErrorCode::KafkaStorageError;
                 self.try_later(partition);
                 return Ok(());
             }
@@ -342,6 +343,7 @@ impl<E: Env> Consumer<E> {
         state.high_watermark = data.high_watermark;
         state.last_stable_offset = data.last_stable_offset;
         let bytes = data.records.unwrap_or_default();
+        state.is_unreadable &= bytes.is_empty() && requested < data.last_stable_offset;
         if !bytes.is_empty() {
             let aborted = match self.options.isolation {
                 Isolation::ReadCommitted => data.aborted_transactions.unwrap_or_default(),

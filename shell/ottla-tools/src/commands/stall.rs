@@ -22,7 +22,7 @@ pub(super) struct StallWatch {
     next_look: MonoTime,
     /// The sum of all positions, and the last time at which it changed or nothing held the reader up.
     progress: (i128, MonoTime),
-    /// The last time at which all partitions had a leader. `None` once the user knows that some have none.
+    /// The last time at which all partitions had a leader that could read them. `None` once the user knows of others.
     all_led_at: Option<MonoTime>,
 }
 
@@ -35,7 +35,7 @@ impl StallWatch {
     /// Call it after each poll. `expects_records` says that the partitions are known to have more.
     ///
     /// # Errors
-    /// If the reader has stood still for the time limit, although it expects records or a partition has no leader.
+    /// If the reader has stood still for the time limit, although it expects records or a partition has no leader that can read it.
     pub(super) fn look(
         &mut self,
         consumer: &Consumer<OsEnv>,
@@ -49,14 +49,17 @@ impl StallWatch {
         let leaderless =
             consumer.assignment().filter(|at| cluster.leader(&at.topic, at.partition).is_none());
         let leaderless: Vec<String> = leaderless.take(NAMED_MAX).map(ToString::to_string).collect();
+        let unreadable =
+            Vec::from_iter(consumer.unreadable().take(NAMED_MAX).map(ToString::to_string));
+        let is_served = leaderless.is_empty() && unreadable.is_empty();
         let positions = consumer.assignment().filter_map(|at| consumer.position(at));
         let sum: i128 = positions.map(i128::from).sum();
-        let is_owed =
-            !leaderless.is_empty() || expects_records && consumer.assignment().next().is_some();
+        let is_owed = !is_served || expects_records && consumer.assignment().next().is_some();
         if sum != self.progress.0 || !is_owed {
             self.progress = (sum, now);
         }
         let cause = || match leaderless.is_empty() {
+            true if !is_served => format!("the leader cannot read {}", unreadable.join(", ")),
             true => "the leaders do not send the remaining records".to_owned(),
             false => format!("there is no leader for {}", leaderless.join(", ")),
         };
@@ -68,7 +71,7 @@ impl StallWatch {
                 cause()
             )));
         }
-        if leaderless.is_empty() {
+        if is_served {
             self.all_led_at = Some(now);
         } else if self.all_led_at.take_if(|at| now - *at >= self.limit + PAUSE * 2).is_some() {
             output::complain(&format!("warning: {}; {advice}", cause()));

@@ -1,9 +1,11 @@
 //! The problems of the tier, for `ottla cluster health`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::admin::health::NOTE_PREFIX;
 use ottla_env::Env;
+use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
 use ottla_tier::TieredLog;
 
@@ -57,6 +59,16 @@ impl<E: Env> TierDriver<E> {
         Some((Duration::from_millis(age_ms.unsigned_abs()), partition.log.id().to_string()))
     }
 
+    /// The bytes in the tier of the partitions that this node leads, by topic.
+    pub(crate) fn topic_bytes(&self) -> BTreeMap<Str, u64> {
+        let mut sums = BTreeMap::new();
+        for (partition, log) in self.tiered().filter(|(partition, _)| partition.is_leader()) {
+            let bytes = self.tier.of(partition.log.id()).known.lock().catalogue.bytes(&log);
+            *sums.entry(partition.topic().clone()).or_default() += bytes;
+        }
+        sums
+    }
+
     fn find_in(
         &self,
         partition: &HostedPartition<E>,
@@ -73,7 +85,7 @@ impl<E: Env> TierDriver<E> {
         {
             for hole in known.catalogue.only_tiered(log).filter_map(Result::err) {
                 add(
-                    "the tier lacks records: check ottla.tier.url, put the objects back, or run kafka-delete-records",
+                    "the tier lacks records: check ottla.tier.url, or put the objects back. kafka-delete-records gives up all records up to there",
                     format!("{id} (offsets {} to {})", hole.start, hole.end - 1),
                 );
             }
