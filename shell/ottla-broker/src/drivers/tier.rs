@@ -39,16 +39,16 @@ struct ReplicaSchedule {
     listed: Option<(i32, MonoTime)>,
     /// The last time at which a step has moved something, or nothing was due.
     moved: MonoTime,
-    work: Backoff,
-    deletions: Backoff,
+    work: TierBackoff,
+    deletions: TierBackoff,
     /// A follower's looks for the objects below the start that it wants.
-    looks: (i64, Backoff),
-    checks: Backoff,
+    looks: (i64, TierBackoff),
+    checks: TierBackoff,
 }
 
 /// Pauses that double.
 #[derive(Default)]
-struct Backoff {
+struct TierBackoff {
     count: u32,
     until: MonoTime,
     fault: Option<String>,
@@ -151,7 +151,7 @@ impl<E: Env> TierDriver<E> {
         let is_fresh = |at| scrub_ms <= 0 || now.since(at) < milliseconds(scrub_ms);
         let wanted = log.wanted_start();
         if schedule.looks.0 != wanted {
-            schedule.looks = (wanted, Backoff::default());
+            schedule.looks = (wanted, TierBackoff::default());
         }
         let turn = TierTurn {
             leads_in,
@@ -163,10 +163,10 @@ impl<E: Env> TierDriver<E> {
         };
         let step = self.tier.of(partition.log.id()).known.lock().catalogue.next_step(log, turn);
         if step.is_none() && wanted <= log.log_start {
-            (schedule.moved, schedule.work) = (now, Backoff::default());
+            (schedule.moved, schedule.work) = (now, TierBackoff::default());
         }
         if step.is_none() && turn.may_delete {
-            schedule.deletions = Backoff::default();
+            schedule.deletions = TierBackoff::default();
         }
         // Retention needs no store, and must go on while that is down.
         let is_local = |step: &TierStep| matches!(step, TierStep::Expire(..) | TierStep::Leave);
@@ -184,7 +184,7 @@ impl<E: Env> TierDriver<E> {
         let is_first = self.with_schedule(partition, |schedule| {
             let backoff = if is_deletion { &mut schedule.deletions } else { &mut schedule.work };
             let Some(fault) = &fault else {
-                *backoff = Backoff::default();
+                *backoff = TierBackoff::default();
                 match has_moved {
                     true => schedule.moved = now,
                     false => schedule.looks.1.lengthen(now, LOOK_PAUSE_MAX),
@@ -220,7 +220,7 @@ impl ReplicaSchedule {
     }
 }
 
-impl Backoff {
+impl TierBackoff {
     fn lengthen(&mut self, now: MonoTime, longest: Duration) {
         self.until = now + (PAUSE_MIN * (1 << self.count.min(20))).min(longest);
         self.count += 1;

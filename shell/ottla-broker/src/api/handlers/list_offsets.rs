@@ -81,8 +81,8 @@ pub(crate) async fn handle<E: Env>(
                 find(node, &topic.name, asked, &reader, context.version).await
             };
             let outcome = outcome.map(|found| match found {
-                FoundOffset::Known(found) => found,
-                FoundOffset::InTier(search) => {
+                OffsetAnswer::Known(found) => found,
+                OffsetAnswer::InTier(search) => {
                     tiered.push(((response.topics.len(), partitions.len()), search));
                     NOT_FOUND
                 }
@@ -108,7 +108,7 @@ pub(crate) async fn handle<E: Env>(
     response
 }
 
-enum FoundOffset<E: Env> {
+enum OffsetAnswer<E: Env> {
     Known(TimestampedOffset),
     InTier(TierSearch<E>),
 }
@@ -181,7 +181,7 @@ async fn find<E: Env>(
     asked: &ListOffsetsPartition,
     reader: &OffsetReader,
     version: i16,
-) -> Result<FoundOffset<E>, ErrorCode> {
+) -> Result<OffsetAnswer<E>, ErrorCode> {
     let (index, epoch) = (asked.partition_index, asked.current_leader_epoch);
     let partition = match reader.wants_leader {
         true => led_partition(node, topic, index, epoch)?,
@@ -215,9 +215,9 @@ async fn find<E: Env>(
     };
     if needs_tier {
         let (timestamp, is_patient) = (asked.timestamp, reader.is_consumer);
-        return Ok(FoundOffset::InTier(TierSearch { partition, timestamp, upper, is_patient }));
+        return Ok(OffsetAnswer::InTier(TierSearch { partition, timestamp, upper, is_patient }));
     }
-    Ok(FoundOffset::Known(match asked.timestamp {
+    Ok(OffsetAnswer::Known(match asked.timestamp {
         LATEST => TimestampedOffset { offset: upper, timestamp: NONE, leader_epoch },
         EARLIEST => position(&partition, partition.earliest()?),
         EARLIEST_LOCAL => position(&partition, offsets.log_start),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_env::Env;
 
-use super::{Backoff, RETRY_PAUSE_MAX, TierDriver};
+use super::{RETRY_PAUSE_MAX, TierBackoff, TierDriver};
 use crate::tier::TierFault;
 
 impl<E: Env> TierDriver<E> {
@@ -14,7 +14,7 @@ impl<E: Env> TierDriver<E> {
     /// out when it is back.
     pub(super) async fn sweep_all(&self) {
         let (env, bucket) = (&self.tier.env, &self.tier.bucket);
-        let (mut due, mut retry) = (env.now(), Backoff::default());
+        let (mut due, mut retry) = (env.now(), TierBackoff::default());
         loop {
             let has_failed = bucket.fault.lock().is_some() || retry.count > 0;
             let has_news = self.registry.node_wide().deleted_topics.lock().first().is_some();
@@ -29,7 +29,7 @@ impl<E: Env> TierDriver<E> {
                         }
                     }
                     None => {
-                        (due, retry) = (env.now() + SWEEP_PAUSE, Backoff::default());
+                        (due, retry) = (env.now() + SWEEP_PAUSE, TierBackoff::default());
                         if former.is_some() {
                             tracing::info!("the tier at {} works again", bucket.store.url());
                         }

@@ -345,24 +345,7 @@ fn look<E: Env>(
     let partition = NamedTopic::from(key).partition(node, key.partition)?;
     // In Fetch every negative epoch stands for no epoch. Other APIs accept only -1.
     partition.check_leader_epoch(interest.current_leader_epoch.max(-1))?;
-    match reader.client {
-        FetchingClient::Follower { id, broker_epoch } => {
-            partition.judge(id, broker_epoch, interest.current_leader_epoch >= 0)?;
-            // The broker has restarted since, perhaps with an empty disk, and may lack records it had then.
-            if state_of(node, id, broker_epoch) == FollowerState::Restarted {
-                return Err(ErrorCode::NotLeaderOrFollower);
-            }
-            (fetched.gaps, fetched.purged_end) = (partition.log.gaps(), partition.log.purged_end());
-        }
-        FetchingClient::Consumer { .. } if reader.is_repair => {
-            partition.check_replica()?;
-            (fetched.gaps, fetched.purged_end) = (partition.log.gaps(), partition.log.purged_end());
-        }
-        FetchingClient::Consumer { may_read_followers: true, .. } => {
-            partition.check_serves(interest.fetch_offset)?;
-        }
-        FetchingClient::Consumer { may_read_followers: false, .. } => partition.check_leader()?,
-    }
+    check_role(node, reader, &partition, interest, fetched)?;
     let view = partition.log.begin_read();
     let mut offsets = view.offsets;
     if reader.is_repair {
@@ -409,6 +392,35 @@ fn look<E: Env>(
     }
     let upper = reader.visible_end(&offsets);
     Ok((interest.fetch_offset < upper).then_some(Visible { partition, view, upper }))
+}
+
+/// Checks that this replica serves the client. Other replicas also learn of its gaps.
+fn check_role<E: Env>(
+    node: &Node<E>,
+    reader: &FetchTerms,
+    partition: &HostedPartition<E>,
+    interest: &Interest,
+    fetched: &mut FetchedPartition<FileOf<E>>,
+) -> Result<(), ErrorCode> {
+    match reader.client {
+        FetchingClient::Follower { id, broker_epoch } => {
+            partition.judge(id, broker_epoch, interest.current_leader_epoch >= 0)?;
+            // The broker has restarted since, perhaps with an empty disk, and may lack records it had then.
+            if state_of(node, id, broker_epoch) == FollowerState::Restarted {
+                return Err(ErrorCode::NotLeaderOrFollower);
+            }
+            (fetched.gaps, fetched.purged_end) = (partition.log.gaps(), partition.log.purged_end());
+        }
+        FetchingClient::Consumer { .. } if reader.is_repair => {
+            partition.check_replica()?;
+            (fetched.gaps, fetched.purged_end) = (partition.log.gaps(), partition.log.purged_end());
+        }
+        FetchingClient::Consumer { may_read_followers: true, .. } => {
+            partition.check_serves(interest.fetch_offset)?;
+        }
+        FetchingClient::Consumer { may_read_followers: false, .. } => partition.check_leader()?,
+    }
+    Ok(())
 }
 
 /// The error for an offset outside the local log. `None` for a consumer of the tier.
