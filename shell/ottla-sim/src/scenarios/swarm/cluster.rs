@@ -10,9 +10,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use ottla_config::{Layers, Setting};
-use ottla_env::Env;
 use ottla_env::sim::{LossPlan, Sim, SimDisk, SimEnv, SimStore};
 use ottla_env::store::Store;
+use ottla_env::{Env, MonoTime};
 use tokio::sync::oneshot;
 
 use super::choice::{Choice, CompactionWork, Moves, SwarmFault};
@@ -47,6 +47,8 @@ pub(super) type CloneProcess = (oneshot::Receiver<Result<(), String>>, oneshot::
 struct SwarmNode {
     name: String,
     process: Process,
+    /// The start of its last process.
+    started: MonoTime,
     /// Settings that the operator has changed in the node's file.
     edited: BTreeMap<&'static str, String>,
     /// Requests an orderly stop, and reports its end.
@@ -79,8 +81,13 @@ impl<'a> SwarmCluster<'a> {
     pub(super) fn new(sim: &'a Sim, flush: Flush, choice: &Choice) -> SwarmCluster<'a> {
         let names = (1..=choice.nodes).map(|number| format!("n{number}"));
         let names = names.chain((1..=choice.controllers).map(|number| format!("k{number}")));
-        let member =
-            |name| SwarmNode { name, process: Process::None, edited: BTreeMap::new(), stop: None };
+        let member = |name| SwarmNode {
+            name,
+            process: Process::None,
+            started: sim.now(),
+            edited: BTreeMap::new(),
+            stop: None,
+        };
         let members: Vec<SwarmNode> = names.map(member).collect();
         let ips: Vec<_> = members.iter().map(|member| sim.node(&member.name).ip()).collect();
         for member in &members {
@@ -132,6 +139,11 @@ impl<'a> SwarmCluster<'a> {
         self.sim.is_up(self.name(index))
     }
 
+    /// Whether the last process of any broker is older than this time.
+    pub(super) fn has_broker_since(&self, time: MonoTime) -> bool {
+        (0..self.brokers).any(|index| self.is_up(index) && self.members[index].started < time)
+    }
+
     /// Whether the node is running, but has reported that it cannot continue.
     pub(super) fn has_failed(&self, index: usize) -> bool {
         self.is_up(index) && self.sim.node(self.name(index)).is_node_failed()
@@ -162,6 +174,7 @@ impl<'a> SwarmCluster<'a> {
         let layers = self.layers(index, env.ip());
         env.spawn("node", serve(env.clone(), layers, self.store.clone(), report, stopping, ended));
         self.members[index].process = Process::Starting(started);
+        self.members[index].started = self.sim.now();
         self.members[index].stop = Some((stop, end));
     }
 

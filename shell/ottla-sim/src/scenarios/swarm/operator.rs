@@ -65,6 +65,7 @@ impl SwarmRun<'_> {
     pub(super) async fn close_after_operator(&mut self) -> Result<(), String> {
         let env = self.clients[0].clone();
         self.until_whole().await?;
+        self.until_swept().await?;
         self.check_rebuilt().await?;
         let reported = self.metadata_of_all(&env).await?.swap_remove(0);
         let replicas = reported

@@ -26,7 +26,7 @@ pub(super) const EARLIEST_LOCAL: i64 = -4;
 const LIST_OFFSETS_NEWEST: i16 = 9;
 const FETCH_NEWEST: i16 = 12;
 /// Longest pause between two visits.
-const PAUSE_MS: u64 = 1_000;
+const PAUSE_MS: u64 = 400;
 
 struct Archivist<E: Env> {
     caller: Caller<E>,

@@ -39,6 +39,7 @@ impl SwarmRun<'_> {
         let Some(work) = self.setup.choice.tier else { return Ok(Vec::new()) };
         let served = self.served_logs().await?;
         self.judge_searches().await?;
+        self.until_swept().await?;
         self.until_tier_is(async || {
             self.check_objects_went(&served)?;
             if work.evicts_all {
@@ -94,14 +95,32 @@ impl SwarmRun<'_> {
         Ok(served)
     }
 
-    /// The bucket must keep no object of a deleted topic, and none below the start of a log.
+    /// Waits until the objects of deleted topics are gone.
+    ///
+    /// `docs/known-limits.md` has one exception: no mark has reached the bucket, and every broker has restarted from a later
+    /// snapshot. Only an operator's run has snapshots, so it calls this before its last restart too.
+    pub(in super::super) async fn until_swept(&self) -> Result<(), String> {
+        let Some(troubled) = &self.store else { return Ok(()) };
+        let mut deleted = self.setup.tier.lock().deleted.clone();
+        let names: Vec<String> = troubled.store.objects().into_keys().collect();
+        deleted.retain(|(id, at)| {
+            self.setup.choice.operator.is_none()
+                || self.cluster.has_broker_since(*at)
+                || names.iter().any(|name| name.ends_with(&format!("/deleted/{id}")))
+        });
+        self.until_tier_is(async || {
+            deleted.iter().try_for_each(|(id, _)| match self.objects_of(*id).first() {
+                Some((_, object, _)) => {
+                    Err(format!("the topic {id} is deleted, but {object:?} stays"))
+                }
+                None => Ok(()),
+            })
+        })
+        .await
+    }
+
+    /// The bucket must keep no object below the start of a log.
     fn check_objects_went(&self, served: &[ServedLog]) -> Result<(), String> {
-        let ids = self.setup.fleeting_ids.lock().clone();
-        for id in ids.iter().rev().skip(1) {
-            if let Some((_, object, _)) = self.objects_of(*id).first() {
-                return Err(format!("the topic {id} is deleted, but {object:?} stays"));
-            }
-        }
         // After a loss, the bucket may keep the only copy of records that the log has given up.
         let is_exact = |log: &&ServedLog| &*log.partition.topic != SHORT && self.losses.is_none();
         for ServedLog { partition, id, kept, .. } in served.iter().filter(is_exact) {

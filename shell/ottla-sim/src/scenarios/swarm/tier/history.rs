@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::AddAssign;
 
+use ottla_env::MonoTime;
 use ottla_protocol::Uuid;
 
 #[derive(Default)]
 pub(in super::super) struct TierHistory {
     pub(in super::super) counts: TierCounts,
     pub(super) searches: Vec<TimeSearch>,
+    /// Each deleted topic, with the time at which its deletion began.
+    pub(in super::super) deleted: Vec<(Uuid, MonoTime)>,
     /// The id of each topic at the end.
     pub(super) ids: BTreeMap<String, Uuid>,
 }

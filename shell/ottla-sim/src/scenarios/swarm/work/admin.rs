@@ -59,6 +59,7 @@ pub(in super::super) async fn recreate_once<E: Env>(setup: &SwarmSetup, admin: &
     let Some(&current) = former.last() else { return };
     setup.lives.fetch_add(1, Ordering::Relaxed);
     setup.diary.note(env.now(), who, What::TryDeleteTopic { topic, id: "" });
+    setup.tier.lock().deleted.push((current, env.now()));
     let new = NewTopic { configs: setup.tier_settings(), ..NewTopic::new(topic).partitions(1) };
     let id = loop {
         if delete(admin, current).await {
