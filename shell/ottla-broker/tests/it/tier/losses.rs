@@ -5,6 +5,8 @@ use std::path::Path;
 use ottla_env::Disk;
 use ottla_env::store::Store;
 use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::FetchRequest;
+use ottla_protocol::records::batches;
 
 use super::site::*;
 use super::store::CallFate;
@@ -85,6 +87,44 @@ fn a_damaged_or_missing_segment_is_served_from_the_bucket() {
             site.until_evicted(6).await;
             site.assert_serves(0, 0).await;
             site.until_healthy().await;
+        });
+    }
+}
+
+#[test]
+fn uploads_wait_at_a_loss_until_it_is_accepted() {
+    // The number of a segment, and whether it is missing or has one damaged batch.
+    for (number, is_missing) in [(0, true), (1, true), (4, true), (1, false)] {
+        on_site(ONE, &[], async |site| {
+            site.create(&[]).await;
+            site.write(18).await;
+            site.stop(0).await;
+            let (segment, first) = (&site.segments(0)[number], 4 * number as i64);
+            match is_missing {
+                true => site.disk(0).remove_file(segment).unwrap(),
+                false => site.disk(0).flip_bit(segment, 1_000, 3).unwrap(),
+            }
+            let lost = if is_missing { first..18.min(first + 4) } else { first + 1..first + 2 };
+            site.start(0).await;
+            site.set(&[TIERED, EVICT_ALL]).await;
+            site.write(2).await;
+            site.sleep(20).await;
+            let objects = site.objects();
+            assert!(objects.iter().all(|(_, one)| one.offsets.end <= lost.start), "{objects:?}");
+
+            site.admin().accept_loss(1, &site.partition()).await.unwrap();
+            site.until_evicted(20).await;
+            site.until_healthy().await;
+            for offset in (0..20).filter(|offset| !lost.contains(offset)) {
+                let right = (offset, site.written[offset as usize].0.clone());
+                assert_eq!(values(&site.fetch(0, offset).await)[0], right);
+            }
+            // A reader gets past the gap.
+            let request = FetchRequest { max_wait_ms: 5_000, ..site.fetch_request(lost.start) };
+            let answer = site.fetch_with(0, &request).await;
+            let bytes = answer.records.unwrap_or_default();
+            let last = batches(&bytes).map(|batch| batch.unwrap().0.next_offset()).last();
+            assert!(last >= Some(lost.end), "{lost:?}: error {}", answer.error_code);
         });
     }
 }

@@ -99,6 +99,23 @@ fn a_start_within_the_tier_outlasts_a_power_cut() {
     });
 }
 
+#[test]
+fn followers_take_a_start_within_the_tier() {
+    on_site(THREE, &[], async |site| {
+        site.create(&[TIERED, EVICT_ALL]).await;
+        site.write(12).await;
+        site.until_evicted(12).await;
+        site.until("all replicas evict", async || (0..3).all(|at| site.segments(at).is_empty()))
+            .await;
+        site.store.set(CallFate::Fails);
+        assert_eq!(site.admin().delete_records(&site.partition(), 6).await.unwrap(), 6);
+        site.kill(0);
+        assert_eq!(site.offset(EARLIEST).await, 6);
+        site.store.set(CallFate::Works);
+        site.assert_all_serve(6).await;
+    });
+}
+
 /// KAFKA-17995: the largest `retention.ms` overflowed.
 #[test]
 fn the_largest_retention_deletes_nothing() {
