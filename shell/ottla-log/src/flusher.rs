@@ -225,7 +225,7 @@ impl<E: Env> Flusher<E> {
             return DueWork::Flush;
         }
         let has_work = unflushed > 0 || has_deleted;
-        let is_awaited = self.volume.awaits_folder.load(Ordering::Acquire);
+        let is_awaited = self.volume.awaits_flush.load(Ordering::Acquire);
         if (is_old || is_awaited) && has_work { DueWork::Flush } else { DueWork::Nothing }
     }
 
@@ -254,7 +254,7 @@ impl<E: Env> Flusher<E> {
         let bytes = wal.next_lsn().saturating_sub(wal.flushed());
         let age = now.since(std::mem::replace(&mut self.last_began, now));
         let mut schedule = FlushSchedule::new(now, bytes, age, self.volume.options.flush_bytes);
-        self.volume.awaits_folder.store(false, Ordering::Release);
+        self.volume.awaits_flush.store(false, Ordering::Release);
         let dirty = std::mem::take(&mut *self.volume.dirty.lock());
         for (at, number) in dirty.iter().enumerate() {
             let Some(partition) = self.registry.by_number(*number) else { continue };

@@ -63,8 +63,8 @@ pub(crate) struct Volume<E: Env> {
     pub(crate) deleted_folders: Mutex<Vec<DeletedFolder>>,
     /// Expired segments can be removed once there is another checkpoint.
     pub(crate) awaits_checkpoint: AtomicBool,
-    /// A log has large runs of records, and no folder to store them in.
-    pub(crate) awaits_folder: AtomicBool,
+    /// A log has large runs of records, and no folder to store them in; or the tier waits for its records.
+    pub(crate) awaits_flush: AtomicBool,
     pub(crate) checkpoints: CheckpointCount,
     pub(crate) cleaner: CleanerNotes,
     /// The start has not begun its session yet.
@@ -100,7 +100,7 @@ impl<E: Env> Volume<E> {
             dirty: Mutex::default(),
             deleted_folders: Mutex::default(),
             awaits_checkpoint: AtomicBool::new(false),
-            awaits_folder: AtomicBool::new(false),
+            awaits_flush: AtomicBool::new(false),
             checkpoints: CheckpointCount::default(),
             cleaner: CleanerNotes::default(),
             is_recovering: AtomicBool::new(true),

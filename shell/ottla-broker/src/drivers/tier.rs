@@ -95,6 +95,7 @@ impl<E: Env> TierDriver<E> {
         let (mut due, mut seen) = (Vec::new(), BTreeSet::new());
         for (partition, log) in self.tiered() {
             seen.insert(key_of(&partition));
+            partition.log.hasten_flush(&log);
             self.with_schedule(&partition, |schedule| {
                 if !schedule.is_busy && self.next_step(&partition, &log, schedule).is_some() {
                     schedule.is_busy = true;

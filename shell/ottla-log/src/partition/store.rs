@@ -37,7 +37,7 @@ impl<E: Env> PartitionLog<E> {
             let can_store = !state.deleted && !is_cut && state.file_work.has_folder;
             if !state.file_work.has_folder && self.volume.options.flush == FlushMode::Wal {
                 // Until then these records are written twice, the second time in a burst that delays acknowledgements.
-                self.volume.awaits_folder.store(true, Ordering::Release);
+                self.volume.awaits_flush.store(true, Ordering::Release);
                 wal.flush_wanted.notify_one();
             }
             if !can_store || state.file_work.barrier_lsn > wal.stable() {

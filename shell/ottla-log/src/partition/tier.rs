@@ -45,6 +45,17 @@ impl<E: Env> PartitionLog<E> {
         })
     }
 
+    /// Asks for a flush if the local retention of the records in memory may end before the next one. The tier sees only segments.
+    pub fn hasten_flush(&self, log: &TieredLog) {
+        let tier = &log.config.tier;
+        let is_brief = u64::try_from(tier.local_retention_ms)
+            .is_ok_and(|ms| ms < self.volume.options.flush_age_ms);
+        if is_brief && tier.uploads() && log.flushed_end < log.log_end {
+            self.volume.awaits_flush.store(true, std::sync::atomic::Ordering::Release);
+            self.volume.wal.flush_wanted.notify_one();
+        }
+    }
+
     /// Whether the log must still ask the bucket for its start.
     pub fn lacks_start(&self) -> bool {
         let state = self.state.lock();
