@@ -142,7 +142,8 @@ def everything(folder: Path, store: SeaweedNode) -> None:
                 assert "ann" in ottla(f"{listing} -b {three}") == ottla(f"{listing} -b {shop.address}")
             assert ottla(f"queue work jobs --exit -b {three} -- cat") == "waiting"
             next_point(later)
-            assert sum("stands by" in "".join(node.log) for node in nodes) == 2
+            # The chosen writer may change while the brokers come up, and the others learn of it with their next report.
+            until("two nodes stand by", lambda: sum("stands by" in "".join(node.log) for node in nodes) >= 2)
         ottla(f"backup restore {later} --data {folder}/one/data")
         with Node(folder / "one", settings | {"ottla.http.listen": other_http, "listeners": "SASL_PLAINTEXT://127.0.0.1:0"} | logins()).start() as one:
             assert page(other_http, "/subjects/orders-value/versions/1") == page(http, "/subjects/orders-value/versions/1")
