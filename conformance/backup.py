@@ -17,10 +17,8 @@ import re
 import socket
 import subprocess
 import sys
-import tempfile
 import threading
 import time
-import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -34,16 +32,23 @@ from harness import (
     KafkaNode,
     Node,
     SeaweedNode,
+    folder_and_store,
     free_addresses,
     kafka_jars,
     ottla_binary,
     until,
     voter_settings,
 )
-
-COORDINATORS = ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
-SMALL: dict[str, object] = {f"{topic}.num.partitions": 2 for topic in COORDINATORS}
-QUIET = SMALL | {"ottla.http.listen": "off"}
+from harness.commands import (
+    COORDINATORS,
+    QUIET,
+    SMALL,
+    attempt,
+    cluster,
+    ottla,
+    page,
+    records,
+)
 
 
 class Backup(Node):
@@ -55,22 +60,8 @@ class Backup(Node):
         return [ottla_binary(), "backup", "create", *self.words.split()]
 
 
-def ottla(words: str, text: str = "", code: int = 0, **variables: str) -> str:
-    """Returns the standard output, or the standard error of a command that is to fail."""
-    line, variables = [ottla_binary(), *words.split()], os.environ | variables
-    done = subprocess.run(line, input=text, env=variables, capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False)
-    assert done.returncode == code, f"ottla {words}: {done.returncode}\n{done.stdout}{done.stderr}"
-    assert STORE_SECRET not in done.stdout + done.stderr
-    return done.stderr if code else done.stdout
-
-
-def records(cluster: str, topic: str) -> list[dict[str, Any]]:
-    found = map(json.loads, ottla(f"consume {topic} -e -o jsonl -b {cluster}").splitlines())
-    return sorted(found, key=lambda record: (record["partition"], record["offset"]))
-
-
 def points(url: str) -> list[dict[str, Any]]:
-    done = subprocess.run([ottla_binary(), "backup", "list", url, "-o", "json"], capture_output=True, text=True, check=False)
+    done = attempt(f"backup list {url} -o json")
     assert done.returncode in (0, 5), done.stderr
     return json.loads(done.stdout or "[]")
 
@@ -81,25 +72,8 @@ def next_point(url: str) -> None:
     until("two more points", lambda: len(points(url)) >= count + 2)
 
 
-def page(address: str, path: str) -> str:
-    with urllib.request.urlopen(f"http://{address}{path}", timeout=LIMIT_SECONDS) as answer:
-        return answer.read().decode()
-
-
-@contextlib.contextmanager
-def cluster(folder: Path, settings: dict[str, object]) -> Iterator[tuple[list[Node], str]]:
-    """Three voters, with their data in `folder`/N/data."""
-    brokers, controllers = free_addresses(3), free_addresses(3)
-    with contextlib.ExitStack() as ending:
-        replicas = {"default.replication.factor": 3, "min.insync.replicas": 2}
-        launched = (Node(folder / str(at + 1), voter_settings(at, brokers, controllers) | replicas | settings).launch() for at in range(3))
-        nodes = [ending.enter_context(node) for node in launched]
-        assert all(node.line("^  cluster ") for node in nodes)
-        yield nodes, ",".join(brokers)
-
-
 def fill_shop(address: str) -> None:
-    ottla(f"topic create orders -p 3 -c retention.ms=123456789 -b {address} --timeout {LIMIT_SECONDS}")
+    ottla(f"topic create orders -p 3 -c retention.ms=123456789 -b {address}")
     for turn, codec in enumerate(["none", "gzip", "snappy", "lz4", "zstd"]):
         lines = "".join(f"{number}:{str(number) * (number % 90)}\n" for number in range(turn * 200, turn * 200 + 200))
         ottla(f"produce orders -K : -Z -H codec={codec} -z {codec} -b {address}" + " --transactional-id shop" * (turn % 2), lines)
@@ -130,8 +104,9 @@ def everything(folder: Path, store: SeaweedNode) -> None:
         assert ottla(f"queue work jobs --exit -b {shop.address} -- cat") == "done"
         ottla(f"produce jobs -b {shop.address}", "waiting\n")
         next_point(url)
-        assert re.search(rf"the newest backup is \d+ s old \(1:{url}\)", ottla(f"cluster health -b {shop.address}"))
-        assert "The newest backup in" in page(http, "/console")
+        # The writer reports a point after it has stored it.
+        until("health has the age", lambda: re.search(rf"the newest backup is \d+ s old \(1:{url}\)", attempt(f"cluster health -b {shop.address}").stdout))
+        until("the console has the age", lambda: "The newest backup in" in page(http, "/console"))
         assert re.search(rf'^ottla_backup_age_seconds{{url="{url}"}} \d+$', page(http, "/metrics"), re.MULTILINE)
         ottla(f"backup verify {url}")
         ottla(f"backup restore {url} " + " ".join(f"--data {folder}/three/{node}/data" for node in (1, 2, 3)))
@@ -146,6 +121,7 @@ def everything(folder: Path, store: SeaweedNode) -> None:
             until("two nodes stand by", lambda: sum("stands by" in "".join(node.log) for node in nodes) >= 2)
         ottla(f"backup restore {later} --data {folder}/one/data")
         with Node(folder / "one", settings | {"ottla.http.listen": other_http, "listeners": "SASL_PLAINTEXT://127.0.0.1:0"} | logins()).start() as one:
+            until("the registry has loaded", lambda: page(other_http, "/subjects/orders-value/versions/1"))
             assert page(other_http, "/subjects/orders-value/versions/1") == page(http, "/subjects/orders-value/versions/1")
             as_ann = f"-b {one.address} --command-config {login_file(folder)}"
             ottla(f"produce orders {as_ann}", "her password and her ACL work\n")
@@ -252,27 +228,16 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--kafka", metavar="VERSION")
     flags = parser.parse_args()
-    for name in [name for name in os.environ if name.startswith("AWS_")]:
-        del os.environ[name]
     os.environ["OTTLA"] = flags.binary
-    with tempfile.TemporaryDirectory(prefix="ottla-backup-") as name:
-        folder = Path(name)
-        ottla(f"cert dev {folder}/tls --host 127.0.0.1")
-        try:
-            with SeaweedNode(folder / "store", folder / "tls/server.pem").launch() as store:
-                os.environ.update(store.wait().keys)
-                if flags.kafka:
-                    with_kafka(folder, flags.kafka)
-                    tests = ["cargo", "test", "--locked", "-p", "ottla-store", "a_real_store"]
-                    subprocess.run(tests, cwd=REPOSITORY, env=os.environ | {"STORE_UNDER_TEST": "s3://bucket/contract"}, check=True)
-                elif flags.rounds:
-                    kills(folder, flags.rounds, random.Random(flags.seed))
-                else:
-                    everything(folder, store)
-        except BaseException:
-            for log in folder.glob("**/node.log"):
-                print(f"--- {log.parent.relative_to(folder)}\n{log.read_text(errors='replace')[-2000:]}", file=sys.stderr)
-            raise
+    with folder_and_store() as (folder, store):
+        if flags.kafka:
+            with_kafka(folder, flags.kafka)
+            tests = ["cargo", "test", "--locked", "-p", "ottla-store", "a_real_store"]
+            subprocess.run(tests, cwd=REPOSITORY, env=os.environ | {"STORE_UNDER_TEST": "s3://bucket/contract"}, check=True)
+        elif flags.rounds:
+            kills(folder, flags.rounds, random.Random(flags.seed))
+        else:
+            everything(folder, store)
 
 
 if __name__ == "__main__":

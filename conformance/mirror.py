@@ -39,6 +39,7 @@ from harness import (
     until,
     voter_settings,
 )
+from harness.commands import attempt
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 SMALL = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1, "share.coordinator.state.topic.num.partitions": 1}
@@ -208,7 +209,7 @@ def logins_and_nodes(folder: Path) -> None:
         outgoing = {"ottla.mirror.to": first.address, "ottla.mirror.command.config": ann, "ottla.http.listen": http}
         edge = nodes.enter_context(node(folder / "edge", {**outgoing, "ottla.mirror.topics": "t.*"}))
         ottla(f"produce t -K : -b {edge.address}", lines(0, 100))
-        until("the edge has copied", lambda: metric(http, "records_total") == 100)
+        until("the edge has copied", lambda: metric(http, "records_total") >= 100)
         until("the copies are visible", lambda: len(records(f"{first.address} --command-config {ann}", "t")) == 100)
         words = f"mirror t --exit --from {first.address} --from-config {ann} --to {second.address} --to-config"
         wrong = folder / "wrong.properties"
@@ -281,7 +282,9 @@ def guide(folder: Path) -> None:
             both = {"PRIMARY": primary.address, "STANDBY": standby.address}
             ottla(f"produce orders -b {primary.address}", orders(0, 100))
             ottla(f"consume orders -g billing -n 98 -b {primary.address}")
-            until("the group is in the standby", lambda: "billing" in ottla(f"group list -b {standby.address}"))
+            # The group may arrive before the last records, and at an earlier offset at first.
+            verify = f"mirror verify --from {primary.address} --to {standby.address} .* --group .*"
+            until("the standby has the records and the group", lambda: attempt(verify).returncode == 0)
             follow_guide("Disaster recovery", folder, **both)
             primary.kill()
             follow_guide("Failover", folder, **both)

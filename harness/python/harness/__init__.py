@@ -17,6 +17,6 @@ from .node import (
     until,
     voter_settings,
 )
-from .seaweed import STORE_SECRET, SeaweedNode
+from .seaweed import STORE_SECRET, SeaweedNode, folder_and_store
 
-__all__ = ["CLUSTER_ID", "LIMIT_SECONDS", "STORE_SECRET", "KafkaNode", "Node", "SeaweedNode", "free_addresses", "kafka_jars", "ottla_binary", "until", "voter_settings"]
+__all__ = ["CLUSTER_ID", "LIMIT_SECONDS", "STORE_SECRET", "KafkaNode", "Node", "SeaweedNode", "folder_and_store", "free_addresses", "kafka_jars", "ottla_binary", "until", "voter_settings"]
