@@ -26,6 +26,17 @@ from typing import Any
 REPOSITORY = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(REPOSITORY / "harness" / "python"))
 
+from harness.commands import (
+    COORDINATORS,
+    QUIET,
+    SMALL,
+    attempt,
+    cluster,
+    ottla,
+    page,
+    records,
+)
+
 from harness import (
     LIMIT_SECONDS,
     STORE_SECRET,
@@ -38,16 +49,6 @@ from harness import (
     ottla_binary,
     until,
     voter_settings,
-)
-from harness.commands import (
-    COORDINATORS,
-    QUIET,
-    SMALL,
-    attempt,
-    cluster,
-    ottla,
-    page,
-    records,
 )
 
 

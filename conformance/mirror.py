@@ -29,6 +29,8 @@ from pathlib import Path
 REPOSITORY = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(REPOSITORY / "harness" / "python"))
 
+from harness.commands import attempt
+
 from harness import (
     LIMIT_SECONDS,
     KafkaNode,
@@ -39,7 +41,6 @@ from harness import (
     until,
     voter_settings,
 )
-from harness.commands import attempt
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 SMALL = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1, "share.coordinator.state.topic.num.partitions": 1}
