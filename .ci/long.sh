@@ -3,7 +3,7 @@
 
 long_parts=(
   install features instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients http mirror backup
-  chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
+  tier chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
 )
 for version in $(awk '!/^#/ { print $1 }' RELEASES); do long_parts+=("upgrade-$version"); done
 long_parts+=(static-x86_64 static-aarch64 dist)
@@ -90,6 +90,14 @@ long_backup() {
   step needs weed python3 conformance/backup.py "$ottla" --rounds 20 --seed "$seed"
   step needs weed python3 conformance/backup.py "$ottla" --kafka 4.4.0
   step env OTTLA_FIRST_SEED="$seed" OTTLA_BACKUP_SEEDS=50 cargo test --locked -p ottla-backup whatever_fails
+}
+long_tier() {
+  local python=$target/tools/confluent-kafka/bin/python
+  optimized
+  tool weed from_conda seaweedfs
+  step from_pip "$target/tools/confluent-kafka" "$(grep '^confluent-kafka' conformance/python/requirements.txt)"
+  step needs weed "$python" conformance/tier.py "$ottla" --gigabytes 5 --seed "$seed"
+  step needs weed "$python" conformance/tier.py "$ottla" --clients "$xtask"
 }
 long_chart() {
   optimized

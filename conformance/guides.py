@@ -36,7 +36,7 @@ from harness.node import PORT_MARKS, Node, free_port
 GUIDES = REPOSITORY / "docs" / "guide"
 KAFKAJS = REPOSITORY / "conformance" / "kafkajs"
 PAGES = """retention transactions queues first-application groups acknowledgements acls logins commands cluster configuration
-backup balance http monitoring production quotas scripts secure slow streams tables tls upgrades"""
+backup balance http monitoring production quotas scripts secure slow streams tables tiered-storage tls upgrades"""
 BLOCK = re.compile(r"^```(\w+) ?([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # A command goes on in the next line after a backslash, and within quotes.
 COMMAND = re.compile(r"""^\$ ((?:'[^']*'|"[^"]*"|\\\n|.)*)\n((?:(?!\$ ).*\n)*)""", re.MULTILINE)

@@ -28,6 +28,7 @@ FAULTS = [
     ("OttlaScrubOverdue", NODE, "ottla_log_scrub_age_seconds", "600000", "2000000"),
     ("OttlaDiskRejectsRecords", NODE, "ottla_disk_rejects_records", "0", "1"),
     ("OttlaDiskNearlyFull", NODE, "ottla_disk_free_bytes", "50", "5"),
+    ("OttlaTierBehind", NODE, "ottla_tier_waiting_seconds", "5", "900"),
     ("OttlaSlowDisk", NODE, 'ottla_wal_commit_seconds_bucket{le="0.1"}', "0+9", "0"),
     ("OttlaFewFileDescriptors", NODE, "process_open_fds", "10", "90"),
     ("OttlaConsumerBehind", CLUSTER, "kafka_consumergroup_max_lag_seconds", "5", "900"),

@@ -101,6 +101,13 @@ groups:
         annotations:
           summary: "{{ $labels.dir }} on {{ $labels.instance }} is over 90 % full. Add space or shorten the retention."
 
+      - alert: OttlaTierBehind
+        expr: ottla_tier_waiting_seconds > 600
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A segment on {{ $labels.instance }} has waited {{ $value | humanizeDuration }} for its upload. Run ottla cluster health."
+
       - alert: OttlaSlowDisk
         expr: histogram_quantile(0.99, rate(ottla_wal_commit_seconds_bucket[5m])) > 0.5
         for: 10m

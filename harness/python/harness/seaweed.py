@@ -41,12 +41,15 @@ class SeaweedNode(Node):
         return words + [f"-{name}={port}" for name, port in self.ports.items()]
 
     def wait(self) -> Self:
-        """Waits after `launch` until the server takes objects."""
-        filer = f"http://127.0.0.1:{self.ports['filer.port']}"
-        request = urllib.request.Request(f"{filer}/buckets/bucket/ready", b"x" * 4096, method="PUT")
-        until("SeaweedFS takes a file", lambda: DIRECT.open(request, timeout=LIMIT_SECONDS).status == 201)
+        """Waits after `launch` until the server answers."""
+        self.wait_for_write()
         until("SeaweedFS serves S3", lambda: socket.create_connection(("127.0.0.1", self.ports["s3.port"])).close() is None)
         return self
+
+    def wait_for_write(self) -> None:
+        """After its first file SeaweedFS 4.18 holds all writes up for 15 s. A measurement calls this to wait them out."""
+        request = urllib.request.Request(f"http://127.0.0.1:{self.ports['filer.port']}/buckets/bucket/ready", b"x" * 4096, method="PUT")
+        until("SeaweedFS takes a file", lambda: DIRECT.open(request, timeout=LIMIT_SECONDS).status == 201)
 
     def objects(self, prefix: str) -> list[str]:
         """The names of all objects below a folder of the bucket."""
