@@ -25,13 +25,21 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from confluent_kafka import OFFSET_END, Consumer, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka import (
+    OFFSET_END,
+    Consumer,
+    KafkaException,
+    Message,
+    Producer,
+    TopicPartition,
+)
 from confluent_kafka.admin import (
     AdminClient,
     AlterConfigOpType,
     ConfigEntry,
     ConfigResource,
     ConfigSource,
+    NewTopic,
 )
 
 REPOSITORY = Path(__file__).resolve().parents[1]
@@ -343,6 +351,12 @@ def tier_new_topics(admin: AdminClient, seen: set[str], tiered: set[str]) -> Non
                 tiered.add(name)
 
 
+def hasten_flush(admin: AdminClient) -> None:
+    """Only segments are uploaded, and few records take 10 s to reach one. After the deletion of a topic they take 1 s."""
+    admin.create_topics([NewTopic("flush", 1, 1)])["flush"].result()
+    admin.delete_topics(["flush"])["flush"].result()
+
+
 def clients(folder: Path, xtask: str) -> None:
     """A group waits three seconds for its first members, and its records leave the disk meanwhile."""
     # Some checks write old timestamps.
@@ -351,8 +365,10 @@ def clients(folder: Path, xtask: str) -> None:
         with Node(folder / words.replace(" ", "-"), settings | own | {"ottla.http.listen": free_addresses(1)[0]}).start() as node:
             admin, seen, tiered = AdminClient({"bootstrap.servers": node.address, "log_level": 0}), set[str](), set[str]()
             with subprocess.Popen([xtask, *words.split(), "--against", node.address], cwd=REPOSITORY) as checks:
-                while checks.poll() is None:
+                for turn in itertools.takewhile(lambda _, checks=checks: checks.poll() is None, itertools.count()):
                     tier_new_topics(admin, seen, tiered)
+                    if turn % 10 == 0:
+                        hasten_flush(admin)
                     time.sleep(0.05)
             downloaded, failures = metric(DOWNLOADED, node), metric("ottla_tier_failures_total", node)
             print(f"{words}: {len(tiered)} of {len(seen)} topics were tiered, and {downloaded:.0f} bytes came from the tier", flush=True)

@@ -18,7 +18,7 @@ LOGIN = 'org.apache.kafka.common.security.scram.ScramLoginModule required userna
 class Nodes(contextlib.ExitStack):
     """Leaving it stops all of its processes and deletes their files."""
 
-    def start(self, count: int, secured: bool = False) -> None:
+    def start(self, count: int, secured: bool = False, has_tier: bool = False) -> None:
         """With `secured`, all listeners want TLS and a login, and only the user `node` has rights."""
         self.folder = pathlib.Path(self.enter_context(tempfile.TemporaryDirectory()))
         self.spare, *free = free_addresses(1 + 3 * count)
@@ -36,6 +36,7 @@ class Nodes(contextlib.ExitStack):
             # On a busy machine a follower would leave the ISR at times, and the checks compare it.
             "ottla.replica.delay.max.ms": 10_000,
         }
+        shared |= {"ottla.tier.url": self.folder / "tier"} if has_tier else {}
         self.nodes = []
         for at in range(count):
             own = {"listeners": f"CLIENTS://{self.brokers[at]},CONTROLLER://{controllers[at]}", "ottla.http.listen": self.http[at]}
