@@ -200,6 +200,8 @@ def backup_is_whole(folder: Path, address: str) -> None:
     ottla(f"backup restore s3://bucket/backup --data {folder}/restored/data")
     with Node(folder / "restored", QUIET).start() as node:
         restored = records(node.address, "events")
+        # Nobody has read this topic, so the backup has met an empty cache.
+        assert ottla(f"consume moved -e -f %s -b {node.address}") == "abc"
     assert len(restored) == 160 and restored == records(address, "events")
     print("backup: a node without a tier has all records")
 
