@@ -53,6 +53,7 @@ from harness.commands import (
     metric,
     offsets,
     ottla,
+    page,
     records,
 )
 
@@ -90,13 +91,13 @@ def everything(folder: Path, store: SeaweedNode) -> None:
     patient = {"group.initial.rebalance.delay.ms": 0, "ottla.replica.delay.max.ms": 0}
     with cluster(folder / "three", TIER | patient) as (nodes, address):
         ottla(f"topic create events -p 2 -c segment.bytes=1048576 {TIERED} -b {address}")
-        ottla(f"topic create jobs -p 1 {TIERED} -b {address}")
+        ottla(f"topic create jobs shown -p 1 {TIERED} -b {address}")
         ottla(f"topic create moved -p 1 -r 1 -c min.insync.replicas=1 {TIERED} -b {address}")
-        for topic in ("jobs", "moved"):
+        for topic in ("jobs", "shown", "moved"):
             ottla(f"produce {topic} -b {address}", "a\nb\nc\n")
         events, times = write_transactions(address), write_times(address)
         until_only_in_tier(address, "events", [1 + max(event.offset for event in events if event.partition == index) for index in range(2)])
-        for topic in ("jobs", "moved"):
+        for topic in ("jobs", "shown", "moved"):
             until_only_in_tier(address, topic, [3])
         until_only_in_tier(address, "times", [len(times)])
         assert starts(address, "events", "earliest", 2) == [0, 0]
@@ -105,6 +106,7 @@ def everything(folder: Path, store: SeaweedNode) -> None:
         assert ottla(f"queue work jobs --exit -b {address} -- cat") == "abc"
         assert metric(DOWNLOADED, *nodes) >= len(events) * 10_000
         print("reads: transactions, searches by time and a queue come from the tier")
+        console_reads(nodes[0])
         backup_is_whole(folder, address)
         deleted_topic_goes(store, address)
         stopped = new_replica(nodes, address)
@@ -193,6 +195,13 @@ def search_by_time(address: str, times: list[int]) -> None:
     with reader(address) as consumer:
         for wanted in [0, *times[::25], max(times), max(times) + 1]:
             until("a search is answered", functools.partial(is_answered, wanted))
+
+
+def console_reads(node: Node) -> None:
+    """The first fetch from the tier may be empty, which does not mean that the topic is."""
+    files: list[str] = []
+    until("the console answers", lambda: files.append(page(str(node.settings["ottla.http.listen"]), "/console/topics/shown/download?format=jsonl")) or files)
+    assert sorted(json.loads(line)["value"] for line in files[0].splitlines()) == ["a", "b", "c"], files
 
 
 def backup_is_whole(folder: Path, address: str) -> None:
