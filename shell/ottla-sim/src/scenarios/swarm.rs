@@ -210,6 +210,7 @@ impl SwarmRun<'_> {
         let mut tasks = work::begin(&self.clients, &self.setup, randoms);
         tasks.extend(queue::begin(&self.clients, &self.setup, &mut self.focused));
         tasks.extend(self.begin_tier().await?);
+        self.warm_up_tier().await;
         let store = self.store.clone();
         TroubledStore::during(store.as_ref(), self.trouble.make(&mut self.cluster)).await;
         self.trouble.cure_all(&mut self.cluster);

@@ -2,6 +2,7 @@
 //! were right.
 
 use std::path::Path;
+use std::time::Duration;
 
 use ottla_client::{Consumer, ConsumerOptions, OffsetSpec, TopicPartition};
 use ottla_env::sim::{Random, SimEnv};
@@ -13,25 +14,27 @@ use super::super::{SwarmRun, files, replicas};
 use super::archivist::{EARLIEST, EARLIEST_LOCAL, LATEST, list_offset};
 use super::objects::ServedLog;
 
+const WARM_UP_MAX: Duration = Duration::from_secs(6);
+
 impl SwarmRun<'_> {
+    /// Lets the faults begin with records in the tier. Runs without frequent flushes begin before the first upload.
+    pub(in super::super) async fn warm_up_tier(&self) {
+        if self.setup.choice.tier.is_none_or(|tier| tier.scrub_interval.is_none()) {
+            return;
+        }
+        let (began, mut caller) = (self.sim.now(), self.caller());
+        while self.sim.now().since(began) < WARM_UP_MAX && evicts(&mut caller).await.is_err() {
+            self.sim.sleep(2 * LOOK).await;
+        }
+    }
+
     /// Waits until each leader of `STEADY` has records only in the tier, so that the closing read meets it.
     pub(in super::super) async fn until_evicted(&self) -> Result<(), String> {
         if self.store.is_none() {
             return Ok(());
         }
         let mut caller = self.caller();
-        self.until_tier_is(async || {
-            let (_, leaders) = caller.topic(STEADY).await.ok_or("no node names the leaders")?;
-            for (index, leader) in (0..).zip(leaders) {
-                let partition = TopicPartition::new(STEADY, index);
-                let [start, local, _] = bounds(&mut caller, leader, &partition).await?;
-                if local <= start {
-                    return Err(format!("n{leader} evicts nothing of {partition} from {start} on"));
-                }
-            }
-            Ok(())
-        })
-        .await
+        self.until_tier_is(async || evicts(&mut caller).await).await
     }
 
     /// Returns the logs that the bucket and the files must hold.
@@ -191,6 +194,19 @@ impl SwarmRun<'_> {
         let _ = consumer.close().await;
         Ok(times)
     }
+}
+
+/// Fails unless each leader of `STEADY` has records only in the tier.
+async fn evicts(caller: &mut Caller<SimEnv>) -> Result<(), String> {
+    let (_, leaders) = caller.topic(STEADY).await.ok_or("no node names the leaders")?;
+    for (index, leader) in (0..).zip(leaders) {
+        let partition = TopicPartition::new(STEADY, index);
+        let [start, local, _] = bounds(caller, leader, &partition).await?;
+        if local <= start {
+            return Err(format!("n{leader} evicts nothing of {partition} from {start} on"));
+        }
+    }
+    Ok(())
 }
 
 /// The start, the local start and the end of a log.

@@ -26,7 +26,7 @@ impl TierWork {
     pub(in super::super) fn new(choice: &Choice, random: &mut Random) -> TierWork {
         let segment_bytes = choice.segment_bytes;
         TierWork {
-            local_ms: [100, 1_000, 5_000][random.index(3)],
+            local_ms: [100, 1_000, 3_000][random.index(3)],
             local_bytes: [-2, 1, 2 * segment_bytes.cast_signed()][random.index(3)],
             scrub_interval: random.chance(75).then_some(Duration::from_millis(1_500)),
             // The operator's patience is shorter than a row of calls that hang.
