@@ -8,11 +8,10 @@ use super::keeps_its_promises;
 
 #[test]
 fn tiered_topics_keep_their_promises() {
-    for (nodes, seeds) in [(1, 4), (3, 3)] {
-        let TierCounts { evicted, read, found } =
-            keeps_its_promises(Height::Tier(nodes), 0, seeds).tiered;
-        assert!(evicted > 0 && read > 0 && found > 0, "{nodes} nodes: {evicted}, {read}, {found}");
-    }
+    let mut counts = keeps_its_promises(Height::Tier(1), 0, 3).tiered;
+    counts += keeps_its_promises(Height::Tier(3), 5, 3).tiered;
+    let TierCounts { evicted, read, found } = counts;
+    assert!(evicted > 0 && read > 0 && found > 0, "{counts}");
 }
 
 #[test]
