@@ -137,13 +137,12 @@ impl<E: Env> PackCopier<E> {
         );
         let mut queues =
             Vec::from_iter(source::by_leader(&behind).into_values().map(VecDeque::from));
-        let mut waits = false;
         while let Some(first) = queues.first().and_then(VecDeque::front).cloned() {
             let (bytes, mut calls) = (self.pack_bytes / 2 / queues.len(), Vec::new());
             for queue in &mut queues {
                 let next = queue.drain(..queue.len().min(PARTITIONS_AT_ONCE));
                 let from = next.map(|place| (place.clone(), self.fetch_offset(&place))).collect();
-                calls.push(source::fetch(&self.client, from, (bytes, waits)));
+                calls.push(source::fetch(&self.client, from, bytes));
             }
             let (answers, mut outcome, mut has_moved) = (join_all(calls).await, Ok(()), false);
             for (queue, answers) in queues.iter_mut().zip(answers) {
@@ -163,10 +162,9 @@ impl<E: Env> PackCopier<E> {
                 unfinished.into_iter().rev().for_each(|place| queue.push_front(place));
             }
             outcome?;
-            if !has_moved && waits {
+            if !has_moved {
                 return Err(source::silence(&first, self.end_of(&first)));
             }
-            waits = !has_moved;
             queues.retain(|queue| !queue.is_empty());
         }
         Ok(self.progress.bytes() - before)

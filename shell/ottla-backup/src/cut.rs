@@ -147,7 +147,7 @@ impl CutFinder {
             for places in source::by_leader(&behind).into_values() {
                 let from =
                     places.into_iter().map(|place| (place.clone(), self.logs[&place.key()].next()));
-                calls.push(source::fetch(client, from.collect(), (FETCH_BYTES, false)));
+                calls.push(source::fetch(client, from.collect(), FETCH_BYTES));
             }
             let mut has_moved = false;
             for answers in join_all(calls).await {

@@ -183,17 +183,16 @@ async fn offsets_at<E: Env>(
     places.iter().map(found).collect()
 }
 
-/// Fetches from one leader, also open and aborted transactions. The answers are in the order of `from`. With `waits`, the
-/// leader may take a while, as it does for records in its tier.
+/// Fetches from one leader without waiting, also open and aborted transactions. The answers are in the order of `from`.
 pub(crate) async fn fetch<E: Env>(
     client: &Client<E>,
     from: Vec<(SourcePlace, i64)>,
-    (max_bytes, waits): (usize, bool),
+    max_bytes: usize,
 ) -> Result<Vec<(SourcePlace, Result<PartitionData>)>> {
     let Some((first, _)) = from.first() else { return Ok(Vec::new()) };
     let max_bytes = i32::try_from(max_bytes).unwrap_or(i32::MAX);
-    let (max_wait_ms, min_bytes) = if waits { (TIER_WAIT_MS, 1) } else { (0, 0) };
-    let mut request = FetchRequest { max_wait_ms, min_bytes, max_bytes, ..Default::default() };
+    let mut request =
+        FetchRequest { max_wait_ms: 0, min_bytes: 0, max_bytes, ..Default::default() };
     for of_topic in from.chunk_by(|a, b| a.0.topic_id == b.0.topic_id) {
         let partitions = of_topic.iter().map(|(place, offset)| FetchPartition {
             partition: place.index as i32,
@@ -250,5 +249,4 @@ pub(crate) fn silence(place: &SourcePlace, offset: i64) -> BackupError {
         .into()
 }
 
-const TIER_WAIT_MS: i32 = 10_000;
 const FETCH_LANE: Lane = Lane(2);

@@ -259,8 +259,7 @@ async fn is_stored<E: Env>(
 ) -> BackupResult<bool> {
     let place = SourcePlace::all_of(&Admin::new(client.clone()).describe_topic(name).await?)?
         .swap_remove(index);
-    let Some((_, answer)) = source::fetch(client, vec![(place, offset)], (1, false)).await?.pop()
-    else {
+    let Some((_, answer)) = source::fetch(client, vec![(place, offset)], 1).await?.pop() else {
         return Ok(false);
     };
     let Some(Ok((header, batch))) = batches(&answer?.records.unwrap_or_default()).next() else {

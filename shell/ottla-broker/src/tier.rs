@@ -24,7 +24,7 @@ mod upload;
 
 pub(crate) use bucket::{TierBucket, TierFault};
 use cache::TierCache;
-pub(crate) use cache::{TierDelay, TierWait};
+pub(crate) use cache::{SLOW_AFTER, TierDelay, TierWait};
 pub(crate) use read::TierRead;
 
 pub(crate) struct NodeTier<E: Env> {

@@ -165,6 +165,7 @@ impl TopicLeaders {
             .collect();
         // Only the first partition gets a batch of any size. Another may have got nothing because of the limits.
         let first = order.wanted.first().map(|(index, ..)| *index);
+        let first = first.filter(|_| has_no_records(&answers));
         order.wanted.retain(|(index, offset, _)| {
             stable_ends.get(index).is_some_and(|end| offset >= end || first == Some(*index))
         });
@@ -253,6 +254,11 @@ impl TopicLeaders {
         }
         answer
     }
+}
+
+/// Only such an answer proves that a partition has nothing. A leader that has records of others does not wait for its tier.
+pub(super) fn has_no_records(answers: &[PartitionData]) -> bool {
+    answers.iter().all(|one| one.records.as_ref().is_none_or(|bytes| bytes.is_empty()))
 }
 
 /// Whether an answer has neither records nor an error.

@@ -40,8 +40,9 @@ pub(crate) struct FetchedPartition<F> {
     /// Index among the requested partitions.
     pub(crate) place: usize,
     pub(crate) error: Option<ErrorCode>,
-    /// The error does not end the wait for other partitions, or the client would ask in a loop while a store is down.
-    pub(crate) is_error_patient: bool,
+    /// The tier has the next records, and has not supplied them. Its error does not end the wait for other partitions, or
+    /// the client would ask in a loop while a store is down.
+    pub(crate) awaits_tier: bool,
     pub(crate) high_watermark: i64,
     pub(crate) last_stable_offset: i64,
     pub(crate) log_start_offset: i64,
@@ -98,7 +99,7 @@ impl<F: File> FetchedPartition<F> {
             partition: key.partition,
             place: 0,
             error: None,
-            is_error_patient: false,
+            awaits_tier: false,
             high_watermark: UNKNOWN,
             last_stable_offset: UNKNOWN,
             log_start_offset: UNKNOWN,

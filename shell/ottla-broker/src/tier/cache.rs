@@ -184,7 +184,9 @@ impl<E: Env> TierCache<E> {
         self.slots.lock().retain(|_, slot| match slot {
             CacheSlot::Loading { .. } => true,
             CacheSlot::Pausing { until } => now < *until,
-            CacheSlot::Ready { used, .. } => now.since(*used) < IDLE_MAX,
+            CacheSlot::Ready { used, is_spent, .. } => {
+                now.since(*used) < if *is_spent { SPENT_IDLE_MAX } else { IDLE_MAX }
+            }
         });
     }
 }
@@ -217,7 +219,10 @@ impl AsRef<[u8]> for Reserved<Bytes> {
 }
 
 const SLOTS_MAX: usize = 16_384;
-const SLOW_AFTER: Duration = Duration::from_secs(5);
+/// Clients get an error once a load takes so long.
+pub(crate) const SLOW_AFTER: Duration = Duration::from_secs(5);
 const KEPT_FOR: Duration = Duration::from_secs(1);
-const IDLE_MAX: Duration = Duration::from_secs(30);
+const SPENT_IDLE_MAX: Duration = Duration::from_secs(30);
+/// Longer than the pause between two scrapes, so that the second finds the record for a group's lag in seconds.
+const IDLE_MAX: Duration = Duration::from_secs(360);
 const ROOM_PAUSE: Duration = Duration::from_millis(5);

@@ -160,10 +160,10 @@ impl RecordScan {
         for (led, fetched) in join_all(by_leader.into_iter().map(fetch)).await {
             let Some(fetched) = fetched? else { continue };
             silent.retain(|index| !led.contains(index));
-            // A leader gives the first partition a batch of any size. If that gets nothing, nothing is there.
-            answers.extend(
-                fetched.into_iter().map(|one| (led.first() == Some(&one.partition_index), one)),
-            );
+            // A leader gives the first partition a batch of any size. If no partition gets one, nothing is there.
+            let first = led.first().filter(|_| crate::leaders::has_no_records(&fetched));
+            answers
+                .extend(fetched.into_iter().map(|one| (first == Some(&one.partition_index), one)));
         }
         self.faults.extend(silent.into_iter().map(|index| (index, NO_LEADER.to_owned())));
         if answers.is_empty() {

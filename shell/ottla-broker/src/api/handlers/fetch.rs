@@ -38,6 +38,7 @@ use crate::node::Node;
 use crate::partition::session::{NO_SESSION, SentOffsets, Turn, UnreadablePartitions};
 use crate::partition::watchers::{Registration, Sight, Waiter};
 use crate::phase::{NodePhase, PhaseWatch, reached};
+use crate::tier::SLOW_AFTER;
 
 mod leaders;
 mod left_out;
@@ -79,7 +80,10 @@ pub(crate) async fn serve<E: Env>(
             return Ok(fetch_response::encode(context, Some(error), NO_SESSION, empty)?);
         }
     };
-    let pass = read_until_enough(node, &reader, &limits, &mut turn, phase).await;
+    let mut pass = read_until_enough(node, &reader, &limits, &mut turn, phase).await;
+    if is_owed(&pass) {
+        tiered::give_up(&mut pass.fetched);
+    }
     if throttle.is_some_and(|throttle| !quota::admits(throttle, pass.bytes, node.env.now())) {
         // The session learns nothing, so a later answer has all that this one leaves out.
         let session_id = if let Turn::Next(lease) = turn { lease.id() } else { NO_SESSION };
@@ -179,7 +183,9 @@ async fn read_until_enough<E: Env>(
     phase: &mut PhaseWatch,
 ) -> FetchPass<FileOf<E>> {
     let pass = pass::read(node, reader, turn).await;
-    let Some(deadline) = limits.deadline else { return pass };
+    let Some(deadline) = limits.deadline.or(is_owed(&pass).then_some(limits.began)) else {
+        return pass;
+    };
     if is_enough(&pass, limits) || turn.interests().is_empty() {
         return pass;
     }
@@ -190,23 +196,28 @@ async fn read_until_enough<E: Env>(
     let refilled = left_out::refilled(node, reader, turn.left_out(), limits.began);
     let mut refilled = std::pin::pin!(refilled);
     let mut timer = node.env.sleep_until(deadline);
-    let mut woken_early = false;
+    let (mut woken_early, mut is_late) = (false, false);
     loop {
         waiter.reset();
         let pass = pass::read(node, reader, turn).await;
-        if is_enough(&pass, limits) {
+        if is_enough(&pass, limits) || is_late && !is_owed(&pass) {
             return pass;
         }
         // Bytes are counted when they are appended, but they become visible later. If the fetch was woken before all of
         // them were visible, they are not counted again. Therefore it then reads after any progress.
-        let missing = if woken_early { 1 } else { limits.min_bytes - pass.bytes };
+        let missing = if woken_early || is_late { 1 } else { limits.min_bytes.max(1) - pass.bytes };
         tokio::select! {
             biased;
             () = waiter.arrived(i64::try_from(missing).unwrap_or(i64::MAX)) => woken_early = true,
-            () = &mut timer => return pass,
-            () = &mut refilled => return pass,
+            () = &mut timer => {
+                if is_late || !is_owed(&pass) {
+                    return pass;
+                }
+                (timer, is_late) = (node.env.sleep_until(limits.began + SLOW_AFTER), true);
+            }
+            () = &mut refilled, if !is_owed(&pass) => return pass,
             () = unthrottled(node, &pass) => {}
-            () = tiered::loaded(&pass.tier.waits) => {}
+            () = pass.tier.loaded(&node.env) => {}
             () = reached(phase, NodePhase::Draining) => return pass,
         }
     }
@@ -221,7 +232,12 @@ async fn unthrottled<E: Env>(node: &Node<E>, pass: &FetchPass<FileOf<E>>) {
 }
 
 fn is_enough<F>(pass: &FetchPass<F>, limits: &FetchWait) -> bool {
-    pass.bytes >= limits.min_bytes || pass.is_urgent
+    pass.bytes >= limits.min_bytes && !is_owed(pass) || pass.is_urgent
+}
+
+/// Whether the answer would be empty although the tier has records for it.
+fn is_owed<F>(pass: &FetchPass<F>) -> bool {
+    pass.bytes == 0 && pass.tier.is_loading()
 }
 
 /// Watches all requested partitions that have a replica on this node.

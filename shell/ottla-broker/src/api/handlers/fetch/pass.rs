@@ -142,9 +142,10 @@ pub(super) async fn read<E: Env>(
         let mut fetched =
             read_one(node, reader, (key, interest), (left, pass.bytes == 0), &mut pass.tier).await;
         fetched.place = at;
+        pass.tier.note(&fetched);
         pass.bytes += fetched.bytes;
         pass.throttled_for = pass.throttled_for.into_iter().chain(fetched.throttled_for).min();
-        pass.is_urgent |= fetched.error.is_some() && !fetched.is_error_patient
+        pass.is_urgent |= fetched.error.is_some() && !fetched.awaits_tier
             || fetched.diverging.is_some()
             || fetched.preferred_replica >= 0
             || fetched.has_backlog
@@ -243,7 +244,7 @@ async fn read_one<E: Env>(
         Err(error) => {
             let mut fetched = FetchedPartition {
                 error: Some(error),
-                is_error_patient: fetched.is_error_patient,
+                awaits_tier: fetched.awaits_tier,
                 gaps: fetched.gaps,
                 ..FetchedPartition::empty(key)
             };
@@ -288,13 +289,13 @@ async fn read_local<E: Env>(
             run.next_offset < options.upper && (run.bytes > 0 || !options.min_one_batch);
         fill(fetched, reader, partition, (view, from), run)
     });
-    // The records have moved to the tier during the read. The client asks again, and must not reset its offset.
+    // The records have moved to the tier during the read. The client must not reset its offset.
     let is_tiered = |now: Offsets| (now.earliest..now.log_start).contains(&from);
     if filled == Err(ErrorCode::OffsetOutOfRange)
         && !reader.is_repair
         && is_tiered(partition.log.offsets())
     {
-        fetched.has_backlog = true;
+        (fetched.has_backlog, fetched.awaits_tier) = (false, true);
         return Ok(());
     }
     filled

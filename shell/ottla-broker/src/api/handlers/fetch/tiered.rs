@@ -1,6 +1,12 @@
 //! The part of a fetch that lies in the tier. It never waits for the store: the fetch goes on with its other partitions, and
 //! reads again when a load has ended.
+//!
+//! Tools take an answer without any record for proof that compaction has removed the rest. So such an answer waits for the tier
+//! beyond its deadline, and then has an error for each partition that still waits.
 
+use std::time::Duration;
+
+use futures_util::future::select_all;
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 
@@ -13,7 +19,9 @@ use crate::tier::{TierDelay, TierRead, TierWait};
 #[derive(Default)]
 pub(super) struct TierPass {
     /// The loads that would bring records.
-    pub(super) waits: Vec<TierWait>,
+    waits: Vec<TierWait>,
+    /// The partitions that have no error yet, and no records.
+    loading: usize,
     /// Each keeps a chunk in memory until the client has read the answer.
     served: usize,
 }
@@ -45,25 +53,45 @@ impl TierPass {
             Ok(TierRead::Deleted) => Err(ErrorCode::OffsetOutOfRange),
             Err(TierDelay::Loading(wait)) => {
                 self.waits.push(wait);
+                fetched.awaits_tier = true;
                 Ok(None)
             }
             Err(delay) => {
                 if let TierDelay::Slow(wait) = delay {
                     self.waits.push(wait);
                 }
-                fetched.is_error_patient = true;
+                fetched.awaits_tier = true;
                 Err(ErrorCode::KafkaStorageError)
             }
         }
     }
+
+    pub(super) fn note<F>(&mut self, fetched: &FetchedPartition<F>) {
+        self.loading += usize::from(fetched.awaits_tier && fetched.error.is_none());
+    }
+
+    pub(super) fn is_loading(&self) -> bool {
+        self.loading > 0
+    }
+
+    /// Waits until another pass may find more. Waits forever if no partition waits for the tier.
+    pub(super) async fn loaded(&self, env: &impl Env) {
+        // These records have left the disk during the pass, so their load has not begun.
+        if self.loading > self.waits.len() {
+            return env.sleep(Duration::from_millis(1)).await;
+        }
+        if self.waits.is_empty() {
+            return std::future::pending().await;
+        }
+        select_all(self.waits.iter().map(|wait| Box::pin(wait.clone().ended()))).await;
+    }
 }
 
-/// Waits for the first of these loads. Waits forever without one.
-pub(super) async fn loaded(waits: &[TierWait]) {
-    if waits.is_empty() {
-        return std::future::pending().await;
+/// Gives an error to the partitions that wait for the tier, in an answer without records.
+pub(super) fn give_up<F>(fetched: &mut [FetchedPartition<F>]) {
+    for one in fetched.iter_mut().filter(|one| one.awaits_tier) {
+        one.error.get_or_insert(ErrorCode::KafkaStorageError);
     }
-    futures_util::future::select_all(waits.iter().map(|wait| Box::pin(wait.clone().ended()))).await;
 }
 
 const SERVED_MAX: usize = 4;
