@@ -154,15 +154,20 @@ impl<E: Env> TierDriver<E> {
         if schedule.looks.0 != wanted {
             schedule.looks = (wanted, TierBackoff::default());
         }
+        let objects = self.tier.of(partition.log.id());
+        // Uploads wait for the earlier objects, and only a listing shows that these are back.
+        let is_elsewhere = objects.known.lock().catalogue.is_elsewhere(log);
+        let holds =
+            |at: MonoTime| is_fresh(at) && (!is_elsewhere || now.since(at) < RETRY_PAUSE_MAX);
         let turn = TierTurn {
             leads_in,
             is_listed: schedule
                 .listed
-                .is_some_and(|(epoch, at)| leads_in == Some(epoch) && is_fresh(at)),
+                .is_some_and(|(epoch, at)| leads_in == Some(epoch) && holds(at)),
             may_look: schedule.looks.1.until <= now,
             may_delete: schedule.deletions.until <= now,
         };
-        let step = self.tier.of(partition.log.id()).known.lock().catalogue.next_step(log, turn);
+        let step = objects.known.lock().catalogue.next_step(log, turn);
         if step.is_none() && wanted <= log.log_start {
             (schedule.moved, schedule.work) = (now, TierBackoff::default());
         }

@@ -179,3 +179,35 @@ fn a_missing_or_damaged_object_is_an_error_and_a_finding() {
         });
     }
 }
+
+#[test]
+fn uploads_go_on_once_the_store_has_its_objects_again() {
+    on_site(ONE, &[], async |site| {
+        lose_the_store_for_a_while(site, true).await;
+    });
+}
+
+/// The store is empty during some writes, like a folder that is not mounted. No reader makes the leader list it.
+async fn lose_the_store_for_a_while(site: &mut TierSite<'_>, restarts: bool) {
+    site.create(&[TIERED, EVICT_ALL]).await;
+    site.write(12).await;
+    site.until_evicted(12).await;
+    let objects = site.store.bucket.objects();
+    let names = Vec::from_iter(objects.keys().cloned());
+    site.store.bucket.delete(&names).await.unwrap();
+    if restarts {
+        site.stop(0).await;
+        site.start(0).await;
+    }
+    site.write(2).await;
+    site.until_problem("the tier lacks records").await;
+    site.sleep(10).await;
+    assert!(site.objects().is_empty(), "{:?}", site.objects());
+
+    for (name, bytes) in objects {
+        site.store.bucket.put(&name, bytes).await.unwrap();
+    }
+    site.until_evicted(14).await;
+    site.until_healthy().await;
+    site.assert_serves(0, 0).await;
+}
