@@ -35,7 +35,7 @@ struct ObjectSource<'a, E: Env> {
 }
 
 impl<E: Env> NodeTier<E> {
-    /// `view` must be older than `facts`.
+    /// `view` must be older than `facts`. Uploads nothing if the store turns out to have none of the log's tiered records.
     pub(crate) async fn upload(
         &self,
         log: &Arc<PartitionLog<E>>,
@@ -51,7 +51,18 @@ impl<E: Env> NodeTier<E> {
         let object = TierObject { offsets: due.offsets, epoch, newest_ms, bytes };
         let memory = bytes.saturating_mul(2).clamp(SMALL_UPLOAD_BYTES, UPLOAD_BYTES as u64);
         let _memory = self.upload_room.acquire_many(memory as u32).await.map_err(TierFault::of)?;
-        let producers = self.producers_before(&partition, facts, &object).await?;
+        let mut producers = self.producers_before(&partition, facts, &object).await?;
+        let last = object.offsets.start - 1;
+        let follows =
+            partition.known.lock().catalogue.ending_with(last, facts.epoch_at(last)).is_some();
+        if !follows && facts.earliest < facts.whole_start {
+            // All other objects may be gone too, as from a folder that is no longer mounted.
+            self.list(&partition, 0).await?;
+            if partition.known.lock().catalogue.is_elsewhere(facts) {
+                return Ok(());
+            }
+            producers = self.producers_before(&partition, facts, &object).await?;
+        }
         let builder = Some(TierObjectBuilder::new(object.clone(), producers));
         let (env, rest) = (&self.env, Bytes::new());
         let mut source = ObjectSource { env, log, facts, view, object: &object, builder, rest };

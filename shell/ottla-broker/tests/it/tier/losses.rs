@@ -187,6 +187,13 @@ fn uploads_go_on_once_the_store_has_its_objects_again() {
     });
 }
 
+#[test]
+fn a_store_that_is_emptied_under_its_leader_gets_no_records() {
+    on_site(ONE, &[], async |site| {
+        lose_the_store_for_a_while(site, false).await;
+    });
+}
+
 /// The store is empty during some writes, like a folder that is not mounted. No reader makes the leader list it.
 async fn lose_the_store_for_a_while(site: &mut TierSite<'_>, restarts: bool) {
     site.create(&[TIERED, EVICT_ALL]).await;
