@@ -53,7 +53,7 @@ impl QueueWorker {
     }
 
     /// Sends a fetch with acknowledgements of first offset, last offset and type.
-    async fn post(&mut self, acks: &[(i64, i64, i8)]) -> i32 {
+    pub(crate) async fn post(&mut self, acks: &[(i64, i64, i8)]) -> i32 {
         let batch = |&(first_offset, last_offset, kind)| AcknowledgementBatch {
             first_offset,
             last_offset,
@@ -69,7 +69,7 @@ impl QueueWorker {
         posted
     }
 
-    async fn answer(&mut self, posted: i32) -> PartitionData {
+    pub(crate) async fn answer(&mut self, posted: i32) -> PartitionData {
         let mut response = self.client.answer::<ShareFetchRequest>(2, posted).await;
         assert_eq!(response.error_code, 0);
         response.responses.pop().and_then(|mut topic| topic.partitions.pop()).unwrap_or_default()

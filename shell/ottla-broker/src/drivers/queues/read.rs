@@ -39,6 +39,8 @@ pub(crate) enum TakeOutcome {
     Nothing,
     /// The queue asks for offsets of which the log returns nothing yet. Waiting for the queue would end at once.
     Stuck,
+    /// The same, because the records are in the tier.
+    AwaitsTier,
 }
 
 pub(super) enum QueueRead {
@@ -86,7 +88,8 @@ impl<E: Env> LedQueue<E> {
             let mut reading = match self.read(reading, sight, false, &mut offset_bytes).await? {
                 QueueRead::Complete(reading) if !reading.is_empty() => reading,
                 QueueRead::LogChanged => continue,
-                QueueRead::Complete(_) | QueueRead::AwaitsTier => return Ok(TakeOutcome::Stuck),
+                QueueRead::Complete(_) => return Ok(TakeOutcome::Stuck),
+                QueueRead::AwaitsTier => return Ok(TakeOutcome::AwaitsTier),
             };
             let rules = examines.then(|| self.rules(&settings));
             if let Some(rules) = rules.clone() {

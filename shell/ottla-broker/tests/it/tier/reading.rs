@@ -300,3 +300,27 @@ fn a_queue_and_its_dead_letters_read_the_tier() {
         assert_eq!(letter.value, Some(site.written[5].0.clone()));
     });
 }
+
+#[test]
+fn a_queue_with_tiered_records_is_never_called_empty() {
+    on_site(ONE, &[], async |site| {
+        site.topic = "jobs";
+        site.create(&[TIERED, EVICT_ALL]).await;
+        site.write(1).await;
+        site.until_evicted(1).await;
+        site.store.set(CallFate::Fails);
+        queues::configure(site.node(0), &[queues::EARLIEST]).await;
+        queues::join(std::slice::from_ref(site.node(0))).await;
+        let mut worker = QueueWorker::new(site.node(0), "ann").await;
+        site.until("the worker gets a storage error", async || {
+            let posted = worker.post(&[]).await;
+            worker.answer(posted).await.error_code == STORAGE_ERROR
+        })
+        .await;
+
+        // The index and the chunk together take longer than the fetch wants to wait.
+        site.store.set(CallFate::Slow(Duration::from_millis(600)));
+        site.sleep(1).await;
+        assert_eq!(worker.fetch(&[]).await, [(0, 0, 1)]);
+    });
+}

@@ -24,6 +24,10 @@ const WAIT_STEP_NANOS: u64 = 25_000_000;
 const LONG_WAIT: Duration = Duration::from_millis(400);
 /// Pause of a fetch whose queue asks for offsets that the log does not return.
 const STUCK_PAUSE: Duration = Duration::from_millis(100);
+/// A fetch waits this long for the tier, also beyond its deadline. Workers take an empty answer for an empty queue.
+const TIER_PATIENCE: Duration = Duration::from_secs(2);
+const TIER_SILENT: QueueRefusal =
+    QueueRefusal::new(ErrorCode::KafkaStorageError, "The tier does not return the next records.");
 /// A fetch waits this long for the share coordinator to confirm its queues. Then they deliver nothing until it has.
 const CONFIRM_MAX: Duration = Duration::from_secs(2);
 
@@ -146,25 +150,29 @@ pub(super) async fn gather<E: Env>(
         QueueSleeper { queues, number: node.queues.next_number(), bell: Arc::default() };
     let mut timer = node.env.sleep_until(wants.deadline);
     let mut is_late = node.env.now() >= wants.deadline;
+    let mut tier_deadline: Option<MonoTime> = None;
     loop {
         let is_short = !is_late && sleeper.lacks_bytes(wants).await;
+        let gives_up = is_late && tier_deadline.is_some_and(|at| node.env.now() >= at);
         let pass = match is_short {
             true => SharePass::Empty,
-            false => take_all(&mut fetched, turn.holder, wants.limits).await,
+            false => take_all(&mut fetched, turn.holder, wants.limits, gives_up).await,
         };
-        if pass == SharePass::News || is_late {
+        if pass == SharePass::AwaitsTier {
+            tier_deadline = tier_deadline.or(Some(node.env.now() + TIER_PATIENCE));
+        } else if pass == SharePass::News || is_late {
             return fetched;
         }
         let woken = async {
             match pass {
-                SharePass::Stuck => node.env.sleep(STUCK_PAUSE).await,
+                SharePass::Stuck | SharePass::AwaitsTier => node.env.sleep(STUCK_PAUSE).await,
                 _ if is_short => sleeper.wait_for_bytes(wants).await,
                 _ => sleeper.wait().await,
             }
         };
         tokio::select! {
             biased;
-            () = &mut timer => is_late = true,
+            () = &mut timer, if !is_late => is_late = true,
             () = woken => {}
             () = reached(phase, NodePhase::Draining) => return fetched,
         }
@@ -177,20 +185,26 @@ enum SharePass {
     News,
     Empty,
     Stuck,
+    AwaitsTier,
 }
 
-/// Asks each queue once, while the answer has room.
+/// Asks each queue once, while the answer has room. With `gives_up`, a queue that waits for the tier gets an error.
 async fn take_all<E: Env>(
     fetched: &mut [SharedPartitionFetch<E>],
     holder: LockHolder,
     mut limits: TakeLimits,
+    gives_up: bool,
 ) -> SharePass {
     let mut pass = SharePass::Empty;
     for one in fetched {
         let Ok(queue) = &one.queue else { continue };
         match queue.take(holder, limits).await {
             Ok(TakeOutcome::Stuck) if pass == SharePass::Empty => pass = SharePass::Stuck,
-            Ok(TakeOutcome::Nothing | TakeOutcome::Stuck) => {}
+            Ok(TakeOutcome::AwaitsTier) if gives_up => {
+                (one.queue, pass) = (Err(TIER_SILENT), SharePass::News);
+            }
+            Ok(TakeOutcome::AwaitsTier) if pass != SharePass::News => pass = SharePass::AwaitsTier,
+            Ok(TakeOutcome::Nothing | TakeOutcome::Stuck | TakeOutcome::AwaitsTier) => {}
             Ok(TakeOutcome::Records(records, acquired)) => {
                 let offsets =
                     acquired.iter().map(|range| range.last_offset + 1 - range.first_offset);
