@@ -74,15 +74,15 @@ class SeaweedNode(Node):
 
 
 @contextlib.contextmanager
-def folder_and_store() -> Iterator[tuple[pathlib.Path, SeaweedNode]]:
+def folder_and_store(store_in: str | None = None) -> Iterator[tuple[pathlib.Path, SeaweedNode]]:
     """Puts the store's keys in place of the caller's. Its CA is `tls/ca.pem`. A failure prints the end of each log in the folder."""
     for name in [name for name in os.environ if name.startswith("AWS_")]:
         del os.environ[name]
-    with tempfile.TemporaryDirectory(prefix="ottla-bucket-") as name:
+    with tempfile.TemporaryDirectory(prefix="ottla-bucket-") as name, tempfile.TemporaryDirectory(dir=store_in or name) as apart:
         folder = pathlib.Path(name)
         subprocess.run([ottla_binary(), "cert", "dev", folder / "tls", "--host", "127.0.0.1"], capture_output=True, check=True)
         try:
-            with SeaweedNode(folder / "store", folder / "tls/server.pem").launch() as store:
+            with SeaweedNode(pathlib.Path(apart) / "store", folder / "tls/server.pem").launch() as store:
                 os.environ.update(store.wait().keys)
                 yield folder, store
         except BaseException:

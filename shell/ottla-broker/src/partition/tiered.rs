@@ -6,7 +6,7 @@ use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 
 use super::hosted::HostedPartition;
-use crate::log::{ReadOptions, TimestampedOffset};
+use crate::log::{Offsets, ReadOptions, TimestampedOffset};
 use crate::tier::{NodeTier, TierDelay, TierRead};
 
 impl<E: Env> HostedPartition<E> {
@@ -29,6 +29,19 @@ impl<E: Env> HostedPartition<E> {
             return Err(ErrorCode::KafkaStorageError);
         }
         Ok(self.log.offsets().earliest)
+    }
+
+    /// The highest epoch up to `epoch`, and its end. A log that lacks its start in the tier lacks the earlier epochs too.
+    pub(crate) fn end_of_epoch(
+        &self,
+        epoch: i32,
+        offsets: &Offsets,
+    ) -> Result<(i32, i64), ErrorCode> {
+        let (found, end) = self.log.end_offset_for_epoch(epoch);
+        if offsets.has_tiered() && end <= offsets.log_start && self.log.lacks_start() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        Ok((found, end))
     }
 
     /// Finds the first record below `upper` with this timestamp or a later one; without a timestamp, with the largest. Waits

@@ -101,6 +101,10 @@ impl<E: Env> TierCache<E> {
                 *used = now;
                 return Ok(value.clone());
             }
+            // The load's task was ended with the node. Its waiters would wake at once, again and again.
+            Some(CacheSlot::Loading { wait, .. }) if wait.0.has_changed().is_err() => {
+                return Err(TierDelay::Failed);
+            }
             Some(CacheSlot::Loading { began, wait }) if now.since(*began) >= SLOW_AFTER => {
                 return Err(TierDelay::Slow(wait.clone()));
             }
@@ -226,3 +230,21 @@ const SPENT_IDLE_MAX: Duration = Duration::from_secs(30);
 /// Longer than the pause between two scrapes, so that the second finds the record for a group's lag in seconds.
 const IDLE_MAX: Duration = Duration::from_secs(360);
 const ROOM_PAUSE: Duration = Duration::from_millis(5);
+
+#[cfg(test)]
+mod tests {
+    use ottla_env::sim::Sim;
+
+    use super::{CachedPart, TierCache, TierDelay};
+
+    #[test]
+    fn nobody_waits_for_a_load_whose_task_is_gone() {
+        let sim = Sim::new(1);
+        let (cache, key) = (TierCache::new(sim.node("n"), 1), (String::new(), CachedPart::Index));
+        let mut load = None;
+        let first = cache.get(key.clone(), |_, waiters| load = Some(waiters));
+        assert!(matches!(first, Err(TierDelay::Loading(_))));
+        drop(load);
+        assert!(matches!(cache.get(key, |_, _| ()), Err(TierDelay::Failed)));
+    }
+}

@@ -49,5 +49,5 @@ fn find<E: Env>(
     asked: &OffsetForLeaderPartition,
 ) -> Result<(i32, i64), ErrorCode> {
     let partition = led_partition(node, topic, asked.partition, asked.current_leader_epoch)?;
-    Ok(partition.log.end_offset_for_epoch(asked.leader_epoch))
+    partition.end_of_epoch(asked.leader_epoch, &partition.log.offsets())
 }

@@ -357,7 +357,7 @@ fn look<E: Env>(
     if reader.reads_committed {
         fetched.aborted = Some(Vec::new());
     }
-    fetched.diverging = divergence(&partition, interest)?;
+    fetched.diverging = divergence(&partition, interest, &offsets)?;
     if fetched.diverging.is_some() {
         return Ok(None);
     }
@@ -457,11 +457,12 @@ fn out_of_range<E: Env>(
 fn divergence<E: Env>(
     partition: &HostedPartition<E>,
     interest: &Interest,
+    offsets: &Offsets,
 ) -> Result<Option<DivergingEpoch>, ErrorCode> {
     if interest.last_fetched_epoch < 0 {
         return Ok(None);
     }
-    let (epoch, end_offset) = partition.log.end_offset_for_epoch(interest.last_fetched_epoch);
+    let (epoch, end_offset) = partition.end_of_epoch(interest.last_fetched_epoch, offsets)?;
     if epoch < 0 || end_offset < 0 {
         return Err(ErrorCode::OffsetOutOfRange);
     }
