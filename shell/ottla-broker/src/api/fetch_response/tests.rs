@@ -68,6 +68,7 @@ prop_compose! {
             FetchedBytes::Memory(chunks)
         };
         Fetched {
+            awaits_tier: false,
             topic: Str::from(format!("topic-{topic}")),
             topic_id: Uuid([topic + 1; 16]),
             partition,
