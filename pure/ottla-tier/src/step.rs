@@ -106,7 +106,8 @@ impl TierCatalogue {
         }
         if from < log.log_start {
             // Missing files have raised the start. An object without batches tells readers to go on behind them.
-            let (offsets, newest_ms) = (from..log.log_start, 0);
+            let next_ms = log.segments.first().map_or(log.now_ms, |next| next.largest_timestamp());
+            let (offsets, newest_ms) = (from..log.log_start, next_ms.max(0));
             return Some(TierUpload {
                 offsets,
                 newest_ms,

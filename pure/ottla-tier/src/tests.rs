@@ -92,6 +92,13 @@ fn a_leader_goes_on_where_the_objects_of_its_own_history_end() {
 }
 
 #[test]
+fn an_accepted_gap_at_the_front_expires_with_the_records_behind_it() {
+    let log = TieredLog { whole_start: 0, ..log(0, 10, |_| {}) };
+    let due = listed(&[], None).due(&log).unwrap();
+    assert_eq!((due.offsets, due.bytes, due.newest_ms), (0..10, Some(0), 20));
+}
+
+#[test]
 fn the_active_segment_and_a_delayed_one_wait_for_local_retention() {
     let catalogue = listed(&[object(0..50, 5)], None);
     assert_eq!(upload_of(&catalogue, &log(0, 50, |_| {})), None);

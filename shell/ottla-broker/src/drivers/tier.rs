@@ -37,6 +37,8 @@ struct ReplicaSchedule {
     is_busy: bool,
     /// The leader epoch and the time of the last whole listing.
     listed: Option<(i32, MonoTime)>,
+    /// A step has failed since that listing. An upload whose answer was lost may have left an object.
+    has_failed: bool,
     /// The last time at which a step has moved something, or nothing was due.
     moved: MonoTime,
     work: TierBackoff,
@@ -168,6 +170,7 @@ impl<E: Env> TierDriver<E> {
             may_delete: schedule.deletions.until <= now,
         };
         let step = objects.known.lock().catalogue.next_step(log, turn);
+        let step = step.or((schedule.has_failed && turn.is_listed).then_some(TierStep::List));
         if step.is_none() && wanted <= log.log_start {
             (schedule.moved, schedule.work) = (now, TierBackoff::default());
         }
@@ -199,7 +202,9 @@ impl<E: Env> TierDriver<E> {
             };
             backoff.fault = Some(fault.to_string());
             backoff.lengthen(now, RETRY_PAUSE_MAX);
-            backoff.count == FAILURES_REPORTED
+            let is_first = backoff.count == FAILURES_REPORTED;
+            schedule.has_failed |= !is_deletion;
+            is_first
         });
         let is_alone =
             || self.replicas.lock().values().filter(|one| one.fault().is_some()).count() == 1;

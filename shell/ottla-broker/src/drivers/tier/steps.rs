@@ -28,7 +28,9 @@ impl<E: Env> TierDriver<E> {
             TierStep::List => {
                 let listed = (partition.leader_epoch(), tier.env.now());
                 tier.list(&objects, 0).await?;
-                self.with_schedule(partition, |schedule| schedule.listed = Some(listed));
+                self.with_schedule(partition, |own| {
+                    (own.listed, own.has_failed) = (Some(listed), false)
+                });
             }
             TierStep::Expire(offset, breach) => {
                 let why = match breach {

@@ -120,7 +120,11 @@ impl SwarmRun<'_> {
             let is_tiered = self.store.is_some();
             let offsets = offsets_and_aborted(&mut connection, partition, start, is_tiered).await;
             let offsets = offsets.map_err(|text| format!("{partition} on n{id}: {text}"))?;
-            let producers = producers(&mut connection, partition).await?;
+            let mut producers = producers(&mut connection, partition).await?;
+            // As after retention, a log that is moved by hand or cut back far forgets the producers of records that it has no more.
+            if is_tiered && self.setup.choice.operator.is_some() {
+                producers.clear();
+            }
             states.insert(*id, format!("{offsets}, {producers}"));
         }
         match Equal::all(&partition.to_string(), &states) {
