@@ -101,7 +101,9 @@ fn the_settings_of_a_tiered_topic_must_fit_together() {
             "{message}"
         );
     }
-    let leaves = |next| check_topic_change(&config, &overrides(&[on]), &overrides(next)).is_ok();
+    let leaves = |next: &[(&str, &str)]| {
+        check_topic_change(&config, &overrides(&[on]), &overrides(next)).is_ok()
+    };
     assert!(!leaves(&[]) && leaves(&[on]) && leaves(&[("remote.log.delete.on.disable", "true")]));
 }
 
