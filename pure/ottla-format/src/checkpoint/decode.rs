@@ -54,6 +54,10 @@ pub(super) fn checkpoint(bytes: &[u8]) -> Result<Checkpoint, CheckpointError> {
         one.end()?;
     }
     body.end()?;
+    // The checksum does not cover the version.
+    if version == VERSION_WITH_TIER && found.iter().all(|one| one.tier_start.is_none()) {
+        return Err(corrupt("its version does not fit its partitions"));
+    }
     Ok(Checkpoint { header, partitions: found })
 }
 

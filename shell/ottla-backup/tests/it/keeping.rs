@@ -95,7 +95,7 @@ fn damage_fails_verify_and_restore_until_a_full_point_follows() {
             let refusal =
                 ottla_on_sim::start(site.sim.node(&other.machine(0)), other.layers(0)).await;
             assert!(
-                refusal.err().unwrap().to_string().contains("run `ottla backup restore` again")
+                refusal.err().unwrap().to_string().contains("a restore into it has not finished")
             );
         }
         site.writer_on(&site.env, BackupOptions { is_full: true, ..options() })

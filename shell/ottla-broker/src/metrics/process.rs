@@ -54,23 +54,26 @@ pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     page.family(m::BACKUP_AGE, |page| {
         backups.iter().for_each(|(url, age)| page.row(&[&url.as_str()], age.as_secs()));
     });
-    if let Some(driver) = node.tier.get() {
+    write_tier(monitor, page);
+}
+
+/// All figures are 0 on a node without a store.
+fn write_tier<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
+    let driver = monitor.node.tier.get();
+    let counts = driver.map_or([0; 4], |driver| {
         let bucket = &driver.tier.bucket;
-        for (metric, count) in [
-            (m::TIER_UPLOADED, &bucket.uploaded_bytes),
-            (m::TIER_DOWNLOADED, &bucket.downloaded_bytes),
-            (m::TIER_REQUESTS, &bucket.requests),
-            (m::TIER_FAILURES, &bucket.failures),
-        ] {
-            page.single(metric, count.load(std::sync::atomic::Ordering::Relaxed));
-        }
-        page.single(m::TIER_WAITING, driver.oldest_waiting().map_or(0, |(age, _)| age.as_secs()));
-        let sizes = driver.topic_bytes();
-        page.family(m::TIER_SIZE, |page| {
-            sizes.iter().for_each(|(topic, bytes)| page.row(&[&topic.as_str()], *bytes));
-        });
-        page.single(m::TIER_CACHE, driver.tier.cache.used_bytes() as u64);
-    }
+        [&bucket.uploaded_bytes, &bucket.downloaded_bytes, &bucket.requests, &bucket.failures]
+            .map(|count| count.load(std::sync::atomic::Ordering::Relaxed))
+    });
+    let counters = [m::TIER_UPLOADED, m::TIER_DOWNLOADED, m::TIER_REQUESTS, m::TIER_FAILURES];
+    counters.into_iter().zip(counts).for_each(|(metric, count)| page.single(metric, count));
+    let waiting = driver.and_then(|driver| driver.oldest_waiting());
+    page.single(m::TIER_WAITING, waiting.map_or(0, |(age, _)| age.as_secs()));
+    let sizes = driver.map(|driver| driver.topic_bytes()).unwrap_or_default();
+    page.family(m::TIER_SIZE, |page| {
+        sizes.iter().for_each(|(topic, bytes)| page.row(&[&topic.as_str()], *bytes));
+    });
+    page.single(m::TIER_CACHE, driver.map_or(0, |driver| driver.tier.cache.used_bytes() as u64));
 }
 
 fn write_memory<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>, usage: &ProcessUsage) {
