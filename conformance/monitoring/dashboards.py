@@ -143,7 +143,7 @@ def check_own(prometheus: str) -> None:
 def main() -> None:
     subprocess.run(["promtool", "check", "config", PACKAGING / "prometheus/prometheus.yml"], check=True, timeout=LIMIT)
     with Nodes() as cluster:
-        # Only a node with a tier has its metrics, which an alert names.
+        # An alert names the metrics of the tier.
         cluster.start(3, has_tier=True)
         subscribe(cluster.brokers[0])
         cluster.ottla("topic create orders -p 6 -r 3")
