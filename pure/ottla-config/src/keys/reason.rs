@@ -20,7 +20,7 @@ pub(crate) const NO_SCOPES: &str = "rights come from ACLs, not from scopes";
 pub(crate) const OWN_TIER: &str =
     "Ottla's tier needs no plugin, and is turned on by ottla.tier.url";
 pub(crate) const TIER_END: &str = "a new replica always begins at the end of the tier";
-pub(crate) const TIER_WAIT: &str = "a fetch waits for the tier as long as for new records";
+pub(crate) const TIER_WAIT: &str = "a fetch without other records waits up to 5 s for the tier";
 pub(crate) const NO_TWO_PHASE_COMMIT: &str =
     "this version does not support two-phase commit with other systems";
 pub(crate) const DIR_FAILURE: &str =
