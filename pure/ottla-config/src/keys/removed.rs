@@ -1,6 +1,8 @@
 //! Keys that Kafka has removed, or that belong to other products, and that many files still have. They are ignored with
 //! a note.
 
+use crate::keys::reason::OWN_TIER;
+
 /// Reason why a removed key is ignored; `None` if the key is unknown.
 pub fn removed(name: &str) -> Option<&'static str> {
     let exact = REMOVED.iter().find(|(known, _)| *known == name);
@@ -18,8 +20,8 @@ const PREFIXES: &[(&str, &str)] = &[
     ("confluent.", RUNTIME),
     ("cruise.control.", RUNTIME),
     ("password.encoder.", GONE),
-    ("rlmm.config.", "Ottla's tier needs no plugin, and is turned on by ottla.tier.url"),
-    ("rsm.config.", "Ottla's tier needs no plugin, and is turned on by ottla.tier.url"),
+    ("rlmm.config.", OWN_TIER),
+    ("rsm.config.", OWN_TIER),
 ];
 
 const REMOVED: &[(&str, &str)] = &[
