@@ -15,6 +15,7 @@ use crate::started::StartedNode;
 
 /// Pending connections that need no place. More than the scrapes that can wait.
 const SPARE: usize = 24;
+const _: () = assert!(SPARE > 2 * (crate::scrapes::WAITING_MAX + 1));
 /// Most further pending connections. They get half of the places and an eighth of the memory at most.
 const PENDING_MAX: usize = 2048;
 /// Memory of a connection's buffers, with TLS.

@@ -10,8 +10,9 @@ use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use tokio::sync::mpsc;
 
-/// Limits for the scrapes that wait for a thread, and for the pieces that wait for a client.
-const WAITING_MAX: usize = 4;
+/// Most scrapes that wait for each of the two threads. One whose client has left counts until its turn.
+pub(crate) const WAITING_MAX: usize = 8;
+/// Most pieces that wait for a client.
 const PIECES_MAX: usize = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! The admission of strangers, of pages of other sites, and of users.
 
+use super::client::WebResponse;
 use super::{JSON_RECORDS, WebNode, until};
 
 #[test]
@@ -51,11 +52,10 @@ fn pages_of_other_sites_get_nothing() {
         (&["Host: [::1]:9404"], [200, 200]),
     ] {
         let client = headers.iter().fold(node.client(), |client, header| client.with(header));
-        assert_eq!(
-            ["/topics", "/metrics"].map(|path| client.get(path).status),
-            expected,
-            "{headers:?}"
-        );
+        // Each answer is read to its end: a scrape whose client has left keeps its place until its turn.
+        for (path, status) in ["/topics", "/metrics"].into_iter().zip(expected) {
+            client.get(path).expect(status);
+        }
     }
     let probe = node.client().with("Host: other.example").with("User-Agent: Mozilla/5.0 (probe)");
     assert_eq!(["/readyz", "/metrics"].map(|path| probe.get(path).status), [200, 403]);
@@ -69,6 +69,24 @@ fn pages_of_other_sites_get_nothing() {
             .map(|name| answer.header(&format!("access-control-allow-{name}"))),
         [Some("https://shop.example"), Some("get, head, post"), Some("content-type")]
     );
+}
+
+#[test]
+fn eight_scrapes_at_once_all_get_their_page() {
+    let node = WebNode::start(&[]);
+    let client = node.client();
+    let ask = |_| {
+        let mut stream = client.connect();
+        let request = client.ask(&mut stream, "GET", "/metrics", "");
+        (stream, request)
+    };
+    let asked: Vec<_> = (0..8).map(ask).collect();
+    // The pages come in an order of the node's choice.
+    std::thread::scope(|scope| {
+        for (stream, request) in asked {
+            scope.spawn(|| WebResponse::read(stream, request).expect(200));
+        }
+    });
 }
 
 #[test]
