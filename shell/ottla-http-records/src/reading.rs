@@ -68,6 +68,13 @@ pub async fn poll(
     Ok(Vec::new())
 }
 
+/// For a reader that has got nothing: its caller must not take a leader that cannot read for a partition without records.
+pub fn check_readable(consumer: &Consumer<OsEnv>) -> Result<(), HttpError> {
+    let Some(partition) = consumer.unreadable().next() else { return Ok(()) };
+    let advice = "try again; `ottla cluster health` names the cause";
+    Err(HttpError::new(503, format!("the leader cannot read {partition}; {advice}")))
+}
+
 /// Reads the jobs of a take. Also returns the reason if a batch stays closed.
 pub async fn unpack_jobs(
     batches: &LeasedBatches,

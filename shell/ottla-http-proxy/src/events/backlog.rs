@@ -11,7 +11,7 @@ use ottla_http::error::HttpResult;
 use ottla_http::memory::HeldMemory;
 use ottla_http::started::StartedNode;
 use ottla_http::work::WorkOwner;
-use ottla_http_records::reading::PollFault;
+use ottla_http_records::reading::{self, PollFault};
 use ottla_protocol::ErrorCode;
 use tokio::sync::mpsc;
 
@@ -73,7 +73,7 @@ impl BacklogReader {
         self.partitions
             .iter()
             .try_for_each(|one| consumer.seek(one, self.offsets[&one.partition]))?;
-        let ends_at = env.now() + TURN_MAX;
+        let (ends_at, began_at) = (env.now() + TURN_MAX, self.offsets.clone());
         let mut source = EventSource::new(&node, self.owner.clone(), self.format);
         while env.now() < ends_at && self.is_behind()? {
             // Half of the memory stays free for the pieces of streams, without which no reader would ever finish.
@@ -105,7 +105,8 @@ impl BacklogReader {
                 break;
             }
         }
-        Ok(())
+        // The stream ends only once its other partitions have nothing more.
+        if self.offsets == began_at { reading::check_readable(&consumer) } else { Ok(()) }
     }
 
     fn is_behind(&self) -> HttpResult<bool> {

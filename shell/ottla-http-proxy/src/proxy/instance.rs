@@ -137,12 +137,13 @@ impl InstanceState {
         reader: (&StartedNode, &WorkOwner),
         wait: Duration,
     ) -> HttpResult<Vec<ConsumedRecord>> {
-        match reading::poll(&mut self.consumer, reader, Duration::ZERO).await? {
-            records if records.is_empty() => {
-                Ok(reading::poll(&mut self.consumer, reader, wait).await?)
+        for wait in [Duration::ZERO, wait] {
+            let records = reading::poll(&mut self.consumer, reader, wait).await?;
+            if !records.is_empty() {
+                return Ok(records);
             }
-            records => Ok(records),
         }
+        reading::check_readable(&self.consumer).map(|()| Vec::new())
     }
 
     /// The next poll returns these records again.

@@ -16,6 +16,7 @@ mod fields;
 mod queues;
 mod records;
 mod rights;
+mod tier;
 
 use client::WebClient;
 
