@@ -62,8 +62,13 @@ impl SwarmRun<'_> {
         &self,
         mut in_order: impl AsyncFnMut() -> Result<(), String>,
     ) -> Result<(), String> {
-        let began = self.sim.now();
+        let count = || self.store.as_ref().map_or(0, |troubled| troubled.store.objects().len());
+        let (mut began, mut most) = (self.sim.now(), count());
         while let Err(text) = in_order().await {
+            // A leader with hundreds of tiny segments needs long for them, and is not stuck.
+            if count() > most {
+                (began, most) = (self.sim.now(), count());
+            }
             if self.left(began).is_zero() {
                 return Err(format!("liveness: tier: {text}"));
             }
