@@ -98,6 +98,16 @@ impl TierCatalogue {
         (start < log.log_start).then_some((start, last))
     }
 
+    /// Whether the listing may tell a log its start. A wrong or unmounted store lists nothing, and a log that took this for
+    /// an empty tier would delete its objects once the store is back.
+    pub fn proves_start(&self, log: &TieredLog) -> bool {
+        log.whole_start == 0 || log.was_untiered || !self.is_empty()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.objects.is_empty() && self.starts.is_empty()
+    }
+
     /// The index of the first object that ends behind `offset`.
     pub(crate) fn first_behind(&self, offset: i64) -> usize {
         self.objects.partition_point(|one| one.offsets.end <= offset)

@@ -14,6 +14,8 @@ use crate::object::TierObject;
 pub struct TieredLog {
     /// False until the log knows its start in the tier. `earliest` is 0 so long.
     pub is_attached: bool,
+    /// This process has had the log before its topic was tiered, so it expects no objects.
+    pub was_untiered: bool,
     /// The start that clients see.
     pub earliest: i64,
     /// The log has given the records below to the tier. Missing files may have raised `log_start` further.

@@ -48,6 +48,7 @@ fn log(earliest: i64, log_start: i64, change: impl FnOnce(&mut LogConfig)) -> Ti
     };
     TieredLog {
         is_attached: true,
+        was_untiered: false,
         earliest,
         whole_start: log_start,
         log_start,

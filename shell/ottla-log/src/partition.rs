@@ -225,6 +225,7 @@ impl<E: Env> PartitionLog<E> {
         let mut state = self.state.lock();
         state.config = config.into();
         state.is_configured = true;
+        state.was_untiered |= !state.config.tier.is_on;
         self.stop_unwanted_cleaning(&mut state);
         self.note_changed(&state);
     }

@@ -37,6 +37,8 @@ pub(crate) struct LogState {
     pub(crate) offsets: LogOffsets,
     /// See [`PartitionRecord::tier_start`].
     pub(crate) tier_start: Option<i64>,
+    /// Since this start, the broker has set a configuration without a tier.
+    pub(crate) was_untiered: bool,
     /// The newest batches, in memory.
     pub(crate) tail: Lazy<Tail>,
     pub(crate) derived: DerivedState,
@@ -62,6 +64,7 @@ impl LogState {
             deleted: false,
             offsets: LogOffsets::empty_at(0),
             tier_start: None,
+            was_untiered: false,
             tail: Lazy::new(),
             derived: DerivedState::new(),
             guards: Lazy::new(),

@@ -30,6 +30,7 @@ impl<E: Env> PartitionLog<E> {
         flaws.retain(|flaw| flaw.end > whole_start);
         (!state.deleted).then(|| TieredLog {
             is_attached: state.tier_start.is_some(),
+            was_untiered: state.was_untiered,
             earliest: offsets.earliest,
             whole_start,
             log_start: offsets.log_start,

@@ -70,6 +70,13 @@ impl<E: Env> TierDriver<E> {
         let mut front = TierFront { start: log.whole_start(), ..TierFront::default() };
         if log_start > 0 {
             self.tier.list(&objects, 0).await?;
+            if !objects.known.lock().catalogue.proves_start(facts) {
+                return Err(TierFault::Missing(format!(
+                    "the store has nothing of {id}, whose local records begin at offset {log_start}: check ottla.tier.url and \
+                     its mount. If no earlier records exist, confirm that with kafka-delete-records up to offset {log_start}",
+                    id = log.id()
+                )));
+            }
             let found =
                 objects.known.lock().catalogue.front(facts).map(|(at, one)| (at, one.clone()));
             if let Some((start, last)) = found {

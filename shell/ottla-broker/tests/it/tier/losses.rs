@@ -30,11 +30,7 @@ fn a_folder_that_is_moved_by_hand_loses_no_tiered_record() {
     for local in [EVICT_OLD, EVICT_ALL] {
         on_site(ONE, &[("log.dirs", "/data,/more")], async |site| {
             fill(site, local).await;
-            let mut folders = [Path::new("/data/t-0"), Path::new("/more/t-0")];
-            if site.disk(0).try_exists(folders[1]).unwrap() {
-                folders.reverse();
-            }
-            site.disk(0).rename(folders[0], folders[1]).unwrap();
+            move_by_hand(site);
             site.store.set(CallFate::Fails);
             site.start(0).await;
             if local == EVICT_OLD {
@@ -46,6 +42,74 @@ fn a_folder_that_is_moved_by_hand_loses_no_tiered_record() {
             assert_goes_on(site).await;
         });
     }
+}
+
+#[test]
+fn a_log_that_must_ask_for_its_start_takes_no_empty_store_for_an_empty_tier() {
+    for local in [EVICT_OLD, EVICT_ALL] {
+        on_site(ONE, &[("log.dirs", "/data,/more")], async |site| {
+            fill(site, local).await;
+            move_by_hand(site);
+            let objects = site.store.bucket.objects();
+            site.store.bucket.delete(&Vec::from_iter(objects.keys().cloned())).await.unwrap();
+            // The doubt must outlive a restart.
+            for _ in 0..2 {
+                site.start(0).await;
+                site.until_problem("the store has nothing of t-0").await;
+                site.stop(0).await;
+            }
+            assert!(site.store.bucket.objects().is_empty());
+
+            for (name, bytes) in objects {
+                site.store.bucket.put(&name, bytes).await.unwrap();
+            }
+            site.start(0).await;
+            assert_goes_on(site).await;
+        });
+    }
+}
+
+#[test]
+fn a_log_whose_records_were_deleted_before_any_upload_finds_its_start_after_a_move() {
+    on_site(ONE, &[("log.dirs", "/data,/more")], async |site| {
+        site.create(&[]).await;
+        site.write(10).await;
+        site.admin().delete_records(&site.partition(), 8).await.unwrap();
+        site.set(&[TIERED]).await;
+        site.sleep(5).await;
+        site.stop(0).await;
+        assert!(site.objects().is_empty());
+        move_by_hand(site);
+        site.start(0).await;
+        site.sleep(5).await;
+        site.assert_serves(0, 8).await;
+        site.until_healthy().await;
+    });
+}
+
+#[test]
+fn a_deletion_up_to_the_local_start_confirms_that_the_tier_is_empty() {
+    on_site(ONE, &[("log.dirs", "/data,/more")], async |site| {
+        fill(site, EVICT_ALL).await;
+        move_by_hand(site);
+        let names = Vec::from_iter(site.store.bucket.objects().into_keys());
+        site.store.bucket.delete(&names).await.unwrap();
+        site.start(0).await;
+        site.until_problem("kafka-delete-records up to offset 22").await;
+        site.admin().delete_records(&site.partition(), 22).await.unwrap();
+        site.write(4).await;
+        site.until_evicted(26).await;
+        site.assert_serves(0, 22).await;
+        site.until_healthy().await;
+    });
+}
+
+fn move_by_hand(site: &TierSite<'_>) {
+    let mut folders = [Path::new("/data/t-0"), Path::new("/more/t-0")];
+    if site.disk(0).try_exists(folders[1]).unwrap() {
+        folders.reverse();
+    }
+    site.disk(0).rename(folders[0], folders[1]).unwrap();
 }
 
 /// Leaves a stopped node whose log begins at 6, with two leader epochs in the tier.
