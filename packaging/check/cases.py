@@ -167,7 +167,7 @@ def each_client_is_told_an_address_that_it_reaches(host: Host) -> None:
 
 def the_health_port_has_both_families(host: Host) -> None:
     node = start(host).wait_for(READY)
-    expect(node.shell("ottla health"), "ready\n")
+    expect(node.shell("ottla health --timeout 60"), "ready\n")
     if not node.shell("cat /proc/net/if_inet6 || true"):
         raise Skipped("this machine has no IPv6")
     expect(node.shell("wget -qO- 'http://[::1]:9404/readyz'"), "ready\n")

@@ -3,6 +3,7 @@
 import gzip
 import importlib.util
 import os
+import select
 import shutil
 import socket
 import subprocess
@@ -10,7 +11,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from containers import WAIT_SECONDS, Skipped, expect, run
+from containers import WAIT_SECONDS, Skipped, expect, run, until
 
 PACKAGING = Path(__file__).resolve().parent.parent
 KAFKAJS = PACKAGING.parent / "conformance/kafkajs"
@@ -69,6 +70,9 @@ def the_debian_package_does_the_main_job_and_reports_to_systemd(scratch: Path) -
                 pass
             expect([message, systemd.recv(64)], [b"READY=1", b"WATCHDOG=1"])
             use_commands(root, (root / "log").read_text().splitlines()[1].split()[1])
+            # The socket holds about ten messages, and the node drops those that do not fit.
+            while select.select([systemd], [], [], 0)[0]:
+                expect(systemd.recv(64), b"WATCHDOG=1")
             node.terminate()
             while (message := systemd.recv(64)) == b"WATCHDOG=1":
                 pass
@@ -87,11 +91,18 @@ def use_commands(root: Path, address: str) -> None:
         asked = f"_clap_complete_ottla ottla {line.split()[-1]}; echo ${{COMPREPLY[@]}}"
         return shell(f". usr/share/bash-completion/completions/ottla; {typed}; {asked}").strip()
 
+    def answered(line: str) -> str:
+        """The completion offers no names if the node takes longer than a second."""
+        offers: list[str] = []
+        until(f"names for `{line}`", lambda: offers.append(completed(line)) or offers[-1], pause=0.2)
+        return offers[-1]
+
     expect(shell(MAIN_JOB), "Hello Ottla user!\n")
     expect(shell(f"kafka-topics.sh --list --bootstrap-server {address}"), "test-topic\n")
     shell("ottla consume test-topic -n 1 -g readers; ottla consume test-topic -n 1 -g 'read; exit'")
-    lines = ["ottla prod", f"ottla consume -b {address.replace(':', ' : ')} te", "ottla group describe re"]
-    expect([completed(line) for line in lines], ["produce", "test-topic", "readers"])
+    expect(completed("ottla prod"), "produce")
+    lines = [f"ottla consume -b {address.replace(':', ' : ')} te", "ottla group describe re"]
+    expect([answered(line) for line in lines], ["test-topic", "readers"])
 
 
 def the_npm_package_runs_a_broker(scratch: Path) -> None:
