@@ -13,6 +13,9 @@ function send(cluster, topic, records, ...flags) {
   return cluster.ottla(['produce', topic, '-i', 'jsonl', ...flags], lines)
 }
 
+/** Noon is long past, so the usual retention would delete the records at its next check. */
+const createNumbered = (cluster, topic) => cluster.ottla(['topic', 'create', topic, '-p', 3, '-c', 'retention.ms=-1'])
+
 /** Record N has the time of N seconds after noon, and is in partition N % 3. */
 const sendNumbered = (cluster, topic, from, to, more = () => ({})) => {
   const record = n => ({ partition: n % 3, timestamp: NOON + n * 1000, value: `n${n}`, ...more(n) })
@@ -35,7 +38,7 @@ async function download(page, name) {
 }
 
 consoleTest('records: the newest, new ones, a pause, older ones', async ({ page, cluster, open, check }) => {
-  await cluster.ottla(['topic', 'create', 'flow', '-p', 3])
+  await createNumbered(cluster, 'flow')
   await sendNumbered(cluster, 'flow', 0, 119)
   await open('/console/topics/flow')
   await hasTexts(values(page), named(119, 70))
@@ -64,7 +67,7 @@ consoleTest('records: the newest, new ones, a pause, older ones', async ({ page,
 })
 
 consoleTest('records: seek by time in two zones, and by offset', async ({ cluster, as }) => {
-  await cluster.ottla(['topic', 'create', 'seek', '-p', 3])
+  await createNumbered(cluster, 'seek')
   await sendNumbered(cluster, 'seek', 0, 29)
   const { page, open } = await as('admin', { timezoneId: 'America/Los_Angeles' })
   await open('/console/topics/seek')
@@ -87,7 +90,7 @@ consoleTest('records: seek by time in two zones, and by offset', async ({ cluste
 })
 
 consoleTest('records: search in keys, values and headers', async ({ page, cluster, open, check }) => {
-  await cluster.ottla(['topic', 'create', 'hay', '-p', 3])
+  await createNumbered(cluster, 'hay')
   const hidden = {
     5: { key: 'a Needle' },
     700: { value: `${'-'.repeat(900)}needle` },
