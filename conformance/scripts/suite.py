@@ -26,6 +26,7 @@ import collections
 import contextlib
 import dataclasses
 import difflib
+import io
 import pathlib
 import re
 import shlex
@@ -38,8 +39,9 @@ from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "harness/python"))
 from harness.streams import StreamsThread, settle
+from harness.wire import Connection, encode, read_varint
 
-from harness import Node, free_addresses, voter_settings
+from harness import Node, free_addresses, until, voter_settings
 
 HERE = pathlib.Path(__file__).resolve().parent
 CLASSES = {
@@ -118,6 +120,17 @@ def running(command: list[str], **options: Any) -> Iterator["subprocess.Popen[st
             process.kill()
 
 
+def applied_offset(address: str) -> int:
+    """The last record of the metadata log that a broker has applied. ApiVersions has it as the epoch of the features."""
+    connection = Connection(int(address.rpartition(":")[2]))
+    with connection.socket:
+        answer = io.BytesIO(connection.exchange(18, 3, b"\0" + encode("ss", ["suite", "1"]))[2:])
+    # The versions of each API, and the throttle time.
+    answer.read(7 * (read_varint(answer) - 1) + 4)
+    tagged = {read_varint(answer): answer.read(read_varint(answer)) for _ in range(read_varint(answer))}
+    return int.from_bytes(tagged[1])
+
+
 @dataclasses.dataclass
 class Run:
     flags: argparse.Namespace
@@ -126,6 +139,7 @@ class Run:
     broker: str = ""
     controller: str = ""
     data: str = "DATA"
+    brokers: list[str] = dataclasses.field(default_factory=list)
     threads: dict[str, list[StreamsThread]] = dataclasses.field(default_factory=dict)
 
     def start(self, stack: contextlib.ExitStack, nodes: int, directories: int = 1) -> None:
@@ -133,7 +147,7 @@ class Run:
             self.broker, self.controller = self.flags.bootstrap, self.flags.controller
             return
         addresses = free_addresses(2 * nodes)
-        self.broker, self.controller = addresses[0], addresses[nodes]
+        self.broker, self.controller, self.brokers = addresses[0], addresses[nodes], addresses[:nodes]
         self.data = stack.enter_context(tempfile.TemporaryDirectory(dir=self.folder, prefix="data-"))
         for node in range(nodes):
             settings = voter_settings(node, addresses[:nodes], addresses[nodes:]) | {
@@ -147,7 +161,7 @@ class Run:
             # On a busy machine a follower would leave the ISR at times, and the checks compare it.
             variables = {"CLUSTER_ID": "c2NyaXB0cy1vZi1vdHRsYQ"} | ({"OTTLA_REPLICA_DELAY_MAX_MS": "10000"} if nodes > 1 else {})
             stack.enter_context(Node(f"{self.data}/log-{node}", settings, binary=self.flags.server, variables=variables).launch())
-        for address in addresses[:nodes]:
+        for address in self.brokers:
             self.until("", [str(self.flags.ottla), "cub", "kafka-ready", "-b", address, str(nodes), "60"])
 
     def until(self, text: str, command: list[str]) -> None:
@@ -199,6 +213,10 @@ class Run:
         if self.flags.bootstrap:
             # Apache Kafka answers a change before its brokers know of it, and no event tells when they do.
             time.sleep(0.2)
+        elif len(self.brokers) > 1:
+            # The controller waits only a second for the other brokers before it answers a change.
+            newest = max(map(applied_offset, self.brokers))
+            until("all brokers know the change", lambda: min(map(applied_offset, self.brokers)) >= newest)
         return script, answer == step.recorded
 
     def file(self, path: pathlib.Path) -> Iterator[tuple[str, bool]]:
