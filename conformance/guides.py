@@ -132,11 +132,11 @@ def end(process: subprocess.Popen[bytes]) -> None:
 
 
 def free_ports_of_a_cluster() -> int:
-    """A first port for `ottla cluster start`: three brokers follow it, and their controllers are 100 higher."""
+    """A first port for `ottla cluster start`: three brokers follow it, their controllers are 100 higher, and HTTP 312."""
     while True:
         first = free_port()
         with contextlib.suppress(OSError):
-            for port in [first + 2, first + 100, first + 102]:
+            for port in [first + 2, first + 100, first + 102, first + 312, first + 314]:
                 PORT_MARKS.append(mark := socket.socket(type=socket.SOCK_DGRAM))
                 mark.bind(("127.0.0.1", port + 1))
                 socket.create_server(("127.0.0.1", port)).close()
