@@ -91,7 +91,8 @@ fn random_bytes_do_not_affect_other_clients() {
 }
 
 async fn half_a_frame<E: Env>(place: Place<E>) {
-    let node = place.start(&[("connections.max.idle.ms", "300")]).await;
+    // The other client must send its request within this time.
+    let node = place.start(&[("connections.max.idle.ms", "5000")]).await;
     let mut client = node.connect().await;
     client.send(&1000_i32.to_be_bytes()).await;
     client.send(&header(18, 0)).await;

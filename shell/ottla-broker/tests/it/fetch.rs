@@ -12,7 +12,7 @@ use ottla_protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, 
 use ottla_protocol::records::{BatchOptions, batches, records};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
-use crate::world::{Client, Node, Place, batch, on_sim, produce_request};
+use crate::world::{Client, Node, PATIENCE, Place, batch, on_os, on_sim, produce_request};
 
 /// A request for partition 0 from an offset on. It has no session and does not wait.
 fn request(topic: &str, offset: i64) -> FetchRequest {
@@ -195,7 +195,7 @@ fn a_fetch_waits_for_records() {
     everywhere!(long_poll);
 }
 
-async fn shutdown_while_waiting<E: Env>(place: Place<E>) {
+async fn shutdown_while_waiting<E: Env>(place: Place<E>, limit: Duration) {
     let node = place.start(&[]).await;
     node.create_topic("t", &[]).await;
     let mut client = node.connect().await;
@@ -204,7 +204,7 @@ async fn shutdown_while_waiting<E: Env>(place: Place<E>) {
     place.env.sleep(Duration::from_millis(100)).await;
     let started = place.env.now();
     node.broker.shutdown().await;
-    assert!(place.env.now().since(started) < Duration::from_secs(4));
+    assert!(place.env.now().since(started) < limit);
     let response = client.answer::<FetchRequest>(12, posted).await;
     assert_eq!(one(&response).error_code, 0);
     assert!(client.is_closed().await);
@@ -212,7 +212,9 @@ async fn shutdown_while_waiting<E: Env>(place: Place<E>) {
 
 #[test]
 fn a_shutdown_answers_waiting_fetches() {
-    everywhere!(shutdown_while_waiting);
+    // A real disk may take seconds for the last flushes.
+    on_os(|place| shutdown_while_waiting(place, PATIENCE));
+    on_sim(|place| shutdown_while_waiting(place, Duration::from_secs(4)));
 }
 
 async fn session<E: Env>(place: Place<E>) {
@@ -388,7 +390,7 @@ async fn pipelined_behind_a_large_answer<E: Env>(place: Place<E>) {
             assert_eq!(one(&client.answer::<FetchRequest>(12, id).await).error_code, 0);
         }
     };
-    place.env.timeout(crate::world::PATIENCE, answers).await.unwrap();
+    place.env.timeout(PATIENCE, answers).await.unwrap();
     node.broker.shutdown().await;
 }
 

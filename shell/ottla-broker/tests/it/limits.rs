@@ -39,12 +39,13 @@ fn an_address_has_a_limit() {
 }
 
 async fn idle<E: Env>(place: Place<E>) {
-    let node = place.start(&[("connections.max.idle.ms", "500")]).await;
+    let node = place.start(&[("connections.max.idle.ms", "5000")]).await;
     let mut client = node.connect().await;
-    client.call(0, &ApiVersionsRequest::default()).await;
+    // Before the request, because the node's idle time begins before the client has read the answer.
     let started = place.env.now();
+    client.call(0, &ApiVersionsRequest::default()).await;
     assert!(client.is_closed().await);
-    assert!(place.env.now().since(started) >= Duration::from_millis(400));
+    assert!(place.env.now().since(started) >= Duration::from_millis(4900));
     node.broker.shutdown().await;
 }
 

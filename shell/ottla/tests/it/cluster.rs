@@ -1,7 +1,9 @@
 //! `ottla cluster` with real nodes on this machine: they start, fail, join, leave and stop.
 
 use std::io::{BufRead, BufReader, Read};
+use std::net::TcpListener;
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use ottla_client::{ClientOptions, Connection};
@@ -9,10 +11,14 @@ use ottla_protocol::Str;
 use ottla_protocol::messages::UpdateFeaturesRequest;
 use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
 
-use crate::node::{Ended, Folder, Node, finish, ottla, within};
+use crate::node::{Ended, Folder, Node, finish, ottla, until, within};
 
 /// Limit for anything a cluster does.
 const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Held by a test whose nodes join without `--listen`. They take the first free port from 9092 on, which may belong to a
+/// stopped node of another test.
+static JOIN_PORTS: Mutex<()> = Mutex::new(());
 
 /// A running `ottla cluster start`.
 struct Cluster<'a> {
@@ -24,11 +30,18 @@ struct Cluster<'a> {
 }
 
 impl<'a> Cluster<'a> {
+    /// Starts a new cluster, and waits until all its nodes answer. The banner only says that one node knows them all.
+    fn create(folder: &'a Folder, nodes: &str) -> Self {
+        let cluster = Cluster::start(folder, &["--nodes", nodes, "--port", &reserve_ports()]);
+        cluster.wait_until_healthy();
+        // On a busy machine a follower would leave the ISR at times, and the checks compare it.
+        cluster.out(&["config", "set", "ottla.replica.delay.max.ms=10000"]);
+        cluster
+    }
+
     fn start(folder: &'a Folder, words: &[&str]) -> Self {
         let mut command = ottla(folder);
         command.args(["cluster", "start", "--dir", "c"]).args(words);
-        // On a busy machine a follower would leave the ISR at times, and the checks compare it.
-        command.env("OTTLA_REPLICA_DELAY_MAX_MS", "10000");
         let piped = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = piped.spawn().unwrap();
         let mut out = BufReader::new(child.stdout.take().unwrap());
@@ -63,34 +76,33 @@ impl<'a> Cluster<'a> {
     }
 
     /// Repeats a command until its output contains `expected`.
+    #[track_caller]
     fn until(&self, words: &[&str], expected: &str) -> String {
+        self.until_ended(words, |ended| ended.out.contains(expected)).out
+    }
+
+    /// Repeats a command until it ends as expected. A report on the cluster leaves out a node that is a second late.
+    #[track_caller]
+    fn until_ended(&self, words: &[&str], is_expected: impl Fn(&Ended) -> bool) -> Ended {
         let deadline = Instant::now() + WAIT_MAX;
         loop {
             let ended = self.run(words);
-            if ended.out.contains(expected) {
-                return ended.out;
+            if is_expected(&ended) {
+                return ended;
             }
-            assert!(Instant::now() < deadline, "{words:?} never printed {expected}: {ended:?}");
+            assert!(Instant::now() < deadline, "{words:?} never ended as expected: {ended:?}");
         }
-    }
-    /// The problems that `ottla cluster health` reports. Nearly full disks do not count: they depend on the machine.
-    fn problems(&self) -> Vec<serde_json::Value> {
-        let ended = self.run(&["cluster", "health", "-o", "json"]);
-        let health: serde_json::Value = serde_json::from_str(&ended.out).expect(&ended.err);
-        let mut problems = health["problems"].as_array().unwrap().clone();
-        problems.retain(|found| found["problem"] != "disks are nearly full");
-        problems
     }
 
+    /// Nearly full disks do not count: they depend on the machine.
+    #[track_caller]
     fn wait_until_healthy(&self) {
-        let deadline = Instant::now() + WAIT_MAX;
-        loop {
-            let problems = self.problems();
-            if problems.is_empty() {
-                return;
-            }
-            assert!(Instant::now() < deadline, "still not healthy: {problems:?}");
-        }
+        self.until_ended(&["cluster", "health", "-o", "json"], |ended| {
+            serde_json::from_str::<serde_json::Value>(&ended.out).is_ok_and(|health| {
+                let problems = health["problems"].as_array().unwrap();
+                problems.iter().all(|found| found["problem"] == "disks are nearly full")
+            })
+        });
     }
 
     fn produce(&self, topic: &str, lines: &str) {
@@ -119,6 +131,18 @@ impl Drop for Cluster<'_> {
     }
 }
 
+/// A first port for up to three nodes. With `--port 0` the system may give their ports to another program before the nodes
+/// listen, or while they are stopped. These ports are below the system's range, and below those of the harness.
+fn reserve_ports() -> String {
+    // With this step, the ports for clients, controllers (+100) and HTTP (+312) of two clusters never meet.
+    let firsts = (16_000..19_600_u16).step_by(16);
+    let count = firsts.len();
+    let mut firsts = firsts.cycle().skip(std::process::id() as usize % count).take(count);
+    // The listener marks the ports as taken until this process ends.
+    let reserve = |first: &u16| TcpListener::bind(("127.0.0.1", first + 3)).map(std::mem::forget);
+    firsts.find(|first| reserve(first).is_ok()).unwrap().to_string()
+}
+
 fn signal(name: &str, process: &str) {
     assert!(Command::new("kill").args([&format!("-{name}"), process]).status().unwrap().success());
 }
@@ -131,21 +155,22 @@ fn is_alive(process: &str) -> bool {
 #[test]
 fn a_cluster_survives_a_node_and_starts_again() {
     let folder = Folder::new();
-    let cluster = Cluster::start(&folder, &["--nodes", "3", "--port", "0"]);
+    let cluster = Cluster::create(&folder, "3");
     assert_eq!(cluster.bootstrap.split(',').count(), 3);
-    assert!(cluster.problems().is_empty(), "{:?}", cluster.problems());
     cluster.out(&["topic", "create", "t", "-p", "6"]);
     cluster.produce("t", "1\n2\n3\n");
-    let status = cluster.out(&["cluster", "status", "-o", "jsonl"]);
-    assert!(status.contains(r#""without_leader":[]"#) && status.contains(r#""voter":true"#));
     let version = format!(r#""version":"{}""#, env!("CARGO_PKG_VERSION"));
-    assert_eq!(status.matches(&version).count(), 3, "{status}");
+    cluster.until_ended(&["cluster", "status", "-o", "jsonl"], |Ended { out, .. }| {
+        out.contains(r#""without_leader":[]"#)
+            && out.contains(r#""voter":true"#)
+            && out.matches(&version).count() == 3
+    });
     let processes = cluster.processes();
     signal("KILL", &processes[0]);
     cluster.produce("t", "4\n5\n");
-    cluster.until(&["cluster", "status"], "down");
-    let status = cluster.out(&["cluster", "status"]);
-    assert_eq!(status.matches(env!("OWN_VERSION")).count(), 2, "{status}");
+    cluster.until_ended(&["cluster", "status"], |Ended { code, out, .. }| {
+        *code == Some(0) && out.contains("down") && out.matches(env!("OWN_VERSION")).count() == 2
+    });
     assert_eq!(cluster.run(&["cluster", "health"]).code, Some(1));
     let mut lines: Vec<String> =
         cluster.out(&["consume", "t", "-g", "g", "-n", "5"]).lines().map(str::to_owned).collect();
@@ -171,8 +196,8 @@ fn a_cluster_survives_a_node_and_starts_again() {
 #[test]
 fn a_node_that_does_not_answer_is_reported() {
     let folder = Folder::new();
-    let cluster = Cluster::start(&folder, &["--nodes", "3", "--port", "0"]);
-    let status = cluster.out(&["cluster", "status", "-o", "jsonl"]);
+    let cluster = Cluster::create(&folder, "3");
+    let status = cluster.until(&["cluster", "status", "-o", "jsonl"], r#""leader":"#);
     let leader = status.split(r#""leader":"#).nth(1).unwrap().chars().next().unwrap();
     let stopped = if leader == '3' { 2 } else { 3 };
     let process = &cluster.processes()[stopped - 1];
@@ -207,7 +232,7 @@ fn an_existing_cluster_keeps_its_number_of_nodes() {
 #[test]
 fn a_node_that_lists_no_voter_does_not_start_alone() {
     let folder = Folder::new();
-    assert_eq!(Cluster::start(&folder, &["--nodes", "3", "--port", "0"]).stop(), Some(0));
+    assert_eq!(Cluster::create(&folder, "3").stop(), Some(0));
     let refused = |data: &str, id: &str| {
         let words = ["server", "--listen", "127.0.0.1:0", "--data", data, "--set", id];
         let ended = finish(ottla(&folder).args(words));
@@ -229,7 +254,7 @@ fn a_node_that_lists_no_voter_does_not_start_alone() {
 #[test]
 fn an_interrupted_decommission_is_finished_by_the_next_one() {
     let folder = Folder::new();
-    let cluster = Cluster::start(&folder, &["--nodes", "3", "--port", "0"]);
+    let cluster = Cluster::create(&folder, "3");
     cluster.out(&["topic", "create", "t", "-p", "3", "-r", "1"]);
     for partition in ["0", "1", "2"] {
         let mut produce = ottla(&folder);
@@ -262,7 +287,7 @@ fn an_interrupted_decommission_is_finished_by_the_next_one() {
 #[test]
 fn a_taken_port_leaves_no_settings_behind() {
     let folder = Folder::new();
-    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port().to_string();
     let start = ["cluster", "start", "--dir", "c", "--nodes", "1", "--port", &port];
     let ended = finish(ottla(&folder).args(start));
@@ -273,20 +298,23 @@ fn a_taken_port_leaves_no_settings_behind() {
 
 #[test]
 fn a_node_joins_takes_its_share_and_leaves() {
+    let _ports = JOIN_PORTS.lock();
     let folder = Folder::new();
-    let cluster = Cluster::start(&folder, &["--nodes", "3", "--port", "0"]);
+    let cluster = Cluster::create(&folder, "3");
+    // The balancer must move nothing before its turn.
+    cluster.out(&["config", "set", "ottla.balance.interval.ms=86400000"]);
     cluster.out(&["topic", "create", "t", "-p", "8"]);
     cluster.produce("t", "1\n2\n3\n");
     let member = cluster.bootstrap.split(',').next().unwrap();
     let mut join = ottla(&folder);
     let node = Node::start(join.args(["server", "--join", member, "--data", "four"]));
     cluster.until(&["cluster", "status", "-o", "jsonl"], r#""id":4"#);
+    cluster.wait_until_healthy();
     let planned = cluster.out(&["cluster", "rebalance", "--dry-run"]);
     assert!(planned.contains("t-") && planned.contains("topic is spread unevenly"), "{planned}");
     cluster.out(&["cluster", "rebalance"]);
     assert_eq!(cluster.out(&["cluster", "rebalance", "--dry-run"]), "nothing to move\n");
-    let described = cluster.out(&["topic", "describe", "t", "-o", "jsonl"]);
-    assert!(described.contains(r#""leader":4"#), "{described}");
+    cluster.until(&["topic", "describe", "t", "-o", "jsonl"], r#""leader":4"#);
 
     // The next start needs no --join.
     node.signal("TERM");
@@ -304,11 +332,11 @@ fn a_node_joins_takes_its_share_and_leaves() {
     // It stays empty until it is recommissioned, even if topics are created.
     assert_eq!(cluster.out(&["cluster", "rebalance", "--dry-run"]), "nothing to move\n");
     cluster.out(&["topic", "create", "late", "-p", "12"]);
-    let status = cluster.out(&["cluster", "status"]);
-    let fourth = status.lines().find(|line| line.starts_with("4 ")).unwrap();
-    assert!(fourth.contains("emptied"), "{status}");
+    cluster.until_ended(&["cluster", "status"], |ended| {
+        ended.out.lines().any(|line| line.starts_with("4 ") && line.contains("emptied"))
+    });
     cluster.out(&["cluster", "recommission", "4"]);
-    assert!(cluster.out(&["cluster", "rebalance", "--dry-run"]).contains("late-"));
+    cluster.until(&["cluster", "rebalance", "--dry-run"], "late-");
     cluster.out(&["cluster", "decommission", "4"]);
     node.signal("TERM");
     assert_eq!(node.wait().code, Some(0));
@@ -322,7 +350,6 @@ fn a_node_joins_takes_its_share_and_leaves() {
     cluster.out(&["config", "set", "ottla.balance.interval.ms=100"]);
     cluster.until(&["topic", "describe", "t", "-o", "jsonl"], r#""leader":4"#);
     cluster.wait_until_healthy();
-    assert!(cluster.problems().is_empty(), "{:?}", cluster.problems());
     assert_eq!(cluster.out(&["consume", "t", "--exit"]).lines().count(), 3);
     assert_eq!(cluster.stop(), Some(0));
 }
@@ -330,8 +357,9 @@ fn a_node_joins_takes_its_share_and_leaves() {
 /// Goal: nodes that join at the same time get different ids and ports. Method: start four processes together.
 #[test]
 fn nodes_that_join_at_once_get_different_ids_and_ports() {
+    let _ports = JOIN_PORTS.lock();
     let folder = Folder::new();
-    let cluster = Cluster::start(&folder, &["--nodes", "1", "--port", "0"]);
+    let cluster = Cluster::create(&folder, "1");
     let member = cluster.bootstrap.split(',').next().unwrap();
     let names = ["n2", "n3", "n4", "n5"];
     let nodes: Vec<Node> = std::thread::scope(|scope| {
@@ -353,7 +381,7 @@ fn nodes_that_join_at_once_get_different_ids_and_ports() {
         let left = |file| folder.path().join(name).join(file).try_exists().unwrap();
         assert!(left("joined.properties") && !left("joining.properties"), "{name}");
     }
-    assert!(cluster.problems().is_empty(), "{:?}", cluster.problems());
+    cluster.wait_until_healthy();
 }
 
 /// Goal: `--join` changes nothing in the directory of another node, and a broker that has lost its first directory gets
@@ -361,7 +389,7 @@ fn nodes_that_join_at_once_get_different_ids_and_ports() {
 #[test]
 fn a_formatted_directory_joins_only_with_its_own_id() {
     let folder = Folder::new();
-    let cluster = Cluster::start(&folder, &["--nodes", "1", "--port", "0"]);
+    let cluster = Cluster::create(&folder, "1");
     let join = |dirs: &str, more: &[&str]| {
         let mut command = ottla(&folder);
         command.args(["server", "--join", &cluster.bootstrap, "--listen", "127.0.0.1:0"]);
@@ -417,7 +445,7 @@ fn raise_kraft_version(bootstrap: &str) {
 #[test]
 fn a_voter_leaves() {
     let folder = Folder::new();
-    let cluster = Cluster::start(&folder, &["--nodes", "3", "--port", "0"]);
+    let cluster = Cluster::create(&folder, "3");
     cluster.out(&["topic", "create", "t", "-p", "6", "-r", "1"]);
     cluster.produce("t", "1\n2\n3\n");
     let refused = cluster.run(&["cluster", "decommission", "3"]);
@@ -429,8 +457,9 @@ fn a_voter_leaves() {
     assert_eq!(left.code, Some(0), "{left:?}");
     assert!(left.err.contains("node 3 left the metadata quorum"), "{left:?}");
     assert!(left.out.contains("is empty and takes no new replicas"), "{left:?}");
-    let status = cluster.until(&["cluster", "status", "-o", "jsonl"], r#""voter":false"#);
-    assert_eq!(status.matches(r#""voter":true"#).count(), 2, "{status}");
+    cluster.until_ended(&["cluster", "status", "-o", "jsonl"], |Ended { out, .. }| {
+        out.contains(r#""voter":false"#) && out.matches(r#""voter":true"#).count() == 2
+    });
 
     signal("KILL", &cluster.processes()[2]);
     cluster.until(&["cluster", "decommission", "3"], "node 3 has left");
@@ -443,16 +472,18 @@ fn a_voter_leaves() {
 #[test]
 fn the_advised_cure_lets_a_node_stop() {
     let folder = Folder::new();
-    let cluster = Cluster::start(&folder, &["--nodes", "3", "--port", "0"]);
+    let cluster = Cluster::create(&folder, "3");
     let consoles =
         cluster.banner.split_whitespace().filter_map(|word| word.strip_prefix("http://"));
     let consoles: std::collections::BTreeSet<&str> =
         consoles.filter_map(|url| url.split('/').next()).collect();
     assert_eq!(consoles.len(), 3, "{}", cluster.banner);
     for address in consoles {
-        assert_eq!(finish(ottla(&folder).args(["health", address])).out, "ready\n");
+        until("a node is ready", || {
+            finish(ottla(&folder).args(["health", address])).out == "ready\n"
+        });
     }
-    assert!(cluster.out(&["cluster", "advise"]).starts_with("no advice"));
+    cluster.until(&["cluster", "advise"], "no advice");
     cluster.out(&[
         "topic",
         "create",
@@ -466,14 +497,16 @@ fn the_advised_cure_lets_a_node_stop() {
         "min.insync.replicas=1",
     ]);
     cluster.produce("a", "1\n2\n3\n");
-    let advice = cluster.out(&["cluster", "advise"]);
+    let advice = cluster.until_ended(&["cluster", "advise"], |ended| ended.code == Some(0)).out;
     assert!(
         advice.starts_with("topics have one replica, and are lost with its disk: a,b\n"),
         "{advice}"
     );
-    let refused = cluster.run(&["cluster", "may-stop", "3"]);
-    assert!(refused.code == Some(1) && refused.out.contains("no other replica"), "{refused:?}");
-    assert_eq!(cluster.run(&["cluster", "may-stop", "9"]).code, Some(5));
+    cluster.until_ended(&["cluster", "may-stop", "3"], |ended| {
+        assert_ne!(ended.code, Some(0), "{ended:?}");
+        ended.code == Some(1) && ended.out.contains("no other replica")
+    });
+    cluster.until_ended(&["cluster", "may-stop", "9"], |ended| ended.code == Some(5));
     assert_eq!(cluster.run(&["topic", "alter", "a", "--replicas", "4"]).code, Some(1));
 
     let cure = ["topic", "alter", "a", "b", "--replicas", "3", "-c", "min.insync.replicas=2"];
@@ -485,7 +518,7 @@ fn the_advised_cure_lets_a_node_stop() {
     cluster.out(&["topic", "create", "single", "-p", "3", "-r", "1"]);
     cluster.produce("single", "1\n");
     let mut reader = ottla(&folder);
-    reader.args(["consume", "single", "-b", &cluster.bootstrap, "--timeout", "2"]);
+    reader.args(["consume", "single", "-b", &cluster.bootstrap, "--timeout", "10"]);
     let mut reader = reader.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     within(reader.id(), WAIT_MAX, || {
         reader.stdout.as_mut().unwrap().read_exact(&mut [0; 2]).unwrap()

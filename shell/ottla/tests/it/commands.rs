@@ -35,7 +35,7 @@ impl World {
     pub(crate) fn command(&self, words: &[&str]) -> Command {
         let address = self.node.address.to_string();
         let mut command = ottla(&self.folder);
-        command.args(words).args(["-b", &address, "--timeout", "10"]);
+        command.args(words).args(["-b", &address, "--timeout", "30"]);
         command
     }
 

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Limit for anything a node does.
-pub(crate) const WAIT_MAX: Duration = Duration::from_secs(20);
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Limit for a start. A joining node waits for the others.
 const START_MAX: Duration = Duration::from_secs(60);
@@ -78,6 +78,16 @@ pub(crate) fn within<T>(id: u32, limit: Duration, work: impl FnOnce() -> T) -> T
     let _ = done.send(());
     watch.join().unwrap();
     output
+}
+
+/// Repeats a question whose answer no event announces.
+#[track_caller]
+pub(crate) fn until(goal: &str, mut is_reached: impl FnMut() -> bool) {
+    let deadline = Instant::now() + WAIT_MAX;
+    while !is_reached() {
+        assert!(Instant::now() < deadline, "never happened: {goal}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
 }
 
 #[derive(Debug)]

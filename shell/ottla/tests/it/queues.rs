@@ -170,7 +170,7 @@ a
 fn the_time_limit_asks_first_and_then_kills() {
     prints(
         r#"printf 'a\nb\n' | ottla produce jobs
-        ottla queue work jobs -n 1 --time-limit 2s -- sh -c 'trap "echo asked; exit" TERM; sleep 600 & wait' 2> /dev/null
+        ottla queue work jobs -n 1 --time-limit 8s -- sh -c 'trap "echo asked; exit" TERM; sleep 600 & wait' 2> /dev/null
         ottla queue work jobs -n 1 --time-limit 1s --kill-after 10ms -- sh -c 'trap "" TERM; sleep 600' 2>&1 | tail -1"#,
         "asked\n0 accepted, 1 released, 0 rejected, 0 not confirmed\n",
     );

@@ -4,7 +4,12 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
 use crate::commands::World;
-use crate::node::{WAIT_MAX, within};
+use crate::node::{WAIT_MAX, until, within};
+
+/// A producer learns of the end of its transaction before the markers are written. Readers need the markers.
+fn wait_for_markers(world: &World, id: &str) {
+    until("the markers are written", || !world.out(&["txn", "describe", id]).contains("Prepare"));
+}
 
 /// Goal: a failed command commits nothing of its open transaction, and its exit code says so. Readers end although the
 /// last entry of the log is a marker.
@@ -12,12 +17,16 @@ use crate::node::{WAIT_MAX, within};
 fn input_is_committed_whole_or_not_at_all() {
     let world = World::new();
     world.out(&["topic", "create", "t"]);
-    let read = || world.out(&["consume", "t", "--exit"]);
+    let read = || {
+        wait_for_markers(&world, "import");
+        world.out(&["consume", "t", "--exit"])
+    };
     let produce = ["produce", "t", "-K", "=", "--transactional-id", "import"];
     assert_eq!(world.feed(&produce, "a=1\nb=2\nno key\n"), Some(2));
     assert_eq!(read(), "");
     assert_eq!(world.feed(&produce, "a=1\nb=2\n"), Some(0));
     assert_eq!(read(), "1\n2\n");
+    assert!(world.out(&["txn", "describe", "import"]).contains("state        CompleteCommit"));
     let each_two = [&produce[..], &["--commit-every", "2"]].concat();
     assert_eq!(world.feed(&each_two, "c=3\nd=4\ne=5\nno key\n"), Some(2));
     assert_eq!(read(), "1\n2\n3\n4\n");
@@ -27,7 +36,6 @@ fn input_is_committed_whole_or_not_at_all() {
 
     let listed = world.out(&["txn", "list", "-o", "jsonl"]);
     assert!(listed.contains(r#""transactional_id":"import""#), "{listed}");
-    assert!(world.out(&["txn", "describe", "import"]).contains("state        CompleteCommit"));
     assert_eq!(world.out(&["txn", "find-hanging"]), "no transaction hangs\n");
     let nothing = ["txn", "abort", "--topic", "t", "--partition", "0", "--start-offset", "0"];
     assert_eq!(world.run(&nothing).code, Some(1));
@@ -52,6 +60,7 @@ fn an_interrupted_transaction_is_aborted() {
     let errors = BufReader::new(child.stderr.take().unwrap()).lines();
     let errors: Vec<String> = errors.map(Result::unwrap).collect();
     assert_eq!(errors, ["nothing was committed"]);
+    wait_for_markers(&world, "x");
     assert_eq!(world.feed(&["produce", "t"], "3\n"), Some(0));
     assert_eq!(world.out(&["consume", "t", "--exit"]), "3\n");
     drop(input);

@@ -90,7 +90,7 @@ promises! {
     tasks::a_dedicated_task_waits_and_is_woken,
     tasks::blocking_work_answers,
     tasks::channels_and_select_work,
-    timers::sleeps_end_in_the_order_of_their_times,
+    timers::no_sleep_ends_early_or_waits_for_a_longer_one,
     timers::a_timeout_ends_only_slow_futures,
     timers::a_nap_ends_in_every_kind_of_task,
     timers::time_does_not_go_back,

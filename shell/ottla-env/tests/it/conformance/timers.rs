@@ -7,7 +7,24 @@ use ottla_env::time::Elapsed;
 use ottla_env::{Env, MonoTime};
 use tokio::sync::mpsc;
 
-pub(super) async fn sleeps_end_in_the_order_of_their_times<E: Env>(env: E, _root: PathBuf) {
+/// Only in simulation: real tasks run in any order if their threads get no processor until several sleeps are over.
+#[test]
+fn sleeps_end_in_the_order_of_their_times() {
+    super::in_simulation(|env, _root| async move {
+        assert_eq!(order_of_sleeps(env).await, [0, 50, 100, 150]);
+    });
+}
+
+pub(super) async fn no_sleep_ends_early_or_waits_for_a_longer_one<E: Env>(env: E, _root: PathBuf) {
+    tokio::select! {
+        biased;
+        () = env.sleep(Duration::from_secs(3600)) => panic!("the longest sleep ended first"),
+        order = order_of_sleeps(env.clone()) => assert_eq!(order.len(), 4),
+    }
+}
+
+/// The lengths of four sleeps in the order of their ends. None may end early.
+async fn order_of_sleeps<E: Env>(env: E) -> Vec<u64> {
     let (sender, mut receiver) = mpsc::unbounded_channel();
     let start = env.now();
     for millis in [150, 50, 100, 0] {
@@ -23,7 +40,7 @@ pub(super) async fn sleeps_end_in_the_order_of_their_times<E: Env>(env: E, _root
         assert!(env.now().since(start) >= Duration::from_millis(millis));
         order.push(millis);
     }
-    assert_eq!(order, [0, 50, 100, 150]);
+    order
 }
 
 pub(super) async fn a_timeout_ends_only_slow_futures<E: Env>(env: E, _root: PathBuf) {

@@ -58,7 +58,7 @@ fn one_node_takes_a_job_and_another_answers_it() {
     first.run("queue reset g --to 3");
     assert_eq!(seen(&take(&other, 9, 0)), json!([[3, 1]]));
     first.run("group delete g");
-    assert_eq!(seen(&take(&other, 1, 5000)), json!([[0, 1]]));
+    assert_eq!(seen(&take(&other, 1, 20_000)), json!([[0, 1]]));
 }
 
 #[test]
@@ -69,8 +69,8 @@ fn the_jobs_of_a_caller_that_vanishes_come_again_after_their_lock() {
     node.run("config set share.record.lock.duration.ms=1000 --group g");
     assert_eq!(take(&client, 1, 0), [] as [Value; 0]);
     write_numbers(&client, "jobs", 1..2, 2);
-    assert_eq!(seen(&take(&client, 1, 5000)), json!([[1, 1]]));
-    assert_eq!(seen(&take(&client, 1, 9000)), json!([[1, 2]]));
+    assert_eq!(seen(&take(&client, 1, 20_000)), json!([[1, 1]]));
+    assert_eq!(seen(&take(&client, 1, 20_000)), json!([[1, 2]]));
 }
 
 #[test]
