@@ -46,6 +46,8 @@ SECONDS_MAX = 90
 # A page waits much of its time.
 PAGES_AT_ONCE = 2
 SETTINGS = {"log.cleaner.backoff.ms": 200}
+# On a busy machine a follower would leave the ISR at times, and the checks compare it.
+DELAY_MAX_MS = "10000"
 
 
 class Mismatch(Exception):
@@ -112,7 +114,8 @@ class Terminal:
         output, errors = logs / "output", logs / "errors"
         # The usual HTTP port is left to other tests.
         variables = self.variables | {"OTTLA_HTTP_LISTEN": "off"}
-        line = ["bash", "-c", command]
+        # `cluster start` gives its nodes no variables.
+        line = ["bash", "-c", command.replace("cluster start", f"cluster start --set ottla.replica.delay.max.ms={DELAY_MAX_MS}")]
         with output.open("w") as out, errors.open("w") as err:
             process = subprocess.Popen(
                 line, cwd=self.folder, env=variables, stdin=subprocess.DEVNULL, stdout=out, stderr=err, start_new_session=True
@@ -159,8 +162,7 @@ def run_page(binary: Path, name: str) -> bool:
             "NODE_URL": f"http://127.0.0.1:{http}",
             "PORT": str(free_port()),
             "XDG_CONFIG_HOME": str(folder),
-            # On a busy machine a follower would leave the ISR at times, and the checks compare it.
-            "OTTLA_REPLICA_DELAY_MAX_MS": "10000",
+            "OTTLA_REPLICA_DELAY_MAX_MS": DELAY_MAX_MS,
         }
         ports = {"9092": int(node.address.split(":")[1]), "9404": http, "9094": free_port()}
         terminal = Terminal(folder, variables, ports, ending)

@@ -243,7 +243,6 @@ def new_replica(nodes: list[Node], address: str) -> Node:
     own = str(old.settings["listeners"]).removeprefix("PLAINTEXT://").split(",")[0]
     until("the leader knows the retention", lambda: "3600000" in ottla(f"kafka-configs --bootstrap-server {own} --describe --topic moved"))
     ottla(f"produce moved -b {address}", "d\n")
-    # `topic alter --replicas` takes only brokers that answer within about a second.
     (plan := old.folder / "plan.json").write_text(json.dumps({"partitions": [{"topic": "moved", "partition": 0, "replicas": [first, first % 3 + 1]}]}))
     ottla(f"kafka-reassign-partitions --bootstrap-server {address} --execute --reassignment-json-file {plan}")
     until("the new replica is in sync", lambda: len(describe(address, "moved")["partitions"][0]["isr"]) == 2)
