@@ -21,6 +21,8 @@ pub mod record_json;
 pub mod table;
 #[cfg(feature = "commands")]
 mod stall;
+#[cfg(feature = "commands")]
+mod census;
 
 #[cfg(feature = "commands")]
 pub mod acl;

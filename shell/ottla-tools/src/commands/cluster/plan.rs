@@ -17,6 +17,7 @@ use ottla_protocol::messages::DescribeLogDirsRequest;
 use serde_json::{Value, json};
 
 use super::{CommandResult, Failure, table};
+use crate::commands::census::census;
 use crate::output;
 
 /// How often the cluster's state is read again because somebody else moves replicas meanwhile.
@@ -101,7 +102,7 @@ impl<'a> MovePlanner<'a> {
     async fn brokers(&mut self) -> CommandResult<BTreeMap<i32, BrokerView>> {
         let mut brokers = BTreeMap::new();
         // A node without an address is not registered.
-        for node in self.admin.cluster_status().await?.nodes {
+        for node in census(self.admin).await?.nodes {
             let Some(broker) = node.broker.filter(|_| node.address.is_some()) else { continue };
             let answers = broker.contact == NodeContact::Answers;
             if !answers {

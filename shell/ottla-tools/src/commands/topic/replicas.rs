@@ -11,6 +11,7 @@ use ottla_env::os::OsEnv;
 use ottla_protocol::Str;
 
 use super::{CommandResult, Failure};
+use crate::commands::census::census;
 use crate::output;
 
 /// Partitions that are copied at the same time.
@@ -86,7 +87,7 @@ fn cannot_end(partition: &Partition, removing: &[i32]) -> bool {
 impl ReplicaPlacer {
     async fn new(admin: &Admin<OsEnv>, topic: &Topic) -> CommandResult<ReplicaPlacer> {
         let mut placer = ReplicaPlacer::default();
-        for node in admin.cluster_status().await?.nodes {
+        for node in census(admin).await?.nodes {
             if node.state() == "up" {
                 placer.loads.insert(node.id, (0, node.replicas));
             }

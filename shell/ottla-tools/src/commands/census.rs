@@ -1,0 +1,34 @@
+//! The state of the nodes, for a command that places replicas by it.
+
+use std::time::Duration;
+
+use ottla_client::admin::{ClusterStatus, NodeContact, NodeStatus};
+use ottla_client::{Admin, Error};
+use ottla_env::Env;
+use ottla_env::os::OsEnv;
+
+/// Longer than a broker's usual session: by then the controller has fenced one that stays silent.
+const PATIENCE: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// One round of questions leaves out a node that is a second late. A plan without it would move data for nothing, so this
+/// asks again. `admin` must have had an answer before.
+pub(crate) async fn census(admin: &Admin<OsEnv>) -> Result<ClusterStatus, Error> {
+    let env = admin.client().env();
+    let deadline = env.now() + PATIENCE;
+    loop {
+        let status = admin.cluster_status().await;
+        let may_be_late = match &status {
+            Ok(status) => status.nodes.iter().any(is_late),
+            Err(error) => matches!(error, Error::Connect { .. }),
+        };
+        if !may_be_late || env.now() >= deadline {
+            return status;
+        }
+        env.sleep(PAUSE).await;
+    }
+}
+
+fn is_late(node: &NodeStatus) -> bool {
+    node.broker.as_ref().is_some_and(|one| one.is_unfenced && one.contact == NodeContact::Silent)
+}
