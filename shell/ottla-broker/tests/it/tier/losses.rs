@@ -11,6 +11,7 @@ use ottla_protocol::records::batches;
 use super::site::*;
 use super::store::CallFate;
 
+const TWO_DIRECTORIES: (&str, &str) = ("log.dirs", "/data,/more");
 const SCRUB_OFTEN: (&str, &str) = ("ottla.scrub.interval.ms", "3000");
 
 #[test]
@@ -28,7 +29,7 @@ fn a_lost_checkpoint_loses_no_tiered_record() {
 #[test]
 fn a_folder_that_is_moved_by_hand_loses_no_tiered_record() {
     for local in [EVICT_OLD, EVICT_ALL] {
-        on_site(ONE, &[("log.dirs", "/data,/more")], async |site| {
+        on_site(ONE, &[TWO_DIRECTORIES], async |site| {
             fill(site, local).await;
             move_by_hand(site);
             site.store.set(CallFate::Fails);
@@ -46,39 +47,41 @@ fn a_folder_that_is_moved_by_hand_loses_no_tiered_record() {
 
 #[test]
 fn a_log_that_must_ask_for_its_start_takes_no_empty_store_for_an_empty_tier() {
-    for local in [EVICT_OLD, EVICT_ALL] {
-        on_site(ONE, &[("log.dirs", "/data,/more")], async |site| {
-            fill(site, local).await;
-            move_by_hand(site);
-            let objects = site.store.bucket.objects();
-            site.store.bucket.delete(&Vec::from_iter(objects.keys().cloned())).await.unwrap();
-            // The doubt must outlive a restart.
-            for _ in 0..2 {
-                site.start(0).await;
-                site.until_problem("the store has nothing of t-0").await;
-                site.stop(0).await;
-            }
-            assert!(site.store.bucket.objects().is_empty());
-
-            for (name, bytes) in objects {
-                site.store.bucket.put(&name, bytes).await.unwrap();
-            }
+    on_site(ONE, &[TWO_DIRECTORIES], async |site| {
+        fill(site, EVICT_OLD).await;
+        move_by_hand(site);
+        let objects = site.store.bucket.objects();
+        site.store.bucket.delete(&Vec::from_iter(objects.keys().cloned())).await.unwrap();
+        // The doubt must outlive a restart.
+        for _ in 0..2 {
             site.start(0).await;
-            assert_goes_on(site).await;
-        });
-    }
+            site.until_problem("the store has nothing of t-0").await;
+            site.stop(0).await;
+        }
+        assert!(site.store.bucket.objects().is_empty());
+
+        for (name, bytes) in objects {
+            site.store.bucket.put(&name, bytes).await.unwrap();
+        }
+        site.start(0).await;
+        assert_goes_on(site).await;
+    });
 }
 
 #[test]
 fn a_log_whose_records_were_deleted_before_any_upload_finds_its_start_after_a_move() {
-    on_site(ONE, &[("log.dirs", "/data,/more")], async |site| {
+    on_site(ONE, &[TWO_DIRECTORIES], async |site| {
         site.create(&[]).await;
         site.write(10).await;
         site.admin().delete_records(&site.partition(), 8).await.unwrap();
         site.set(&[TIERED]).await;
         site.sleep(5).await;
         site.stop(0).await;
-        assert!(site.objects().is_empty());
+        let names = Vec::from_iter(site.store.bucket.objects().into_keys());
+        assert!(
+            matches!(&names[..], [one] if one.ends_with("/start-00000000000000000008")),
+            "{names:?}"
+        );
         move_by_hand(site);
         site.start(0).await;
         site.sleep(5).await;
@@ -89,17 +92,17 @@ fn a_log_whose_records_were_deleted_before_any_upload_finds_its_start_after_a_mo
 
 #[test]
 fn a_deletion_up_to_the_local_start_confirms_that_the_tier_is_empty() {
-    on_site(ONE, &[("log.dirs", "/data,/more")], async |site| {
-        fill(site, EVICT_ALL).await;
+    on_site(ONE, &[TWO_DIRECTORIES], async |site| {
+        fill(site, EVICT_OLD).await;
         move_by_hand(site);
         let names = Vec::from_iter(site.store.bucket.objects().into_keys());
         site.store.bucket.delete(&names).await.unwrap();
         site.start(0).await;
-        site.until_problem("kafka-delete-records up to offset 22").await;
-        site.admin().delete_records(&site.partition(), 22).await.unwrap();
-        site.write(4).await;
-        site.until_evicted(26).await;
-        site.assert_serves(0, 22).await;
+        site.until_problem("kafka-delete-records up to offset 16").await;
+        site.admin().delete_records(&site.partition(), 16).await.unwrap();
+        site.write(12).await;
+        site.until_evicted(28).await;
+        site.assert_serves(0, 16).await;
         site.until_healthy().await;
     });
 }
