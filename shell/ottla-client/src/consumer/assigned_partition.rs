@@ -45,6 +45,7 @@ impl AssignedPartition {
 
     /// Continues at an offset. Drops records that were already fetched.
     pub(super) fn seek(&mut self, offset: i64) {
+        self.is_unreadable &= self.position == Some(offset);
         self.position = Some(offset);
         self.spec = None;
         self.fetched = None;
@@ -55,6 +56,7 @@ impl AssignedPartition {
         self.position = None;
         self.spec = Some(spec);
         self.fetched = None;
+        self.is_unreadable = false;
     }
 
     /// Forgets the position. The next poll finds it by the group's committed offset.

@@ -30,6 +30,11 @@ fn readers_are_told_that_the_tier_fails_and_get_every_record_afterwards() {
     let (kind, data) = EventReader::open(&client, "/topics/t/events?from=earliest").next();
     assert_eq!((kind.as_str(), &data["message"]), ("failure", &json!(message)));
 
+    let partitions = r#"{"partitions":[{"topic":"t","partition":0}]}"#;
+    client.send("POST", &format!("{instance}/positions/end"), partitions).expect(204);
+    assert_eq!(poll().expect(200), json!([]));
+    client.send("POST", &format!("{instance}/positions/beginning"), partitions).expect(204);
+
     // The node may have made the folder again.
     let _not_there = std::fs::remove_dir_all(&bucket);
     std::fs::rename(&away, &bucket).unwrap();
