@@ -99,13 +99,10 @@ impl TierCatalogue {
     }
 
     /// Whether the listing may tell a log its start. A wrong or unmounted store lists nothing, and a log that took this for
-    /// an empty tier would delete its objects once the store is back.
+    /// an empty tier would delete its objects once the store is back. A start without objects may be left from such a time.
     pub fn proves_start(&self, log: &TieredLog) -> bool {
-        log.whole_start == 0 || log.was_untiered || !self.is_empty()
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.objects.is_empty() && self.starts.is_empty()
+        let written = self.starts.last().copied().unwrap_or(0);
+        log.was_untiered || !self.objects.is_empty() || written >= log.whole_start
     }
 
     /// The index of the first object that ends behind `offset`.

@@ -199,11 +199,11 @@ impl TierCatalogue {
         let is_passed = self.objects.first().is_some_and(|one| one.offsets.start < log.earliest);
         let is_written = self.starts.last().is_some_and(|start| *start >= log.earliest);
         // A replica that must ask for its start needs a name in the listing, also if no record was ever uploaded.
-        let is_unmarked = self.is_empty()
+        let is_unmarked = self.objects.is_empty()
             && log.config.tier.is_on
             && log.earliest > 0
             && log.earliest == log.whole_start;
-        let start = ((is_passed && !is_written) || is_unmarked).then_some(log.earliest);
+        let start = ((is_passed || is_unmarked) && !is_written).then_some(log.earliest);
         let newest = start.or(self.starts.last().copied()).unwrap_or(0);
         names.extend(self.starts.range(..newest).map(|start| TierObject::start_name(*start)));
         (start.is_some() || !names.is_empty()).then_some(TierStep::Delete { start, names })

@@ -69,10 +69,14 @@ impl<E: Env> TierDriver<E> {
         let (objects, log_start) = (self.tier.of(log.id()), facts.log_start);
         let mut front = TierFront { start: log.whole_start(), ..TierFront::default() };
         if log_start > 0 {
-            self.tier.list(&objects, 0).await?;
+            // A restart that mends the store's URL would forget that the log expects no objects.
+            let listed = self.tier.list(&objects, 0).await;
+            if !facts.was_untiered {
+                listed?;
+            }
             if !objects.known.lock().catalogue.proves_start(facts) {
                 return Err(TierFault::Missing(format!(
-                    "the store has nothing of {id}, whose local records begin at offset {log_start}: check ottla.tier.url and \
+                    "the store has no records of {id}, whose local records begin at offset {log_start}: check ottla.tier.url and \
                      its mount. If no earlier records exist, confirm that with kafka-delete-records up to offset {log_start}",
                     id = log.id()
                 )));

@@ -52,13 +52,16 @@ fn a_log_that_must_ask_for_its_start_takes_no_empty_store_for_an_empty_tier() {
         move_by_hand(site);
         let objects = site.store.bucket.objects();
         site.store.bucket.delete(&Vec::from_iter(objects.keys().cloned())).await.unwrap();
+        // A wrong store may have a start from the time before the first upload.
+        let (start, _) = objects.iter().find(|(name, _)| name.contains("/start-")).unwrap();
+        site.store.bucket.put(start, Default::default()).await.unwrap();
         // The doubt must outlive a restart.
         for _ in 0..2 {
             site.start(0).await;
-            site.until_problem("the store has nothing of t-0").await;
+            site.until_problem("the store has no records of t-0").await;
             site.stop(0).await;
         }
-        assert!(site.store.bucket.objects().is_empty());
+        assert_eq!(Vec::from_iter(site.store.bucket.objects().keys()), [start]);
 
         for (name, bytes) in objects {
             site.store.bucket.put(&name, bytes).await.unwrap();
@@ -85,6 +88,24 @@ fn a_log_whose_records_were_deleted_before_any_upload_finds_its_start_after_a_mo
         move_by_hand(site);
         site.start(0).await;
         site.sleep(5).await;
+        site.assert_serves(0, 8).await;
+        site.until_healthy().await;
+    });
+}
+
+#[test]
+fn a_topic_that_is_tiered_while_the_store_fails_knows_its_start_after_a_restart() {
+    on_site(ONE, &[], async |site| {
+        site.create(&[]).await;
+        site.write(10).await;
+        site.admin().delete_records(&site.partition(), 8).await.unwrap();
+        site.store.set(CallFate::Fails);
+        site.set(&[TIERED, EVICT_ALL]).await;
+        site.until_problem("tiered storage fails").await;
+        site.stop(0).await;
+        site.store.set(CallFate::Works);
+        site.start(0).await;
+        site.until_evicted(10).await;
         site.assert_serves(0, 8).await;
         site.until_healthy().await;
     });
