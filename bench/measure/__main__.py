@@ -1,7 +1,7 @@
 """Measures Ottla beside Apache Kafka in one run, and prints the tables and the goals.
 
 usage: python3 bench/measure [--quick] [--cells a,b] [--minutes M] [--out FILE.json] ...
-       python3 bench/measure render FILE.json       rewrites the figures in docs/benchmarks
+       python3 bench/measure render FILE.json...    rewrites the figures in docs/benchmarks
 
 Needs Linux, Python 3.11, a JDK 17, Node.js, Cargo, a C compiler, and 20 GB of disk space. Uses only the loopback interface,
 and for the cells `cut` and `follower_cut` network namespaces of its own, which need root. `follower_slow` needs strace.
@@ -21,7 +21,7 @@ import goals
 import plan
 import render
 from run import Run
-from tables import Results
+from tables import Results, as_text, joined
 from tools import ROOT
 
 
@@ -33,7 +33,7 @@ def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench/measure", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add, home = parser.add_argument, ROOT / "target/measure"
     add("what", nargs="?", choices=["render"])
-    add("file", nargs="?", type=path, help="for render: the raw data")
+    add("files", nargs="*", type=path, help="for render: the raw data of a run, or of its parts")
     add("--cells", type=lambda text: text.split(","), default=[cell for cell in plan.CELLS if cell not in plan.LONG],
         help=f"only these of {', '.join(plan.CELLS)}; {' and '.join(plan.LONG)} run only if they are named")
     add("--variants", default="KFOL", help="K Kafka, F Kafka with flush.messages=1, O Ottla, L the limit")
@@ -53,8 +53,8 @@ def parse() -> argparse.Namespace:
         parser.error(f"unknown cells: {', '.join(sorted(unknown))}")
     if set(flags.variants) - set("KFOL") or not flags.variants:
         parser.error("--variants can only contain K, F, O and L")
-    if flags.what and not (flags.file and flags.file.is_file()):
-        parser.error("render needs the file with the raw data")
+    if flags.what and not (flags.files and all(file.is_file() for file in flags.files)):
+        parser.error("render needs the files with the raw data")
     for tool in () if flags.what else (flags.ottla, flags.generator):
         if not os.access(tool, os.X_OK):
             parser.error(f"{tool} does not exist. Build it: cargo build --release -p ottla -p ottla-bench")
@@ -64,8 +64,9 @@ def parse() -> argparse.Namespace:
 def main() -> None:
     flags = parse()
     if flags.what:
-        results = Results(json.loads(flags.file.read_text()))
-        render.publish(results, flags.file.read_text())
+        data = joined([json.loads(file.read_text()) for file in flags.files])
+        results = Results(data)
+        render.publish(results, as_text(data))
     else:
         # An exception stops the started nodes on its way.
         for number in signal.SIGTERM, signal.SIGHUP:

@@ -113,6 +113,12 @@ STEPS = [
 CELLS = list(dict.fromkeys(step.cell for step in STEPS if step.cell != WARM_UP))
 
 
+def at_once(waiting: list[Step]) -> list[list[Step]]:
+    """The samples that run at the same time. A follower's hiccup is too short to be measured beside the starts of other clusters."""
+    alone = [step for step in waiting if step.cell == "follower_cut"]
+    return [[step for step in waiting if step not in alone], *([step._replace(variants=one)] for step in alone for one in step.variants)]
+
+
 def chosen(cells: list[str], variants: str, is_once: bool) -> list[Step]:
     """The steps of these cells and variants, with the warm-up of their nodes."""
     nodes = {step.nodes for step in STEPS if step.cell in cells}

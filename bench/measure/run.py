@@ -4,7 +4,6 @@ from __future__ import annotations
 import argparse
 import contextlib
 import datetime
-import json
 import pathlib
 import shutil
 import signal
@@ -27,6 +26,7 @@ import tools
 from brokers import Cluster
 from clients import Clients
 from plan import Step
+from tables import as_text
 
 import harness
 
@@ -92,9 +92,10 @@ class Run:
                 self.take_round(step, step.variants[::-1] if rounds % 2 else step.variants)
             self.clients.stop_java()
             limit_s = min(PATIENCE * sum(step.seconds for step in plan.STEPS if step.nodes in plan.WAITING) + PATIENCE_S, self.left_s + END_S)
-            with contextlib.closing(together.samples(waiting, self.flags.port, self.flags.out, limit_s)) as samples:
-                for found in samples:
-                    self.keep(*found)
+            for group in plan.at_once(waiting):
+                with contextlib.closing(together.samples(group, self.flags.port, self.flags.out, limit_s)) as samples:
+                    for found in samples:
+                        self.keep(*found)
         finally:
             self.clients.stop_java()
             self.remove_nodes()
@@ -189,9 +190,8 @@ class Run:
         counts = step.counts and step.cell != plan.WARM_UP
         if counts:
             self.data["samples"].append({"cell": step.cell, "variant": variant, **sample})
-            lines = ",\n".join(map(json.dumps, self.data["samples"]))
             part = self.flags.out.with_suffix(".part")
-            part.write_text(f'{{"about": {json.dumps(self.data["about"])},\n"samples": [\n{lines}\n]}}\n')
+            part.write_text(as_text(self.data))
             part.replace(self.flags.out)
         shown = (f"{key} {value:.4g}" for key, value in sample.get("values", {}).items() if counts and value and is_told(key))
         print(f"[{(time.monotonic() - self.begin) / 60:4.1f} min] {step.cell:<12} {variant} {sample.get('took_s', 0):5.1f} s  "

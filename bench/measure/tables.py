@@ -1,8 +1,10 @@
 """The rows of the published tables, and the figures of a run that they show."""
 from __future__ import annotations
 
+import json
 import math
 import statistics
+import sys
 from typing import Any, NamedTuple
 
 NAMES = {"K": "Kafka", "F": "Kafka, `flush.messages=1`", "L": "the limit", "O": "Ottla"}
@@ -45,6 +47,22 @@ class Results:
         """Not a number if it was not measured."""
         found = self.figure(name, variant)
         return found.median if found else math.nan
+
+
+def joined(parts: list[dict[str, Any]]) -> dict[str, Any]:
+    """The raw data of a run whose cells were measured by several commands."""
+    first = parts[0]["about"]
+    for key in "commit", "machine", "versions", "scale":
+        if any(part["about"][key] != first[key] for part in parts):
+            sys.exit(f"the files differ in `{key}`, so they are not parts of one run. Nothing was written.")
+    repeated = sum(part["about"]["repeated_rounds"] for part in parts)
+    return {"about": {**first, "repeated_rounds": repeated}, "samples": [one for part in parts for one in part["samples"]]}
+
+
+def as_text(data: dict[str, Any]) -> str:
+    """Raw data as JSON, with a line for each sample."""
+    lines = ",\n".join(map(json.dumps, data["samples"]))
+    return f'{{"about": {json.dumps(data["about"])},\n"samples": [\n{lines}\n]}}\n'
 
 
 def number(value: float) -> str:
