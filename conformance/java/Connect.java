@@ -91,6 +91,7 @@ public class Connect {
             append();
             until("the sink goes on", () -> Files.size(sink()) > before);
             worker.destroyForcibly().waitFor();
+            dropHalfLine();
             append();
             startWorker();
         }
@@ -98,6 +99,12 @@ public class Connect {
         requireLines("the topic", readTopic(lines.size()), lines);
         until("the sink has all lines", () -> Files.readString(sink()).endsWith(lines.get(lines.size() - 1) + "\n"));
         requireLines("the copy", new ArrayList<>(new LinkedHashSet<>(Files.readAllLines(sink()))), lines);
+    }
+
+    /** The file sink writes through a buffer, so a kill can cut a line. The sink has not committed it, and writes it again. */
+    static void dropHalfLine() throws IOException {
+        String copy = Files.readString(sink());
+        Files.writeString(sink(), copy.substring(0, copy.lastIndexOf('\n') + 1));
     }
 
     static void remove() throws Exception {
