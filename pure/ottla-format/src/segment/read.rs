@@ -20,7 +20,7 @@ pub struct BatchRun {
     pub range: Range<u64>,
     /// The offset after the last batch. Without batches, the requested offset.
     pub next_offset: i64,
-    /// Offsets are missing from the requested one on, or a batch begins before the end of the previous one.
+    /// Offsets are missing from the requested one on.
     pub has_gap: bool,
     /// The first batch, the last one, and each with another leader epoch than the one before it.
     pub edges: Vec<BatchHeader>,
@@ -67,7 +67,7 @@ pub fn find_batch(
 /// Returns `None` if there is no such batch, and an empty run if the first batch is too large.
 ///
 /// # Errors
-/// Errors of the disk. `InvalidData` if there is no valid batch at a position.
+/// Errors of the disk. `InvalidData` if there is no valid batch at a position, or if the offsets do not rise.
 pub fn read_batches(
     source: &(impl ReadAt + ?Sized),
     start_position: u64,
@@ -102,8 +102,11 @@ pub fn read_batches(
             return Err(invalid(BatchError::CrcMismatch { stored: header.crc, computed }));
         }
         // The first batch may begin before the requested offset.
-        has_gap |= header.base_offset > next_offset
-            || (header.base_offset < next_offset && end > position);
+        if header.base_offset < next_offset && end > position {
+            let what = format!("offset {} is out of order at byte {end}", header.base_offset);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+        }
+        has_gap |= header.base_offset > next_offset;
         (end, next_offset) = (after, header.next_offset());
         if last
             .replace(header)

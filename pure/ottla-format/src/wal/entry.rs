@@ -19,7 +19,8 @@ pub enum EntryKind {
     Create = 2,
     /// Deletes the partition.
     Delete = 3,
-    /// Removes the records at `offset` and after it.
+    /// Removes the records at `offset` and after it. If that cuts a segment, `extra` is 1 plus the first offset of the last
+    /// batch that stays in it; else 0.
     Truncate = 4,
     /// Removes the records below `offset`. If `extra` is [`TIERED`], only from this disk.
     LogStart = 5,

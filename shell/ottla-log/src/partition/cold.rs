@@ -13,13 +13,13 @@ use super::{FileRun, LogState, PartitionLog};
 use crate::checkpoint::SegmentRecord;
 use crate::error::{Corruption, DiskError};
 use crate::fault::ReadError;
-use crate::index::{FileView, OffsetEntry, OffsetIndex};
+use crate::index::{FileView, OffsetEntry, OffsetIndex, ReadAt};
 use crate::open_file::{FileRange, OpenFile, OpenOf, OrderedBatches};
 use crate::options::{ReadOptions, Slices};
 use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
 use crate::segment::{
-    BatchRun, BatchRunLimits, BatchWalk, HeaderWalk, IndexFiles, Segment, contradicted_epoch,
-    find_batch, read_batches,
+    BatchRun, BatchRunLimits, BatchWalk, CheckedWalk, HeaderWalk, IndexFiles, Segment,
+    contradicted_epoch, find_batch, read_batches,
 };
 
 /// A read that must wait for the disk.
@@ -198,6 +198,7 @@ impl<E: Env> PartitionLog<E> {
         };
         if let Some(end) = gap_end {
             verify_near(&file, view, entry, end)?;
+            verify_edges(&source, view, start..end, (from, run.as_ref()))?;
         }
         let has_other_epoch = |header| {
             contradicted_epoch(self.state.lock().derived.epochs.entries(), header).is_some()
@@ -410,6 +411,36 @@ fn verify_near<F: ottla_env::File>(
     Ok(())
 }
 
+/// Checks the batches on both sides of a run. The disk may have damaged a header since [`verify_near`] has remembered its
+/// result, and the reader would then pass over records. `bytes` reach from the index entry to the run's end.
+fn verify_edges(
+    source: &impl ReadAt,
+    view: &SegmentView,
+    bytes: Range<u64>,
+    (from, run): (i64, Option<&BatchRun>),
+) -> io::Result<()> {
+    let invalid = || io::Error::from(io::ErrorKind::InvalidData);
+    // The batches that begin below `end` must be whole, and have offsets below `limit`.
+    let verify = |end: u64, limit: i64| -> io::Result<()> {
+        let offsets = view.record.base_offset..limit;
+        let mut walk = CheckedWalk::new(bytes.start, offsets, Vec::new()).reading(EDGE_BYTES);
+        while walk.position() < end.min(source.size()) {
+            walk.next_whole(source)?.ok_or_else(invalid)?;
+        }
+        Ok(())
+    };
+    let Some(run) = run else { return verify(bytes.end + 1, view.end) };
+    if let Some(first) = run.edges.first().filter(|first| first.base_offset != from) {
+        verify(run.range.start, first.base_offset)?;
+    }
+    match HeaderWalk::short(source, bytes.end).next_batch()? {
+        Some((_, next)) if next.base_offset < run.next_offset => Err(invalid()),
+        _ => Ok(()),
+    }
+}
+
+/// Size of one read of the batches between an index entry and a run.
+const EDGE_BYTES: usize = 16 << 10;
 /// Batches behind a read that are checked with it, so that small reads do not read the same bytes again and again.
 const VERIFY_BYTES: u64 = 1 << 20;
 /// Time between two reports of failed reads in one directory.

@@ -98,6 +98,31 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
+    /// Marks the damage that a cut has found in the `kept` offsets, and ends the marks behind them. Returns the new ones.
+    pub(super) fn mark_kept(
+        &self,
+        mut found: Vec<DamageMark>,
+        kept: Range<i64>,
+    ) -> Vec<DamageMark> {
+        // A mark from the manifest has no size. It may be about records that follow a replayed cut.
+        self.volume
+            .damage
+            .update(self.number, |mark| mark.bytes == 0 || mark.offsets.end <= kept.end);
+        found.retain(|mark| {
+            mark.offsets.end > kept.start && self.volume.damage.add(self.number, mark.clone())
+        });
+        found
+    }
+
+    /// Logs a mark that a cut has added.
+    pub(super) fn report_mark(&self, mark: &DamageMark) {
+        tracing::error!(
+            path = %self.folder().display(), bytes = mark.bytes,
+            "the offsets {} to {} of {} are damaged; the node repairs them if a replica has them. Check the disk",
+            mark.offsets.start, mark.offsets.end - 1, self.id
+        );
+    }
+
     /// Reads the whole batches from the first of `offsets` on, after the usual read has failed. `None` if there are none.
     pub(super) fn read_around_damage(
         &self,

@@ -15,8 +15,8 @@ use crate::wal::{EntryHead, EntryKind, EntryPayload, StageError, Urgency};
 /// The records that an entry removes.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum RemovedPart<'a> {
-    /// Those from this offset on.
-    From(i64),
+    /// Those from this offset on. The second number is the cut's `LogPrefix::reached`.
+    From(i64, i64),
     /// Those below this offset.
     Below(i64),
     /// The local ones below this offset. The tier has them.
@@ -36,12 +36,13 @@ impl<E: Env> PartitionLog<E> {
         let (start, end) = (state.offsets.log_start, state.offsets.log_end);
         let earliest = state.tier_start.unwrap_or(start).min(start);
         let (kind, offset, removed) = match part {
-            RemovedPart::From(offset) => (EntryKind::Truncate, offset, offset..end),
+            RemovedPart::From(offset, _) => (EntryKind::Truncate, offset, offset..end),
             RemovedPart::Below(offset) => (EntryKind::LogStart, offset, earliest..offset),
             RemovedPart::Local(offset) => (EntryKind::LogStart, offset, start..offset),
             RemovedPart::All(offset, _) => (EntryKind::Restart, offset, start..end),
         };
         let (extra, bytes) = match part {
+            RemovedPart::From(_, reached) => (reached, Vec::new()),
             RemovedPart::Local(_) => (TIERED, Vec::new()),
             RemovedPart::All(_, Some(front)) => (TIERED, front.encode()),
             _ => (0, Vec::new()),
@@ -63,7 +64,7 @@ impl<E: Env> PartitionLog<E> {
         self.volume.losses.update(&self.id, lsn, |loss| match part {
             // The records would be gone by now in any case, or the tier has them.
             RemovedPart::Below(offset) | RemovedPart::Local(offset) => loss.keep_from(offset),
-            RemovedPart::From(offset) => offset > loss.offsets.start,
+            RemovedPart::From(offset, _) => offset > loss.offsets.start,
             RemovedPart::All(..) => false,
         });
         Ok(lsn)

@@ -2,22 +2,23 @@
 //! cut. Changes nothing.
 
 use std::io;
-use std::ops::Range;
 
-use ottla_env::Env;
+use bytes::Bytes;
+use ottla_env::{Env, File};
 use ottla_protocol::records::BatchHeader;
 
 use super::PartitionLog;
 use crate::checkpoint::SegmentRecord;
-use crate::error::{Corruption, DiskError};
-use crate::index::{FileView, ReadAt};
+use crate::damage::DamageMark;
+use crate::error::DiskError;
+use crate::index::FileView;
 use crate::producers::{KnownProducers, Producers, end_marker};
-use crate::segment::{BatchWalk, HeaderWalk};
+use crate::segment::{CheckedWalk, DamagedPart, SegmentPart};
 
 /// State of a log below an offset.
 pub(super) struct LogPrefix {
-    /// The offset at which the log ends. It is lower than the wanted one if a header between them is damaged: the
-    /// batches behind it cannot be found, and a follower gets them from the leader again.
+    /// The offset at which the log ends. A live cut makes it lower than the wanted one if damage reaches across that:
+    /// the place of the cut is unknown, and a follower gets those records from the leader again.
     pub(super) offset: i64,
     /// Without the batches in memory from `end` on.
     pub(super) producers: Producers,
@@ -26,37 +27,88 @@ pub(super) struct LogPrefix {
     pub(super) is_whole: bool,
     /// The segment that is cut, with only the batches below the offset.
     pub(super) cut: Option<SegmentRecord>,
-    /// Damage in the files.
+    /// 1 plus the first offset of the last batch that stays in that segment; 0 if there is none.
+    pub(super) reached: i64,
+    /// Why the offset is lower, or why a segment could not be read.
     pub(super) damage: Option<String>,
+    /// The damaged records that stay.
+    pub(super) marks: Vec<DamageMark>,
+}
+
+/// The occasion of a cut.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum CutKind {
+    Live,
+    /// A start repeats a cut. Anything may follow it in the file, because the flusher may have written there before the
+    /// crash. Only the live cut's [`LogPrefix::reached`] tells such bytes from damaged records.
+    Replayed {
+        reached: i64,
+    },
 }
 
 /// The part of a log to read.
-pub(super) struct PrefixQuestion {
-    pub(super) segments: Vec<SegmentRecord>,
-    pub(super) offset: i64,
+struct PrefixQuestion {
+    segments: Vec<SegmentRecord>,
+    offset: i64,
     /// The producers of an earlier offset. Segments below it need not be read for them.
-    pub(super) known: KnownProducers,
+    known: KnownProducers,
     /// No batch behind `known` was deleted or cleaned.
-    pub(super) is_whole: bool,
+    is_whole: bool,
     /// Gaps between segments are the cleaner's work, which keeps a marker as long as its records.
-    pub(super) is_compacted: bool,
+    is_compacted: bool,
     /// The producers at the log end.
-    pub(super) before: Producers,
+    before: Producers,
     /// The offset at which the segments end.
-    pub(super) flushed_end: i64,
+    flushed_end: i64,
 }
 
 impl<E: Env> PartitionLog<E> {
-    /// Reads the log below an offset.
+    /// Reads the log below `offset`. The caller holds `files`, so the segments do not change.
     ///
     /// # Errors
     /// If the segment that is cut cannot be read, or for a reason that passes. Nothing may be cut then.
-    pub(super) fn read_segments(&self, question: PrefixQuestion) -> Result<LogPrefix, DiskError> {
+    pub(super) fn read_prefix(&self, offset: i64, kind: CutKind) -> Result<LogPrefix, DiskError> {
+        let question = {
+            let state = self.state.lock();
+            let before = (*state.derived.producers).clone();
+            let first = state.segments.list.first().map(|first| first.base_offset);
+            let first = first.unwrap_or(state.offsets.flushed_end);
+            let known = state.derived.known_producers(first..=offset);
+            let is_whole = known.is_some() || (first == 0 && !state.cleaning.has_cleaned());
+            // A log without producers need not be read for them.
+            let at = if before.has_trace() { 0 } else { offset };
+            let known = known.filter(|_| before.has_trace());
+            PrefixQuestion {
+                segments: state.segments.list.to_vec(),
+                offset,
+                known: known.unwrap_or(KnownProducers { at, producers: Producers::new() }),
+                is_whole,
+                is_compacted: state.config.cleanup_policy.compact || state.cleaning.has_cleaned(),
+                before,
+                flushed_end: state.offsets.flushed_end,
+            }
+        };
+        self.read_segments(question, kind)
+    }
+
+    fn read_segments(
+        &self,
+        question: PrefixQuestion,
+        kind: CutKind,
+    ) -> Result<LogPrefix, DiskError> {
         let PrefixQuestion { segments, offset, known, is_whole, is_compacted, before, flushed_end } =
             question;
         let KnownProducers { at: from, producers } = known;
-        let mut prefix =
-            LogPrefix { offset, producers, end: from, is_whole, cut: None, damage: None };
+        let mut prefix = LogPrefix {
+            offset,
+            producers,
+            end: from,
+            is_whole,
+            cut: None,
+            reached: 0,
+            damage: None,
+            marks: Vec::new(),
+        };
         let kept = segments.partition_point(|segment| segment.base_offset < offset);
         for (index, segment) in segments[..kept].iter().enumerate() {
             let is_cut = flushed_end > offset && index + 1 == kept;
@@ -72,7 +124,7 @@ impl<E: Env> PartitionLog<E> {
                 &mut prefix,
                 (segment, next_base.min(flushed_end)),
                 (from, &before),
-                is_cut,
+                is_cut.then_some(kind),
             ) {
                 // Like damage: only producers of these records are forgotten.
                 Err(error) if !is_cut && !error.passes() => {
@@ -82,20 +134,19 @@ impl<E: Env> PartitionLog<E> {
                 read => read?,
             };
             if !is_read {
-                prefix.producers.pass_hole(&before);
-                prefix.is_whole = false;
+                prefix.pass_hole(&before);
             }
         }
         Ok(prefix)
     }
 
-    /// Adds the batches of a segment to the prefix. Returns false if the prefix lacks some of them.
+    /// Adds the batches of a segment to the prefix. Returns false if its file is gone.
     fn read_below(
         &self,
         prefix: &mut LogPrefix,
         (segment, limit): (&SegmentRecord, i64),
         (from, before): (i64, &Producers),
-        is_cut: bool,
+        cut: Option<CutKind>,
     ) -> Result<bool, DiskError> {
         let path = self.log_path(segment.base_offset);
         let file = match self.volume.handles.existing(&path) {
@@ -104,88 +155,97 @@ impl<E: Env> PartitionLog<E> {
             file => file?,
         };
         let unread = |error| DiskError::at("read", &path)(error);
-        let mut cut = SegmentRecord::empty(segment.base_offset, segment.created_ms);
-        cut.modified_ms = segment.modified_ms;
-        let (mut end, offset) = (segment.base_offset, prefix.offset);
+        let mut kept = SegmentRecord::empty(segment.base_offset, segment.created_ms);
+        kept.modified_ms = segment.modified_ms;
+        let (mut end, mut reached, offset) = (segment.base_offset, 0, prefix.offset);
         let source = FileView { file: &**file, size: segment.size };
-        let mut walk = BatchWalk::new(0);
-        loop {
-            let damage = match walk.next_batch(&source).map_err(unread)? {
-                Ok(None) => break,
-                // No checksum covers the base offset, so a hole before a batch needs the next one as a witness.
-                Ok(Some((at, header, _)))
-                    if header.base_offset != end
-                        && !is_in_order(&source, at, &header, end..limit).map_err(unread)? =>
-                {
-                    Corruption::new(at, format!("offset {} is out of order", header.base_offset))
+        let mut walk = CheckedWalk::new(0, end..limit, Vec::new());
+        let mut ends_in_damage = false;
+        while end < offset {
+            let part = match walk.next_part(&source).map_err(unread)? {
+                Some(SegmentPart::Whole(header, batch)) if header.last_offset() < offset => {
+                    prefix.pass_batch(&header, &batch, (from, before));
+                    kept.note(header.last_offset(), header.max_timestamp, batch.len());
+                    (reached, end) = (header.base_offset + 1, header.next_offset());
+                    continue;
                 }
-                Ok(Some((_, header, _))) if header.last_offset() >= offset => break,
-                Ok(Some((_, header, batch))) => match end_marker(&header, &batch) {
-                    Ok(marker) => {
-                        if header.base_offset >= from {
-                            prefix.producers.apply(&header, marker);
-                            prefix.end = header.next_offset();
-                        }
-                        end = header.next_offset();
-                        cut.note(header.last_offset(), header.max_timestamp, batch.len());
-                        continue;
-                    }
-                    Err(damage) => damage,
-                },
-                Err(damage) => damage,
+                Some(SegmentPart::Damaged(part)) => part,
+                _ => break,
             };
-            prefix.damage = Some(format!("{}: {damage}", path.display()));
-            if !is_cut {
-                return Ok(false);
-            }
-            // The replica may count as in sync, so it keeps the records behind a damaged batch if it can find them.
-            let Some(header) = header_below(&source, cut.size, end..offset).map_err(unread)? else {
-                prefix.offset = end;
+            ends_in_damage = part.offsets.end > offset;
+            if ends_in_damage {
                 break;
-            };
-            end = header.next_offset();
-            if end > from {
-                prefix.producers.pass_hole(before);
-                prefix.is_whole = false;
             }
-            cut.note(header.last_offset(), cut.max_timestamp, header.size_in_bytes());
-            walk = BatchWalk::new(cut.size);
+            // The replica may count as in sync, so it keeps the records behind the damage.
+            (reached, end) = (end + 1, part.offsets.end);
+            prefix.pass_damage(&mut kept, part, (from, before));
         }
-        if is_cut {
-            prefix.cut = Some(cut);
+        match cut {
+            None => return Ok(true),
+            Some(CutKind::Live) if ends_in_damage => {
+                prefix.offset = end;
+                prefix.damage =
+                    Some(format!("{} is damaged at byte {}", path.display(), kept.size));
+            }
+            // The disk has damaged the last records since the live cut, and later records follow them.
+            Some(CutKind::Replayed { reached: live }) if end < live => {
+                let len = File::len(&**file).map_err(unread)?.min(segment.size);
+                let source = FileView { size: len, ..source };
+                let mut walk = CheckedWalk::new(kept.size, end..i64::MAX, Vec::new());
+                walk.next_part(&source).map_err(unread)?;
+                // Even if the file has lost them, a byte must stand for them: a reader takes none for compaction.
+                let bytes = kept.size..walk.position().max(kept.size + 1);
+                let part = DamagedPart { bytes, offsets: end..offset, mended: None };
+                prefix.pass_damage(&mut kept, part, (from, before));
+            }
+            Some(_) => {}
         }
+        (prefix.cut, prefix.reached) = (Some(kept), reached);
         Ok(true)
     }
 }
 
-/// The header of the damaged batch at `position`, if its length is right and its offsets lie within `offsets`.
-fn header_below(
-    source: &impl ReadAt,
-    position: u64,
-    offsets: Range<i64>,
-) -> io::Result<Option<BatchHeader>> {
-    let Some(header) = header_at(source, position)? else { return Ok(None) };
-    let next = position + header.size_in_bytes() as u64;
-    let is_framed = next == source.size() || header_at(source, next)?.is_some();
-    Ok((is_framed && is_in_order(source, position, &header, offsets)?).then_some(header))
-}
+impl LogPrefix {
+    /// Shows a batch to the producers, unless they know it because it lies below `from`.
+    fn pass_batch(&mut self, header: &BatchHeader, batch: &Bytes, known: (i64, &Producers)) {
+        let (from, before) = known;
+        if header.base_offset < from {
+            return;
+        }
+        match end_marker(header, batch) {
+            Ok(marker) => {
+                self.producers.apply(header, marker);
+                self.end = header.next_offset();
+            }
+            Err(_) => self.pass_hole(before),
+        }
+    }
 
-/// Whether the batch at `position` lies within `offsets`, and below the next batch.
-fn is_in_order(
-    source: &impl ReadAt,
-    position: u64,
-    header: &BatchHeader,
-    offsets: Range<i64>,
-) -> io::Result<bool> {
-    let next = header_at(source, position + header.size_in_bytes() as u64)?;
-    let end = next.map_or(offsets.end, |next| next.base_offset.min(offsets.end));
-    Ok(offsets.start <= header.base_offset && header.last_offset() < end)
-}
+    /// Keeps damaged bytes in their segment, so that a repair can write another replica's over them.
+    fn pass_damage(
+        &mut self,
+        kept: &mut SegmentRecord,
+        part: DamagedPart,
+        known: (i64, &Producers),
+    ) {
+        let DamagedPart { bytes, offsets, mended } = part;
+        let (bytes, mut timestamp) = (bytes.end - bytes.start, kept.max_timestamp);
+        match mended {
+            Some((header, batch)) => {
+                self.pass_batch(&header, &batch, known);
+                timestamp = header.max_timestamp;
+            }
+            None if offsets.end > known.0 => self.pass_hole(known.1),
+            None => {}
+        }
+        kept.note(offsets.end - 1, timestamp, bytes as usize);
+        if !offsets.is_empty() {
+            self.marks.push(DamageMark { offsets, bytes, is_accepted: false });
+        }
+    }
 
-fn header_at(source: &impl ReadAt, position: u64) -> io::Result<Option<BatchHeader>> {
-    use io::ErrorKind::{InvalidData, UnexpectedEof};
-    match HeaderWalk::short(source, position).next_batch() {
-        Err(error) if matches!(error.kind(), InvalidData | UnexpectedEof) => Ok(None),
-        found => Ok(found?.map(|(_, header)| header)),
+    fn pass_hole(&mut self, before: &Producers) {
+        self.producers.pass_hole(before);
+        self.is_whole = false;
     }
 }

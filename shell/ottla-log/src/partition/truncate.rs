@@ -14,14 +14,14 @@ use ottla_protocol::{ErrorCode, Uuid};
 
 use super::remove::RemovedPart;
 use super::role::{AppendSource, LogDoubt};
-use super::scan::{LogPrefix, PrefixQuestion};
+use super::scan::{CutKind, LogPrefix};
 use super::{LogState, PartitionLog, TierFront};
 use crate::checkpoint::{CopyState, SegmentRecord};
-use crate::error::DiskError;
+use crate::damage::DamageMark;
 use crate::fault::{AppendError, LogError};
 use crate::ledger::RemovalReason;
 use crate::options::{DeletedRecords, FlushMode, TopicIdPartition};
-use crate::producers::{KnownProducers, Producers, RollbackFacts, end_marker};
+use crate::producers::{RollbackFacts, end_marker};
 use crate::retention::{Bounds, Breach, RetentionPlan, SegmentFacts, plan};
 use crate::unsynced::Unsynced;
 use crate::wal::{EntryHead, EntryKind, EntryPayload, Urgency};
@@ -73,7 +73,7 @@ impl<E: Env> PartitionLog<E> {
                 return Err(out_of_range(message));
             }
         }
-        let prefix = self.read_prefix(offset).map_err(|error| {
+        let prefix = self.read_prefix(offset, CutKind::Live).map_err(|error| {
             if !error.passes() {
                 self.volume.wal.fail(&error);
             }
@@ -96,10 +96,18 @@ impl<E: Env> PartitionLog<E> {
         state.role.source.check_truncation(epoch)?;
         let lsn = self.stage_removal(
             &mut state,
-            RemovedPart::From(prefix.offset),
+            RemovedPart::From(prefix.offset, prefix.reached),
             RemovalReason::LeaderTruncation,
         )?;
-        self.truncate_state(&mut state, prefix, lsn);
+        if let Some(damage) = &prefix.damage {
+            tracing::error!(
+                partition = %self.id, damage, log_end = prefix.offset,
+                "truncation found a damaged batch; check the disk. Retries of later batches may not be recognized as \
+                 duplicates"
+            );
+        }
+        let found = self.truncate_state(&mut state, prefix, lsn);
+        found.iter().for_each(|mark| self.report_mark(mark));
         self.mark_dirty(&mut state);
         Ok(lsn)
     }
@@ -359,16 +367,15 @@ impl<E: Env> PartitionLog<E> {
         Ok(placed.lsn)
     }
 
-    /// Rolls back all state of batches at or after the prefix's offset.
-    pub(super) fn truncate_state(&self, state: &mut LogState, prefix: LogPrefix, lsn: u64) {
+    /// Rolls back all state of batches at or after the prefix's offset. Returns the marks that it has added.
+    pub(super) fn truncate_state(
+        &self,
+        state: &mut LogState,
+        prefix: LogPrefix,
+        lsn: u64,
+    ) -> Vec<DamageMark> {
         let offset = prefix.offset.max(state.offsets.log_start);
-        if let Some(damage) = prefix.damage {
-            tracing::error!(
-                partition = %self.id, damage, log_end = offset,
-                "truncation found a damaged batch; check the disk. Retries of later batches may not be recognized as \
-                 duplicates"
-            );
-        }
+        let found = self.mark_kept(prefix.marks, state.offsets.log_start..offset);
         let aborted = state.derived.aborted.entries().iter();
         let reopened = aborted.filter(|one| one.first_offset < offset && offset <= one.last_offset);
         let reopened: Vec<_> = reopened.map(|one| (one.producer_id, one.first_offset)).collect();
@@ -380,7 +387,8 @@ impl<E: Env> PartitionLog<E> {
             }
         }
         if planted(Plant::TruncationKeepsProducers) {
-            return self.remove_segments(state, removed, lsn);
+            self.remove_segments(state, removed, lsn);
+            return found;
         }
         let before = std::mem::replace(&mut state.derived.producers, prefix.producers.into());
         let tail: Vec<_> = state.tail.from(prefix.end.max(0)).map(|batch| batch.share()).collect();
@@ -401,34 +409,7 @@ impl<E: Env> PartitionLog<E> {
         }
         state.offsets.check();
         self.remove_segments(state, removed, lsn);
-    }
-
-    /// Reads the log below `offset`. The caller holds `files`, so the segments do not change.
-    ///
-    /// # Errors
-    /// If a file cannot be read.
-    pub(super) fn read_prefix(&self, offset: i64) -> Result<LogPrefix, DiskError> {
-        let question = {
-            let state = self.state.lock();
-            let before = (*state.derived.producers).clone();
-            let first = state.segments.list.first().map(|first| first.base_offset);
-            let first = first.unwrap_or(state.offsets.flushed_end);
-            let known = state.derived.known_producers(first..=offset);
-            let is_whole = known.is_some() || (first == 0 && !state.cleaning.has_cleaned());
-            // A log without producers need not be read for them.
-            let at = if before.has_trace() { 0 } else { offset };
-            let known = known.filter(|_| before.has_trace());
-            PrefixQuestion {
-                segments: state.segments.list.to_vec(),
-                offset,
-                known: known.unwrap_or(KnownProducers { at, producers: Producers::new() }),
-                is_whole,
-                is_compacted: state.config.cleanup_policy.compact || state.cleaning.has_cleaned(),
-                before,
-                flushed_end: state.offsets.flushed_end,
-            }
-        };
-        self.read_segments(question)
+        found
     }
 
     pub(super) fn advance_log_start(

@@ -155,7 +155,9 @@ fn find<F>(
     let Some((position, first)) = first_batch(source, hints.start, from)? else { return Ok(None) };
     let limit = position.saturating_add(options.max_bytes as u64);
     let mut end = position + first.size_in_bytes() as u64;
-    if first.last_offset() >= upper || (first.base_offset > from && !file.explains_gap(position)) {
+    // A damaged header before the batch looks like a gap too.
+    let is_explained = || file.explains_gap(position) && file.is_checked(&(hints.start..end));
+    if first.last_offset() >= upper || (first.base_offset > from && !is_explained()) {
         return Ok(None);
     }
     if end > limit {

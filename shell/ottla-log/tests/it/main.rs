@@ -8,6 +8,7 @@ mod basic;
 mod cleaner;
 mod crash;
 mod damage;
+mod damaged_cuts;
 mod handover;
 mod lookups;
 mod missing;

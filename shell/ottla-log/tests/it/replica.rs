@@ -306,14 +306,14 @@ fn a_log_may_become_replicated_and_back() {
     });
 }
 
-/// Goal: a truncation never leaves a gap or removed records, although a file has a flipped bit. Batches behind a damaged
-/// record stay. Those behind a damaged header are set aside, and copied from the leader again.
+/// Goal: a truncation never leaves a gap or removed records, although a file has a flipped bit. The damaged batch is
+/// marked, and those behind it stay. The last one before the cut is set aside if nothing shows where it ends.
 #[test]
 fn a_truncation_bears_damage() {
     scenario("damaged", async |env, path| {
         // Byte 100 of a batch is in its record, 6 and 7 in its base offset, and 11 in its length.
-        for (damaged, at) in [("first", 100), ("last", 100), ("last", 6), ("last", 7), ("last", 11)]
-        {
+        let in_last = [100, 6, 7, 11].map(|at| ("last", at));
+        for (damaged, at) in [("first", 100), ("both", 11)].into_iter().chain(in_last) {
             let (path, wanted) = (path.join(format!("{damaged}-{at}")), 39);
             let dir = open(&env, &path);
             let log = partition(&dir);
@@ -336,9 +336,12 @@ fn a_truncation_bears_damage() {
             let mut bytes = std::fs::read(file).unwrap();
             let batch = sequenced(0, 1).len();
             let first: i64 = file.file_stem().unwrap().to_str().unwrap().parse().unwrap();
-            // The second batch of the segment.
-            bytes[batch + at] ^= 1;
-            let log_end = if at == 100 { wanted } else { first + 1 };
+            // The second batch of the segment, or those on both sides of the cut.
+            let hit = if damaged == "both" { wanted - 1..wanted + 1 } else { first + 1..first + 2 };
+            for offset in hit.clone() {
+                bytes[usize::try_from(offset - first).unwrap() * batch + at] ^= 1;
+            }
+            let log_end = if damaged == "both" { wanted - 1 } else { wanted };
             std::fs::write(file, bytes).unwrap();
 
             let dir = open(&env, &path);
@@ -346,7 +349,10 @@ fn a_truncation_bears_damage() {
             log.follow(2);
             log.truncate_following(2, wanted).unwrap();
             assert_eq!(log.offsets().log_end, log_end, "{damaged}, byte {at}");
-            assert_eq!(dir.aside().iter().any(|log| log.offsets == (log_end..wanted)), at != 100);
+            let is_aside = dir.aside().iter().any(|log| log.offsets == (log_end..wanted));
+            assert_eq!(is_aside, damaged == "both");
+            let is_marked = log.damage().iter().any(|damage| damage.offsets == hit);
+            assert!(is_marked || damaged != "last", "{damaged}, byte {at}");
             for sequence in i32::try_from(log_end).unwrap()..45 {
                 let mut bytes = sequenced(sequence, 2).to_vec();
                 ottla_protocol::records::set_base_offset(&mut bytes, sequence.into());
@@ -357,7 +363,7 @@ fn a_truncation_bears_damage() {
             let dir = open(&env, &path);
             let log = partition(&dir);
             let options = ReadOptions { max_bytes: 1, min_one_batch: true, upper: 45 };
-            for offset in (30..45).filter(|offset| at != 100 || *offset != first + 1) {
+            for offset in (30..45).filter(|offset| at != 100 || !hit.contains(offset)) {
                 let read = log.read_blocking(offset, &options).unwrap().into_bytes();
                 let header = ottla_protocol::records::BatchHeader::parse(&read).unwrap();
                 let epoch = if offset < log_end { 1 } else { 2 };

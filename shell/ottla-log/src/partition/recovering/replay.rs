@@ -8,10 +8,11 @@ use ottla_protocol::records::batches;
 
 use super::{LogState, RecoveringLog};
 use crate::checkpoint::CopyState;
+use crate::damage::DamageMark;
 use crate::error::DiskError;
 use crate::partition::TierFront;
 use crate::partition::moving::replay_producers;
-use crate::partition::scan::LogPrefix;
+use crate::partition::scan::CutKind;
 use crate::producers::end_marker;
 use crate::tail::BatchLocation;
 use crate::wal::{EntryKind, WalEntry};
@@ -34,7 +35,9 @@ impl<E: Env> RecoveringLog<E> {
         let offset = entry.head.offset;
         match entry.head.kind {
             EntryKind::Append => self.replay_append(entry)?,
-            EntryKind::Truncate => self.replay_truncation(offset).map_err(EntryError::Disk)?,
+            EntryKind::Truncate => {
+                self.replay_truncation(offset, entry.head.extra).map_err(EntryError::Disk)?
+            }
             EntryKind::LogStart if planted(Plant::TrimForgotten) => {}
             EntryKind::Delete if planted(Plant::DeletedTopicReturns) => {}
             EntryKind::LogStart => {
@@ -49,6 +52,7 @@ impl<E: Env> RecoveringLog<E> {
                     (entry.head.extra == TIERED).then(|| self.front_in(entry)).transpose()?;
                 let mut state = self.state.lock();
                 let removed = state.restart_behind(offset, front);
+                self.mark_kept(Vec::new(), 0..0);
                 self.remove_segments(&mut state, removed, 0);
                 self.mark_dirty(&mut state);
             }
@@ -87,6 +91,10 @@ impl<E: Env> RecoveringLog<E> {
         state.role.purged_end = state.offsets.log_end;
         // Likewise, it may keep a deletion and take its records.
         state.tier_start = state.tier_start.map(|start| start.min(state.offsets.log_start));
+        let is_found =
+            |mark: &&DamageMark| mark.bytes > 0 && mark.offsets.end > state.offsets.log_start;
+        let marks = self.volume.damage.of(self.number);
+        marks.iter().filter(is_found).for_each(|mark| self.report_mark(mark));
     }
 
     fn front_in(&self, entry: &WalEntry) -> Result<TierFront, EntryError> {
@@ -115,12 +123,11 @@ impl<E: Env> RecoveringLog<E> {
         self.state.lock().wal.applied_lsn = lsn;
     }
 
-    fn replay_truncation(&self, offset: i64) -> Result<(), DiskError> {
+    fn replay_truncation(&self, offset: i64, reached: i64) -> Result<(), DiskError> {
         let _files = self.files.lock();
         if offset < self.state.lock().offsets.log_end {
-            // Anything may follow the cut in the file: the flusher may have written there before the crash.
-            // The live truncation has found the damage before it.
-            let prefix = LogPrefix { offset, damage: None, ..self.read_prefix(offset)? };
+            let prefix = self.read_prefix(offset, CutKind::Replayed { reached })?;
+            // A later entry may have changed the files, so only the marks that outlast the replay are damage.
             self.truncate_state(&mut self.state.lock(), prefix, 0);
             self.mark_dirty(&mut self.state.lock());
         } else {
