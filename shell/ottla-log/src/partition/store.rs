@@ -9,7 +9,6 @@ use ottla_env::Env;
 use ottla_plant::{Plant, planted};
 
 use super::flush::piece_end;
-use super::role::AppendSource;
 use super::{FlushError, LogState, PartitionLog};
 use crate::error::DiskError;
 use crate::options::FlushMode;
@@ -96,13 +95,10 @@ fn has_large_backlog(state: &LogState) -> bool {
     piece_end(state, (BACKLOG_FACTOR * own as u64).max(BACKLOG_BYTES)) < offsets.durable_end
 }
 
-/// Whether a follower has yet to make the first batch of an epoch durable. That batch goes to the write-ahead log, because no
-/// checksum covers the epoch in a segment, and a start must not learn it from there. A leader has an entry for its epoch.
+/// Whether the first batch of an epoch has yet to become durable. That batch goes to the write-ahead log, because no checksum
+/// covers the epoch in a segment, and a start must not learn it from there. The role does not matter: a leader may have staged
+/// the batch as a follower, or as the copy of a move.
 fn begins_epoch(state: &LogState) -> bool {
-    let is_new = state
-        .derived
-        .epochs
-        .latest()
-        .is_some_and(|latest| latest.start_offset >= state.offsets.durable_end);
-    is_new && !matches!(state.role.source, AppendSource::Leading(_))
+    let latest = state.derived.epochs.latest();
+    latest.is_some_and(|latest| latest.start_offset >= state.offsets.durable_end)
 }

@@ -3,14 +3,15 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_env::sim::{LossPlan, Op, Random, Sim, SimDisk, SimEnv};
-use ottla_env::{Disk, FileKind};
+use ottla_env::{Disk, Env, FileKind};
 use ottla_log::{
-    AppendError, AppendOptions, DataDir, DataDirOptions, OpenError, PartitionLog, ReadError,
-    ReadOptions,
+    AppendError, AppendOptions, BatchOrigin, DataDir, DataDirOptions, OpenError, PartitionLog,
+    ReadError, ReadOptions,
 };
-use ottla_protocol::records::{batches, records};
+use ottla_protocol::records::{BatchBuilder, BatchOptions, batches, records};
 
 use crate::world::{batch, config, id, small};
 
@@ -216,5 +217,41 @@ fn a_failing_disk_takes_the_directory_offline() {
         for op in [Op::Write, Op::Sync, Op::Name] {
             fails(|disk| disk.fail_after(op, skip, 1));
         }
+    }
+}
+
+/// Goal: a start takes no whole batch for damaged. A replica fetches the first batch of an epoch, and leads before that batch
+/// is durable: in a later epoch after an election, or in the same one after a move between directories.
+#[test]
+fn a_start_keeps_the_epoch_of_a_batch_that_was_fetched_just_before_leading() {
+    for leads_in in [3, 2] {
+        let sim = Sim::new(1);
+        let env = sim.node("n");
+        let options = DataDirOptions { stored_bytes_min: Some(1), ..options() };
+        let (dir, _) = DataDir::open(env.clone(), options).unwrap();
+        let log = dir.create_partition(&id("t", 1, 0), config()).unwrap();
+        let fetch = |base_offset, leader_epoch| {
+            let header = BatchOptions { base_offset, leader_epoch, ..BatchOptions::default() };
+            let mut builder = BatchBuilder::new(header);
+            builder.push(5, None, Some(&[7; 150]), &[]);
+            let client = AppendOptions::client(leader_epoch, 0);
+            let how = AppendOptions { origin: BatchOrigin::Replica, defer_write: true, ..client };
+            log.append(builder.build(), &how).unwrap();
+        };
+        sim.block_on(async {
+            fetch(0, 1);
+            dir.commit().await;
+            // Records go straight to segments only once a flush has made the folder.
+            env.sleep(Duration::from_secs(5)).await;
+            fetch(1, 2);
+            log.lead(leads_in).unwrap();
+            dir.commit().await;
+            dir.wait_durable(dir.staged()).await.unwrap();
+        });
+        let (_sim, found) = open(sim.disk("n").after(&LossPlan::kill())).unwrap();
+        let read = ReadOptions { max_bytes: 900, min_one_batch: true, upper: 2 };
+        let bytes = found.partitions()[0].read_blocking(1, &read).unwrap().into_bytes();
+        let (header, _) = batches(&bytes).next().unwrap().unwrap();
+        assert_eq!(header.partition_leader_epoch, 2, "as the leader in epoch {leads_in}");
     }
 }
