@@ -200,6 +200,12 @@ impl<D: Disk> WalFiles<D> {
 
     /// Recycles or removes the files whose entries are all below `lsn`.
     pub(crate) fn recycle(&mut self, lsn: u64) -> Result<(), DiskError> {
+        // If the next file could not be made, the newest one is full and may go too. A start must not miss it.
+        let frees_all =
+            self.current.is_none() && self.full.back().is_some_and(|last| last.end_lsn <= lsn);
+        if frees_all && let Some(newest) = &mut self.newest {
+            newest.withdraw(&self.disk, &self.folder)?;
+        }
         while let Some(FullFile { path, bytes, .. }) =
             self.full.front().filter(|full| full.end_lsn <= lsn)
         {

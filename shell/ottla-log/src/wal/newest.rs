@@ -1,7 +1,8 @@
 //! An empty file beside the newest file of the write-ahead log, which names it and its session. Without that note, a start could
 //! not tell the loss of that file from the end of the log.
 //!
-//! The note follows once the file's name is durable, and is not synced. So it may be late, but it is never early.
+//! The note follows once the file's name is durable, and is not synced. So it may be late, but it is never early. It
+//! goes before the last file does.
 
 use std::path::{Path, PathBuf};
 
@@ -43,6 +44,16 @@ pub(super) struct NewestWriter {
 impl NewestWriter {
     pub(super) fn new(epoch: u64) -> NewestWriter {
         NewestWriter { epoch, path: None }
+    }
+
+    /// Removes the notes durably, also those that a failed call has left. The call may be repeated.
+    pub(super) fn withdraw<D: Disk>(&mut self, disk: &D, folder: &Path) -> Result<(), DiskError> {
+        self.path = None;
+        for NewestNote { path, .. } in list_notes(disk, folder)? {
+            if_there(disk.remove_file(&path)).map_err(DiskError::at("remove", &path))?;
+        }
+        // An earlier call may have failed only here.
+        disk.sync_dir(folder).map_err(DiskError::at(SYNC, folder))
     }
 
     /// Names the file that begins at `start_lsn`. A failure only leaves the note late, and must not stop the writes.

@@ -2,11 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use ottla_env::sim::SimDisk;
+use ottla_env::sim::{Call, DiskFault, Errno, LossPlan, SimDisk};
 use ottla_env::{Disk, FileKind};
 
 use super::{WalFiles, allocate};
 use crate::options::FlushMode;
+use crate::wal::newest::list_notes;
 
 const FILE: u64 = 1 << 20;
 const SHORT: u64 = FILE / 16;
@@ -96,4 +97,27 @@ fn a_file_in_use_never_counts_as_free() {
         files.shed();
         assert_eq!(sizes(&disk), [files.used_bytes()], "{lengths:?}");
     }
+}
+
+/// Goal: the next file cannot be made, and a checkpoint frees the newest one. A note of that file would refuse the next start.
+#[test]
+fn the_note_goes_with_the_last_file() {
+    let noted = |disk: &SimDisk| -> Vec<u64> {
+        list_notes(disk, Path::new("/wal")).unwrap().iter().map(|note| note.start_lsn).collect()
+    };
+    let disk = SimDisk::new(1);
+    let mut files = new(&disk).noting(1);
+    disk.sync_dir(Path::new("/")).unwrap();
+    files.write(&vec![1; SHORT as usize], 0).unwrap();
+    disk.sync_dir(Path::new("/wal")).unwrap();
+    // The whole file fails, and then the short one.
+    disk.plan(DiskFault::new(Errno::NoSpace).on(&[Call::Allocate]).times(2));
+    files.write(&[1; PAGE], SHORT).unwrap_err();
+    files.recycle(SHORT - 1).unwrap();
+    assert_eq!(noted(&disk), [0], "the file is still needed");
+    files.recycle(SHORT).unwrap();
+    files.shed();
+    assert_eq!((sizes(&disk), noted(&disk.after(&LossPlan::lose_all()))), (vec![], vec![]));
+    files.write(&[1; PAGE], SHORT).unwrap();
+    assert_eq!(noted(&disk), [SHORT]);
 }
