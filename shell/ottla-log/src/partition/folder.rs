@@ -224,6 +224,14 @@ impl<E: Env> PartitionLog<E> {
         self.volume.deleted_folders.lock().retain(|folder| {
             folder.id.topic != self.id.topic || folder.id.partition != self.id.partition
         });
+        {
+            let mut state = self.state.lock();
+            if state.deleted {
+                return Ok(());
+            }
+            // Each of the next steps may fail, and the log may end before they are repeated.
+            state.file_work.has_partial_folder = true;
+        }
         disk.create_dir_all(&folder).map_err(DiskError::at("create", &folder))?;
         let path = folder.join(PARTITION_METADATA);
         let file = self.volume.handles.fresh(&path)?;
@@ -232,12 +240,8 @@ impl<E: Env> PartitionLog<E> {
         written.note_file(&path);
         written.note_folder(&folder);
         written.note_folder(self.volume.path());
-        let mut state = self.state.lock();
-        state.file_work.has_folder = true;
-        if state.deleted {
-            // The partition was deleted meanwhile, when it had no folder to remove.
-            self.volume.deleted_folders.lock().push(self.deleted_folder(state.wal.applied_lsn));
-        }
+        let work = &mut self.state.lock().file_work;
+        (work.has_folder, work.has_partial_folder) = (true, false);
         Ok(())
     }
 }

@@ -80,7 +80,7 @@ impl<E: Env> PartitionLog<E> {
         let lsn = self.stage_end(&mut state)?;
         self.end(&mut state, lsn);
         self.note_removed(state.offsets.log_start..state.offsets.log_end, why);
-        if state.file_work.has_folder {
+        if state.file_work.has_folder || state.file_work.has_partial_folder {
             self.volume.deleted_folders.lock().push(self.deleted_folder(lsn));
         }
         Ok(lsn)
@@ -92,6 +92,10 @@ impl<E: Env> PartitionLog<E> {
         let lsn = self.stage_end(&mut state).ok();
         self.end(&mut state, lsn.unwrap_or(0));
         state.file_work.has_folder = false;
+        // The records went to a new folder, so this one is still in its place.
+        if let Some(lsn) = lsn.filter(|_| state.file_work.has_partial_folder) {
+            self.volume.deleted_folders.lock().push(self.deleted_folder(lsn));
+        }
         lsn.unwrap_or(u64::MAX)
     }
 

@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use ottla_env::sim::{Call, DiskFault, Errno, LossPlan, Sim, SimDisk, SimEnv};
 use ottla_env::{Disk, Env, File, OpenOptions};
-use ottla_log::{AppendError, AppendOptions, DataDir, DataDirOptions, FlushMode, PartitionLog};
+use ottla_log::{
+    AppendError, AppendOptions, AsideReason, DataDir, DataDirOptions, FlushMode, PartitionLog,
+    RemovalReason,
+};
 use ottla_protocol::ErrorCode;
 
 use crate::basic::values;
@@ -330,6 +333,34 @@ fn a_checkpoint_before_a_retried_write_loses_no_later_records() {
     let (found, _) =
         DataDir::open(sim.node_on("n", disk.after(&LossPlan::kill())), options).unwrap();
     assert!(values(&found.partitions()[0]) == values(&partition));
+}
+
+/// Goal: a log ends after its first flush has made only a part of its folder. That folder goes too: the replica may have moved,
+/// and Apache Kafka does not start with a partition in two directories.
+#[test]
+fn a_partly_made_folder_goes_with_its_log() {
+    for is_set_aside in [false, true] {
+        let sim = Sim::new(3);
+        let (env, disk) = (sim.node("n"), sim.disk("n"));
+        let (dir, _) = DataDir::open(env.clone(), small(Path::new("/data"))).unwrap();
+        let (id, folder) = (id("t", 1, 0), Path::new("/data/t-0"));
+        let partition = dir.create_partition(&id, config()).unwrap();
+        let fault = DiskFault::new(Errno::NoSpace).on(&[Call::Write]);
+        disk.plan(fault.at("t-0/partition.metadata").times(1_000_000));
+        sim.block_on(async {
+            assert_eq!(produce(&env, &dir, &partition, 0).await, Answer::Acknowledged);
+            env.sleep(PATIENCE).await;
+            assert!(disk.try_exists(folder).unwrap());
+            if is_set_aside {
+                dir.set_aside(id.topic_id, 0, AsideReason::Duplicate).unwrap();
+            } else {
+                dir.delete_partition(id.topic_id, 0, RemovalReason::Moved).unwrap();
+            }
+            dir.close().await;
+        });
+        assert!(!disk.try_exists(folder).unwrap(), "set aside: {is_set_aside}");
+        assert_eq!(dir.aside().len(), usize::from(is_set_aside));
+    }
 }
 
 /// A disk of two MiB with a data directory.

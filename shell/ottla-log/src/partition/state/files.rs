@@ -53,6 +53,8 @@ pub(crate) struct FileWork {
     pub(crate) barrier_lsn: u64,
     /// The first flush makes the partition's folder.
     pub(crate) has_folder: bool,
+    /// A flush has begun to make the folder, and has not finished. The folder has no records, and goes with the log.
+    pub(crate) has_partial_folder: bool,
     /// The volume's list of partitions to flush has this one.
     pub(crate) is_dirty: bool,
     /// Base offsets of removed segments whose files still exist.
@@ -71,6 +73,7 @@ impl FileWork {
         FileWork {
             barrier_lsn: 0,
             has_folder: false,
+            has_partial_folder: false,
             is_dirty: false,
             removed: Lazy::new(),
             expired: Lazy::new(),
