@@ -459,6 +459,25 @@ impl PurgedEnd {
     }
 }
 
+/// A broker that repairs its replica, with the replica id -2, also takes records above the high watermark. A follower
+/// that waits at its leader's damage does not learn which of its records are committed (ADR 48).
+#[derive(Debug)]
+pub enum TakesUncommitted {}
+
+impl TakesUncommitted {
+    pub const TAG: u32 = 10006;
+
+    #[inline]
+    pub fn field() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_among(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+}
+
 /// The expiry time of an offset with a retention time of its own, in milliseconds since 1970. Kafka writes version 1 for
 /// such an offset. That has no topic id, so a new topic of the same name would inherit the offset.
 #[derive(Debug)]

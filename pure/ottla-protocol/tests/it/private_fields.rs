@@ -174,6 +174,7 @@ fn flags_and_questions_are_empty_fields() {
         (HistoryAnswer::question(), 10_003),
         (HistoryAnswer::empty(), 10_003),
         (NodeProcess::question(), 10_004),
+        (TakesUncommitted::field(), 10_006),
         (NodeFinding::question(), 10_000),
         (TrafficReport::question(), 10_000),
         (QueueCounts::question(), 10_001),

@@ -1,7 +1,7 @@
 //! Keeps the logs of this node whole. For each data directory, one task scrubs, one repairs the records that anybody has marked
 //! as damaged, and one removes the set-aside logs whose records the partition provably has (ADR 48).
 //!
-//! A repair reads committed records from any other replica as a consumer does, so brokers of Apache Kafka are sources too. A
+//! A repair reads records from any other replica as a consumer does, so brokers of Apache Kafka are sources too. A
 //! leader hands over to a whole replica unless one round trip repairs it.
 
 use std::sync::Arc;
@@ -226,8 +226,11 @@ impl<E: Env> DirRepairs<E> {
             self.hand_over(log, source, patch.wanted(), false).await;
         }
         loop {
-            let question =
-                SourceQuestion::records(patch.wanted(), patch.wanted_bytes().min(PIECE_BYTES));
+            // The patch takes only batches with this log's epochs, so they need not be committed.
+            let question = SourceQuestion {
+                takes_uncommitted: true,
+                ..SourceQuestion::records(patch.wanted(), patch.wanted_bytes().min(PIECE_BYTES))
+            };
             let records = self.ask(source, log.id(), &question).await?.records;
             let taken =
                 blocking(&self.handles.env, move || Ok((patch.take(&records)?, patch))).await?;

@@ -255,7 +255,7 @@ impl<E: Env> SegmentPatch<E> {
         let is_whole = self.wanted().is_empty();
         match () {
             () if self.next_offset == before => {
-                Err(RepairError::Unfit("it has no committed records there"))
+                Err(RepairError::Unfit("it serves no records there"))
             }
             () if is_whole && self.wanted_bytes() > 0 => Err(RepairError::Differs),
             () if is_whole || !self.is_compacted => self.write(is_whole).map(|()| is_whole),

@@ -95,8 +95,13 @@ impl<E: Env> DirRepairs<E> {
             Some(last) => (last.base_offset, -1),
             None => (end, -1),
         };
-        let question =
-            SourceQuestion { offsets: aside.offsets.start..end, from, max_bytes: 1, last_epoch };
+        let question = SourceQuestion {
+            offsets: aside.offsets.start..end,
+            from,
+            max_bytes: 1,
+            last_epoch,
+            takes_uncommitted: false,
+        };
         match (self.ask(leader, &id, &question).await, last) {
             (Ok(answer), _) if answer.high_watermark < end => false,
             (Ok(_), None) => true,

@@ -1,4 +1,4 @@
-//! Reads committed records of another replica.
+//! Reads the records of another replica.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use ottla_protocol::private_fields::PurgedEnd;
+use ottla_protocol::private_fields::{PurgedEnd, TakesUncommitted};
 
 use super::DirRepairs;
 use crate::log::{RepairError, TopicIdPartition};
@@ -33,11 +33,19 @@ pub(super) struct SourceQuestion {
     pub(super) max_bytes: u64,
     /// The leader epoch that the replica must have for the record before `from`, or -1.
     pub(super) last_epoch: i32,
+    /// A broker of Ottla then answers up to its log end.
+    pub(super) takes_uncommitted: bool,
 }
 
 impl SourceQuestion {
     pub(super) fn records(offsets: Range<i64>, max_bytes: u64) -> SourceQuestion {
-        SourceQuestion { from: offsets.start, offsets, max_bytes, last_epoch: -1 }
+        SourceQuestion {
+            from: offsets.start,
+            offsets,
+            max_bytes,
+            last_epoch: -1,
+            takes_uncommitted: false,
+        }
     }
 }
 
@@ -117,7 +125,10 @@ fn request(id: &TopicIdPartition, question: &SourceQuestion, version: i16) -> Fe
         partitions: vec![partition],
         ..FetchTopic::default()
     }];
-    let request = FetchRequest { max_bytes, topics, ..FetchRequest::default() };
+    let unknown_tagged_fields =
+        Vec::from_iter(question.takes_uncommitted.then(TakesUncommitted::field));
+    let request =
+        FetchRequest { max_bytes, topics, unknown_tagged_fields, ..FetchRequest::default() };
     if version < WITH_REPLICA_STATE {
         return FetchRequest { replica_id: REPAIRING_REPLICA, ..request };
     }

@@ -7,6 +7,7 @@ use ottla_config::{BrokerConfig, ReplicaSelector};
 use ottla_env::{Env, File};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::FetchRequest;
+use ottla_protocol::private_fields::TakesUncommitted;
 use ottla_protocol::{ErrorCode, Str};
 use ottla_replica::leader::FollowerFetch;
 
@@ -37,6 +38,8 @@ pub(super) struct FetchTerms {
     client: FetchingClient,
     /// A broker reads as a consumer, to repair its own replica.
     is_repair: bool,
+    /// That broker checks each batch against its own leader epochs, so it may read as far as a follower.
+    takes_uncommitted: bool,
     /// `None` if the client may read everything.
     access: Option<Box<RequestAccess>>,
 }
@@ -66,12 +69,17 @@ impl FetchTerms {
                 FetchingClient::Consumer { may_read_followers, rack: rack.map(Str::detach) }
             }
         };
+        let is_repair = request::replica(request, version).0 == REPAIRING_REPLICA;
+        let takes_uncommitted = is_repair
+            && TakesUncommitted::is_among(&request.unknown_tagged_fields)
+            && access.as_ref().is_none_or(|access| access.check_cluster().is_ok());
         FetchTerms {
             max_bytes: usize::try_from(max_bytes).unwrap_or(0),
             reads_committed: request.isolation_level == 1,
             wants_leaders: version >= leaders::WITH_NODES,
             informs_follower: by_rack && matches!(client, FetchingClient::Follower { .. }),
-            is_repair: request::replica(request, version).0 == REPAIRING_REPLICA,
+            is_repair,
+            takes_uncommitted,
             client,
             access,
         }
@@ -93,7 +101,9 @@ impl FetchTerms {
     /// End of the records that the client may see.
     pub(super) fn visible_end(&self, offsets: &Offsets) -> i64 {
         match self.client {
-            _ if planted(Plant::ReadAboveHighWatermark) => offsets.log_end,
+            _ if self.takes_uncommitted || planted(Plant::ReadAboveHighWatermark) => {
+                offsets.log_end
+            }
             FetchingClient::Follower { .. } => offsets.log_end,
             FetchingClient::Consumer { .. } if self.reads_committed => offsets.last_stable,
             FetchingClient::Consumer { .. } => offsets.high_watermark,

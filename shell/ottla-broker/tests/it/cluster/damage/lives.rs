@@ -2,6 +2,8 @@
 
 use super::*;
 
+const FIRST_SEGMENT: &str = "/data/t-0/00000000000000000000.log";
+
 impl Trial<'_> {
     /// Puts all records into segments.
     async fn restart_all(&mut self) {
@@ -13,7 +15,7 @@ impl Trial<'_> {
     }
 
     fn flip(&self, at: usize, byte: u64) {
-        let path = Path::new("/data/t-0/00000000000000000000.log");
+        let path = Path::new(FIRST_SEGMENT);
         self.cluster.sim.disk(NAMES[at]).flip_bit(path, byte, 3).unwrap();
     }
 }
@@ -72,4 +74,30 @@ fn three_replicas_that_lack_three_different_files_end_whole() {
             trial.assert_lacks_only(&BTreeSet::new()).await;
         });
     }
+}
+
+/// Nothing is committed while the third node is down, so no replica serves these records to a consumer.
+#[test]
+fn a_replica_supplies_records_above_its_high_watermark() {
+    Cluster::combined(3).run(async |cluster| {
+        let mut trial = Trial::begin(cluster, &[("min.insync.replicas", "3")]).await;
+        trial.write(1).await;
+        trial.halt(2, Moment::Stopped).await;
+        let mut client = cluster.connect(trial.nodes[0].as_ref().unwrap()).await;
+        for offset in 1..30 {
+            let records = batch(BatchOptions::default(), &[&value(offset)]);
+            let mut request = crate::world::produce_request(TOPIC, records);
+            request.acks = 1;
+            let answer = client.call(9, &request).await;
+            assert_eq!(answer.responses[0].partition_responses[0].base_offset, offset);
+        }
+        cluster.client.sleep(SCRUBBED).await;
+        trial.halt(1, Moment::Stopped).await;
+        let (disk, path) = (cluster.sim.disk(NAMES[1]), Path::new(FIRST_SEGMENT));
+        let whole = disk.read_file(path, 1 << 20).unwrap();
+        trial.flip(1, 4500);
+        trial.start(1, &[]).await.unwrap();
+        cluster.client.sleep(SCRUBBED).await;
+        assert!(cluster.sim.disk(NAMES[1]).read_file(path, 1 << 20).unwrap() == whole);
+    });
 }
