@@ -9,6 +9,7 @@ mod choice;
 mod closing;
 mod cluster;
 mod compacted;
+mod dead_ends;
 mod decided;
 mod deeds;
 mod diary;

@@ -1,10 +1,12 @@
 //! Flips bits in segments, and waits until the cluster has repaired them. All flips in a partition hit the same replica, so a
-//! cluster must keep every promise. `docs/known-limits.md` says what crashes and damage in several replicas can do.
+//! cluster must keep every promise. Only the dead ends of `dead_ends.rs` get an operator. `docs/known-limits.md` says
+//! what crashes and damage in several replicas can do.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_client::Admin;
 use ottla_env::Disk;
 use ottla_env::sim::{Random, SimDisk};
@@ -17,9 +19,17 @@ use super::{CALM_LIMIT, SwarmRun, work};
 
 pub(super) const SCRUB_INTERVAL: Duration = Duration::from_secs(4);
 
-/// The node that was hit, by partition.
+/// The node that was hit and its flips, by partition.
 #[derive(Default)]
-pub(super) struct RottenBatches(BTreeMap<String, usize>);
+pub(super) struct RottenBatches(BTreeMap<String, (usize, Vec<FlippedBit>)>);
+
+struct FlippedBit {
+    path: PathBuf,
+    byte: u64,
+    bit: u8,
+    /// The position of its batch, and the batch's bytes after the flip.
+    batch: (usize, Vec<u8>),
+}
 
 impl RottenBatches {
     pub(super) fn is_empty(&self) -> bool {
@@ -46,7 +56,8 @@ impl RottenBatches {
             return;
         }
         let (partition, path) = found.swap_remove(random.index(found.len()));
-        let (bytes, mut start) = (disk.read_file(&path, SEGMENT_MAX).unwrap_or_default().into(), 0);
+        let (bytes, mut start): (Bytes, _) =
+            (disk.read_file(&path, SEGMENT_MAX).unwrap_or_default().into(), 0);
         let mut whole = Vec::new();
         for (header, batch) in batches(&bytes).map_while(Result::ok) {
             whole.push((header.base_offset, start, batch.len()));
@@ -58,10 +69,25 @@ impl RottenBatches {
         let (offset, start, len) = whole[random.index(whole.len())];
         let reach = if random.chance(50) { BATCH_HEADER_SIZE } else { len };
         let (byte, bit) = ((start + random.index(reach)) as u64, random.below(8) as u8);
-        if *self.0.entry(partition).or_insert(node) == node
-            && disk.flip_bit(&path, byte, bit).is_ok()
-        {
+        let (hit, flips) = self.0.entry(partition).or_insert((node, Vec::new()));
+        if *hit == node && disk.flip_bit(&path, byte, bit).is_ok() {
             tracing::info!(path = %path.display(), offset, byte, bit, "a bit is flipped");
+            let mut batch = bytes[start..start + len].to_vec();
+            batch[byte as usize - start] ^= 1 << bit;
+            flips.push(FlippedBit { path, byte, bit, batch: (start, batch) });
+        }
+    }
+
+    /// Undoes the flips that a partition still has, as a file from a backup does.
+    pub(super) fn put_back(&self, partition: &str, disk: &SimDisk) {
+        let Some((_, flips)) = self.0.get(partition) else { return };
+        for FlippedBit { path, byte, bit, batch: (start, batch) } in flips.iter().rev() {
+            let bytes = disk.read_file(path, SEGMENT_MAX).unwrap_or_default();
+            if bytes.get(*start..start + batch.len()) == Some(&batch[..])
+                && disk.flip_bit(path, *byte, *bit).is_ok()
+            {
+                tracing::info!(path = %path.display(), byte, bit, "the operator puts a bit back");
+            }
         }
     }
 }
@@ -75,7 +101,7 @@ impl SwarmRun<'_> {
         self.until_all_serve(CALM_LIMIT).await?;
         self.sim.sleep(3 * SCRUB_INTERVAL).await;
         let admin = Admin::new(work::connect(&self.clients[0], &self.setup.bootstrap));
-        let began = self.sim.now();
+        let (mut began, mut has_operated) = (self.sim.now(), false);
         loop {
             let problems = admin.cluster_status().await.map(|status| status.problems());
             match problems {
@@ -83,6 +109,12 @@ impl SwarmRun<'_> {
                     if problems.iter().all(|one| !one.problem.starts_with("replicas ")) =>
                 {
                     return Ok(());
+                }
+                Ok(problems) if self.left(began).is_zero() && !has_operated => {
+                    has_operated = true;
+                    if self.leave_dead_ends(&admin, &problems).await? {
+                        began = self.sim.now();
+                    }
                 }
                 problems if self.left(began).is_zero() => {
                     return Err(format!("liveness: the damage is not repaired: {problems:?}"));
