@@ -27,6 +27,9 @@ pub struct Findings {
     pub differs: bool,
     /// The logs whose segments are gone or back, by number. Each has the gaps whose batches its state has never seen.
     pub changed: BTreeMap<u64, Vec<Range<i64>>>,
+    /// Numbers of the logs whose replay has skipped missing files. They lack the leader epochs that begin there, also if those
+    /// records are deleted or tiered and leave no gap.
+    pub skipped: Vec<u64>,
     /// The segments in these gaps and in the earlier ones.
     pub absent: AbsentSegments,
     /// The manifest lacks some of them. It must get them with their gap: from then on no start notes them.

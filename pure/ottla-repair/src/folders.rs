@@ -259,6 +259,7 @@ impl StartPlan {
         let with_gaps = self.findings.gaps.keys().filter_map(|number| logs.get(number));
         let replicated: BTreeSet<_> =
             with_gaps.filter(|log| log.is_replicated).map(|log| &log.id).collect();
+        let mut skipped = self.findings.skipped.iter().filter_map(|number| logs.get(number));
         let doubts = [
             (self.case == RecoveryCase::ReplayToHole, "the write-ahead log has a hole"),
             (has_unknown, "a folder belongs to no log"),
@@ -268,6 +269,8 @@ impl StartPlan {
                 losses.iter().any(|loss| loss.is_awaited() && replicated.contains(&loss.id)),
                 "a replica has a gap",
             ),
+            // As a leader it would disown its objects in the tier, and make its followers cut their logs.
+            (skipped.any(|log| log.is_replicated), "a replica may lack leader epochs"),
         ];
         Ok(doubts.into_iter().find_map(|(holds, why)| holds.then_some(why)))
     }

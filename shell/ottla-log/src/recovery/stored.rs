@@ -153,7 +153,7 @@ impl StoredReplay {
         registry: &LogRegistry<E>,
         findings: &mut Findings,
     ) -> Result<(), EntryReplayError> {
-        let Findings { gaps, changed, .. } = findings;
+        let Findings { gaps, changed, skipped, .. } = findings;
         for (number, progress) in &mut self.partitions {
             let Some(partition) = registry.by_number(*number).map(RecoveringLog) else { continue };
             progress.settle(&partition)?;
@@ -169,6 +169,7 @@ impl StoredReplay {
             }
             progress.owed_start.into_iter().for_each(|offset| partition.replay_start(offset));
             if !progress.gaps.is_empty() {
+                skipped.push(*number);
                 changed.insert(*number, progress.gaps.clone());
                 let kept = |gap: &Range<i64>| gap.start.max(progress.records.start)..gap.end;
                 gaps.entry(*number).or_default().extend(progress.gaps.iter().map(kept));

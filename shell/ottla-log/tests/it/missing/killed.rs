@@ -21,6 +21,23 @@ fn a_log_start_within_a_batch_survives_a_kill() {
     }
 }
 
+/// Only the segments have the leader epochs of a follower's large batches.
+#[test]
+fn a_replica_confesses_if_its_replay_misses_the_files_of_removed_records() {
+    for is_removed in [false, true] {
+        let node = Node::filled();
+        node.write(12..18);
+        node.log().set_replicated(true).unwrap();
+        delete_before(&node, 18);
+        let disk = node.stop(Stop::Killed);
+        if is_removed {
+            disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
+        }
+        let node = Node::start(&disk);
+        assert_eq!((node.lost(), node.has_confessed()), (vec![], is_removed));
+    }
+}
+
 #[test]
 fn a_missing_write_ahead_log_refuses_the_start_only_after_a_kill() {
     for (stop, stage) in [(Stop::InOrder, RunStage::Stopped), (Stop::Killed, RunStage::Running)] {
