@@ -64,6 +64,7 @@ impl AssignedPartition {
         self.position = None;
         self.spec = None;
         self.fetched = None;
+        self.is_unreadable = false;
     }
 
     /// Whether the next polls return records that were already fetched.
