@@ -105,6 +105,26 @@ impl<E: Env> PartitionLog<E> {
         Ok(())
     }
 
+    /// Removes the segments if they all lie below the local start. Returns how many.
+    ///
+    /// A replayed eviction and the copy of a move only raise that start, which keeps the last segment. An idle log has no further
+    /// eviction that would remove it.
+    pub(super) fn remove_evicted(
+        self: &Arc<Self>,
+        state: &mut LogState,
+        whole_start: i64,
+    ) -> Result<usize, LogError> {
+        let has_bytes = state.segments.list.iter().any(|segment| segment.size > 0);
+        if !has_bytes || state.offsets.flushed_end != whole_start {
+            return Ok(0);
+        }
+        let lsn =
+            self.stage_removal(state, RemovedPart::Local(whole_start), RemovalReason::Tiered)?;
+        let removed = state.segments.take();
+        self.expire_segments(state, &removed, lsn);
+        Ok(removed.len())
+    }
+
     /// Deletes the tiered records below `offset`, and no local ones. Blocks.
     ///
     /// # Errors

@@ -306,14 +306,17 @@ impl<E: Env> PartitionLog<E> {
         if state.deleted || !state.is_configured || state.segments.list.is_empty() {
             return Ok(0);
         }
-        // A copy takes the log start of its original, whose segments may end at other offsets. Tiered records are older than
-        // all segments, and go first.
-        if state.role.copying.is_copy || state.tier_start.is_some_and(|start| start < whole_start) {
+        // A copy takes the log start of its original, whose segments may end at other offsets.
+        if state.role.copying.is_copy {
             return Ok(0);
         }
         if state.cleaning.is_busy() {
             self.note_expired();
             return Ok(0);
+        }
+        // Tiered records are older than all segments, and go first.
+        if state.tier_start.is_some_and(|start| start < whole_start) {
+            return self.remove_evicted(&mut state, whole_start);
         }
         let facts: Vec<SegmentFacts> = state.segments.list.iter().map(facts).collect();
         let bounds = Bounds {

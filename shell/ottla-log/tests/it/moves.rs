@@ -12,8 +12,9 @@ use ottla_env::Disk;
 use ottla_env::sim::{LossPlan, Recording, Sim, SimDisk, SimEnv};
 use ottla_log::{
     AppendOptions, BatchOrigin, DataDirOptions, DataDirs, LogConfig, PartitionLog, ReadOptions,
-    TopicIdPartition,
+    TierFront, TopicIdPartition,
 };
+use ottla_tier::TierObject;
 
 use crate::basic::values;
 use crate::world::{batch, config, id, small};
@@ -192,6 +193,46 @@ fn retention_leaves_a_copy_alone() {
         target.become_replica(&log).unwrap();
         sim.sleep(Duration::from_secs(10)).await;
         assert_eq!(target.offsets().log_start, 1);
+    });
+}
+
+/// Goal: an idle replica keeps no segment whose records its original gave to the tier during the move.
+#[test]
+fn a_moved_replica_removes_a_last_segment_that_the_tier_has() {
+    let sim = Sim::new(24);
+    let env = sim.node("n");
+    sim.block_on(async {
+        let soon = |options| DataDirOptions { retention_check_ms: 1000, ..options };
+        let dirs = DataDirs::open(&env, options().into_iter().map(soon).collect(), false).unwrap();
+        let mut tiered = LogConfig { retention_ms: -1, ..config() };
+        tiered.tier.is_on = true;
+        let log = dirs.create_partition(&of(), tiered.clone()).unwrap();
+        log.lead(0).unwrap();
+        log.attach(0, &TierFront::default()).unwrap();
+        log.append(batch(&[b"old"], 100), &AppendOptions::client(0, 0)).unwrap();
+        let other = dirs.iter().find(|dir| dir.directory_id() != log.directory_id()).unwrap();
+        let target = dirs.begin_copy(&log, other.directory_id()).unwrap();
+        target.follow(0);
+        target.set_config(tiered);
+        copy(&dirs, &log, &target, usize::MAX).await;
+        target.advance_high_watermark(1);
+        sim.sleep(Duration::from_secs(10)).await;
+        log.advance_high_watermark(1);
+        log.evict_to(0, &TierObject { offsets: 0..1, epoch: 0, newest_ms: 100, bytes: 0 }).unwrap();
+        target.delete_records_before(log.offsets().log_start).unwrap();
+        target.become_replica(&log).unwrap();
+        dirs.delete_replaced(&log).unwrap();
+        let has_segment = || {
+            let paths = ["/a", "/b"].map(|dir| format!("{dir}/t-0/{:020}.log", 0));
+            paths.iter().any(|path| sim.disk("n").try_exists(Path::new(path)).unwrap())
+        };
+        let facts = || {
+            let log = target.tiered().unwrap();
+            (log.earliest, log.log_start, log.segments.len())
+        };
+        assert_eq!((facts(), has_segment()), ((0, 1, 1), true));
+        sim.sleep(Duration::from_secs(60)).await;
+        assert_eq!((facts(), has_segment()), ((0, 1, 0), false));
     });
 }
 
