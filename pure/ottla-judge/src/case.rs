@@ -242,6 +242,7 @@ fn with_id(what: What<Name>, ids: &BTreeMap<Name, Name>) -> What<Name> {
         What::End { at, start, end } => What::End { at: named(at), start, end },
         What::TryDelete { at, o } => What::TryDelete { at: named(at), o },
         What::Deleted { at, o } => What::Deleted { at: named(at), o },
+        What::BeganAnew { at, o } => What::BeganAnew { at: named(at), o },
         What::TryDeleteTopic { topic, id } => {
             let id = named(RecordPlace { topic, id, p: -1 }).id;
             What::TryDeleteTopic { topic, id }

@@ -64,6 +64,8 @@ pub enum What<S> {
     TryDelete { at: RecordPlace<S>, o: i64 },
     /// DeleteRecords was acknowledged.
     Deleted { at: RecordPlace<S>, o: i64 },
+    /// A follower drops its log and begins it anew at `o`, without producers. No client sees this; the simulator does.
+    BeganAnew { at: RecordPlace<S>, o: i64 },
     /// The topic was created.
     TopicCreated { topic: S, id: S },
     /// The topic will be deleted.
@@ -132,6 +134,7 @@ impl<S> What<S> {
             }
             What::TryDelete { at, o } => What::TryDelete { at: at.map(f), o },
             What::Deleted { at, o } => What::Deleted { at: at.map(f), o },
+            What::BeganAnew { at, o } => What::BeganAnew { at: at.map(f), o },
             What::TopicCreated { topic, id } => What::TopicCreated { topic: f(topic), id: f(id) },
             What::TryDeleteTopic { topic, id } => {
                 What::TryDeleteTopic { topic: f(topic), id: f(id) }

@@ -13,7 +13,7 @@
 //! | `committed` | group, topic, p, o (absent: none), since (may be absent) |
 //! | `forget` | group |
 //! | `assign`, `revoke` | group, member, generation, topic, p |
-//! | `try_delete`, `deleted` | topic, p, o |
+//! | `try_delete`, `deleted`, `began_anew` | topic, p, o |
 //! | `topic_created`, `try_delete_topic`, `topic_deleted` | topic, id |
 //! | `retention` | topic, keep (may be absent) |
 //! | `compacted`, `transactional` | topic |
@@ -132,6 +132,7 @@ impl HistoryLine<'_> {
             }
             "try_delete" => What::TryDelete { at: self.place()?, o: self.o()? },
             "deleted" => What::Deleted { at: self.place()?, o: self.o()? },
+            "began_anew" => What::BeganAnew { at: self.place()?, o: self.o()? },
             "topic_created" => What::TopicCreated { topic: self.topic()?, id: self.id() },
             "try_delete_topic" => What::TryDeleteTopic { topic: self.topic()?, id: self.id() },
             "topic_deleted" => What::TopicDeleted { topic: self.topic()?, id: self.id() },
@@ -218,6 +219,7 @@ fn describe<'a>(line: &mut HistoryLine<'a>, what: What<&'a str>) {
         }
         What::TryDelete { at, o } => offset(line, "try_delete", None, at, o),
         What::Deleted { at, o } => offset(line, "deleted", None, at, o),
+        What::BeganAnew { at, o } => offset(line, "began_anew", None, at, o),
         What::Forget { group } => {
             line.group = Some(group.into());
             "forget"
@@ -239,11 +241,11 @@ fn describe<'a>(line: &mut HistoryLine<'a>, what: What<&'a str>) {
         }
         What::Retention { topic, keep } => {
             line.keep = Some(keep);
-            place(line, "retention", RecordPlace { topic, id: "", p: -1 })
+            place(line, "retention", RecordPlace::named(topic, -1))
         }
-        What::Compacted { topic } => place(line, "compacted", RecordPlace { topic, id: "", p: -1 }),
+        What::Compacted { topic } => place(line, "compacted", RecordPlace::named(topic, -1)),
         What::Transactional { topic } => {
-            place(line, "transactional", RecordPlace { topic, id: "", p: -1 })
+            place(line, "transactional", RecordPlace::named(topic, -1))
         }
         What::Part { txn, v } => {
             (line.txn, line.v) = (Some(txn.into()), Some(v.into()));

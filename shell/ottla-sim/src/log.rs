@@ -1,11 +1,12 @@
 //! The log of simulated brokers. The sink formats every line, and prints it with `--log LEVEL`, with the machine and
 //! the virtual time. A disabled sink drops all lines. No run may depend on which of them is used.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::fmt::{Debug, Write};
 use std::sync::Once;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ottla_env::MonoTime;
 use ottla_env::sim::{here, panic_point};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -14,11 +15,15 @@ use tracing::{Event, Level, Metadata, Subscriber};
 /// Lines below this level are not formatted unless they are printed.
 const LEAST: Level = Level::INFO;
 
+/// Name of the line of a follower that begins its log anew.
+const RESTART: &str = "log_restart";
+
 static INSTALLED: Once = Once::new();
 
 thread_local! {
     /// Whether the sink drops all lines of the simulation on this thread.
     static IS_DISABLED: Cell<bool> = const { Cell::new(false) };
+    static RESTARTS: RefCell<Vec<(MonoTime, RestartLine)>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Installs the sink, which prints lines from the level `printed` up. Only the first call has an effect.
@@ -35,6 +40,32 @@ pub fn with_disabled_sink<T>(run: impl FnOnce() -> T) -> T {
     let outcome = run();
     IS_DISABLED.set(false);
     outcome
+}
+
+/// The replicas that have begun their logs anew on this thread since the last call. No request shows that, so the judge learns it
+/// here, also with a disabled sink.
+pub(crate) fn take_restarts() -> Vec<(MonoTime, RestartLine)> {
+    RESTARTS.take()
+}
+
+#[derive(Default)]
+pub(crate) struct RestartLine {
+    /// As in `topic-0`.
+    pub(crate) partition: String,
+    pub(crate) at: i64,
+    is_copy: bool,
+}
+
+impl Visit for RestartLine {
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        let text = format!("{value:?}");
+        match field.name() {
+            "partition" => self.partition = text,
+            "at" => self.at = text.parse().expect("an offset"),
+            "is_copy" => self.is_copy = text == "true",
+            _ => {}
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -61,7 +92,7 @@ impl Visit for SimLogLine {
 
 impl Subscriber for Sink {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        *metadata.level() <= self.printed.unwrap_or(LEAST).max(LEAST)
+        *metadata.level() <= self.printed.unwrap_or(LEAST).max(LEAST) || metadata.name() == RESTART
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {
@@ -73,6 +104,14 @@ impl Subscriber for Sink {
         if *level <= LEAST {
             // Each log line is also a point at which a simulated panic may happen.
             panic_point();
+        }
+        if event.metadata().name() == RESTART {
+            let mut restart = RestartLine::default();
+            event.record(&mut restart);
+            // The copy of a move gets the producers of its original.
+            if !restart.is_copy {
+                RESTARTS.with_borrow_mut(|all| all.push((here().1, restart)));
+            }
         }
         if IS_DISABLED.get() {
             return;

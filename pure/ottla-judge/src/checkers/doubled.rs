@@ -1,8 +1,12 @@
 //! A value of an idempotent producer is in the log only once, however often it was sent.
 //!
 //! Sources: KIP-98, KAFKA-6683, KAFKA-9144; a broker that remembered only one of five batches in flight.
+//!
+//! `docs/known-limits.md` has the one exception: the first copy was deleted, and a replica has begun its log anew behind it.
 
 use crate::case::JudgedHistory;
+use crate::event::{RecordPlace, What};
+use crate::names::Name;
 use crate::verdict::FoundViolations;
 
 pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
@@ -17,6 +21,8 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
     for pair in all.windows(2) {
         if let [(v, topic, id, p, o), (other, other_topic, other_id, other_p, other_o)] = pair
             && (v, topic, id) == (other, other_topic, other_id)
+            && !(p == other_p
+                && is_forgotten(case, RecordPlace { topic: *topic, id: *id, p: *p }, *o, *other_o))
         {
             found.add(|| {
                 let (v, topic) = (case.text(*v), case.text(*topic));
@@ -24,4 +30,24 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
             });
         }
     }
+}
+
+/// Whether the record at `first` was deleted, and a replica began its log between the two offsets before anybody saw `second`.
+fn is_forgotten(
+    case: &JudgedHistory<'_>,
+    place: RecordPlace<Name>,
+    first: i64,
+    second: i64,
+) -> bool {
+    let mut has_begun_anew = false;
+    for event in &case.events {
+        match event.what {
+            What::BeganAnew { at, o } => has_begun_anew |= at == place && first < o && o <= second,
+            What::Ack { at, o, .. } | What::Read { at, o, .. } if (at, o) == (place, second) => {
+                break;
+            }
+            _ => {}
+        }
+    }
+    has_begun_anew && case.may_be_deleted(place, &case.places[&place], first)
 }

@@ -104,6 +104,7 @@ pub(crate) fn borrowed(what: &What<String>) -> What<&str> {
         }
         What::TryDelete { at, o } => What::TryDelete { at: place(at), o: *o },
         What::Deleted { at, o } => What::Deleted { at: place(at), o: *o },
+        What::BeganAnew { at, o } => What::BeganAnew { at: place(at), o: *o },
         What::TopicCreated { topic, id } => What::TopicCreated { topic, id },
         What::TryDeleteTopic { topic, id } => What::TryDeleteTopic { topic, id },
         What::TopicDeleted { topic, id } => What::TopicDeleted { topic, id },

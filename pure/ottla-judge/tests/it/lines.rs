@@ -69,3 +69,28 @@ fn invalid_lines_are_rejected_with_a_reason() {
     assert!(wrong(r#"{"t":1,"ev":"ordered","offset":1}"#).contains("unknown field `offset`"));
     assert!(history.is_empty());
 }
+
+#[test]
+fn a_second_copy_is_excused_only_behind_a_deletion_and_a_log_that_began_anew() {
+    let is_doubled = |deleted_to: i64, (t, p, start): (u64, i32, i64)| {
+        let lines = format!(
+            r#"{{"t":1,"who":"p","ev":"idempotent"}}
+            {{"t":2,"who":"p","ev":"send","topic":"t","p":0,"v":"p:0"}}
+            {{"t":3,"who":"c","ev":"read","topic":"t","p":0,"o":5,"v":"p:0"}}
+            {{"t":4,"who":"a","ev":"try_delete","topic":"t","p":0,"o":{deleted_to}}}
+            {{"t":{t},"who":"n","ev":"began_anew","topic":"t","p":{p},"o":{start}}}
+            {{"t":6,"who":"p","ev":"ack","topic":"t","p":0,"o":6,"v":"p:0"}}"#
+        );
+        let mut history = History::default();
+        for line in lines.lines() {
+            history.push_line(line.trim()).unwrap();
+        }
+        judge(&mut history).broken().contains(&"doubled")
+    };
+    assert!(!is_doubled(6, (5, 0, 6)));
+    assert!(is_doubled(5, (5, 0, 6)), "the first copy was not deleted");
+    assert!(is_doubled(6, (5, 0, 5)), "the new log has the first copy");
+    assert!(is_doubled(7, (5, 0, 7)), "the new log begins behind both copies");
+    assert!(is_doubled(6, (7, 0, 6)), "the second copy is older than the new log");
+    assert!(is_doubled(6, (5, 1, 6)), "the new log is of another partition");
+}

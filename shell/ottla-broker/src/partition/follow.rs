@@ -244,8 +244,9 @@ impl<E: Env> HostedPartition<E> {
                 self.log.truncate_following(epoch, to)
             }
             Cut::Restart { at } => {
+                // The simulator knows this line by its name and fields.
                 tracing::debug!(
-                    %partition, at, epoch,
+                    name: "log_restart", %partition, at, epoch, is_copy = self.log.is_copy(),
                     "restarted the replica's log at the start of the leader's log"
                 );
                 // The leader has not deleted the records in a gap at its front, so these may be their only copy.

@@ -114,6 +114,7 @@ pub fn run(seed: u64, nodes: usize, flush: Flush) -> SwarmOutcome {
 /// Runs one seed on this many nodes with certain clients.
 pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOutcome {
     log::install(None);
+    let _of_earlier_runs = log::take_restarts();
     let sim = Sim::new(seed);
     sim.set_spin_limits(BUSY);
     let mut random = Random::new(seed.rotate_left(32) ^ 0x7377_6172_6d00 ^ nodes as u64);

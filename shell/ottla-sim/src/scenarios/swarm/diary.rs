@@ -7,6 +7,8 @@ use ottla_judge::event::UNKNOWN;
 use ottla_judge::{Event, History, RecordPlace, Verdict, What, judge};
 use parking_lot::Mutex;
 
+use crate::log;
+
 /// The history during a run. Locked only for moments.
 #[derive(Clone, Default)]
 pub(super) struct Diary(Arc<Mutex<History>>);
@@ -34,6 +36,11 @@ impl Diary {
     }
 
     pub(super) fn judge(&self) -> Verdict {
+        for (time, restart) in log::take_restarts() {
+            let (topic, index) = restart.partition.rsplit_once('-').expect("a partition's name");
+            let at = RecordPlace::named(topic, index.parse().expect("a partition's number"));
+            self.note(time, "a follower", What::BeganAnew { at, o: restart.at });
+        }
         judge(&mut self.0.lock())
     }
 
