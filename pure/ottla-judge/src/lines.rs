@@ -188,6 +188,7 @@ pub fn line(event: &Event<&str>) -> String {
 }
 
 fn describe<'a>(line: &mut HistoryLine<'a>, what: What<&'a str>) {
+    let whole = |topic| RecordPlace::named(topic, -1);
     let ev = match what {
         What::Idempotent => "idempotent",
         What::Ordered => "ordered",
@@ -241,12 +242,10 @@ fn describe<'a>(line: &mut HistoryLine<'a>, what: What<&'a str>) {
         }
         What::Retention { topic, keep } => {
             line.keep = Some(keep);
-            place(line, "retention", RecordPlace::named(topic, -1))
+            place(line, "retention", whole(topic))
         }
-        What::Compacted { topic } => place(line, "compacted", RecordPlace::named(topic, -1)),
-        What::Transactional { topic } => {
-            place(line, "transactional", RecordPlace::named(topic, -1))
-        }
+        What::Compacted { topic } => place(line, "compacted", whole(topic)),
+        What::Transactional { topic } => place(line, "transactional", whole(topic)),
         What::Part { txn, v } => {
             (line.txn, line.v) = (Some(txn.into()), Some(v.into()));
             "part"
