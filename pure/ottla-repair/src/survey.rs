@@ -109,6 +109,8 @@ impl SurveyedLog {
 pub struct StoredRecords {
     /// The segments have all records below this offset.
     pub end: i64,
+    /// If a truncation is the reason for `end`, the batches that it has kept reach at least this offset. Otherwise 0.
+    pub reached: i64,
     /// The segments may also have later records without an entry (`flush=none`). `end` only says where they end at the
     /// latest.
     pub is_open: bool,
@@ -130,6 +132,8 @@ pub struct SegmentChanges {
     pub is_deleted: bool,
     /// The first offset that was removed at the end of the log.
     removed_from: Option<i64>,
+    /// The `extra` of the Truncate entry at that offset.
+    reached: i64,
     /// Segments with records at or after this offset may be shorter or missing.
     pub cut_from: Option<i64>,
     /// Records below this offset are deleted, so their absence is no loss.
@@ -298,7 +302,14 @@ impl SegmentChanges {
         let stored_end = if self.is_deleted { i64::MIN } else { self.stored_end? };
         let end = stored_end.min(self.removed_from.unwrap_or(i64::MAX));
         let is_open = stored_end == OPEN_END;
-        Some(StoredRecords { end, is_open, is_deleted: self.is_deleted, start: self.start })
+        let reached = if self.removed_from == Some(end) { self.reached } else { 0 };
+        Some(StoredRecords {
+            end,
+            reached,
+            is_open,
+            is_deleted: self.is_deleted,
+            start: self.start,
+        })
     }
 
     fn note(&mut self, entry: &WalEntry) {
@@ -325,8 +336,10 @@ impl SegmentChanges {
             self.created = decode_name(&entry.payload).ok().map(|(id, _)| id);
         }
         self.is_deleted |= entry.head.kind == EntryKind::Delete;
-        if let Some(offset) = removed_from {
-            self.removed_from = lower(self.removed_from, offset);
+        if removed_from.is_some_and(|offset| self.removed_from.is_none_or(|known| offset < known)) {
+            self.removed_from = removed_from;
+            self.reached =
+                if entry.head.kind == EntryKind::Truncate { entry.head.extra } else { 0 };
         }
         if entry.head.kind == EntryKind::Stored {
             self.stored_end = self.stored_end.max(Some(entry.head.extra));

@@ -393,7 +393,7 @@ fn verify_near<F: ottla_env::File>(
     if ordered.end > end || ordered.end == size {
         return Ok(());
     }
-    let mut walk = BatchWalk::new(ordered.end);
+    let (unread_end, mut walk) = (ordered.end, BatchWalk::new(ordered.end));
     while ordered.end <= end.saturating_add(VERIFY_BYTES) {
         let next = walk.next_batch(&source)?.map_err(|damage| invalid(damage.to_string()))?;
         let Some((position, header, _)) = next else { break };
@@ -406,7 +406,7 @@ fn verify_near<F: ottla_env::File>(
         ordered.next_offset = header.next_offset();
         ordered.end = position + header.size_in_bytes() as u64;
     }
-    file.mark_checked(ordered.start..ordered.end);
+    file.mark_checked(unread_end..ordered.end);
     file.mark_ordered(ordered);
     Ok(())
 }

@@ -124,7 +124,7 @@ impl<E: Env> PartitionLog<E> {
                 &mut prefix,
                 (segment, next_base.min(flushed_end)),
                 (from, &before),
-                is_cut.then_some(kind),
+                is_cut.then_some((kind, is_compacted)),
             ) {
                 // Like damage: only producers of these records are forgotten.
                 Err(error) if !is_cut && !error.passes() => {
@@ -140,13 +140,13 @@ impl<E: Env> PartitionLog<E> {
         Ok(prefix)
     }
 
-    /// Adds the batches of a segment to the prefix. Returns false if its file is gone.
+    /// Adds the batches of a segment to the prefix. `cut` also says whether the log is compacted. Returns false if the file is gone.
     fn read_below(
         &self,
         prefix: &mut LogPrefix,
         (segment, limit): (&SegmentRecord, i64),
         (from, before): (i64, &Producers),
-        cut: Option<CutKind>,
+        cut: Option<(CutKind, bool)>,
     ) -> Result<bool, DiskError> {
         let path = self.log_path(segment.base_offset);
         let file = match self.volume.handles.existing(&path) {
@@ -180,15 +180,17 @@ impl<E: Env> PartitionLog<E> {
             (reached, end) = (end + 1, part.offsets.end);
             prefix.pass_damage(&mut kept, part, (from, before));
         }
-        match cut {
-            None => return Ok(true),
-            Some(CutKind::Live) if ends_in_damage => {
+        let Some((kind, is_compacted)) = cut else { return Ok(true) };
+        // A whole batch may have a damaged offset. But the cleaner may have removed the last kept batch, or its file may be missing.
+        let has_doubt = ends_in_damage || !is_compacted && kept.size < segment.size;
+        match kind {
+            CutKind::Live if ends_in_damage => {
                 prefix.offset = end;
                 prefix.damage =
                     Some(format!("{} is damaged at byte {}", path.display(), kept.size));
             }
             // The disk has damaged the last records since the live cut, and later records follow them.
-            Some(CutKind::Replayed { reached: live }) if end < live => {
+            CutKind::Replayed { reached: live } if end < live && has_doubt => {
                 let len = File::len(&**file).map_err(unread)?.min(segment.size);
                 let source = FileView { size: len, ..source };
                 let mut walk = CheckedWalk::new(kept.size, end..i64::MAX, Vec::new());
@@ -198,7 +200,7 @@ impl<E: Env> PartitionLog<E> {
                 let part = DamagedPart { bytes, offsets: end..offset, mended: None };
                 prefix.pass_damage(&mut kept, part, (from, before));
             }
-            Some(_) => {}
+            _ => {}
         }
         (prefix.cut, prefix.reached) = (Some(kept), reached);
         Ok(true)

@@ -262,6 +262,13 @@ impl Progress {
         let removed = if self.records.is_open {
             let log_end = partition.take_in(offset.min(self.records.end), None)?;
             match entry.head.kind {
+                // The truncation has synced the records that it kept, so no power cut has taken them.
+                EntryKind::Truncate
+                    if offset == self.records.end && log_end < self.records.reached =>
+                {
+                    self.wanted = Some(offset + 1);
+                    self.settle(partition)?;
+                }
                 EntryKind::LogStart if log_end < offset => self.owed_start = Some(offset),
                 EntryKind::Restart => self.owed_start = None,
                 _ => {}
@@ -284,7 +291,6 @@ impl Progress {
         let epochs = std::mem::take(&mut self.epochs);
         let synced = SyncedRecords { end: self.records.end, epochs: &epochs };
         let upto = wanted.min(synced.end);
-        let is_complete = wanted <= synced.end;
         // The log end at which damage was cleared last.
         let mut cleared_at = None;
         loop {
@@ -292,6 +298,8 @@ impl Progress {
             if log_end >= upto {
                 return Ok(());
             }
+            // A later truncation explains only the absence of batches that it has not kept.
+            let is_complete = wanted <= synced.end || log_end < self.records.reached;
             if cleared_at != Some(log_end) && partition.clear_damage(synced, is_complete)? {
                 cleared_at = Some(log_end);
                 continue;
