@@ -20,7 +20,7 @@ pub enum EntryKind {
     /// Deletes the partition.
     Delete = 3,
     /// Removes the records at `offset` and after it. If that cuts a segment, `extra` is 1 plus the first offset of the last
-    /// batch that stays in it; else 0.
+    /// batch that stays in it. Else it is 0, or the end of the segments with `flush=none`.
     Truncate = 4,
     /// Removes the records below `offset`. If `extra` is [`TIERED`], only from this disk.
     LogStart = 5,

@@ -11,13 +11,13 @@ use ottla_protocol::records::{BatchError, BatchHeader, batches, records};
 
 use super::PartitionLog;
 use super::cold::{SegmentView, io_error, look_ahead, view_in};
-use super::damaged::unreadable;
+use super::damaged::{SalvagedOf, unreadable};
 use crate::fault::ReadError;
-use crate::index::{FileView, TimeIndex};
+use crate::index::{FileView, TimeEntry, TimeIndex};
 use crate::options::{ReadOptions, TimestampedOffset};
 use crate::salvage::SalvagedFile;
 use crate::segment::names::SegmentFileKind;
-use crate::segment::{TimestampOffset, find_timestamp};
+use crate::segment::{SegmentPart, TimestampOffset, find_timestamp};
 
 /// Limit for a decompressed batch.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
@@ -161,7 +161,9 @@ impl<E: Env> PartitionLog<E> {
         let source =
             SalvagedFile::new(self.open_file(view, SegmentFileKind::Log), view.record.size);
         let source = source.map_err(|error| io_error(&path, &error.source))?;
-        let hint = self.time_hint(view, timestamp)?.max(from);
+        let entry = self.time_hint(view, timestamp)?;
+        let helps = entry.offset > from.max(view.record.base_offset);
+        let hint = if helps && self.is_true(view, entry, &source)? { entry.offset } else { from };
         let mut walk = self.walk_near(view, hint, &source)?.reading(SEARCH_BYTES);
         if let Ok(file) = self.open_file(view, SegmentFileKind::Log) {
             look_ahead(&file, walk.position(), SEARCH_BYTES, view.record.size);
@@ -181,23 +183,45 @@ impl<E: Env> PartitionLog<E> {
         Ok(None)
     }
 
-    /// An offset at or below the first record with `timestamp`.
-    fn time_hint(&self, view: &SegmentView, timestamp: i64) -> Result<i64, ReadError> {
+    /// Whether the batch at an entry's offset has the entry's timestamp. The index has no checksum.
+    fn is_true(
+        &self,
+        view: &SegmentView,
+        entry: TimeEntry,
+        source: &SalvagedOf<E>,
+    ) -> Result<bool, ReadError> {
+        let failed = |error| io_error(&self.log_path(view.record.base_offset), &error);
+        let mut walk = self.walk_near(view, entry.offset, source)?.reading(SEARCH_BYTES);
+        while let Some(part) = walk.next_part(source).map_err(failed)? {
+            match part {
+                SegmentPart::Whole(header, _) if header.last_offset() >= entry.offset => {
+                    return Ok(header.max_timestamp == entry.timestamp);
+                }
+                // The search reports the damage.
+                SegmentPart::Damaged(part) if part.offsets.end > entry.offset => return Ok(true),
+                _ => {}
+            }
+        }
+        Ok(false)
+    }
+
+    /// An entry at or below the first record with `timestamp`.
+    fn time_hint(&self, view: &SegmentView, timestamp: i64) -> Result<TimeEntry, ReadError> {
         let base_offset = view.record.base_offset;
+        let first = TimeEntry { timestamp: -1, offset: base_offset };
         // An entry holds the largest timestamp up to its offset. Records up to that offset can be skipped only if this
         // timestamp is smaller than the wanted one.
         let overshoots = planted(Plant::TimeLookupOvershoots);
         let before = if overshoots { i64::MAX } else { timestamp.saturating_sub(1) };
         if view.is_last {
-            return self.with_active(view, |active| active.time_index.lookup(before).offset);
+            return self.with_active(view, |active| active.time_index.lookup(before));
         }
         let Ok(file) = self.open_file(view, SegmentFileKind::TimeIndex) else {
-            return Ok(base_offset);
+            return Ok(first);
         };
-        let Ok(size) = ottla_env::File::len(&**file) else { return Ok(base_offset) };
+        let Ok(size) = ottla_env::File::len(&**file) else { return Ok(first) };
         let index = FileView { file: &**file, size };
-        let entry: io::Result<_> = TimeIndex::lookup_in(&index, base_offset, before);
-        Ok(entry.map_or(base_offset, |entry| entry.offset))
+        Ok(TimeIndex::lookup_in(&index, base_offset, before).unwrap_or(first))
     }
 
     pub(super) fn find_in_tail(

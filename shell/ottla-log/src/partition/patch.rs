@@ -85,7 +85,7 @@ impl<E: Env> PartitionLog<E> {
         while let Some(part) = walk.next_part(&source).map_err(DiskError::at("read", &path))? {
             match part {
                 SegmentPart::Whole(header, _) if header.base_offset >= offsets.end => break,
-                SegmentPart::Whole(..) => {}
+                SegmentPart::Whole(header, _) => self.note_time(view, &header),
                 SegmentPart::Damaged(DamagedPart { bytes, mended: Some((_, batch)), .. }) => {
                     self.write_patch(view, bytes.start, &batch)?;
                 }
@@ -99,6 +99,21 @@ impl<E: Env> PartitionLog<E> {
             }
         }
         if self.is_rewritten(view) { Err(RepairError::Outdated) } else { Ok(None) }
+    }
+
+    /// A cut that has kept a damaged batch could not read its time. Lookups and retention need it.
+    fn note_time(&self, view: &SegmentView, header: &BatchHeader) {
+        let segments = &mut self.state.lock().segments;
+        let is_current = segments.rewrites == view.rewrites;
+        let found =
+            segments.list.binary_search_by_key(&view.record.base_offset, |one| one.base_offset);
+        let Some(own) = found.ok().filter(|_| is_current).map(|at| &mut segments.list[at]) else {
+            return;
+        };
+        if header.max_timestamp > own.max_timestamp {
+            (own.max_timestamp, own.max_timestamp_offset) =
+                (header.max_timestamp, header.last_offset());
+        }
     }
 
     fn end_mark(&self, offsets: &Range<i64>) {

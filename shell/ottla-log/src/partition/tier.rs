@@ -99,7 +99,7 @@ impl<E: Env> PartitionLog<E> {
         let mut removed = state.raise_log_start(end);
         // As with retention, the active segment goes too.
         if end == state.offsets.flushed_end && !state.cleaning.is_busy() {
-            removed.extend(state.segments.take());
+            removed.extend(state.segments.take_below(end));
         }
         self.expire_segments(&mut state, &removed, lsn);
         Ok(())
@@ -120,7 +120,7 @@ impl<E: Env> PartitionLog<E> {
         }
         let lsn =
             self.stage_removal(state, RemovedPart::Local(whole_start), RemovalReason::Tiered)?;
-        let removed = state.segments.take();
+        let removed = state.segments.take_below(whole_start);
         self.expire_segments(state, &removed, lsn);
         Ok(removed.len())
     }
@@ -164,3 +164,6 @@ impl<E: Env> PartitionLog<E> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -94,9 +94,10 @@ impl<E: Env> PartitionLog<E> {
         }
         let mut state = self.state.lock();
         state.role.source.check_truncation(epoch)?;
+        let reached = prefix.reached.max(self.synced_for_cut(&state, prefix.offset));
         let lsn = self.stage_removal(
             &mut state,
-            RemovedPart::From(prefix.offset, prefix.reached),
+            RemovedPart::From(prefix.offset, reached),
             RemovalReason::LeaderTruncation,
         )?;
         if let Some(damage) = &prefix.damage {
@@ -131,6 +132,13 @@ impl<E: Env> PartitionLog<E> {
         })
     }
 
+    /// The end of the segments that `sync_before_cut` has synced, if a cut at `offset` keeps them whole; else 0. No other entry
+    /// tells a start that it must find these records.
+    fn synced_for_cut(&self, state: &LogState, offset: i64) -> i64 {
+        let end = state.offsets.flushed_end;
+        if self.volume.options.flush == FlushMode::None && end <= offset { end } else { 0 }
+    }
+
     /// Removes epochs without records. A new leader notes its epoch at the log end before it appends; another leader
     /// may not know that epoch.
     fn truncate_epochs(self: &Arc<Self>, state: &mut LogState) -> Result<u64, LogError> {
@@ -138,7 +146,8 @@ impl<E: Env> PartitionLog<E> {
         if state.derived.epochs.latest().is_none_or(|latest| latest.start_offset < end) {
             return Ok(state.wal.applied_lsn);
         }
-        let lsn = self.stage_control(state, EntryKind::Truncate, end, 0)?;
+        let reached = self.synced_for_cut(state, end);
+        let lsn = self.stage_control(state, EntryKind::Truncate, end, reached)?;
         state.derived.epochs.truncate_from_end(end);
         Ok(lsn)
     }

@@ -289,7 +289,8 @@ impl Progress {
     fn settle<E: Env>(&mut self, partition: &RecoveringLog<E>) -> Result<(), EntryReplayError> {
         let Some(wanted) = self.wanted.take() else { return Ok(()) };
         let epochs = std::mem::take(&mut self.epochs);
-        let synced = SyncedRecords { end: self.records.end, epochs: &epochs };
+        let epochs = (!self.records.is_open).then_some(&epochs[..]);
+        let synced = SyncedRecords { end: self.records.end, epochs };
         let upto = wanted.min(synced.end);
         // The log end at which damage was cleared last.
         let mut cleared_at = None;

@@ -153,3 +153,22 @@ fn a_time_index_that_a_crash_has_emptied_is_made_again() {
         }
     });
 }
+
+/// Goal: no flipped bit in a time index changes an answer.
+#[test]
+fn a_lookup_by_time_checks_its_index_entry() {
+    let (disk, _) = crate::damage::filled(true);
+    let index = Path::new("/data/t-0/00000000000000000000.timeindex");
+    let len = disk.metadata(index).unwrap().len;
+    assert!(len > 0);
+    for (byte, bit) in (0..len).flat_map(|byte| [0, 1, 2].map(|bit| (byte, bit))) {
+        let copy = disk.after(&ottla_env::sim::LossPlan::kill());
+        copy.flip_bit(index, byte, bit).unwrap();
+        let (_sim, dir) = crate::damage::open(copy).unwrap();
+        let log = dir.partitions().pop().unwrap();
+        for offset in 0..12 {
+            let found = log.offset_for_timestamp(1000 + offset, 30).unwrap();
+            assert_eq!(found.map(|found| found.offset), Some(offset), "byte {byte}, bit {bit}");
+        }
+    }
+}

@@ -26,8 +26,8 @@ use crate::unsynced::Unsynced;
 pub(crate) struct SyncedRecords<'a> {
     /// The segments have all records below this offset.
     pub(crate) end: i64,
-    /// The leader epochs that begin among them.
-    pub(crate) epochs: &'a [EpochEntry],
+    /// The leader epochs that begin among them. `None` if only the batches have them, as with `flush=none`.
+    pub(crate) epochs: Option<&'a [EpochEntry]>,
 }
 
 impl<E: Env> RecoveringLog<E> {
@@ -186,8 +186,9 @@ impl<E: Env> RecoveringLog<E> {
     /// A walk through the batches that follow the log's end, at `position` of its last segment.
     pub(super) fn walk_unseen(&self, position: u64, synced: SyncedRecords) -> CheckedWalk {
         let state = self.state.lock();
-        let epochs = state.derived.epochs.latest().into_iter().chain(synced.epochs.iter().copied());
-        CheckedWalk::new(position, state.offsets.log_end..synced.end, epochs.collect())
+        let latest = state.derived.epochs.latest().into_iter();
+        let epochs = synced.epochs.map(|later| latest.chain(later.iter().copied()).collect());
+        CheckedWalk::new(position, state.offsets.log_end..synced.end, epochs.unwrap_or_default())
     }
 
     /// Whether a segment behind the one at `own` begins within `offsets`, above the first.

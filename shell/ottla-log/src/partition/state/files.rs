@@ -40,6 +40,13 @@ impl SegmentList {
         self.list.split_off(keep)
     }
 
+    /// Removes and returns all segments, which end at `end`. An empty one that begins there stays: the next records get its
+    /// name, and would go with its file.
+    pub(crate) fn take_below(&mut self, end: i64) -> Vec<SegmentRecord> {
+        let has_next = self.list.last().is_some_and(|last| last.base_offset >= end);
+        if has_next { self.remove_below(end) } else { self.take() }
+    }
+
     /// Removes and returns all segments.
     pub(crate) fn take(&mut self) -> Vec<SegmentRecord> {
         self.active = None;

@@ -271,33 +271,33 @@ fn the_loss_of_the_newest_write_ahead_file_is_refused_with_a_cure() {
     assert_eq!(numbers(&Node::start(&disk).log()), all_but(12, &[]));
 }
 
-/// The segments alone have the records 12 to 20. A follower cuts them at 17, and the disk damages one of those that stay.
+/// The segments alone have the records 12 to 20. A follower cuts them at 17, or only an epoch behind them. Then the disk damages
+/// one of those that stay.
 #[test]
 fn a_start_that_repeats_a_cut_names_the_damaged_records_before_it() {
-    for (flush, damaged) in [FlushMode::Wal, FlushMode::None]
-        .into_iter()
-        .flat_map(|flush| [13, 16].map(|at| (flush, at)))
-    {
-        let start = |disk: &SimDisk| Node::start_with(disk, |one| DataDirOptions { flush, ..one });
-        let node = start(&Node::filled().stop(Stop::InOrder));
-        node.write(12..21);
-        node.log().truncate_to(17).unwrap();
-        node.write(17..19);
-        let disk = node.stop(Stop::Killed);
-        disk.flip_bit(&segment(damaged - 1), 1500, 0).unwrap();
-        let (node, lost) = (start(&disk), [(damaged, damaged + 1)]);
-        assert_eq!(
-            (node.lost(), numbers(&node.log())),
-            (lost.to_vec(), all_but(19, &lost)),
-            "{flush:?}"
-        );
+    for flush in [FlushMode::Wal, FlushMode::None] {
+        for (cut, damaged) in [(17, 13), (17, 16), (21, 13)] {
+            let start =
+                |disk: &SimDisk| Node::start_with(disk, |one| DataDirOptions { flush, ..one });
+            let node = start(&Node::filled().stop(Stop::InOrder));
+            node.write(12..21);
+            node.log().assign_leader_epoch(1).unwrap();
+            node.log().truncate_to(cut.into()).unwrap();
+            node.write(cut..23);
+            let disk = node.stop(Stop::Killed);
+            disk.flip_bit(&segment(damaged - 1), 1500, 0).unwrap();
+            let (node, lost) = (start(&disk), [(damaged, damaged + 1)]);
+            let found = (node.lost(), numbers(&node.log()));
+            assert_eq!(found, (lost.to_vec(), all_but(23, &lost)), "{flush:?}, cut at {cut}");
+        }
     }
 }
 
 #[test]
 fn a_start_that_repeats_a_cut_in_a_missing_file_leaves_the_file_before_it_alone() {
     let node = Node::filled();
-    node.log().truncate_to(8).unwrap();
+    let lsn = node.log().truncate_to(8).unwrap();
+    node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
     let disk = node.stop(Stop::Killed);
     let before = disk.read_file(&segment(3), 1 << 20).unwrap();
     disk.remove_file(&segment(6)).unwrap();
