@@ -216,6 +216,7 @@ impl SwarmRun<'_> {
         let store = self.store.clone();
         TroubledStore::during(store.as_ref(), self.trouble.make(&mut self.cluster)).await;
         self.trouble.cure_all(&mut self.cluster);
+        self.confirm_tier_start().await;
         self.until_repaired().await?;
         TroubledStore::during(store.as_ref(), self.operate()).await?;
         // Clients begin nothing new, and finish their current calls.

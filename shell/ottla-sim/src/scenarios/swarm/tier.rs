@@ -8,6 +8,7 @@ mod archivist;
 mod objects;
 mod evicted;
 
+use ottla_client::TopicPartition;
 use ottla_client::admin::{ConfigChange, Resource};
 use ottla_env::Task;
 use ottla_env::sim::Random;
@@ -43,5 +44,19 @@ impl SwarmRun<'_> {
         let (env, random) = (&self.clients[1], Random::new(self.focused.next_u64()));
         let run = archivist::run(env.clone(), self.setup.clone(), first, random);
         Ok(Some(spawn(env, "archivist", run)))
+    }
+
+    /// Confirms that an aged topic has no records below its first offset, as `docs/known-limits.md` asks after a leader has failed
+    /// just when the tier was turned on. This deletes nothing. A partition that needs it and refuses it fails the later checks.
+    pub(super) async fn confirm_tier_start(&self) {
+        let first = self.first_offset();
+        if self.store.is_none() || first == 0 {
+            return;
+        }
+        for index in 0..self.setup.choice.partitions {
+            let partition = TopicPartition::new(STEADY, index);
+            let start = self.admin().delete_records(&partition, first).await;
+            tracing::info!(%partition, ?start, "the operator confirms the start");
+        }
     }
 }
