@@ -11,7 +11,7 @@ use crate::checkpoint::SegmentRecord;
 use crate::error::DiskError;
 use crate::index::FileView;
 use crate::loss::Loss;
-use crate::segment::HeaderWalk;
+use crate::segment::{CheckedWalk, SegmentPart};
 use crate::tail::BatchLocation;
 
 impl<E: Env> RecoveringLog<E> {
@@ -81,19 +81,16 @@ impl<E: Env> RecoveringLog<E> {
         let path = self.log_path(last.base_offset);
         let file = self.volume.handles.existing(&path)?;
         let source = FileView { file: &**file, size: last.size };
-        let mut walk = HeaderWalk::new(&source, 0);
+        // A damaged header must not pass for missing records. Readers report the damage.
+        let mut walk = CheckedWalk::new(0, last.base_offset..log_end, Vec::new());
         let mut end = last.base_offset;
-        loop {
-            match walk.next_batch() {
-                Ok(Some((_, header))) => end = header.next_offset(),
-                Ok(None) if end < log_end => return self.append_empty_batch(log_end - 1),
-                Err(error) if error.kind() != std::io::ErrorKind::InvalidData => {
-                    return Err(DiskError::at("read", &path)(error).into());
-                }
-                // Readers report the damage.
-                Ok(None) | Err(_) => return Ok(()),
-            }
+        while let Some(part) = walk.next_part(&source).map_err(DiskError::at("read", &path))? {
+            end = match part {
+                SegmentPart::Whole(header, _) => header.next_offset(),
+                SegmentPart::Damaged(part) => part.offsets.end,
+            };
         }
+        if end < log_end { self.append_empty_batch(log_end - 1) } else { Ok(()) }
     }
 
     /// Begins a segment for replayed records that follow a gap. In the segment before it, they would leave no place for a

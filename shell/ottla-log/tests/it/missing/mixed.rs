@@ -449,3 +449,15 @@ fn a_failed_read_takes_a_directory_offline_only_if_a_write_fails_too() {
         }
     }
 }
+
+#[test]
+fn a_log_with_a_gap_takes_no_damaged_offset_for_its_end() {
+    let node = Node::filled();
+    node.write(12..13);
+    let disk = node.stop(Stop::InOrder);
+    disk.remove_file(&segment(3)).unwrap();
+    let disk = Node::start(&disk).stop(Stop::InOrder);
+    disk.flip_bit(&segment(12), 0, 7).unwrap();
+    let node = Node::start(&Node::start(&disk).stop(Stop::InOrder));
+    assert_eq!((node.lost(), numbers(&node.log())), (vec![(3, 6)], all_but(13, &[(3, 6)])));
+}

@@ -73,6 +73,11 @@ pub(super) async fn read(
             }
             continue;
         }
+        // A read that meets the end of a move between directories finds its log deleted. Clients retry that.
+        if answer.error_code == ErrorCode::UnknownTopicOrPartition.code() && waits < WAITS_MAX {
+            waits += 1;
+            continue;
+        }
         if answer.error_code != 0 {
             return Err(format!("error {} at {next}", answer.error_code));
         }
