@@ -9,13 +9,15 @@ version=v1.22.2
 files="client_test.go consumer_test.go group_test.go produce_request_test.go share_test.go txn_test.go"
 
 prepare() {
-  [ -e "$dir/ready-$version" ] && return
+  [ "$dir/ready-$version" -nt "$0" ] && return
   local module
   module=$(cd "$dir" && GOFLAGS=-mod=mod go mod download -json "github.com/twmb/franz-go@$version" |
     sed -n 's/^\t"Dir": "\(.*\)",$/\1/p')
   rm -rf "$dir/franz-go"
   cp -r "$module" "$dir/franz-go"
   chmod -R u+w "$dir/franz-go"
+  # adm() asks the broker for its features. Some tests count on an earlier test for that, and would skip themselves.
+  printf 'package kgo\n\nfunc init() { adm() }\n' >"$dir/franz-go/pkg/kgo/z_features_test.go"
   (cd "$dir/franz-go/pkg/kgo" && go test -c -o "$dir/kgo.test" .)
   touch "$dir/ready-$version"
 }
