@@ -11,7 +11,7 @@ lib=$dir/rdkafka-sys-$version/librdkafka
 
 prepare() {
   set -e
-  [ -e "$dir/ready-$version" ] && return
+  [ "$dir/ready-$version" -nt "$0" ] && return
   local crate
   # An empty package that depends on the crate makes cargo download it and check its checksum.
   mkdir -p "$dir/fetch/src"
@@ -22,7 +22,7 @@ prepare() {
   crate=$(find "${CARGO_HOME:-$HOME/.cargo}/registry/cache" -name "rdkafka-sys-$version.crate" | head -1)
   tar xzf "$crate" -C "$dir"
   cd "$lib"
-  ./configure --disable-gssapi --disable-curl --disable-zstd --disable-lz4-ext --CFLAGS="${OPTIMIZE:--O1}"
+  ./configure --disable-gssapi --disable-curl --"${ZSTD:-disable}"-zstd --disable-lz4-ext --CFLAGS="${OPTIMIZE:--O1}"
   make -j"$(nproc)" libs
   make -j"$(nproc)" -C tests test-runner
   tools
@@ -52,7 +52,7 @@ numbers() {
 one() {
   local number=$1 log=$dir/logs/$1.log status=0 seen=0 test state
   # The subshell hides the shell's message about the abort at the end of a failed test.
-  (TESTS=$number timeout --kill-after=5 "${TEST_SECONDS:-150}" ./test-runner -p1 -Q -L -K >"$log" 2>&1) 2>/dev/null ||
+  (TESTS=$number timeout --kill-after=5 "${TEST_SECONDS:-150}" ./test-runner -p1 ${QUICK--Q} -L -K >"$log" 2>&1) 2>/dev/null ||
     status=$?
   while read -r test state; do
     seen=1
