@@ -35,8 +35,11 @@ from harness.node import PORT_MARKS, Node, free_port
 
 GUIDES = REPOSITORY / "docs" / "guide"
 KAFKAJS = REPOSITORY / "conformance" / "kafkajs"
+# The pages that need other packages of Node.js.
+PACKAGES = {"schema-commands": REPOSITORY / "conformance" / "schemas"}
 PAGES = """retention transactions queues first-application groups acknowledgements acls logins commands cluster configuration
-backup balance http monitoring production quotas scripts secure slow streams tables tiered-storage tls upgrades"""
+backup balance http monitoring production quotas schemas schema-commands scripts secure slow streams tables
+tiered-storage tls upgrades"""
 BLOCK = re.compile(r"^```(\w+) ?([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # A command goes on in the next line after a backslash, and within quotes.
 COMMAND = re.compile(r"""^\$ ((?:'[^']*'|"[^"]*"|\\\n|.)*)\n((?:(?!\$ ).*\n)*)""", re.MULTILINE)
@@ -153,7 +156,7 @@ def run_page(binary: Path, name: str) -> bool:
         folder = Path(ending.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True)))
         settings = SETTINGS | {"ottla.http.listen": f"127.0.0.1:{(http := free_port())}"}
         node = ending.enter_context(Node(folder / "node", settings, binary=binary).start())
-        (folder / "node_modules").symlink_to(KAFKAJS / "node_modules")
+        (folder / "node_modules").symlink_to(PACKAGES.get(name, KAFKAJS) / "node_modules")
         (folder / "ottla").symlink_to(binary)
         variables = {key: value for key, value in os.environ.items() if not key.startswith(("KAFKA_", "OTTLA_"))} | {
             "PATH": f"{folder}{os.pathsep}{os.environ['PATH']}",
@@ -189,8 +192,9 @@ def run_blocks(terminal: Terminal, page: str) -> int:
 
 
 def main(binary: Path, names: list[str]) -> bool:
-    if not (KAFKAJS / "node_modules" / "kafkajs").exists():
-        subprocess.run(["npm", "ci", "--silent"], cwd=KAFKAJS, check=True)
+    for packages in [KAFKAJS, *PACKAGES.values()]:
+        if not (packages / "node_modules" / "kafkajs").exists():
+            subprocess.run(["npm", "ci", "--silent"], cwd=packages, check=True)
     with ThreadPoolExecutor(PAGES_AT_ONCE) as threads:
         results = list(threads.map(lambda name: run_page(binary, name), names or PAGES.split()))
     return all(results)

@@ -62,7 +62,7 @@ pub(crate) fn adopt<D: Disk>(
     partitions.iter().for_each(|record| builder.push(record));
     root.write(FILE_NAME, &builder.finish(&CheckpointHeader { directory, ..header }))?;
     if let logs @ 1.. = partitions.len() {
-        tracing::info!(path = %root.path().display(), logs, "adopted a data directory of Apache Kafka");
+        tracing::info!(path = %root.path().display(), logs, "adopted a data directory that Apache Kafka or a restore has written");
     }
     Ok(true)
 }
