@@ -65,9 +65,17 @@ long_crashes() {
     cargo test --release --locked -p ottla-log -p ottla-coordinator --test it
 }
 long_damage() { step env OTTLA_DAMAGE_CELLS=all cargo test --locked -p ottla-broker --test it each_cell; }
-long_sim() { step "$xtask" sim --seconds 900 --start "$seed"; }
+# One build serves two parts: a planted bug sleeps until a run names it.
+simulator() { must cargo build --release --locked -p ottla-sim --features planted; }
+long_sim() {
+  simulator
+  step "$xtask" sim --seconds 900 --start "$seed" --binary "$target/release/ottla-sim"
+}
 # Every planted bug, also those that are too rare or too slow for the lane `faults`: by a seed, or by its test.
-long_plants() { step cargo run --release --locked -p ottla-sim --features planted -- plants --seeds 10000; }
+long_plants() {
+  simulator
+  step "$target/release/ottla-sim" plants --seeds 10000
+}
 long_planted_tests() { step .ci/planted-tests; }
 
 long_clients() {
@@ -105,7 +113,8 @@ long_chart() {
   tool etcd from_conda etcd
   tool kube-apiserver from_conda kubernetes-server
   tool kubectl from_conda kubernetes-client
-  step needs kube-apiserver python3 packaging/check/chart.py "$ottla"
+  must "$xtask" released 0.3.0
+  step needs kube-apiserver python3 packaging/check/chart.py "$ottla" "$("$xtask" released 0.3.0)"
 }
 long_suite() {
   optimized
@@ -140,6 +149,7 @@ long_static() {
 # Packs the static binaries in LONG_STATIC. Without that folder it builds them, unless the two parts above have.
 long_dist() {
   tool helm from_conda kubernetes-helm
+  tool qemu-aarch64-static from_debian qemu-user-static
   if [ -n "${LONG_STATIC:-}" ]; then
     step "$xtask" dist --binary "$LONG_STATIC/ottla-x86_64-linux" --binary "$LONG_STATIC/ottla-aarch64-linux"
   else

@@ -22,6 +22,7 @@ from functools import partial
 from pathlib import Path
 
 import containers
+import emulated
 import installed
 import installer
 from containers import Failed, Host, Skipped, run
@@ -74,7 +75,7 @@ def main() -> int:
 
 
 def check_release(folder: Path, scratch: Path) -> int:
-    """Uses the files for this machine's processor. The others are only compared with their checksums."""
+    """Uses the files for this machine's processor. The other processor's binary runs in an emulator."""
     run("sha256sum", "--check", "--strict", "SHA256SUMS", cwd=folder)
     names = PROCESSORS[platform.machine()]
     for file in folder.iterdir():
@@ -83,6 +84,10 @@ def check_release(folder: Path, scratch: Path) -> int:
     checks = {case.__name__: partial(case, scratch) for case in installed.USES}
     checks["install_sh_takes_the_release"] = partial(installer.takes_the_release, folder, scratch)
     checks["the_chart_names_the_image"] = partial(installed.the_chart_names_the_image, folder)
+    for machine, words in PROCESSORS.items():
+        if machine != platform.machine() and any(folder.glob(f"*-{machine}-unknown-linux-musl.tar.gz")):
+            files = [file for file in folder.iterdir() if any(word in file.name for word in words)]
+            checks[f"the_files_for_{machine}_have_a_binary_that_runs"] = partial(emulated.check, machine, files, scratch)
     failed = report(checks, None)
     image = ["image", IMAGE_CASE, "--if-possible", f"--image={next(scratch.glob('*.image.tar'))}"]
     return failed | subprocess.run([sys.executable, installed.PACKAGING / "check", *image], check=False).returncode

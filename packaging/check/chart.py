@@ -1,6 +1,6 @@
 """Installs and upgrades the Helm chart against Kubernetes' own API server and controllers, and uses its pods.
 
-usage: chart.py OTTLA [OTTLA_OF_0.3.0]
+usage: chart.py OTTLA OTTLA_OF_0.3.0
 
 Needs root, iproute2, openssl, helm, kubectl, etcd, kube-apiserver and kube-controller-manager. It runs in namespaces of
 its own, without a way out. KEEP=1 keeps the folder with the logs.
@@ -224,11 +224,11 @@ STEPS = [
 
 
 def main() -> None:
-    if len(sys.argv) < 2:
+    if len(sys.argv) != 3:
         sys.exit(__doc__)
     if not os.environ.get("IN_NAMESPACES"):
         os.execvpe("unshare", ["unshare", "--net", "--mount", sys.executable, *sys.argv], {**os.environ, "IN_NAMESPACES": "1"})
-    new, old = Path(sys.argv[1]).resolve(), Path(sys.argv[-1]).resolve()
+    new, old = Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve()
     with tempfile.TemporaryDirectory() as scratch:
         folder = Path(tempfile.mkdtemp(prefix="chart-") if os.environ.get("KEEP") else scratch)
         os.environ |= {"HOME": str(folder), "no_proxy": "*", "NO_PROXY": "*"}

@@ -42,6 +42,11 @@ enum RepositoryTask {
     Oracle(oracle::OracleOptions),
     /// Check that programs written for the releases still compile
     Compatible(PassedOn),
+    /// Build the binary of a release, and print its path
+    Released {
+        /// A version from the file RELEASES
+        version: String,
+    },
     /// Run fmt, clippy, deny, tidy and the tests; changes no file
     Verify(verify::VerifyOptions),
     /// Format, apply clippy's suggestions, regenerate code
@@ -89,6 +94,7 @@ fn main() -> ExitCode {
         RepositoryTask::Codegen { check } => codegen::run(check),
         RepositoryTask::Oracle(options) => oracle::run(&options),
         RepositoryTask::Compatible(passed) => compatible::run(&passed.args),
+        RepositoryTask::Released { version } => released::print_binary(&version),
         RepositoryTask::Verify(options) => verify::verify(options),
         RepositoryTask::Fix => verify::fix(),
         RepositoryTask::Dist(options) => dist::run(&options),

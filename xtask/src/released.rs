@@ -24,6 +24,11 @@ fn releases() -> impl Iterator<Item = (&'static str, &'static str)> {
     lines.map(str::split_whitespace).filter_map(|mut words| words.next().zip(words.next()))
 }
 
+/// `cargo xtask released`, for checks in other languages.
+pub(crate) fn print_binary(release: &str) -> Result<(), String> {
+    binary(release).map(|path| println!("{}", path.display()))
+}
+
 /// The binary at this path, or that of a release, which is built once and kept beside the other builds.
 pub(crate) fn binary(release: &str) -> Result<PathBuf, String> {
     let path = Path::new(release);
@@ -37,7 +42,7 @@ pub(crate) fn binary(release: &str) -> Result<PathBuf, String> {
     }
     let source = home.join("source");
     unpack(release, &source)?;
-    println!("building the release {release}");
+    eprintln!("building the release {release}");
     let status = Command::new("cargo")
         .args(["build", "--quiet", "--locked", "-p", "ottla"])
         // The build takes far longer than the runs.
