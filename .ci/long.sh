@@ -26,6 +26,13 @@ optimized() {
   is_installed=1
 }
 
+# Runs the integration test whose name has the first word, with the variables that follow. A build for one package would choose
+# other features, and compile the broker once more.
+one_test() {
+  env "${@:2}" cargo test --locked --workspace --test it -- "$1" 2>&1 | tee "$scratch/one-test" &&
+    grep -q '^test result: ok. 1 passed' "$scratch/one-test"
+}
+
 long_install() {
   optimized
   step .ci/main-job "$ottla"
@@ -64,7 +71,7 @@ long_crashes() {
   step env OTTLA_FIRST_SEED="$seed" OTTLA_CRASH_SEEDS=75 OTTLA_REBUILT_SEEDS=2000 OTTLA_SCHEDULE_SEEDS=1000 \
     cargo test --release --locked -p ottla-log -p ottla-coordinator --test it
 }
-long_damage() { step env OTTLA_DAMAGE_CELLS=all cargo test --locked -p ottla-broker --test it each_cell; }
+long_damage() { step one_test each_cell OTTLA_DAMAGE_CELLS=all; }
 # One build serves two parts: a planted bug sleeps until a run names it.
 simulator() { must cargo build --release --locked -p ottla-sim --features planted; }
 long_sim() {
@@ -90,14 +97,14 @@ long_mirror() {
   optimized
   step python3 conformance/mirror.py "$ottla" --rounds 20 --seed "$seed"
   step python3 conformance/mirror.py "$ottla" --kafka 4.4.0
-  step env OTTLA_FIRST_SEED="$seed" OTTLA_MIRROR_SEEDS=30 cargo test --locked -p ottla-mirror whatever_fails
+  step one_test arrives_once_whatever_fails OTTLA_FIRST_SEED="$seed" OTTLA_MIRROR_SEEDS=30
 }
 long_backup() {
   optimized
   tool weed from_conda seaweedfs
   step needs weed python3 conformance/backup.py "$ottla" --rounds 20 --seed "$seed"
   step needs weed python3 conformance/backup.py "$ottla" --kafka 4.4.0
-  step env OTTLA_FIRST_SEED="$seed" OTTLA_BACKUP_SEEDS=50 cargo test --locked -p ottla-backup whatever_fails
+  step one_test same_total_whatever_fails OTTLA_FIRST_SEED="$seed" OTTLA_BACKUP_SEEDS=50
 }
 long_tier() {
   local python=$target/tools/confluent-kafka/bin/python
