@@ -2,8 +2,8 @@
 # Those that call `optimized` share the binary of the part `install`.
 
 long_parts=(
-  install features instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients http mirror backup
-  tier chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
+  install features instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients kafka-programs
+  http mirror backup tier chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
 )
 for version in $(awk '!/^#/ { print $1 }' RELEASES); do long_parts+=("upgrade-$version"); done
 long_parts+=(static-x86_64 static-aarch64 dist)
@@ -85,9 +85,14 @@ long_plants() {
 }
 long_planted_tests() { step .ci/planted-tests; }
 
+kafka_programs=(kafka-streams streams-4.4 kafka-connect kafka-tools cluster-tools)
 long_clients() {
   optimized
-  step "$xtask" conformance --nodes 3 --long --binary "$ottla"
+  step "$xtask" conformance "${kafka_programs[@]/#/--except=}" --nodes 3 --long --binary "$ottla"
+}
+long_kafka_programs() {
+  optimized
+  step "$xtask" conformance "${kafka_programs[@]}" --nodes 3 --long --binary "$ottla"
 }
 long_http() {
   optimized

@@ -166,7 +166,9 @@ def run_all(checks: Sequence[tuple[str, Callable[[], None]]]) -> bool:
         errors = [(name, pool.submit(check)) for name, check in checks]
         for name, done in errors:
             error = done.exception()
-            print(f"not ok {name}: {type(error).__name__} {error}"[:400].replace("\n", " ") if error else f"ok {name}", flush=True)
+            line = f"not ok {name}: {type(error).__name__} {error}"[:400].replace("\n", " ") if error else f"ok {name}"
+            # One write with its line end, because another program prints to the same pipe.
+            print(f"{line}\n", end="", flush=True)
             if error and os.environ.get("VERBOSE"):
                 traceback.print_exception(error)
     return not any(done.exception() for _, done in errors)

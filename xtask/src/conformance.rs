@@ -18,6 +18,9 @@ pub(crate) struct ConformanceOptions {
     /// By default, all that fit the number of nodes
     #[arg(value_parser = client_named)]
     clients: Vec<&'static ConformanceClient>,
+    /// Leave this client out; repeat for more
+    #[arg(long, value_name = "CLIENT", value_parser = client_named)]
+    except: Vec<&'static ConformanceClient>,
     /// Use this running broker
     #[arg(long, value_name = "HOST:PORT")]
     against: Option<String>,
@@ -66,19 +69,18 @@ pub(crate) fn run(mut options: ConformanceOptions) -> Result<(), String> {
         let chosen = fitting.filter(|client| options.long || !LONG_ONLY.contains(&client.name));
         options.clients = chosen.collect();
     }
-    let clients = |target: &ConformanceTarget| -> Vec<ClientResult> {
-        match &options.run {
-            Some(command) => vec![run_command(command, target)],
-            None => run_clients(target, &options),
-        }
-    };
+    options.clients.retain(|client| options.except.iter().all(|other| other.name != client.name));
+    if options.clients.is_empty() {
+        return Err("conformance: --except leaves no client".to_string());
+    }
+    let on = |target: ConformanceTarget| run_on(&target, &options.clients, &options);
     let rows = match &options.against {
-        None if options.nodes > 1 || options.restarting => several::run(&options, clients)?,
-        Some(address) => clients(&ConformanceTarget::of(address, Path::new(""))),
+        None if options.nodes > 1 || options.restarting => several::run(&options)?,
+        Some(address) => on(ConformanceTarget::of(address, Path::new(""))),
         None => {
             let node =
                 SingleNode::temporary(&harness::ottla_binary(options.binary.as_ref())?, &SETTINGS)?;
-            clients(&ConformanceTarget::of(&node.address, &node.data))
+            on(ConformanceTarget::of(&node.address, &node.data))
         }
     };
     println!("\n{:<16} {:>6} {:>6}  failures", "client", "passed", "failed");
@@ -117,6 +119,18 @@ struct ClientResult {
     failed: Vec<String>,
 }
 
+/// Runs the clients, or the command that takes their place.
+fn run_on(
+    target: &ConformanceTarget,
+    clients: &[&'static ConformanceClient],
+    options: &ConformanceOptions,
+) -> Vec<ClientResult> {
+    match &options.run {
+        Some(command) => vec![run_command(command, target)],
+        None => run_clients(target, clients, options),
+    }
+}
+
 /// Runs the command of `--run`. Its output is not parsed.
 fn run_command(command: &str, target: &ConformanceTarget) -> ClientResult {
     let mut bash = Command::new("bash");
@@ -127,11 +141,15 @@ fn run_command(command: &str, target: &ConformanceTarget) -> ClientResult {
 }
 
 /// Runs the clients in two lines, because they mostly wait: those that share the target, and those with their own nodes.
-fn run_clients(target: &ConformanceTarget, options: &ConformanceOptions) -> Vec<ClientResult> {
+fn run_clients(
+    target: &ConformanceTarget,
+    clients: &[&'static ConformanceClient],
+    options: &ConformanceOptions,
+) -> Vec<ClientResult> {
     let mut rows = Vec::new();
     let (mut sharing, mut apart) = (Vec::new(), Vec::new());
     // Clients share installations, so these come first and in order.
-    for &client in &options.clients {
+    for &client in clients {
         match client.install() {
             Err(message) => {
                 rows.push(ClientResult { name: client.name, passed: 0, failed: vec![message] });

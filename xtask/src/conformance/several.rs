@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use super::{ClientResult, ConformanceOptions, ConformanceTarget};
+use super::{ClientResult, ConformanceClient, ConformanceOptions, ConformanceTarget};
 use crate::cluster::TestCluster;
 use crate::cluster::network::TestNetwork;
 use crate::cluster::node::{NodeSeat, Software};
@@ -14,10 +14,25 @@ const START_LIMIT: Duration = Duration::from_secs(60);
 /// Central has no shell of 4.4.
 const TOOLS_LEVEL: &str = "4.3-IV0";
 
-/// Starts the cluster, runs the clients, and stops the cluster.
-pub(super) fn run(
+/// Kafka's tools for clusters get a cluster of their own: their metadata version has no dead letters, and the metadata
+/// shell reads only a short log in time.
+pub(super) fn run(options: &ConformanceOptions) -> Result<Vec<ClientResult>, String> {
+    let is_tool = |client: &&ConformanceClient| client.nodes > 1 && options.run.is_none();
+    let (tools, others): (Vec<_>, Vec<_>) = options.clients.iter().copied().partition(is_tool);
+    let mut rows = Vec::new();
+    for (clients, level) in [(others, None), (tools, Some(TOOLS_LEVEL))] {
+        if !clients.is_empty() {
+            rows.extend(on_new_cluster(options, &clients, level)?);
+        }
+    }
+    Ok(rows)
+}
+
+/// Starts a cluster with this metadata version, runs the clients, and stops the cluster.
+fn on_new_cluster(
     options: &ConformanceOptions,
-    clients: impl FnOnce(&ConformanceTarget) -> Vec<ClientResult>,
+    clients: &[&'static ConformanceClient],
+    level: Option<&str>,
 ) -> Result<Vec<ClientResult>, String> {
     let seat = NodeSeat::new(software(options)?, true, true);
     let seats = vec![seat; usize::from(options.nodes)];
@@ -27,9 +42,7 @@ pub(super) fn run(
     more.extend(super::SETTINGS.map(str::to_owned));
     // On a busy machine a follower would leave the ISR at times, and the checks compare it.
     more.push("ottla.replica.delay.max.ms=10000".to_owned());
-    if options.clients.iter().any(|client| client.nodes > 1) {
-        more.push(format!("ottla.metadata.version={TOOLS_LEVEL}"));
-    }
+    more.extend(level.map(|level| format!("ottla.metadata.version={level}")));
     let mut cluster = TestCluster::prepare(&seats, network, &folder, &more, false)?;
     println!("{} nodes answer after {} ms", options.nodes, cluster.start()?.as_millis());
     let target = ConformanceTarget {
@@ -44,7 +57,7 @@ pub(super) fn run(
             true => restart(&mut cluster, options, &over),
             false => Ok(0),
         });
-        let rows = clients(&target);
+        let rows = super::run_on(&target, clients, options);
         over.store(true, Ordering::Relaxed);
         (rows, restarting.join())
     });
