@@ -297,14 +297,22 @@ func offsets(ctx context.Context) error {
 	if _, err := admin.DeleteRecords(ctx, to); err != nil {
 		return err
 	}
-	starts, err := admin.ListStartOffsets(ctx, topic)
-	if err != nil {
-		return err
+	for {
+		starts, err := admin.ListStartOffsets(ctx, topic)
+		if err != nil {
+			return err
+		}
+		o, _ := starts.Lookup(topic, 0)
+		// A topic that has just become tiered asks its store first, and kadm leaves this retry to its caller.
+		if errors.Is(o.Err, kerr.KafkaStorageError) {
+			time.Sleep(50 * time.Millisecond)
+			continue
+		}
+		if o.Offset != 4 {
+			return fmt.Errorf("start offset %d: %v", o.Offset, o.Err)
+		}
+		return nil
 	}
-	if o, _ := starts.Lookup(topic, 0); o.Offset != 4 {
-		return fmt.Errorf("start offset %d", o.Offset)
-	}
-	return nil
 }
 
 func adminGroups(ctx context.Context) error {
