@@ -32,6 +32,14 @@ fn a_log_keeps_its_promises_with_all_operations_and_faults() {
     keeps_its_promises(Height::LogLife, 0, 20);
 }
 
+/// In these seeds the flipped bit hits records that no checkpoint covers: in the middle of the log, and at its end.
+#[test]
+fn a_flipped_bit_costs_one_batch_that_the_start_names() {
+    for seed in [83, 99] {
+        keeps_its_promises(Height::LogLife, seed, 1);
+    }
+}
+
 #[test]
 fn a_log_life_is_the_same_every_time() {
     for seed in 0..3 {

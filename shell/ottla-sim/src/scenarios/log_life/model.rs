@@ -1,6 +1,7 @@
 //! A model of one topic's log, built only from the responses that its writer got.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_env::sim::Random;
@@ -61,7 +62,16 @@ pub(super) struct TopicLife {
 pub(super) struct ReadLog {
     pub(super) log_start: i64,
     pub(super) high_watermark: i64,
+    /// The offsets that a flipped bit has cost, and that the start has named.
+    pub(super) lost: Range<i64>,
     pub(super) records: Vec<(i64, RecordNumber)>,
+}
+
+impl ReadLog {
+    /// The first offset from this one on that must have a record.
+    pub(super) fn past_lost(&self, offset: i64) -> i64 {
+        if self.lost.contains(&offset) { self.lost.end } else { offset }
+    }
 }
 
 impl TopicLife {
@@ -144,17 +154,21 @@ impl TopicLife {
     pub(super) fn judge(&self, found: &ReadLog) -> Vec<Violation> {
         let mut wrong = Vec::new();
         let mut report = |promise, text| wrong.push(violation(promise, text));
-        if found.log_start < self.start_acked || found.log_start > self.start_tried {
+        if found.lost.end - found.lost.start > RECORDS_MAX as i64 {
+            report("surprises", format!("one bit has cost more than one batch: {:?}", found.lost));
+        }
+        if found.log_start < self.start_acked || found.log_start > found.past_lost(self.start_tried)
+        {
             let (acked, tried) = (self.start_acked, self.start_tried);
             report("log_start", format!("{} is not within {acked}..={tried}", found.log_start));
         }
-        let mut expected = found.log_start;
+        let mut expected = found.past_lost(found.log_start);
         let mut newest = None;
         for (offset, record) in &found.records {
             if *offset != expected {
                 report("contiguous", format!("{record} is at {offset}, not at {expected}"));
             }
-            expected = offset + 1;
+            expected = found.past_lost(offset + 1);
             match newest {
                 Some(number) if number == record.0 => {
                     report("doubled", format!("{record} is at {} and {offset}", offset - 1));
@@ -178,7 +192,7 @@ impl TopicLife {
         for (promise, promised) in promises {
             for (offset, record) in promised.range(found.log_start..) {
                 let there = by_offset.get(offset);
-                if there != Some(record) {
+                if there != Some(record) && !found.lost.contains(offset) {
                     report(
                         promise,
                         format!("{record} was at {offset}, but the log has {there:?} there"),

@@ -118,7 +118,7 @@ fn inspect<E: Env>(job: &LogLifeJob, data_dir: &DataDir<E>) -> Result<usize, Str
     for life in &job.lives {
         let life = life.lock();
         match data_dir.partition(life.id, 0) {
-            Some(partition) => match read_all(&partition) {
+            Some(partition) => match read_all(job, &partition) {
                 Ok(found) => {
                     count += found.records.len();
                     job.wrong.lock().extend(life.judge(&found));
@@ -237,15 +237,21 @@ fn unpack(bytes: &Bytes, from: i64) -> Result<Vec<(i64, i64, RecordNumber)>, Str
     Ok(found)
 }
 
-fn read_all<E: Env>(partition: &Arc<PartitionLog<E>>) -> Result<ReadLog, ReadFault> {
+fn read_all<E: Env>(
+    job: &LogLifeJob,
+    partition: &Arc<PartitionLog<E>>,
+) -> Result<ReadLog, ReadFault> {
     let offsets = partition.offsets();
     let (log_start, high_watermark) = (offsets.log_start, offsets.high_watermark);
-    let mut found = ReadLog { log_start, high_watermark, records: Vec::new() };
-    let mut from = log_start;
+    // Nothing but the flipped bit excuses a gap, and it excuses one.
+    let gap = partition.gaps().into_iter().find(|_| job.is_flipped.load(Ordering::Relaxed));
+    let lost = gap.map_or(0..0, |gap| gap.offsets);
+    let mut found = ReadLog { log_start, high_watermark, lost, records: Vec::new() };
+    let mut from = found.past_lost(log_start);
     let options = ReadOptions { max_bytes: 50_000, min_one_batch: true, upper: high_watermark };
     while from < high_watermark {
         let records = read(partition, from, &options)?;
-        from = records.last().map_or(high_watermark, |(last, _)| last + 1);
+        from = records.last().map_or(high_watermark, |(last, _)| found.past_lost(last + 1));
         found.records.extend(records);
     }
     Ok(found)
