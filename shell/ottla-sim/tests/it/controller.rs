@@ -19,3 +19,9 @@ fn a_seed_is_the_same_run_every_time() {
         assert_eq!(first.trace_hash, second.trace_hash, "seed {seed}");
     }
 }
+
+/// In this seed the broker with the longest log is fenced, and the same decision elects another replica.
+#[test]
+fn a_broker_that_is_being_fenced_is_no_rival() {
+    assert_eq!(controller::run(67_669_271).violations, []);
+}

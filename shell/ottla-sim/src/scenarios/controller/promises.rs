@@ -18,6 +18,8 @@ pub(super) struct Promises {
     pub(super) log_ends: BTreeMap<i32, i64>,
     /// The broker whose request says that it may have lost records.
     pub(super) suspect: Option<i32>,
+    /// The brokers that the current decision fences. Their record follows those of their partitions.
+    pub(super) being_fenced: Vec<i32>,
 }
 
 impl Promises {
@@ -117,7 +119,8 @@ impl Promises {
             return;
         }
         let log_end = |id: &i32| self.log_ends.get(id).copied();
-        let available = is.replicas.iter().filter(|id| image.brokers.is_active(**id));
+        let stays = |id: &&i32| image.brokers.is_active(**id) && !self.being_fenced.contains(id);
+        let available = is.replicas.iter().filter(stays);
         if available.map(log_end).any(|other| other > log_end(&is.leader)) {
             self.broken("most-data", format!("{:?}: {was:?} {is:?}", self.log_ends));
         }

@@ -35,6 +35,8 @@ use super::promises::Promises;
 const TOPICS_MAX: usize = 8;
 /// Limit for ticks in a row. A timer that is always due would never end.
 const TICKS_MAX: usize = 10_000;
+/// The value of `fenced` in a record that fences a broker.
+const FENCE: i8 = 1;
 
 pub(super) struct ControllerWorld {
     random: Random,
@@ -362,7 +364,7 @@ impl ControllerWorld {
             let record = BrokerRegistrationChangeRecord {
                 broker_id: id,
                 broker_epoch: broker.epoch,
-                fenced: 1,
+                fenced: FENCE,
                 ..Default::default()
             };
             self.write(&record.into());
@@ -389,6 +391,13 @@ impl ControllerWorld {
 
     fn run(&mut self, command: ControllerCommand) -> ControllerReply {
         let decision = self.controller.handle(&mut self.soft, self.now_ms, command);
+        let fenced = decision.records.iter().filter_map(|record| match record {
+            MetadataRecord::BrokerRegistrationChange(change) if change.fenced == FENCE => {
+                Some(change.broker_id)
+            }
+            _ => None,
+        });
+        self.promises.being_fenced = fenced.collect();
         for record in &decision.records {
             self.write(record);
         }
