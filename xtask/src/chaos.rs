@@ -13,7 +13,7 @@ use std::path::Path;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use churn::Churn;
-pub(crate) use options::{ChaosOptions, MIXED_LAYOUTS};
+pub(crate) use options::{ChaosOptions, MIXED_ACTS, MIXED_LAYOUTS};
 use ottla_random::SplitMix;
 use plan::{Act, ActTarget, ChaosRound};
 

@@ -63,6 +63,7 @@ enum RepositoryTask {
     Chaos(chaos::ChaosOptions),
     /// The same for clusters of Ottla and Apache Kafka
     #[command(mut_arg("layouts", |layouts| layouts.default_values(chaos::MIXED_LAYOUTS)))]
+    #[command(mut_arg("acts", |acts| acts.default_values(chaos::MIXED_ACTS)))]
     Mixed(chaos::ChaosOptions),
     /// Replace nodes of Apache Kafka by Ottla on their own data, and back
     Migration(migration::MigrationOptions),

@@ -20,6 +20,13 @@ allow that, no power is cut, and the control cuts bytes off instead.";
 pub(crate) const MIXED_LAYOUTS: [&str; 4] =
     ["kafka,kafka,ottla", "kafka,ottla,ottla", "kafka,ottla:b,ottla:b", "ottla,kafka:b,kafka:b"];
 
+/// The disturbances of `mixed`. They cut no power: Apache Kafka acknowledges records that it has not synced, and its
+/// controller may elect a replica that has lost them.
+pub(crate) const MIXED_ACTS: [&str; 11] = [
+    "kill", "kill-two", "kill-all", "restart", "pause", "unplug", "split", "mute", "ring", "flap",
+    "move",
+];
+
 /// Short timeouts, so that failures are detected soon and many rounds fit into a run.
 const SOON: [&str; 7] = [
     "broker.session.timeout.ms=1500",
