@@ -65,7 +65,9 @@ long_fuzz() { step nightly_fuzz; }
 nightly_fuzz() {
   if rustup toolchain list | grep -q '^nightly'; then "$xtask" fuzz --seed "$seed"; else echo "SKIPPED fuzz: no nightly compiler"; fi
 }
-long_models() { step env OTTLA_MODEL_STATES=0 cargo test --release --locked -p ottla-raft -p ottla-replica --test it model::; }
+long_models() {
+  step env OTTLA_MODEL_STATES=1000000 cargo test --release --locked -p ottla-raft -p ottla-replica --test it model:: -- --nocapture
+}
 long_crashes() {
   # The losses of a power cut are the same for every commit.
   step env OTTLA_FIRST_SEED="$seed" OTTLA_CRASH_SEEDS=75 OTTLA_REBUILT_SEEDS=2000 OTTLA_SCHEDULE_SEEDS=1000 \
