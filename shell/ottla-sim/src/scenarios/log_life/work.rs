@@ -89,8 +89,6 @@ pub(super) fn read_back<E: Env>(
                 }
                 inspect(&job, &data_dir)
             }
-            // A flipped bit in a header hides the later batches of a segment. A start must not go on without them.
-            Err(OpenError::Corrupt { .. }) if job.is_flipped.load(Ordering::Relaxed) => Ok(0),
             Err(error) => Err(unopened(&error)),
         };
         let _ = sender.send(answer);
@@ -237,20 +235,17 @@ fn unpack(bytes: &Bytes, from: i64) -> Result<Vec<(i64, i64, RecordNumber)>, Str
     Ok(found)
 }
 
-fn read_all<E: Env>(
-    job: &LogLifeJob,
-    partition: &Arc<PartitionLog<E>>,
-) -> Result<ReadLog, ReadFault> {
-    let offsets = partition.offsets();
+fn read_all<E: Env>(job: &LogLifeJob, log: &Arc<PartitionLog<E>>) -> Result<ReadLog, ReadFault> {
+    let offsets = log.offsets();
     let (log_start, high_watermark) = (offsets.log_start, offsets.high_watermark);
     // Nothing but the flipped bit excuses a gap, and it excuses one.
-    let gap = partition.gaps().into_iter().find(|_| job.is_flipped.load(Ordering::Relaxed));
+    let gap = log.gaps().into_iter().find(|_| job.is_flipped.load(Ordering::Relaxed));
     let lost = gap.map_or(0..0, |gap| gap.offsets);
     let mut found = ReadLog { log_start, high_watermark, lost, records: Vec::new() };
     let mut from = found.past_lost(log_start);
     let options = ReadOptions { max_bytes: 50_000, min_one_batch: true, upper: high_watermark };
     while from < high_watermark {
-        let records = read(partition, from, &options)?;
+        let records = read(log, from, &options)?;
         from = records.last().map_or(high_watermark, |(last, _)| found.past_lost(last + 1));
         found.records.extend(records);
     }
