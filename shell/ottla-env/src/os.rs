@@ -47,6 +47,8 @@ pub use env::{OsEnv, run};
 pub use file::OsFile;
 pub use folder_store::FolderStore;
 pub use input::{is_pipe, open_input, read_input};
+#[allow(deprecated)] // Programs of 0.3.0 name it.
+pub use job::run_job;
 pub use job::{JobRunner, JobTimeLimit};
 pub use limits::{give_back_memory, raise_file_limit, use_small_pages};
 pub use log_output::LogOutput;

@@ -3,7 +3,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Seek, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -96,6 +96,22 @@ impl JobRunner {
         }
         Ok(None)
     }
+}
+
+/// Runs one program as [`JobRunner::run`] does, without a time limit.
+///
+/// # Errors
+/// If the program cannot be started, or its input cannot be stored.
+#[deprecated = "starts a guard for each command: keep one `JobRunner`"]
+pub async fn run_job(
+    program: &OsStr,
+    arguments: &[OsString],
+    variables: &[(&str, String)],
+    input: &[u8],
+) -> io::Result<ExitStatus> {
+    let words = [&[program.to_owned()], arguments].concat();
+    let ended = JobRunner::start().run(&words, variables, input, None).await?;
+    Ok(ended.expect("a command without a time limit runs to its end"))
 }
 
 impl JobGuard {
