@@ -30,6 +30,9 @@ class Generator:
         for _ in range(self.random.randint(1, 3)):
             self.change(*self.random.choice(list(places(new, "type"))))
         reader, writer = self.random.sample([old, new], 2)
+        # Java's checker throws if two aliases fit any record in a union, also one of another name. Ottla ignores such a record.
+        if '["b", "a"]' in json.dumps(reader) and any(map(has_several_records, [old, new])):
+            return self.pair()
         return json.dumps(reader["type"]), json.dumps(writer["type"])
 
     def schema(self, depth: int) -> Any:
@@ -53,7 +56,8 @@ class Generator:
         record: dict[str, Any] = {"type": "record", **self.name()}
         full = self.names.pop()
         record["fields"] = [self.field(name, depth - 1) for name in "abcd"[: self.random.randint(0, 4)]]
-        if self.random.random() < 0.2:
+        # Java accepts an equal second definition of a type, unless it is recursive. Ottla accepts both.
+        if self.random.random() < 0.2 and full not in self.names:
             record["fields"].insert(0, {"name": "next", "type": ["null", full]})
         self.names.append(full)
         return record
@@ -96,6 +100,12 @@ class Generator:
             field = self.random.choice(schema["fields"])
             if field["name"] != "next":
                 field.update(name=field["name"] + "2", aliases=self.random.choice([[], [field["name"]], ["b", "a"]]))
+
+
+def has_several_records(schema: dict[str, Any]) -> bool:
+    """Whether a union has several branches that are records, or that may name one."""
+    unions = [holder[key] for holder, key in places(schema, "type") if isinstance(holder[key], list)]
+    return any(sum("fields" in one if isinstance(one, dict) else one not in PRIMITIVES for one in union) > 1 for union in unions)
 
 
 def places(holder: Any, key: Any) -> Iterator[tuple[Any, Any]]:
