@@ -22,7 +22,8 @@ fn config(data: &[u8]) {
             }
         }
         Err(errors) => {
-            let lines = text.lines().count().max(1) + 1;
+            // A carriage return alone ends a line too.
+            let lines = text.replace("\r\n", "\n").split(['\n', '\r']).count() + 1;
             for error in errors {
                 assert!(error.line <= lines, "line {} of {lines}", error.line);
                 assert!(!error.message.is_empty(), "an error has a text");
