@@ -253,13 +253,3 @@ fn a_dedicated_thread_can_sleep_after_the_run_has_ended() {
     go.send(()).unwrap();
     assert_eq!(has_slept.recv(), Ok(()));
 }
-
-#[test]
-#[allow(deprecated)]
-fn run_job_of_0_3_0_passes_arguments_variables_and_input() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let arguments = ["-c".into(), "exit $(($(cat) + MORE))".into()];
-    let variables = [("MORE", "3".to_owned())];
-    let ended = runtime.block_on(super::run_job("sh".as_ref(), &arguments, &variables, b"4"));
-    assert_eq!(ended.unwrap().code(), Some(7));
-}
