@@ -62,8 +62,15 @@ check "features downgrade --feature kraft.version=0 is refused" "Can't downgrade
 if [ -n "${DATA_DIR:-}" ]; then
   m=$DATA_DIR/__cluster_metadata-0
   logs() { find "$m" -name '*.log' | sort | paste -sd,; }
+  # Records stay in the write-ahead log for some seconds before they reach a segment. The voters are the newest ones.
+  voters() {
+    local end=$((SECONDS + 90))
+    until run $t.DumpLogSegments --cluster-metadata-decoder --files "$(logs)" 2>&1 | grep KRaftVoters; do
+      [ $SECONDS -lt $end ] || return 1
+    done
+  }
+  check "dump-log: the voters are in the log" "KRaftVoters" voters
   check "dump-log --cluster-metadata-decoder" "TOPIC_RECORD.*three-$n" run $t.DumpLogSegments --cluster-metadata-decoder --files "$(logs)"
-  check "dump-log: the voters are in the log" "KRaftVoters" run $t.DumpLogSegments --cluster-metadata-decoder --files "$(logs)"
   check "dump-log: every batch is valid" "^0 lines" count "isvalid: false" run $t.DumpLogSegments --cluster-metadata-decoder --files "$(logs)"
   # metadata-shell locks the directory, and the running node holds that lock. So it gets a copy.
   copy=$(mktemp -d); cp "$m"/*.log "$copy"

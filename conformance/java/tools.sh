@@ -9,7 +9,8 @@ check "topics --alter" "" run $t.TopicCommand --bootstrap-server "$b" --alter --
 check "topics --list" "^tools-$n$" run $t.TopicCommand --bootstrap-server "$b" --list
 check "console-producer" "produced" produce "tools-$n"
 check "console-consumer in a group" "Processed a total of 500 messages" run $t.consumer.ConsoleConsumer --bootstrap-server "$b" --topic "tools-$n" --from-beginning --max-messages 500 --group "tools-g-$n" --timeout-ms 20000
-check "consumer-groups --describe" "tools-g-$n +tools-$n +0 " run $t.consumer.group.ConsumerGroupCommand --bootstrap-server "$b" --describe --group "tools-g-$n"
+# The consumer may end before it has a position in each partition, and commits only those that it has.
+check "consumer-groups --describe" "tools-g-$n +tools-$n +[0-2] +[1-9]" run $t.consumer.group.ConsumerGroupCommand --bootstrap-server "$b" --describe --group "tools-g-$n"
 check "consumer-groups --list" "tools-g-$n" run $t.consumer.group.ConsumerGroupCommand --bootstrap-server "$b" --list
 check "consumer-groups --reset-offsets" "tools-$n" run $t.consumer.group.ConsumerGroupCommand --bootstrap-server "$b" --reset-offsets --to-earliest --execute --group "tools-g-$n" --topic "tools-$n"
 check "consumer-groups --delete" "successful" run $t.consumer.group.ConsumerGroupCommand --bootstrap-server "$b" --delete --group "tools-g-$n"
