@@ -9,7 +9,8 @@
 
 use std::io::Write;
 
-use lz4_flex::block::{decompress_into, decompress_into_with_dict};
+use ::lz4::block::decompress_to_buffer;
+use lz4_flex::block::decompress_into_with_dict;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
 use super::{Compression, up_to};
@@ -90,11 +91,13 @@ fn unpack(
     start: usize,
 ) -> Result<usize, BatchError> {
     let (before, into) = output.split_at_mut(start);
-    let written = match stands_alone {
-        true => decompress_into(block, into),
-        false => decompress_into_with_dict(block, into, &before[start.saturating_sub(WINDOW)..]),
-    };
-    written.map_err(|_| corrupt())
+    if stands_alone {
+        // This is `LZ4_decompress_safe` of liblz4, which Kafka uses too. The broker runs it on every batch that it receives.
+        let capacity = i32::try_from(into.len()).map_err(|_| corrupt())?;
+        return decompress_to_buffer(block, Some(capacity), into).map_err(|_| corrupt());
+    }
+    let window = &before[start.saturating_sub(WINDOW)..];
+    decompress_into_with_dict(block, into, window).map_err(|_| corrupt())
 }
 
 /// Whether the frame's blocks refer to earlier ones. Reads only the header.
