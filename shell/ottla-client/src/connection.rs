@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::Bytes;
 use ottla_env::{Env, MonoTime, Stream, Task, contained};
 use ottla_protocol::messages::{RequestHeader, ResponseHeader};
 use ottla_protocol::{ApiKey, DecodeError, Decoder, EncodeError, Encoder, Message, Request, Str};
 use ottla_tls::{ClientTls, certificate_refusal, handshake_failure};
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -23,9 +23,11 @@ use crate::login::Login;
 use crate::options::{ClientOptions, host_and_port};
 use crate::security::ClientSecurity;
 
+mod frames;
 mod login;
 mod versions;
 
+use frames::{read_frames, write_frames};
 use versions::ServedVersions;
 
 /// An open connection whose peer has reported its supported versions.
@@ -61,8 +63,8 @@ struct WaitingState {
 
 /// Most requests queued for the writer. Further callers wait.
 const FRAMES_QUEUED_MAX: usize = 64;
-/// Largest answer in bytes. Leaves room for a record that exceeds Kafka's own limit on requests.
-const FRAME_BYTES_MAX: usize = 256 << 20;
+/// Room for the header and the small fields of a usual request.
+const REQUEST_BYTES: usize = 256;
 
 impl<E: Env> Connection<E> {
     /// Connects and asks the peer for its versions. Of the options it uses the client id, the time limits and
@@ -401,15 +403,13 @@ impl<E: Env> Connection<E> {
             client_id: Some(self.client_id.clone()),
             ..RequestHeader::default()
         };
-        let mut encoder = Encoder::new();
+        let mut encoder = Encoder::with_capacity(REQUEST_BYTES);
         header.encode(&mut encoder, key.request_header_version(version)).map_err(invalid)?;
         write_body(&mut encoder).map_err(invalid)?;
-        let length = i32::try_from(encoder.len())
+        i32::try_from(encoder.len())
             .map_err(|_| Error::Invalid(format!("{name} is larger than a frame can be")))?;
         self.sent_bytes.fetch_add(encoder.len(), Ordering::Relaxed);
-        let mut chunks = vec![Bytes::copy_from_slice(&length.to_be_bytes())];
-        chunks.extend(encoder.into_chunks());
-        Ok(chunks)
+        Ok(encoder.into_chunks())
     }
 
     fn decode<R: Request>(&self, body: Bytes, version: i16) -> Result<R::Response> {
@@ -488,99 +488,4 @@ fn connection_lost(address: &str, error: &std::io::Error) -> Error {
         _ => error.to_string(),
     };
     Error::Disconnected { address: address.to_owned(), reason }
-}
-
-async fn write_frames<W: AsyncWrite + Unpin>(
-    mut writer: W,
-    mut queue: mpsc::Receiver<Vec<Bytes>>,
-    waiting: Arc<ResponseWaiters>,
-    address: Arc<str>,
-) {
-    let mut ended = waiting.ended.subscribe();
-    loop {
-        let write_next = async {
-            match queue.recv().await {
-                Some(frame) => write_frame(&mut writer, frame).await.map(|()| true),
-                None => Ok(false),
-            }
-        };
-        let written = tokio::select! {
-            biased;
-            // A write to a peer that is gone may never end by itself.
-            _ = ended.wait_for(|ended| *ended) => return,
-            written = write_next => written,
-        };
-        match written {
-            Ok(true) => {}
-            Ok(false) => break,
-            Err(error) => return waiting.fail(connection_lost(&address, &error)),
-        }
-    }
-    let _ = writer.shutdown().await;
-}
-
-/// Joins small chunks into one write. Large chunks (record batches) are written without a copy.
-async fn write_frame<W: AsyncWrite + Unpin>(
-    writer: &mut W,
-    frame: Vec<Bytes>,
-) -> std::io::Result<()> {
-    const JOINED_MAX: usize = 16 << 10;
-    let mut joined = BytesMut::new();
-    for chunk in frame {
-        if chunk.len() <= JOINED_MAX {
-            joined.extend_from_slice(&chunk);
-            continue;
-        }
-        writer.write_all(&joined).await?;
-        joined.clear();
-        writer.write_all(&chunk).await?;
-    }
-    writer.write_all(&joined).await?;
-    writer.flush().await
-}
-
-async fn read_frames<R: AsyncRead + Unpin>(
-    mut reader: R,
-    waiting: Arc<ResponseWaiters>,
-    address: Arc<str>,
-) {
-    loop {
-        match read_frame(&mut reader, &address, &waiting.arrived_bytes).await {
-            Ok((correlation, body)) => waiting.deliver(correlation, body),
-            Err(error) => return waiting.fail(error),
-        }
-    }
-}
-
-async fn read_frame<R: AsyncRead + Unpin>(
-    reader: &mut R,
-    address: &Arc<str>,
-    arrived_bytes: &AtomicUsize,
-) -> Result<(i32, Bytes)> {
-    // A follower's largest fetch fits one step, so its records are not copied to a larger buffer.
-    const STEP: usize = 16 << 20;
-    let lost = |error| connection_lost(address, &error);
-    let length = reader.read_i32().await.map_err(lost)?;
-    let length = match usize::try_from(length) {
-        Ok(length) if (4..=FRAME_BYTES_MAX).contains(&length) => length,
-        _ => {
-            let reason = format!("its answer has an invalid length of {length} bytes");
-            return Err(Error::Protocol { address: address.to_string(), reason });
-        }
-    };
-    // Memory grows with the bytes received, not with the announced length.
-    let mut body = BytesMut::with_capacity(length.min(STEP));
-    while body.len() < length {
-        let left = length - body.len();
-        if body.len() == body.capacity() {
-            body.reserve(left.min(STEP));
-        }
-        let count = reader.read_buf(&mut (&mut body).limit(left)).await.map_err(lost)?;
-        if count == 0 {
-            return Err(lost(std::io::ErrorKind::UnexpectedEof.into()));
-        }
-        arrived_bytes.fetch_add(count, Ordering::Relaxed);
-    }
-    let correlation = i32::from_be_bytes([body[0], body[1], body[2], body[3]]);
-    Ok((correlation, body.freeze()))
 }
