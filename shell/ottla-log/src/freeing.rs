@@ -181,9 +181,13 @@ impl<F> FreeingQueue<F> {
 }
 
 /// Cuts a file at the last multiple of [`STEP_BYTES`] before its end. Returns the new length.
+///
+/// A file system and its disk may put off the real work of freeing blocks until the next sync. Without a sync for each cut, that
+/// work would add up, and a write of the log would wait for all of it at once. The file has no name, so a failed sync loses nothing.
 fn cut<F: File>(file: &F) -> io::Result<u64> {
     let left = file.len()?.saturating_sub(1) / STEP_BYTES * STEP_BYTES;
     file.set_len(left)?;
+    file.sync_data()?;
     Ok(left)
 }
 
