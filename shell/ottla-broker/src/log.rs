@@ -7,7 +7,7 @@ pub(crate) use ottla_log::{
     CleaningError, CleaningHold, CleaningLimits, CleaningNeed, ColdRead, ColdRecords, Damage,
     DataDir, DataDirOptions, DataDirs, FileRange, FileRun, FlushMode, Headway, LogConfig, LogDoubt,
     LogError, LogGap, Loss, Mark, MovedOffset, Offsets, OpenError, PartitionLog, ProgressListener,
-    ReadError, ReadOptions, ReadOutcome, ReadView, RemovalReason, RepairError, RunStage,
-    ScrubPlace, SegmentPatch, Sendable, Slices, TierFront, TimestampedOffset, TopicIdPartition,
-    WorkPiece,
+    ReadError, ReadOptions, ReadOutcome, ReadView, RecordsBuffer, RemovalReason, RepairError,
+    RunStage, ScrubPlace, SegmentPatch, Sendable, Slices, TierFront, TimestampedOffset,
+    TopicIdPartition, WorkPiece,
 };

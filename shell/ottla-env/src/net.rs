@@ -68,6 +68,14 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin + 'static {
     /// # Errors
     /// Those of sendfile(2).
     fn try_send_file(&self, file: &Self::File, position: u64, len: usize) -> io::Result<usize>;
+    /// Lets [`Stream::readable`] wait until `bytes` have arrived, or the stream has ended (SO_RCVLOWAT). It may still end
+    /// earlier, and reads return whatever is there. A new stream has the value 1.
+    ///
+    /// # Errors
+    /// Those of setsockopt(2).
+    fn set_receive_low_watermark(&self, _bytes: usize) -> io::Result<()> {
+        Ok(())
+    }
     /// Waits until reading may succeed.
     ///
     /// # Errors

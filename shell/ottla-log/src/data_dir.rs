@@ -19,7 +19,7 @@ use crate::flusher::{Flusher, expire_producers, run_retention};
 use crate::handover;
 use crate::kafka_dir::meta_properties::MetaProperties;
 use crate::names::TopicNames;
-use crate::options::{DataDirOptions, FlushMode, TopicIdPartition};
+use crate::options::{DataDirOptions, TopicIdPartition};
 use crate::partition::PartitionLog;
 use crate::registry::LogRegistry;
 use crate::removal::remove_leftovers;
@@ -102,10 +102,6 @@ impl<E: Env> DataDir<E> {
         let mut tasks = Vec::new();
         let writer = run_needed(&volume, "ottla-wal", volume.wal.clone().run_writer());
         tasks.push(volume.env.spawn_dedicated("ottla-wal", writer));
-        if volume.options.flush == FlushMode::Wal {
-            let ahead = run_needed(&volume, "ottla-ahead", volume.wal.clone().run_ahead());
-            tasks.push(volume.env.spawn_dedicated("ottla-ahead", ahead));
-        }
         let flusher = Flusher::new(volume.clone(), registry.clone(), session);
         let flusher = run_needed(&volume, "ottla-flusher", flusher.run());
         tasks.push(volume.env.spawn_dedicated("ottla-flusher", flusher));
@@ -433,6 +429,7 @@ impl<E: Env> DataDir<E> {
             let _ = task.await;
         }
         let volume = self.inner.volume.clone();
+        volume.wal.join_workers().await;
         let close = move || {
             *volume.cleaner.is_closed.write() = true;
             volume.freeing.close_files();

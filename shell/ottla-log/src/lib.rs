@@ -25,6 +25,7 @@ mod handles;
 mod freeing;
 mod pacer;
 mod unsynced;
+mod retained;
 mod wal;
 mod checkpoint;
 mod last_run;
@@ -63,7 +64,7 @@ pub use loss::{LogGap, Loss};
 pub use open_file::FileRange;
 pub use options::{
     AppendOptions, Appended, DataDirOptions, DeletedRecords, DirIndex, FlushMode, Offsets,
-    ReadOptions, Slices, TimestampedOffset, TopicIdPartition,
+    ReadOptions, RecordsBuffer, Slices, TimestampedOffset, TopicIdPartition,
 };
 pub use ottla_repair::manifest::ScrubPlace;
 pub use pacer::WorkPiece;

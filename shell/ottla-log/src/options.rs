@@ -86,7 +86,7 @@ pub struct DataDirOptions {
     pub stored_bytes_min: Option<usize>,
     /// Size of one staging buffer.
     pub buffer_bytes: usize,
-    /// Limit for all staging buffers. Recent records are also read from them.
+    /// Limit for all staging buffers and retained requests. Recent records are also read from them.
     pub buffer_budget_bytes: usize,
     /// A flush begins after this many new bytes.
     pub flush_bytes: u64,
@@ -245,6 +245,17 @@ impl AppendOptions {
             ..AppendOptions::client(leader_epoch, now_ms)
         }
     }
+}
+
+/// The memory in which the records of an append lie.
+#[derive(Debug, Clone, Copy)]
+pub enum RecordsBuffer<'a> {
+    /// A buffer that holds little else.
+    Own,
+    /// The buffer of this request. If the log keeps the records there, the whole request counts towards its budget.
+    Request(&'a Bytes),
+    /// A buffer that the caller wants to use again. The log copies the records.
+    Pooled,
 }
 
 /// Result of an append.

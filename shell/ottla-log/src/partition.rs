@@ -22,6 +22,7 @@ mod remove;
 mod outdated;
 mod pacing;
 mod patch;
+mod readers;
 mod recovering;
 mod role;
 mod scan;
@@ -48,6 +49,7 @@ use crate::index::AbortedTransaction;
 use crate::lazy::Lazy;
 use crate::options::{DirIndex, Offsets, ReadOptions, Slices, TopicIdPartition};
 use crate::producers::{ProducerState, TransactionGuard, has_open_transaction};
+use crate::tail::ChunkBounds;
 use crate::unsynced::Unsynced;
 use crate::volume::Volume;
 use crate::wal::{Staged, StoreAnswer};
@@ -104,6 +106,9 @@ pub struct PartitionLog<E: Env> {
     number: u64,
     volume: Arc<Volume<E>>,
     state: Mutex<LogState>,
+    /// Held during a store. A step that finds a worker writing its records waits for that, instead of writing the same records
+    /// to the write-ahead log.
+    storing: Mutex<()>,
     /// Held while segment files change. Says which of them a sync must cover.
     files: Mutex<Lazy<Unsynced>>,
     /// Saves a look-up for each small write. Only used with `files` held.
@@ -139,7 +144,15 @@ impl<E: Env> PartitionLog<E> {
         state.offsets.check();
         let state = Mutex::new(state);
         let files = Mutex::new(Lazy::new());
-        Arc::new(PartitionLog { id, number, volume, state, files, recent: Mutex::new(None) })
+        Arc::new(PartitionLog {
+            id,
+            number,
+            volume,
+            state,
+            storing: Mutex::new(()),
+            files,
+            recent: Mutex::new(None),
+        })
     }
 
     /// The topic and index of the partition.
@@ -181,7 +194,9 @@ impl<E: Env> PartitionLog<E> {
         from: i64,
         options: &ReadOptions,
     ) -> Result<ReadOutcome<E>, ReadError> {
-        if let Some(slices) = read_memory(&self.state.lock(), from, options)? {
+        if let Some(slices) =
+            read_memory(&self.state.lock(), from, options, ChunkBounds::WholeBatches)?
+        {
             return Ok(ReadOutcome::Hot(slices));
         }
         Ok(ReadOutcome::Cold(ColdRead::new(self.clone(), from, *options)))
@@ -361,6 +376,7 @@ fn read_memory(
     state: &LogState,
     from: i64,
     options: &ReadOptions,
+    bounds: ChunkBounds,
 ) -> Result<Option<Slices>, ReadError> {
     if state.deleted {
         return Err(ReadError::Deleted);
@@ -377,13 +393,14 @@ fn read_memory(
     if state.tail.start_offset().is_some_and(|start| start <= from) {
         let max_bytes = options.max_bytes;
         let min_one = options.min_one_batch;
-        return Ok(Some(state.tail.read(from, upper, max_bytes, min_one)));
+        return Ok(Some(state.tail.read(from, upper, max_bytes, min_one, bounds)));
     }
     Ok(None)
 }
 
 impl<E: Env> Staged for PartitionLog<E> {
     fn store(&self) -> Result<StoreAnswer, DiskError> {
+        let _storing = self.storing.lock();
         match self.store_batches() {
             // The flusher has removed the folder meanwhile.
             Err(_) if self.state.lock().deleted => Ok(StoreAnswer::Refused),

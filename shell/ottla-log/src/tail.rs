@@ -1,41 +1,57 @@
-//! The newest batches of one partition, where they lie in the staging buffers. It has all batches that are not in
-//! segments yet, and flushed ones for as long as their buffer exists.
+//! The newest batches of one partition, where they lie in the staging buffers or in the buffers of their requests. It has all
+//! batches that are not in segments yet, and flushed ones for as long as their buffer exists.
 //!
 //! Batches are in offset order and do not overlap. The tail never copies a batch. It holds one reference to each
 //! buffer, not one for each batch; readers get their own references.
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_env::buffer::SharedBuffer;
 use ottla_protocol::records::BatchHeader;
 
 use crate::options::Slices;
+use crate::retained::RetainedRecords;
 
 /// Memory that holds batches.
 #[derive(Debug, Clone)]
 pub(crate) enum TailBytes {
     /// A staging buffer.
     Staged(SharedBuffer),
+    /// The buffer of a request.
+    Retained(Arc<RetainedRecords>),
     /// Bytes that a start has read from the write-ahead log.
     Replayed(Bytes),
 }
 
 impl TailBytes {
-    pub(crate) fn bytes(&self, range: Range<usize>) -> &[u8] {
+    /// The bytes of a batch, in order. The first slice may be empty.
+    pub(crate) fn slices(&self, range: Range<usize>) -> [&[u8]; 2] {
         match self {
-            TailBytes::Staged(buffer) => buffer.as_written(range),
-            TailBytes::Replayed(bytes) => &bytes[range],
+            TailBytes::Staged(buffer) => [&[], buffer.as_written(range)],
+            TailBytes::Retained(records) => records.slices(range),
+            TailBytes::Replayed(bytes) => [&[], &bytes[range]],
         }
     }
 
     fn share(&self, range: Range<usize>) -> Bytes {
         match self {
             TailBytes::Staged(buffer) => buffer.slice(range),
+            TailBytes::Retained(records) => records.share(range),
             TailBytes::Replayed(bytes) => bytes.slice(range),
         }
     }
+}
+
+/// The form in which a reader needs batches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ChunkBounds {
+    /// Each chunk is a whole batch. That may take a copy.
+    WholeBatches,
+    /// A batch may span chunks, because they go straight to a socket.
+    Any,
 }
 
 /// The place of a batch in memory. `buffer` is the number of the staging buffer, or 0 for other memory. `memory` is
@@ -120,7 +136,8 @@ impl Tail {
 
     /// Number of the newest batch's staging buffer. 0 if it is in other memory.
     pub(crate) fn buffer(&self) -> u64 {
-        self.held.back().map_or(0, |held| held.buffer)
+        let staged = self.held.back().filter(|held| matches!(held.memory, TailBytes::Staged(_)));
+        staged.map_or(0, |held| held.buffer)
     }
 
     /// # Panics
@@ -181,6 +198,7 @@ impl Tail {
         upper: i64,
         max_bytes: usize,
         min_one_batch: bool,
+        bounds: ChunkBounds,
     ) -> Slices {
         let mut slices = Slices::empty(from);
         for batch in self.from(from) {
@@ -191,7 +209,13 @@ impl Tail {
             }
             slices.bytes += batch.len();
             slices.next_offset = batch.last_offset + 1;
-            slices.chunks.push(batch.share());
+            match batch.memory {
+                TailBytes::Retained(records) if bounds == ChunkBounds::Any => {
+                    let parts = records.share_slices(batch.range());
+                    slices.chunks.extend(parts.into_iter().filter(|part| !part.is_empty()));
+                }
+                _ => slices.chunks.push(batch.share()),
+            }
         }
         slices
     }

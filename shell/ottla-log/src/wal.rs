@@ -1,17 +1,16 @@
 //! The write-ahead log of a data directory: one stream of entries, written by group commit.
 //!
-//! An append copies its bytes to a staging buffer under one short lock and never touches the disk. [`Wal::commit`] or
-//! the writer's thread then writes all that was staged since the last write. The next group forms while the previous
-//! one is written.
+//! An append takes one short lock and never touches the disk. It copies a small batch to a staging buffer, and only notes
+//! the place of a large one. [`Wal::commit`] or the writer's thread then writes all that was staged since the last write.
+//! The next group forms while the previous one is written.
 //!
 //! An error that passes by itself, such as a full disk, makes the writer retry the same group until it is written. Any
 //! other disk error takes the directory offline, and no append is acknowledged after it.
 //!
-//! Lock order: files -> [`WorkAhead::turn`] -> a partition's files -> its state -> staging. No lock is held across an
-//! await.
+//! Lock order: files -> a partition's store lock -> its files -> its state -> staging or the workers' queue. No lock is held
+//! across an await.
 
 mod admission;
-mod ahead;
 mod assembly;
 mod epoch;
 mod files;
@@ -21,13 +20,16 @@ mod linger;
 mod newest;
 mod pace;
 mod positions;
+mod run;
 mod scan;
 mod staging;
 mod step;
 mod waiters;
+mod workers;
 mod write;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_env::{Disk, Env};
@@ -40,7 +42,6 @@ use crate::fault::Failed;
 use crate::options::{DataDirOptions, FlushMode};
 use crate::trouble::DiskTrouble;
 use admission::Admission;
-use ahead::WorkAhead;
 use assembly::Assembler;
 use files::WalFiles;
 use group::GROUP_ALIGNMENT;
@@ -52,6 +53,7 @@ use positions::WalPositions;
 use staging::{Staging, StagingLimits};
 use step::FailedGroup;
 use waiters::Waiters;
+use workers::SegmentWorkers;
 use write::{FileFacts, WriterSignals};
 
 pub(crate) use assembly::end_offset;
@@ -70,10 +72,9 @@ pub(crate) use ottla_format::wal::epoch::EpochFile;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use ottla_format::wal::found::groups;
 pub(crate) use ottla_format::wal::found::{FoundGroup, WalFile};
+pub(crate) use run::{RunMark, Staged, StoreAnswer};
 pub(crate) use scan::{files as scan_files, read, read_payloads};
-pub(crate) use staging::{
-    Author, EntryPayload, RunMark, Staged, StagedEntry, StoreAnswer, Urgency,
-};
+pub(crate) use staging::{Author, EntryPayload, RetainedPayload, StagedEntry, Urgency};
 
 /// Why an entry was not staged.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -95,9 +96,10 @@ pub(crate) struct Wal<E: Env> {
     assembler: Mutex<Assembler>,
     /// See [`DataDirOptions::stored_bytes_min`].
     stored_bytes_min: usize,
-    /// Only the task that holds `files` uses it.
+    /// Largest request buffer that staged entries may keep in memory.
+    retained_buffer_bytes_max: usize,
     large_steps: Mutex<LargeSteps>,
-    /// Likewise.
+    /// Only the task that holds `files` uses it.
     failed_group: Mutex<Option<FailedGroup>>,
     linger: Mutex<Linger>,
     files: Mutex<WalFiles<E::Disk>>,
@@ -108,7 +110,7 @@ pub(crate) struct Wal<E: Env> {
     admission: Admission,
     lifecycle: WalLifecycle,
     writer: WriterSignals,
-    ahead: WorkAhead,
+    workers: SegmentWorkers,
     pace: Pace,
     /// Wakes the flusher.
     pub(crate) flush_wanted: Notify,
@@ -149,6 +151,7 @@ impl<E: Env> Wal<E> {
             staging: Mutex::new(Staging::new(limits, start_lsn)),
             assembler: Mutex::new(Assembler::new(session, limits.boundary)),
             stored_bytes_min,
+            retained_buffer_bytes_max: options.buffer_budget_bytes / 4,
             large_steps: Mutex::new(LargeSteps::new(stored_bytes_min)),
             failed_group: Mutex::default(),
             linger: Mutex::default(),
@@ -159,7 +162,7 @@ impl<E: Env> Wal<E> {
             admission: Admission::new(options),
             lifecycle: WalLifecycle::default(),
             writer: WriterSignals::default(),
-            ahead: WorkAhead::default(),
+            workers: SegmentWorkers::default(),
             pace: Pace::default(),
             flush_wanted: Notify::new(),
             flush_bytes: options.flush_bytes,
@@ -183,14 +186,21 @@ impl<E: Env> Wal<E> {
         self.writer.retry.notify_one();
     }
 
+    /// Whether records of this size stay in a request buffer of `buffer_bytes`, instead of being copied. They do if they will
+    /// probably go straight to their segment, and if the buffer fits the budget beside the cached records.
+    pub(crate) fn retains(&self, records_bytes: usize, buffer_bytes: usize) -> bool {
+        records_bytes >= large::least_bytes(self.stored_bytes_min)
+            && buffer_bytes <= self.retained_buffer_bytes_max
+    }
+
     /// Adds an entry. The caller holds the partition's lock, so that the partition's entries are in offset order. This
     /// does not start a write: [`Wal::commit`] and [`Wal::kick`] do.
     pub(crate) fn stage(
-        &self,
+        self: &Arc<Self>,
         head: &EntryHead,
         payload: EntryPayload<'_, impl FnOnce(&mut [u8])>,
         urgency: Urgency,
-        author: Author<'_>,
+        mut author: Author<'_>,
     ) -> Result<StagedEntry, StageError> {
         self.check().map_err(StageError::Failed)?;
         if self.is_sealed() {
@@ -203,23 +213,26 @@ impl<E: Env> Wal<E> {
             return Err(self.busy());
         }
         let length = (entry::HEAD_BYTES + payload.len) as u64;
-        let (staged, buffer_before, has_new_run) = {
-            let mut staging = self.staging.lock();
-            let buffer_before = staging.current_number();
-            let runs_before = staging.queued_runs();
-            let staged = staging.stage(head, payload, urgency, self.known_durable(), author);
-            self.positions.next.store(staging.next_lsn(), Ordering::SeqCst);
-            (staged, buffer_before, staging.queued_runs() > runs_before)
-        };
-        if has_new_run {
-            self.ahead.note_run();
-        }
+        let mut staging = self.staging.lock();
+        let buffers_before = staging.live_buffers();
+        let staged = staging.stage(head, payload, urgency, self.known_durable(), &mut author);
+        self.positions.next.store(staging.next_lsn(), Ordering::SeqCst);
+        let has_new_buffer = staging.live_buffers() > buffers_before;
+        drop(staging);
         let Ok(staged) = staged else { return Err(self.busy()) };
+        // An idle writer is about to write the records itself, which saves the switch to another thread.
+        if author.run_mark.unwritten_bytes >= self.stored_bytes_min
+            && self.flush == FlushMode::Wal
+            && self.durable() < staged.lsn - length
+            && self.write_ahead(head.number, (author.partition)())
+        {
+            author.run_mark.unwritten_bytes = 0;
+        }
         // Only the entry that passes the limit wakes the flusher, which looks again after each pass.
         let unflushed = staged.lsn.saturating_sub(self.flushed());
         let is_due = unflushed.checked_sub(self.flush_bytes).is_some_and(|above| above < length);
         // A new buffer wakes the flusher too: small groups fill the buffers faster than the log.
-        if is_due || staged.buffer != buffer_before {
+        if is_due || has_new_buffer {
             self.flush_wanted.notify_one();
         }
         Ok(staged)
@@ -325,7 +338,7 @@ impl<E: Env> Wal<E> {
         self.positions.checkpointed.load(Ordering::Acquire)
     }
 
-    /// Bytes of staging buffers that are in use.
+    /// Bytes of staging buffers and retained request buffers that are in use.
     pub(crate) fn live_bytes(&self) -> usize {
         self.staging.lock().live_bytes()
     }

@@ -24,6 +24,9 @@ pub struct TlsSession {
 }
 
 impl TlsSession {
+    /// Most bytes of an incomplete record that a session has taken from its socket (RFC 5246, section 6.2.3).
+    pub const PARTIAL_RECORD_BYTES_MAX: usize = 5 + (16 << 10) + 2048;
+
     pub(crate) fn new(mut connection: ServerConnection) -> TlsSession {
         connection.set_buffer_limit(Some(STEP_BYTES));
         TlsSession { connection, encrypted: 0 }

@@ -13,6 +13,8 @@ use super::table::{self, ApiRow};
 pub(crate) struct ParsedRequest<E: Env> {
     pub(crate) row: &'static ApiRow<E>,
     pub(crate) body: Bytes,
+    /// The whole request, if it has a buffer of its own, in which the log may keep records.
+    pub(crate) own_buffer: Option<Bytes>,
 }
 
 /// Reads the header into `context` and finds the request's API.
@@ -44,7 +46,7 @@ fn read_header<E: Env>(
     context.version = version;
     context.correlation_id = header.correlation_id;
     remember_client_id(context, header.client_id);
-    Ok(ParsedRequest { row, body: decoder.into_rest() })
+    Ok(ParsedRequest { row, body: decoder.into_rest(), own_buffer: None })
 }
 
 /// Copies the client's id if it changed. A reference into the frame would keep the whole frame in memory.

@@ -235,14 +235,16 @@ impl<E: Env> ClientConnection<E> {
     }
 
     async fn serve(&mut self, frame: RequestFrame) -> Result<(), ConnectionEnd> {
-        let RequestFrame { bytes, reservation } = frame;
+        let RequestFrame { bytes, has_own_buffer, reservation } = frame;
         let Some(bytes) = self.serve_login(bytes).await? else { return Ok(()) };
         if delegate::is_asked(&bytes) && !self.context.is_controller {
             return Box::pin(self.serve_delegation(bytes)).await;
         }
         let length = bytes.len();
-        let request =
+        let own_buffer = has_own_buffer.then(|| bytes.clone());
+        let mut request =
             dispatch::request::<E>(bytes, &mut self.context).map_err(ConnectionEnd::Refused)?;
+        request.own_buffer = own_buffer;
         let served = match self.node.metadata.has_quotas() && !self.context.is_controller {
             true => Box::pin(self.serve_limited(request, length)).await,
             false => self.route(request, None).await,
@@ -264,12 +266,13 @@ impl<E: Env> ClientConnection<E> {
     /// Passes a request to its handler. `throttle` is `None` in a cluster without quotas.
     async fn route(
         &mut self,
-        ParsedRequest { row, body }: ParsedRequest<E>,
+        ParsedRequest { row, body, own_buffer }: ParsedRequest<E>,
         mut throttle: Option<&mut RequestThrottle>,
     ) -> Result<(), ConnectionEnd> {
         let mut answer = match row.route {
             Route::Produce => {
-                return self.produce(body, throttle.map_or(0, |throttle| throttle.wait_ms)).await;
+                let throttle_ms = throttle.map_or(0, |throttle| throttle.wait_ms);
+                return self.produce(body, own_buffer, throttle_ms).await;
             }
             Route::Fetch => {
                 let body = self.take_turn(body).await?;
@@ -327,11 +330,16 @@ impl<E: Env> ClientConnection<E> {
     }
 
     /// Appends the records at once. The answer follows when they are committed.
-    async fn produce(&mut self, body: Bytes, throttle_ms: i32) -> Result<(), ConnectionEnd> {
+    async fn produce(
+        &mut self,
+        body: Bytes,
+        own_buffer: Option<Bytes>,
+        throttle_ms: i32,
+    ) -> Result<(), ConnectionEnd> {
         // The time of the last read: one look at the clock is enough for all requests that it brought.
         let arrived_at = self.active_at;
-        let mut append =
-            produce::begin(&self.context, body, arrived_at).map_err(ConnectionEnd::Refused)?;
+        let mut append = produce::begin(&self.context, body, own_buffer, arrived_at)
+            .map_err(ConnectionEnd::Refused)?;
         if append.is_transactional() {
             // Earlier requests of this producer may begin the transaction, so they have to be written at least.
             self.commit().await;

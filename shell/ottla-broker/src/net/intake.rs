@@ -2,6 +2,8 @@
 //!
 //! The length field of a request never decides how much memory is allocated. Memory grows with the bytes that have
 //! arrived, within the node's budget. An idle connection has no buffer and no reservation of the budget.
+//!
+//! A request that is larger than a normal buffer gets a buffer of its own, in which the log may keep its records.
 
 use std::sync::Arc;
 
@@ -18,8 +20,12 @@ const UNCHARGED_MAX: usize = 4 * 1024;
 const ROOM_MIN: usize = 4 * 1024;
 /// The same before the login, whose messages are short.
 const ANONYMOUS_ROOM: usize = 512;
-/// A buffer may grow to this multiple of the bytes that have arrived.
+/// A buffer may grow to this multiple of the bytes that have arrived, or of the previous request.
 const GROWTH: usize = 4;
+/// A larger previous request counts as one of this size.
+const PREVIOUS_MAX: usize = 512 * 1024;
+/// Room after a request in its own buffer. It takes the length field of the next one, which saves a read.
+const LOOKAHEAD: usize = 64;
 /// Size of the length field before every request.
 const PREFIX: usize = 4;
 
@@ -56,8 +62,13 @@ pub(crate) struct Intake {
     reservation: Reservation,
     pool: Arc<BufferPool>,
     budget: Arc<Budget>,
-    /// The last request was larger than half a buffer. The next one is probably as large and gets a large buffer.
-    expects_large: bool,
+    /// Length of the previous request. The next one is probably about as large.
+    previous_length: usize,
+    /// Size of the previous read. A client that sends many requests at once gets a large buffer, so that one read and one group
+    /// commit take them all.
+    pub(crate) previous_read: usize,
+    /// `bytes` was allocated for the request at its front.
+    is_own_buffer: bool,
     /// A complete request has arrived, so the client speaks Kafka's protocol.
     is_known: bool,
     /// The client has not logged in. `PendingLogins` limits its memory, and it gets none from the budget or the pool.
@@ -67,6 +78,8 @@ pub(crate) struct Intake {
 /// A complete request without its length field, and its reservation of the budget.
 pub(crate) struct RequestFrame {
     pub(crate) bytes: Bytes,
+    /// The request fills its buffer, and no other request lies in it.
+    pub(crate) has_own_buffer: bool,
     /// Released when the request is answered.
     pub(crate) reservation: Option<Reservation>,
 }
@@ -79,7 +92,9 @@ impl Intake {
             reservation,
             pool,
             budget,
-            expects_large: false,
+            previous_length: 0,
+            previous_read: 0,
+            is_own_buffer: false,
             is_known: false,
             is_anonymous: false,
         }
@@ -91,13 +106,17 @@ impl Intake {
         if self.bytes.len() < PREFIX + length {
             return Ok(None);
         }
-        self.expects_large = length > BUFFER_BYTES / 2;
+        self.previous_length = length;
         self.is_known = true;
         self.bytes.advance(PREFIX);
         let bytes = self.bytes.split_to(length).freeze();
+        let has_own_buffer = std::mem::take(&mut self.is_own_buffer);
+        if has_own_buffer {
+            self.bytes = BytesMut::from(&self.bytes[..]);
+        }
         // The request keeps its buffer in memory, so it takes the buffer's reservation of the budget with it.
         let reservation = (length > UNCHARGED_MAX).then(|| self.reservation.split_off());
-        Ok(Some(RequestFrame { bytes, reservation }))
+        Ok(Some(RequestFrame { bytes, has_own_buffer, reservation }))
     }
 
     /// Buffer for the next read. Waits until the node's budget allows it. Call this when the socket is readable, and
@@ -109,17 +128,25 @@ impl Intake {
             self.room_of_anonymous(needed);
             return Ok(&mut self.bytes);
         }
-        let large = self.expects_large || arrived + ROOM_MIN > BUFFER_BYTES;
-        let size = if large { LARGE_BYTES } else { BUFFER_BYTES };
         let free = self.bytes.capacity() - arrived;
-        // The rest of the request fits, or the request is larger than any buffer of the pool.
-        if free >= ROOM_MIN && (needed <= arrived + free || needed > size) {
+        let is_large = self.previous_length.max(self.previous_read) > BUFFER_BYTES / 2
+            || arrived + ROOM_MIN > BUFFER_BYTES;
+        let size = if is_large { LARGE_BYTES } else { BUFFER_BYTES };
+        let allowed = arrived.max(self.previous_length.min(PREVIOUS_MAX)) * GROWTH;
+        if needed > BUFFER_BYTES.max(arrived) && allowed > BUFFER_BYTES {
+            self.room_own(needed, allowed).await;
+        } else if needed == 0 && free < ROOM_MIN && self.previous_length > BUFFER_BYTES {
+            // All that this read brings would probably be copied to a buffer of its own.
+            self.bytes.reserve(LOOKAHEAD);
+        } else if free >= ROOM_MIN && (needed <= arrived + free || needed > size) {
+            // The rest of the request fits, or the request is larger than any buffer of the pool.
             self.reservation.grow_to(self.bytes.capacity()).await;
         } else if arrived + ROOM_MIN <= size {
             self.reservation.grow_to(size).await;
             self.room_pooled(size);
         } else {
-            self.room_large(needed).await;
+            // Complete requests wait at the front, and the caller receives later ones meanwhile.
+            self.move_to_new_buffer(arrived + ROOM_MIN).await;
         }
         Ok(&mut self.bytes)
     }
@@ -130,8 +157,7 @@ impl Intake {
             return;
         }
         if self.bytes.capacity() > UNCHARGED_MAX {
-            let kept = BytesMut::from(&self.bytes[..]);
-            self.pool.put(std::mem::replace(&mut self.bytes, kept));
+            self.replace_buffer(BytesMut::with_capacity(self.bytes.len()));
         }
         self.reservation.release();
     }
@@ -139,6 +165,12 @@ impl Intake {
     /// Whether a request has arrived in part.
     pub(crate) fn is_partial(&self) -> bool {
         !self.bytes.is_empty()
+    }
+
+    /// The bytes that the first request lacks, if it has a buffer of its own. Otherwise 0.
+    pub(crate) fn missing_bytes(&self) -> usize {
+        let length = self.announced(usize::MAX).ok().flatten().filter(|_| self.is_own_buffer);
+        length.map_or(0, |length| (PREFIX + length).saturating_sub(self.bytes.len()))
     }
 
     /// Whether this connection occupies memory while other connections wait for some.
@@ -170,13 +202,10 @@ impl Intake {
     /// Reuses the front of the buffer if its requests are served. Otherwise takes another buffer from the pool.
     fn room_pooled(&mut self, size: usize) {
         let more = size - self.bytes.len();
-        if self.bytes.capacity() > 0 && self.bytes.try_reclaim(more) {
+        if !self.is_own_buffer && self.bytes.capacity() > 0 && self.bytes.try_reclaim(more) {
             return;
         }
-        let mut buffer = self.pool.take(size);
-        buffer.extend_from_slice(&self.bytes);
-        let old = std::mem::replace(&mut self.bytes, buffer);
-        self.pool.put(old);
+        self.replace_buffer(self.pool.take(size));
     }
 
     fn room_of_anonymous(&mut self, needed: usize) {
@@ -189,18 +218,29 @@ impl Intake {
         }
     }
 
-    async fn room_large(&mut self, needed: usize) {
-        let arrived = self.bytes.len();
-        let room = self.bytes.capacity() - arrived;
-        if room >= ROOM_MIN || (room > 0 && arrived + room >= needed) {
+    /// Makes room for an incomplete request of `needed` bytes in a buffer of its own, which may have `allowed` bytes so far.
+    async fn room_own(&mut self, needed: usize, allowed: usize) {
+        let capacity = self.bytes.capacity();
+        let may_complete = allowed >= needed;
+        let has_room =
+            capacity >= needed || !may_complete && capacity >= self.bytes.len() + ROOM_MIN;
+        if self.is_own_buffer && has_room {
             return;
         }
-        let capacity = needed.min(arrived * GROWTH).max(arrived + ROOM_MIN);
+        self.move_to_new_buffer(allowed.min(needed) + LOOKAHEAD).await;
+        self.is_own_buffer = true;
+    }
+
+    async fn move_to_new_buffer(&mut self, capacity: usize) {
         self.reservation.grow_to(capacity).await;
-        let mut larger = BytesMut::with_capacity(capacity);
-        larger.extend_from_slice(&self.bytes);
-        let old = std::mem::replace(&mut self.bytes, larger);
-        self.pool.put(old);
+        self.replace_buffer(BytesMut::with_capacity(capacity));
+    }
+
+    /// Moves the bytes that have arrived to an empty buffer.
+    fn replace_buffer(&mut self, mut buffer: BytesMut) {
+        buffer.extend_from_slice(&self.bytes);
+        self.pool.put(std::mem::replace(&mut self.bytes, buffer));
+        self.is_own_buffer = false;
     }
 }
 

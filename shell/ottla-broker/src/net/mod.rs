@@ -10,6 +10,7 @@ pub(crate) mod pace;
 pub(crate) mod report;
 
 pub(crate) mod intake;
+mod low_watermark;
 mod outgoing;
 mod tls;
 mod socket;

@@ -14,6 +14,7 @@ use tokio::io::{AsyncReadExt, ReadBuf};
 
 use super::budget::Budget;
 use super::intake::{FrameError, Intake, RequestFrame};
+use super::low_watermark::LowWatermark;
 use super::outgoing::{NextWrite, Outgoing};
 use super::pool::BufferPool;
 use super::tls::{self, WithoutWaiting};
@@ -28,6 +29,7 @@ pub(crate) struct Socket<S: Stream> {
     /// `None` on a listener without TLS.
     session: Option<Box<TlsSession>>,
     intake: Intake,
+    pub(super) low_watermark: LowWatermark,
     pub(crate) meter: ConnectionMeter,
     pub(crate) outgoing: Outgoing<S::File>,
     /// The client closed its side of the connection.
@@ -69,7 +71,15 @@ impl<S: Stream> Socket<S> {
         budget: Arc<Budget>,
     ) -> Socket<S> {
         let intake = Intake::new(pool, budget);
-        Socket { stream, session, intake, meter, outgoing: Outgoing::default(), ended: false }
+        Socket {
+            stream,
+            session,
+            intake,
+            low_watermark: LowWatermark::default(),
+            meter,
+            outgoing: Outgoing::default(),
+            ended: false,
+        }
     }
 
     /// The next request, if it has arrived completely.
@@ -123,6 +133,9 @@ impl<S: Stream> Socket<S> {
         {
             return Ok(Moved { received: self.receive(frame_max).await?, sent });
         }
+        if may_receive {
+            self.update_low_watermark()?;
+        }
         tokio::select! {
             biased;
             ready = self.stream.writable(), if !self.outgoing.is_empty() => {
@@ -133,6 +146,25 @@ impl<S: Stream> Socket<S> {
                 ready?;
                 Ok(Moved { received: self.receive(frame_max).await?, sent })
             }
+        }
+    }
+
+    /// Whether the next wait may miss bytes of a large request, because they stay below the low watermark.
+    pub(super) fn may_hide_progress(&self) -> bool {
+        self.low_watermark.is_wanted(self.missing_bytes())
+    }
+
+    /// The bytes of a large request that have yet to come through the socket, at least.
+    fn missing_bytes(&self) -> usize {
+        let in_session =
+            if self.session.is_some() { TlsSession::PARTIAL_RECORD_BYTES_MAX } else { 0 };
+        self.intake.missing_bytes().saturating_sub(in_session)
+    }
+
+    fn update_low_watermark(&mut self) -> io::Result<()> {
+        match self.low_watermark.update(self.missing_bytes()) {
+            Some(bytes) => self.stream.set_receive_low_watermark(bytes),
+            None => Ok(()),
         }
     }
 
@@ -226,7 +258,11 @@ impl<S: Stream> Socket<S> {
                 self.ended = true;
                 Ok(0)
             }
-            Ok(received) => Ok(received.unwrap_or(0)),
+            Ok(Some(received)) => {
+                self.intake.previous_read = received;
+                Ok(received)
+            }
+            Ok(None) => Ok(0),
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {
                 self.ended = true;
                 Ok(0)

@@ -189,11 +189,43 @@ impl Stream for OsStream {
     fn try_send_file(&self, file: &OsFile, position: u64, len: usize) -> io::Result<usize> {
         self.0.try_io(Interest::WRITABLE, || file.send_to(&self.0, position, len))
     }
+    #[cfg(target_os = "linux")]
+    fn set_receive_low_watermark(&self, bytes: usize) -> io::Result<()> {
+        low_watermark::set(&self.0, bytes)
+    }
     async fn readable(&self) -> io::Result<()> {
         self.0.readable().await
     }
     async fn writable(&self) -> io::Result<()> {
         self.0.writable().await
+    }
+}
+
+#[cfg(target_os = "linux")]
+mod low_watermark {
+    //! Binding of SO_RCVLOWAT: no crate we use has one.
+
+    #![allow(unsafe_code)]
+
+    use std::ffi::c_int;
+    use std::io;
+    use std::os::fd::AsRawFd;
+
+    pub(super) fn set(socket: &impl AsRawFd, bytes: usize) -> io::Result<()> {
+        let value = c_int::try_from(bytes).unwrap_or(c_int::MAX);
+        let length = size_of::<c_int>() as libc::socklen_t;
+        // SAFETY: the descriptor is open while `socket` is borrowed, and the call reads `length` bytes of `value`.
+        let answer = unsafe {
+            let pointer = (&raw const value).cast();
+            libc::setsockopt(
+                socket.as_raw_fd(),
+                libc::SOL_SOCKET,
+                libc::SO_RCVLOWAT,
+                pointer,
+                length,
+            )
+        };
+        if answer == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 }
 

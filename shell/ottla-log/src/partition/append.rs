@@ -1,5 +1,5 @@
-//! Appends: checks the batches, assigns offsets, and copies the bytes once into the staging buffer. Never waits for the
-//! disk.
+//! Appends: checks the batches, assigns offsets, and stages the bytes. Small batches are copied once into the staging
+//! buffer, and large ones stay where they are. Never waits for the disk.
 
 use std::sync::Arc;
 
@@ -13,13 +13,15 @@ use smallvec::SmallVec;
 use super::{LogState, MovedOffset, PartitionLog};
 use crate::config::LogConfig;
 use crate::fault::{AppendError, LogError};
-use crate::options::{AppendOptions, Appended, DirIndex, FlushMode};
+use crate::options::{AppendOptions, Appended, DirIndex, FlushMode, RecordsBuffer};
 use crate::producers::{BatchMemory, EndMarker, Producers, SequenceCheck, end_marker};
+use crate::retained::RetainedRecords;
 use crate::segment::is_out_of_reach;
 use crate::tail::{BatchLocation, TailBytes};
 use crate::validate::{BatchOrigin, BatchRules, Depth, Validated, assign, validate};
 use crate::wal::{
-    Author, EntryHead, EntryKind, EntryPayload, StageError, Staged, StagedEntry, Urgency,
+    Author, EntryHead, EntryKind, EntryPayload, RetainedPayload, StageError, Staged, StagedEntry,
+    Urgency,
 };
 
 /// Answer for records that the topic allows and the write-ahead log cannot hold.
@@ -29,12 +31,26 @@ const TOO_LARGE: &str = "the records take more than a quarter of the write-ahead
 const NO_TIME: i64 = -1;
 
 impl<E: Env> PartitionLog<E> {
-    /// Appends whole batches.
+    /// Appends whole batches. If they are large, the log keeps a reference to them, so they must not be a small part of their
+    /// buffer.
     ///
     /// # Errors
     /// The answer for the producer, or the reason why the log cannot accept records now. The log is unchanged then.
     pub fn append(
         self: &Arc<Self>,
+        records: Bytes,
+        options: &AppendOptions,
+    ) -> Result<Appended, AppendError> {
+        self.append_from(RecordsBuffer::Own, records, options)
+    }
+
+    /// Like [`PartitionLog::append`], for batches that may be a part of a larger buffer.
+    ///
+    /// # Errors
+    /// Those of [`PartitionLog::append`].
+    pub fn append_from(
+        self: &Arc<Self>,
+        buffer: RecordsBuffer<'_>,
         records: Bytes,
         options: &AppendOptions,
     ) -> Result<Appended, AppendError> {
@@ -58,13 +74,14 @@ impl<E: Env> PartitionLog<E> {
         let unreadable =
             |panicked: Panicked| refused(ErrorCode::UnknownServerError, panicked.to_string());
         let validated = contained(|| validate(records, &rules)).map_err(unreadable)??;
+        let retained_buffer = self.retained_buffer(buffer, &validated, options.origin);
         let former_log_start = match options.origin {
             BatchOrigin::Replica => {
                 self.begin_in_batch(&validated.batches[0], options.leader_epoch)?
             }
             _ => None,
         };
-        let (appended, replicated) = self.append_validated(&validated, options)?;
+        let (appended, replicated) = self.append_validated(&validated, retained_buffer, options)?;
         if let Some(log_start) = former_log_start {
             self.delete_before(log_start);
         }
@@ -80,9 +97,31 @@ impl<E: Env> PartitionLog<E> {
         Ok(appended)
     }
 
+    /// The buffer that the log keeps in memory instead of copying the records. `None` if it copies them.
+    fn retained_buffer<'a>(
+        &self,
+        buffer: RecordsBuffer<'a>,
+        validated: &'a Validated,
+        origin: BatchOrigin,
+    ) -> Option<&'a Bytes> {
+        let records = &validated.records;
+        let buffer = match buffer {
+            RecordsBuffer::Pooled => return None,
+            RecordsBuffer::Request(frame) if frame.as_ptr_range().contains(&records.as_ptr()) => {
+                frame
+            }
+            // Batches that were rewritten have left their request.
+            RecordsBuffer::Request(_) | RecordsBuffer::Own => records,
+        };
+        let is_retained = self.volume.wal.retains(records.len(), buffer.len())
+            && (origin == BatchOrigin::Replica || validated.batches.len() == 1);
+        is_retained.then_some(buffer)
+    }
+
     fn append_validated(
         self: &Arc<Self>,
         validated: &Validated,
+        retained_buffer: Option<&Bytes>,
         options: &AppendOptions,
     ) -> Result<(Appended, bool), AppendError> {
         let mut guard = self.state.lock();
@@ -121,7 +160,9 @@ impl<E: Env> PartitionLog<E> {
         let urgency =
             if options.origin == BatchOrigin::Client { Urgency::Client } else { Urgency::MayWait };
         let checked = if options.origin.is_trusted() { &[][..] } else { &validated.batches };
-        let payload = EntryPayload { len: records.len(), fill, checked };
+        let retained = retained_buffer.map(|buffer| retain(buffer, validated, first, options));
+        let memory = retained.as_ref().map(|kept| TailBytes::Retained(Arc::clone(&kept.records)));
+        let payload = EntryPayload { len: records.len(), fill, checked, retained };
         let placed = match self.stage(state, &head, payload, urgency) {
             Ok(placed) => placed,
             Err(error) => {
@@ -133,7 +174,7 @@ impl<E: Env> PartitionLog<E> {
         };
         let lsn = placed.lsn;
         let epoch = (!replica).then_some(options.leader_epoch);
-        apply_batches(state, &validated.batches, &markers, placed, epoch);
+        apply_batches(state, &validated.batches, &markers, placed, memory, epoch);
         let appended = Appended {
             base_offset: first,
             last_offset: state.offsets.log_end - 1,
@@ -224,6 +265,25 @@ fn check_producers(
     Ok(ProducerCheck::New(markers))
 }
 
+/// Keeps the batches in `buffer`, with offsets from `first` on.
+fn retain<'a>(
+    buffer: &'a Bytes,
+    validated: &Validated,
+    first: i64,
+    options: &AppendOptions,
+) -> RetainedPayload<'a> {
+    let records = validated.records.clone();
+    let last = validated.batches.last().expect("validation leaves at least one batch");
+    let (records, end_offset) = match options.origin {
+        BatchOrigin::Replica => (RetainedRecords::unchanged(records), last.next_offset()),
+        BatchOrigin::Client | BatchOrigin::Coordinator => (
+            RetainedRecords::assigned(records, first, options.leader_epoch),
+            first + i64::from(last.last_offset_delta) + 1,
+        ),
+    };
+    RetainedPayload { records: Arc::new(records), buffer, end_offset }
+}
+
 /// Adds the staged batches to the state. `epoch` is the leader's, which has just assigned the offsets. `None` for
 /// batches from another log, which keep their offsets and epochs.
 fn apply_batches(
@@ -231,10 +291,11 @@ fn apply_batches(
     batches: &[BatchHeader],
     markers: &[Option<EndMarker>],
     placed: StagedEntry,
+    retained: Option<TailBytes>,
     epoch: Option<i32>,
 ) {
     let StagedEntry { lsn, buffer, memory, range } = placed;
-    let mut memory = memory.map(TailBytes::Staged);
+    let mut memory = retained.or(memory.map(TailBytes::Staged));
     let mut at = range.start;
     for (header, marker) in batches.iter().zip(markers) {
         let mut header = *header;

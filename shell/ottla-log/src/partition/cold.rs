@@ -21,6 +21,7 @@ use crate::segment::{
     BatchRun, BatchRunLimits, BatchWalk, CheckedWalk, HeaderWalk, IndexFiles, Segment,
     contradicted_epoch, find_batch, read_batches,
 };
+use crate::tail::ChunkBounds;
 
 /// A read that must wait for the disk.
 pub struct ColdRead<E: Env> {
@@ -141,7 +142,13 @@ impl<E: Env> PartitionLog<E> {
         {
             return None;
         }
-        Some(state.tail.read(from, upper, options.max_bytes, options.min_one_batch))
+        Some(state.tail.read(
+            from,
+            upper,
+            options.max_bytes,
+            options.min_one_batch,
+            ChunkBounds::WholeBatches,
+        ))
     }
 
     /// Whether the log was truncated, restarted or cleaned since the look-up. The files may then be others than those that

@@ -69,7 +69,7 @@ struct Chunk {
     fresh: bool,
     /// Cut the file at `position` first.
     cut: bool,
-    /// These batches are a copy on a follower, so the page cache need not keep them.
+    /// Nobody will read these batches from the file, so the page cache need not keep them.
     is_unread: bool,
     /// The buffers that hold the batches; then, for each batch, the index of its buffer and its range there.
     buffers: SmallVec<[TailBytes; 4]>,
@@ -260,10 +260,14 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    /// Whether this log only keeps a copy. The cleaner reads a compacted log, and a coordinator loads its log after an election.
+    /// Whether nobody will read new records from the segment soon: this log only keeps a copy, or its readers get the records
+    /// from the tail. The cleaner reads a compacted log, the tier an uploaded one, and a coordinator loads its log after an
+    /// election.
     fn is_unread(&self, state: &LogState) -> bool {
-        matches!(state.role.source, AppendSource::Following(_))
-            && !self.volume.options.serves_from_followers
+        let is_copy = matches!(state.role.source, AppendSource::Following(_))
+            && !self.volume.options.serves_from_followers;
+        let is_followed = |tail_start| state.readers.follow_tail(tail_start, self.volume.env.now());
+        (is_copy || !state.config.tier.is_on && state.tail.start_offset().is_some_and(is_followed))
             && !state.config.cleanup_policy.compact
             && !self.id.topic.starts_with("__")
     }
@@ -274,9 +278,10 @@ impl<E: Env> PartitionLog<E> {
         let file = known.map_or_else(|| self.file_of(&chunk, written), Ok)?;
         let bytes = |(memory, range): &(usize, Range<usize>)| {
             let memory: &TailBytes = &chunk.buffers[*memory];
-            memory.bytes(range.clone())
+            memory.slices(range.clone())
         };
-        let slices: Vec<&[u8]> = chunk.batches.iter().map(bytes).collect();
+        let mut slices: Vec<&[u8]> = Vec::with_capacity(chunk.batches.len() + 1);
+        slices.extend(chunk.batches.iter().flat_map(bytes).filter(|slice| !slice.is_empty()));
         let length: usize = slices.iter().map(|slice| slice.len()).sum();
         if planted(Plant::FlushedBeforeWritten) {
             self.state.lock().offsets.flushed_end = chunk.next_offset;

@@ -14,6 +14,7 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::records::BatchHeader;
 
 use super::ProgressListener;
+use super::readers::ReaderPositions;
 use super::role::LogRole;
 use crate::checkpoint::{PartitionRecord, SegmentRecord};
 use crate::config::LogConfig;
@@ -41,6 +42,7 @@ pub(crate) struct LogState {
     pub(crate) was_untiered: bool,
     /// The newest batches, in memory.
     pub(crate) tail: Lazy<Tail>,
+    pub(crate) readers: Lazy<ReaderPositions>,
     pub(crate) derived: DerivedState,
     pub(crate) guards: Lazy<TransactionGuards>,
     pub(crate) wal: WalProgress,
@@ -66,6 +68,7 @@ impl LogState {
             tier_start: None,
             was_untiered: false,
             tail: Lazy::new(),
+            readers: Lazy::new(),
             derived: DerivedState::new(),
             guards: Lazy::new(),
             wal: WalProgress::new(),

@@ -18,6 +18,7 @@ use crate::index::{CachedView, OffsetEntry, OffsetIndex, ReadAt};
 use crate::open_file::{FileRange, OpenFile, OpenOf};
 use crate::options::{ReadOptions, Slices};
 use crate::segment::HeaderWalk;
+use crate::tail::ChunkBounds;
 
 /// Whole batches in a file, in offset order. The first may begin before the requested offset.
 #[derive(Debug)]
@@ -29,7 +30,7 @@ pub struct FileRun<F> {
 
 /// Result of a read for callers that can send files.
 pub enum Sendable<E: Env> {
-    /// The records, from memory.
+    /// The records, from memory. A batch may span several chunks.
     Hot(Slices),
     /// The records' place in a file that is in the page cache.
     Warm(FileRun<<E::Disk as Disk>::File>),
@@ -52,6 +53,19 @@ struct SegmentRun {
 }
 
 impl<E: Env> PartitionLog<E> {
+    /// Notes that a consumer or a follower has fetched these offsets. That decides whether new records stay in the page cache.
+    pub fn note_fetch(&self, offsets: Range<i64>, is_consumer: bool) {
+        let mut state = self.state.lock();
+        match state.tail.start_offset() {
+            Some(start) if start <= offsets.start => {
+                state.readers.note_tail_read(offsets, is_consumer);
+            }
+            // A log that has had no new records keeps no memory for its readers.
+            None if state.readers.existing().is_none() => {}
+            _ => state.readers.note_segment_read(offsets, self.volume.env.now()),
+        }
+    }
+
     /// Like [`PartitionLog::read`], but leaves records in files where they are. Never waits for the disk.
     ///
     /// # Errors
@@ -62,7 +76,7 @@ impl<E: Env> PartitionLog<E> {
         options: &ReadOptions,
     ) -> Result<Sendable<E>, ReadError> {
         let state = self.state.lock();
-        if let Some(slices) = super::read_memory(&state, from, options)? {
+        if let Some(slices) = super::read_memory(&state, from, options, ChunkBounds::Any)? {
             return Ok(Sendable::Hot(slices));
         }
         let options = ReadOptions { upper: options.upper.min(state.offsets.log_end), ..*options };

@@ -1,5 +1,5 @@
-//! Builds one group for runs whose records lie in segments, partly or all of them. The group has all other entries as
-//! they were staged, and [`EntryKind::Stored`] entries in place of the records.
+//! Builds one group for runs that cannot be written as they were staged: their records lie in segments, or in the buffers of
+//! their requests. The group has [`EntryKind::Stored`] entries in place of the records in segments, and a copy of all others.
 //!
 //! Positions do not change: the group covers the same range of the stream as its runs.
 
@@ -7,16 +7,17 @@ use ottla_env::buffer::AlignedBuffer;
 use ottla_protocol::records::BatchHeader;
 
 use super::checksum::Checksum;
-use super::entry::{EntryHead, EntryKind, EntryWalk, HEAD_BYTES, OPEN_END};
+use super::entry::{EntryHead, EntryKind, HEAD_BYTES, OPEN_END};
 use super::group::{GroupHeader, HEADER_BYTES, WalSession};
-use super::staging::StagedRun;
+use super::run::{RunEntry, StagedRun};
 
 /// Size of a stored entry.
 const STORED_BYTES: usize = HEAD_BYTES + 8;
 /// In `flush=none`, a group is written at least once in so many bytes of the stream.
 const UNWRITTEN_BYTES_MAX: u64 = 1 << 30;
-/// Larger buffers are freed after use.
-const KEPT_BYTES_MAX: usize = 1 << 20;
+/// A group takes further runs while it has at most this many bytes. Its buffer is used again, because new memory costs more than
+/// the copy.
+const GROUP_BYTES_MAX: usize = 2 << 20;
 
 /// How the log refers to the records of a partition that lie in segments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,21 +49,35 @@ struct Pending {
 pub(super) struct Assembler {
     session: WalSession,
     boundary: usize,
-    payload: Vec<u8>,
     group: AlignedBuffer,
+    /// The end of the entries in `group`, and their checksum.
+    end: usize,
+    checksum: Checksum,
     /// The position after the last written group, if later runs were skipped.
     unwritten_from: Option<u64>,
 }
 
 impl Assembler {
     pub(super) fn new(session: WalSession, boundary: usize) -> Assembler {
-        let group = AlignedBuffer::zeroed(boundary);
-        Assembler { session, boundary, payload: Vec::new(), group, unwritten_from: None }
+        Assembler {
+            session,
+            boundary,
+            group: AlignedBuffer::zeroed(boundary),
+            end: HEADER_BYTES,
+            checksum: Checksum::default(),
+            unwritten_from: None,
+        }
     }
 
-    /// Whether the next group must be built here, because earlier runs were skipped.
-    pub(super) fn has_skipped(&self) -> bool {
-        self.unwritten_from.is_some()
+    /// The group of a run, if it can be written as it was staged.
+    pub(super) fn staged_group<'a>(
+        &self,
+        run: &'a StagedRun,
+        stored: &[StoredPartition],
+    ) -> Option<&'a [u8]> {
+        let has_stored = !stored.is_empty()
+            && run.partitions.iter().any(|joined| find(stored, joined.number).is_some());
+        run.group().filter(|_| !has_stored && self.unwritten_from.is_none())
     }
 
     /// Skips runs that need no group: the log already refers to all of their records. Returns whether it did.
@@ -91,56 +106,50 @@ impl Assembler {
     ) -> (&[u8], u64) {
         let (first, last) = (&runs[0], &runs[runs.len() - 1]);
         let start_lsn = self.unwritten_from.unwrap_or(first.start_lsn);
-        self.payload.clear();
+        self.end = HEADER_BYTES;
+        self.checksum = Checksum::default();
         let mut pending = None;
         if start_lsn < first.start_lsn {
             pending = Some(Pending { head: anonymous(), bytes: first.start_lsn - start_lsn });
         }
-        for run in runs {
-            let payload = run.payload();
-            for entry in EntryWalk::new(payload) {
-                let entry = entry.expect("staged entries are whole");
-                let bytes = &payload[entry.start..entry.end];
-                let reference = (entry.head.kind == EntryKind::Append)
-                    .then(|| find(stored, entry.head.number))
-                    .flatten();
-                let Some(reference) = reference else {
+        for entry in runs.iter().flat_map(StagedRun::entries) {
+            let Some(next) = stored_entry(&entry, stored) else {
+                self.close(&mut pending);
+                self.copy(&entry);
+                continue;
+            };
+            match &mut pending {
+                Some(open) if open.head.number == next.head.number => {
+                    open.head.extra = next.head.extra;
+                    open.bytes += next.bytes;
+                }
+                _ => {
                     self.close(&mut pending);
-                    self.payload.extend_from_slice(bytes);
-                    continue;
-                };
-                let head = stored_head(&entry.head, reference, &bytes[HEAD_BYTES..]);
-                match &mut pending {
-                    Some(open) if open.head.number == head.number => {
-                        open.head.extra = head.extra;
-                        open.bytes += bytes.len() as u64;
-                    }
-                    _ => {
-                        self.close(&mut pending);
-                        pending = Some(Pending { head, bytes: bytes.len() as u64 });
-                    }
+                    pending = Some(next);
                 }
             }
         }
         self.close(&mut pending);
-        let elsewhere = last.end_lsn - start_lsn - self.payload.len() as u64;
-        let length = (HEADER_BYTES + self.payload.len()).next_multiple_of(self.boundary);
+        let payload_bytes = self.end - HEADER_BYTES;
+        let elsewhere = last.end_lsn - start_lsn - payload_bytes as u64;
+        let length = self.end.next_multiple_of(self.boundary);
         let header = GroupHeader {
             start_lsn,
             durable_lsn: durable_lsn.min(start_lsn),
-            payload_bytes: u32::try_from(self.payload.len()).expect("a group fits a file"),
+            payload_bytes: u32::try_from(payload_bytes).expect("a group fits a file"),
             padded_bytes: u32::try_from(length).expect("a group fits a file"),
             elsewhere_bytes: u32::try_from(elsewhere).expect("a group is written often enough"),
         };
-        (self.finish(&header, length), start_lsn)
+        self.group[..HEADER_BYTES].copy_from_slice(&header.encode(&self.session, self.checksum));
+        self.group[self.end..length].fill(0);
+        (&self.group[..length], start_lsn)
     }
 
     /// The built group was written.
     pub(super) fn written(&mut self) {
         self.unwritten_from = None;
-        if self.group.len() > KEPT_BYTES_MAX {
+        if self.group.len() > 2 * GROUP_BYTES_MAX {
             self.group = AlignedBuffer::zeroed(self.boundary);
-            self.payload = Vec::new();
         }
     }
 
@@ -150,21 +159,48 @@ impl Assembler {
         let mut encoded = [0; STORED_BYTES];
         head.encode(STORED_BYTES - HEAD_BYTES, &mut encoded);
         encoded[HEAD_BYTES..].copy_from_slice(&elsewhere.to_be_bytes());
-        self.payload.extend_from_slice(&encoded);
+        self.push(&[&encoded], &[]);
     }
 
-    fn finish(&mut self, header: &GroupHeader, length: usize) -> &[u8] {
-        if self.group.len() < length {
-            self.group = AlignedBuffer::zeroed(length);
+    fn copy(&mut self, entry: &RunEntry<'_>) {
+        match entry {
+            RunEntry::Copied(_, bytes) => self.push(&[bytes], &[]),
+            RunEntry::Retained(retained) => {
+                let mut head = [0; HEAD_BYTES];
+                retained.head.encode(retained.records.len(), &mut head);
+                let [first, second] = retained.records.slices(0..retained.records.len());
+                self.push(&[&head, first, second], &retained.checked);
+            }
         }
-        let mut checksum = Checksum::default();
-        checksum.update(&self.payload);
-        let end = HEADER_BYTES + self.payload.len();
-        self.group[..HEADER_BYTES].copy_from_slice(&header.encode(&self.session, checksum));
-        self.group[HEADER_BYTES..end].copy_from_slice(&self.payload);
-        self.group[end..length].fill(0);
-        &self.group[..length]
     }
+
+    /// Adds the slices of one entry. It ends with the `checked` batches.
+    fn push(&mut self, slices: &[&[u8]], checked: &[BatchHeader]) {
+        let start = self.end;
+        let needed = start + slices.iter().map(|slice| slice.len()).sum::<usize>();
+        if needed > self.group.len() {
+            let mut larger = AlignedBuffer::zeroed(needed.next_power_of_two());
+            larger.prefer_huge_pages();
+            larger[..start].copy_from_slice(&self.group[..start]);
+            self.group = larger;
+        }
+        for slice in slices {
+            self.group[self.end..self.end + slice.len()].copy_from_slice(slice);
+            self.end += slice.len();
+        }
+        self.checksum.update_with(&self.group[start..self.end], checked);
+    }
+}
+
+/// The number of runs at the front that go into one assembled group; at least one.
+pub(super) fn runs_of_group(runs: &[StagedRun], stored: &[StoredPartition]) -> usize {
+    let mut bytes = 0;
+    let fits = |run: &&StagedRun| {
+        let copied = run.partitions.iter().filter(|joined| find(stored, joined.number).is_none());
+        bytes += copied.map(|joined| joined.bytes).sum::<usize>();
+        bytes <= GROUP_BYTES_MAX
+    };
+    runs.iter().take_while(fits).count().max(1)
 }
 
 fn find(stored: &[StoredPartition], number: u64) -> Option<Reference> {
@@ -177,13 +213,27 @@ fn anonymous() -> EntryHead {
     EntryHead { kind: EntryKind::Stored, number: 0, offset: 0, extra: 0 }
 }
 
-fn stored_head(append: &EntryHead, reference: Reference, records: &[u8]) -> EntryHead {
-    let extra = match reference {
-        Reference::Exact => end_offset(records).expect("staged batches are whole"),
-        Reference::OpenEnd => OPEN_END,
-        Reference::Known | Reference::KnownOnce => return anonymous(),
+/// The entry that takes the place of an append whose records lie in a segment. `None` for all other entries.
+fn stored_entry(entry: &RunEntry<'_>, stored: &[StoredPartition]) -> Option<Pending> {
+    let (head, bytes) = match entry {
+        RunEntry::Copied(head, bytes) => (head, bytes.len()),
+        RunEntry::Retained(retained) => (&retained.head, HEAD_BYTES + retained.records.len()),
     };
-    EntryHead { kind: EntryKind::Stored, extra, ..*append }
+    if head.kind != EntryKind::Append {
+        return None;
+    }
+    let bytes = bytes as u64;
+    let extra = match (find(stored, head.number)?, entry) {
+        (Reference::Exact, RunEntry::Retained(retained)) => retained.end_offset,
+        (Reference::Exact, RunEntry::Copied(_, encoded)) => {
+            end_offset(&encoded[HEAD_BYTES..]).expect("staged batches are whole")
+        }
+        (Reference::OpenEnd, _) => OPEN_END,
+        (Reference::Known | Reference::KnownOnce, _) => {
+            return Some(Pending { head: anonymous(), bytes });
+        }
+    };
+    Some(Pending { head: EntryHead { kind: EntryKind::Stored, extra, ..*head }, bytes })
 }
 
 /// The offset after the last of these batches. `None` if they are malformed.

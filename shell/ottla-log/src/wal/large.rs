@@ -5,7 +5,7 @@
 
 use smallvec::SmallVec;
 
-use super::staging::{LargePartitions, RunPartition, StagedRun};
+use super::run::{LargePartitions, RunPartition, StagedRun};
 
 /// After a large step, a partition needs only this part of the bytes, until the log has grown by this many times the bytes.
 const STREAM_FACTOR: usize = 4;
@@ -41,10 +41,20 @@ impl LargeSteps {
         true
     }
 
+    /// Whether some partition needs fewer bytes in a step that begins at `lsn`.
+    pub(super) fn has_streams(&self, lsn: u64) -> bool {
+        self.streams.iter().any(|(_, until)| *until >= lsn)
+    }
+
     /// No partition with fewer bytes is large.
     pub(super) fn least(&self) -> usize {
-        self.bytes_min / STREAM_FACTOR
+        least_bytes(self.bytes_min)
     }
+}
+
+/// The fewest bytes with which a partition is large in a step, if `bytes_min` are always enough.
+pub(super) fn least_bytes(bytes_min: usize) -> usize {
+    bytes_min / STREAM_FACTOR
 }
 
 /// The partitions of these runs for which `is_large` holds, by number. It gets the number and the bytes in all runs.

@@ -53,7 +53,7 @@ impl<E: Env> Wal<E> {
         self.lifecycle.closing.store(true, Ordering::Release);
         self.writer.retry.notify_one();
         self.writer.wake.notify_one();
-        self.ahead.wake.notify_one();
+        self.workers.stop();
         self.flush_wanted.notify_one();
     }
 
@@ -65,7 +65,7 @@ impl<E: Env> Wal<E> {
         self.flush_wanted.notify_one();
         self.writer.wake.notify_one();
         self.writer.retry.notify_one();
-        self.ahead.wake.notify_one();
+        self.workers.stop();
     }
 
     pub(crate) fn is_sealed(&self) -> bool {

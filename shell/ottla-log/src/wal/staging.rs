@@ -1,8 +1,8 @@
-//! Staging buffers: appends copy their bytes here once. The write-ahead log is written from them, segments are written
-//! from them, and recent records are read from them.
+//! Staging buffers: small appends copy their bytes here once. The write-ahead log is written from them, segments are written
+//! from them, and recent records are read from them. A large append retains the buffer of its request for the same uses.
 //!
-//! A buffer is filled from front to back and then retired. Its memory is reused once all its entries are in segments
-//! and neither a tail nor a reader refers to it.
+//! A buffer is filled from front to back and then retired. A retained buffer counts as retired from the start. The memory of
+//! both is released once all their entries are in segments and no tail refers to them.
 //!
 //! One write takes one run: a whole group as it will be in the file, with header and padding. A run lies in one buffer
 //! and has at most `group_bytes` of entries, unless a single entry is larger. Its header is filled in when the run is
@@ -13,93 +13,15 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_env::buffer::{BufferWriter, Hole, SharedBuffer};
 use ottla_protocol::records::BatchHeader;
-use smallvec::SmallVec;
 
 use super::checksum::Checksum;
 use super::entry::{EntryHead, EntryKind, HEAD_BYTES};
 use super::group::{GroupHeader, HEADER_BYTES, PAGE_BYTES, WalSession};
-use crate::error::DiskError;
-
-/// Runs for one step of the writer, oldest first. There is mostly one.
-pub(crate) type TakenRuns = SmallVec<[StagedRun; 1]>;
-
-/// Partitions with many bytes, by number.
-pub(crate) type LargePartitions = SmallVec<[(u64, Arc<dyn Staged>); 1]>;
-
-/// A partition with staged entries.
-pub(crate) trait Staged: Send + Sync {
-    /// Writes all records to segments, so that the write-ahead log need not hold them.
-    ///
-    /// # Errors
-    /// Those of the disk. The records are still in memory then.
-    fn store(&self) -> Result<StoreAnswer, DiskError>;
-
-    /// Makes everything that `store` and earlier flushes have written survive a power cut.
-    ///
-    /// # Errors
-    /// Those of the disk.
-    fn sync(&self) -> Result<(), DiskError>;
-
-    /// All entries below `lsn` are durable (`flush=wal`) or written (`flush=none`). If `is_stored`, the records lie in
-    /// segments alone.
-    fn became_durable(&self, lsn: u64, is_stored: bool);
-}
-
-/// Answer of [`Staged::store`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum StoreAnswer {
-    /// The records are in segments. `stored_lsn` is the position after the partition's last entry without records.
-    Stored { stored_lsn: u64 },
-    /// The write-ahead log must hold the records.
-    Refused,
-}
-
-/// A partition with entries in a run.
-pub(crate) struct RunPartition {
-    pub(crate) number: u64,
-    pub(crate) partition: Arc<dyn Staged>,
-    /// Size of its entries in the run.
-    pub(crate) bytes: usize,
-}
-
-/// The last run that a partition has joined.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct RunMark {
-    run: u64,
-    /// Index of the partition in [`StagedRun::partitions`].
-    index: u32,
-}
-
-/// A closed run: one group, ready for the file.
-pub(crate) struct StagedRun {
-    buffer: SharedBuffer,
-    range: std::ops::Range<usize>,
-    pub(crate) start_lsn: u64,
-    pub(crate) end_lsn: u64,
-    /// The partitions with entries in this run, each once.
-    pub(crate) partitions: Vec<RunPartition>,
-    /// All entries add records.
-    pub(crate) is_records_only: bool,
-}
-
-impl StagedRun {
-    /// The group's bytes.
-    pub(crate) fn group(&self) -> &[u8] {
-        self.buffer.as_written(self.range.clone())
-    }
-
-    /// The entries.
-    pub(crate) fn payload(&self) -> &[u8] {
-        &self.group()[HEADER_BYTES..HEADER_BYTES + self.payload_bytes()]
-    }
-
-    /// Size of the entries.
-    pub(crate) fn payload_bytes(&self) -> usize {
-        usize::try_from(self.end_lsn - self.start_lsn).expect("a group fits a buffer")
-    }
-}
+use super::run::{RetainedEntry, RunMark, RunPartition, Staged, StagedRun, TakenRuns};
+use crate::retained::RetainedRecords;
 
 /// The run that new entries join.
 struct OpenRun {
@@ -110,6 +32,7 @@ struct OpenRun {
     checksum: Checksum,
     start_lsn: u64,
     payload_bytes: usize,
+    retained: Vec<RetainedEntry>,
     partitions: Vec<RunPartition>,
     is_records_only: bool,
 }
@@ -121,9 +44,9 @@ pub(crate) struct StagedEntry {
     pub(crate) lsn: u64,
     /// Number of the staging buffer. Newer buffers have higher numbers.
     pub(crate) buffer: u64,
-    /// The buffer. `None` if the author already refers to it.
+    /// The buffer. `None` if the author already refers to it, or if the records are retained.
     pub(crate) memory: Option<SharedBuffer>,
-    /// Place of the payload in the buffer.
+    /// Place of the payload in the buffer, or in the retained records.
     pub(crate) range: std::ops::Range<usize>,
 }
 
@@ -134,12 +57,23 @@ pub(crate) struct EntryPayload<'a, F: FnOnce(&mut [u8])> {
     pub(crate) fill: F,
     /// The batches that they consist of, if their CRCs were checked. Otherwise empty.
     pub(crate) checked: &'a [BatchHeader],
+    /// If set, the bytes stay where they are, and `fill` is not called.
+    pub(crate) retained: Option<RetainedPayload<'a>>,
+}
+
+/// Records that an entry keeps in the buffer of their request.
+pub(crate) struct RetainedPayload<'a> {
+    pub(crate) records: Arc<RetainedRecords>,
+    /// All the memory that the records keep alive. It counts towards the budget.
+    pub(crate) buffer: &'a Bytes,
+    /// The offset after the last record.
+    pub(crate) end_offset: i64,
 }
 
 impl<F: FnOnce(&mut [u8])> EntryPayload<'_, F> {
     /// Bytes that are no batches.
     pub(crate) fn new(len: usize, fill: F) -> Self {
-        EntryPayload { len, fill, checked: &[] }
+        EntryPayload { len, fill, checked: &[], retained: None }
     }
 }
 
@@ -185,19 +119,29 @@ pub(crate) struct StagingLimits {
     pub(crate) budget_bytes: usize,
 }
 
-/// A full buffer.
+/// The batches of one request are appended right after each other, so their buffer is among this many newest ones. If it is
+/// not, it counts twice, which is safe.
+const RECENT_BUFFERS: usize = 32;
+
+/// A buffer that gets no more bytes.
 struct Retired {
     number: u64,
-    writer: BufferWriter,
+    memory: RetiredMemory,
     /// The position after the buffer's last entry.
     end_lsn: u64,
     capacity: usize,
+}
+
+enum RetiredMemory {
+    Staging(BufferWriter),
+    Request(Bytes),
 }
 
 /// The staging buffers. The write-ahead log guards them with its lock.
 pub(crate) struct Staging {
     limits: StagingLimits,
     current: Option<BufferWriter>,
+    /// Rises with each new staging buffer and each retained entry, so buffers are released in the order of the log.
     current_number: u64,
     retired: VecDeque<Retired>,
     free: Vec<BufferWriter>,
@@ -205,6 +149,8 @@ pub(crate) struct Staging {
     open: Option<OpenRun>,
     queue: VecDeque<StagedRun>,
     next_run: u64,
+    /// The newest run that was closed when the writer last took runs.
+    taken_run: u64,
     next_lsn: u64,
 }
 
@@ -223,6 +169,7 @@ impl Staging {
             open: None,
             queue: VecDeque::new(),
             next_run: 1,
+            taken_run: 0,
             next_lsn,
         }
     }
@@ -232,9 +179,9 @@ impl Staging {
         self.next_lsn
     }
 
-    /// The number of the current buffer.
-    pub(crate) fn current_number(&self) -> u64 {
-        self.current_number
+    /// The memory in use, counted in whole staging buffers.
+    pub(crate) fn live_buffers(&self) -> usize {
+        self.live_bytes / self.limits.buffer_bytes
     }
 
     /// Size of all buffers that are in use.
@@ -249,32 +196,55 @@ impl Staging {
         payload: EntryPayload<'_, impl FnOnce(&mut [u8])>,
         urgency: Urgency,
         durable_lsn: u64,
-        author: Author<'_>,
+        author: &mut Author<'_>,
     ) -> Result<StagedEntry, NoRoom> {
-        let EntryPayload { len, fill, checked } = payload;
+        let EntryPayload { len, fill, checked, retained } = payload;
         let total = HEAD_BYTES + len;
-        self.join_run(total, urgency, durable_lsn)?;
+        let copied = if retained.is_some() { 0 } else { total };
+        if !self.fits_open_run(total, copied) {
+            self.close_run(durable_lsn);
+            self.make_room(HEADER_BYTES + copied, urgency)?;
+        }
+        let buffer = self.current_number;
+        if let Some(retained) = &retained {
+            self.retain(retained.buffer, total, urgency)?;
+        }
+        if self.open.is_none() {
+            self.open_run();
+        }
         let (Some(open), Some(writer)) = (&mut self.open, &mut self.current) else {
-            unreachable!("join_run leaves an open run and a buffer");
+            unreachable!("there is an open run, and a run has a buffer");
         };
+        self.next_lsn += total as u64;
+        open.payload_bytes += total;
+        open.is_records_only &= head.kind == EntryKind::Append;
+        let mark = &mut *author.run_mark;
+        if mark.run != open.number {
+            mark.unwritten_bytes = if mark.run > self.taken_run { mark.unwritten_bytes } else { 0 };
+            mark.run = open.number;
+            mark.index = u32::try_from(open.partitions.len()).expect("a run has fewer entries");
+            let partition = (author.partition)();
+            open.partitions.push(RunPartition { number: head.number, partition, bytes: 0 });
+        }
+        mark.unwritten_bytes += total;
+        open.partitions[mark.index as usize].bytes += total;
+        if let Some(RetainedPayload { records, end_offset, .. }) = retained {
+            open.retained.push(RetainedEntry {
+                copied_before: writer.published() - open.position - HEADER_BYTES,
+                head: *head,
+                records,
+                checked: checked.into(),
+                end_offset,
+            });
+            return Ok(StagedEntry { lsn: self.next_lsn, buffer, memory: None, range: 0..len });
+        }
         let position = writer
             .append_with(total, |room| {
                 head.encode(len, room);
                 fill(&mut room[HEAD_BYTES..]);
                 open.checksum.update_with(room, checked);
             })
-            .expect("join_run left enough room");
-        self.next_lsn += total as u64;
-        open.payload_bytes += total;
-        open.is_records_only &= head.kind == EntryKind::Append;
-        if author.run_mark.run != open.number {
-            let index = u32::try_from(open.partitions.len()).expect("a run has fewer entries");
-            *author.run_mark = RunMark { run: open.number, index };
-            let (number, partition) = (head.number, (author.partition)());
-            open.partitions.push(RunPartition { number, partition, bytes: 0 });
-        }
-        open.partitions[author.run_mark.index as usize].bytes += total;
-        let buffer = self.current_number;
+            .expect("the buffer has room");
         let memory = (author.buffer != buffer).then(|| writer.reader());
         let range = position + HEAD_BYTES..position + total;
         Ok(StagedEntry { lsn: self.next_lsn, buffer, memory, range })
@@ -283,28 +253,21 @@ impl Staging {
     /// Takes the oldest runs, at most `bytes_max` unless the first is larger. No entries join them after that.
     /// `durable_lsn` is the position that is known to be durable.
     pub(crate) fn take_runs(&mut self, durable_lsn: u64, bytes_max: usize) -> TakenRuns {
-        if self.queue.is_empty() {
+        // A copied run costs a write of its own, so it stays open while others wait. Retained records only add a reference.
+        if self.queue.is_empty() || self.open.as_ref().is_some_and(|open| !open.retained.is_empty())
+        {
             self.close_run(durable_lsn);
         }
+        self.taken_run = self.open.as_ref().map_or(self.next_run, |open| open.number) - 1;
         let (mut runs, mut bytes) = (TakenRuns::new(), 0);
         while let Some(run) = self.queue.front() {
-            bytes += run.range.len();
+            bytes += run.size_in_bytes();
             if bytes > bytes_max && !runs.is_empty() {
                 break;
             }
             runs.extend(self.queue.pop_front());
         }
         runs
-    }
-
-    /// Number of closed runs that wait for the writer.
-    pub(crate) fn queued_runs(&self) -> usize {
-        self.queue.len()
-    }
-
-    /// The closed runs that wait for the writer.
-    pub(crate) fn queue(&self) -> impl Iterator<Item = &StagedRun> {
-        self.queue.iter()
     }
 
     /// Returns runs whose write failed. They are the next ones to be taken.
@@ -332,9 +295,9 @@ impl Staging {
         while self.retired.front().is_some_and(|retired| retired.number <= number) {
             let retired = self.retired.pop_front().expect("the loop condition has found it");
             self.live_bytes -= retired.capacity;
-            let normal = retired.capacity == self.limits.buffer_bytes;
-            if let Some(writer) = retired.writer.recycle()
-                && normal
+            if let RetiredMemory::Staging(writer) = retired.memory
+                && retired.capacity == self.limits.buffer_bytes
+                && let Some(writer) = writer.recycle()
             {
                 self.free.push(writer);
             }
@@ -351,23 +314,52 @@ impl Staging {
         if let Some(writer) = self.current.take() {
             let capacity = writer.published() + writer.remaining();
             let (number, end_lsn) = (self.current_number, self.next_lsn);
-            self.retired.push_back(Retired { number, writer, end_lsn, capacity });
+            let memory = RetiredMemory::Staging(writer);
+            self.retired.push_back(Retired { number, memory, end_lsn, capacity });
         }
     }
 
-    /// Makes sure that the open run has room for `total` more bytes. Closes it and begins another one if necessary.
-    fn join_run(&mut self, total: usize, urgency: Urgency, durable_lsn: u64) -> Result<(), NoRoom> {
-        let room = self.current.as_ref().map_or(0, BufferWriter::remaining);
-        let joins = self
-            .open
-            .as_ref()
-            .is_some_and(|open| open.payload_bytes + total <= self.limits.group_bytes);
+    /// Whether the open run takes an entry of `total` bytes, of which `copied` go to its buffer.
+    fn fits_open_run(&self, total: usize, copied: usize) -> bool {
+        let (Some(open), Some(writer)) = (&self.open, &self.current) else { return false };
         // Buffers end at a boundary, so the padding always fits.
-        if joins && room >= total {
-            return Ok(());
+        open.payload_bytes + total <= self.limits.group_bytes && writer.remaining() >= copied
+    }
+
+    /// Counts the buffer of a request towards the budget, until the next entry, of `total` bytes, is in a segment.
+    fn retain(&mut self, buffer: &Bytes, total: usize, urgency: Urgency) -> Result<(), NoRoom> {
+        let is_same = |retired: &Retired| match &retired.memory {
+            RetiredMemory::Request(known) => std::ptr::eq(&known[..], &buffer[..]),
+            RetiredMemory::Staging(_) => false,
+        };
+        match self.retired.iter().rev().take(RECENT_BUFFERS).position(is_same) {
+            Some(newer) => drop(self.retired.remove(self.retired.len() - 1 - newer)),
+            None if self.exceeds_budget(buffer.len(), total, urgency) => return Err(NoRoom),
+            None => self.live_bytes += buffer.len(),
         }
-        self.close_run(durable_lsn);
-        self.make_room(HEADER_BYTES + total, urgency)?;
+        // Unused staging buffers would otherwise come on top of a budget that requests fill.
+        if self.live_bytes + self.free.len() * self.limits.buffer_bytes > self.limits.budget_bytes {
+            self.free.pop();
+        }
+        self.retired.push_back(Retired {
+            number: self.current_number,
+            memory: RetiredMemory::Request(buffer.clone()),
+            end_lsn: self.next_lsn + total as u64,
+            capacity: buffer.len(),
+        });
+        self.current_number += 1;
+        Ok(())
+    }
+
+    /// Whether an entry of `total` bytes must wait, if it needs `size` bytes of further memory.
+    fn exceeds_budget(&self, size: usize, total: usize, urgency: Urgency) -> bool {
+        // Large entries of clients leave one buffer to the entries that must not wait behind them.
+        let kept = if urgency.yields(total) { self.limits.buffer_bytes } else { 0 };
+        self.live_bytes + size + kept > self.limits.budget_bytes && urgency != Urgency::MustGo
+    }
+
+    /// Begins a run in the current buffer, which must have room for its header.
+    fn open_run(&mut self) {
         let writer = self.current.as_mut().expect("make_room leaves a buffer");
         let position = writer.published();
         let header = writer.reserve().expect("make_room left enough room");
@@ -380,10 +372,10 @@ impl Staging {
             checksum: Checksum::default(),
             start_lsn: self.next_lsn,
             payload_bytes: 0,
+            retained: Vec::new(),
             partitions: Vec::new(),
             is_records_only: true,
         });
-        Ok(())
     }
 
     /// Closes the open run: pads it, writes its header, and queues it.
@@ -394,6 +386,7 @@ impl Staging {
         let padding = end.next_multiple_of(self.limits.boundary) - end;
         writer.append_with(padding, |room| room.fill(0)).expect("a buffer ends at a boundary");
         let range = open.position..writer.published();
+        // With retained entries this header is never written: the assembler builds another one.
         let header = GroupHeader {
             start_lsn: open.start_lsn,
             durable_lsn: durable_lsn.min(open.start_lsn),
@@ -405,6 +398,8 @@ impl Staging {
         self.queue.push_back(StagedRun {
             buffer: writer.reader(),
             range,
+            copied_bytes: end - open.position - HEADER_BYTES,
+            retained: open.retained,
             start_lsn: open.start_lsn,
             end_lsn: header.end_lsn(),
             partitions: open.partitions,
@@ -422,14 +417,11 @@ impl Staging {
             return Ok(());
         }
         let size = self.limits.buffer_bytes.max(total.next_multiple_of(PAGE_BYTES));
-        // Large entries of clients leave one buffer to the entries that must not wait behind them.
-        let kept = if urgency.yields(total) { self.limits.buffer_bytes } else { 0 };
-        let over = self.live_bytes + size + kept > self.limits.budget_bytes;
         // The flusher leaves up to half the budget in use, as a cache. An entry that does not fit the rest may exceed
         // the budget, because it would otherwise never fit.
         let floor = self.limits.budget_bytes / 2 + self.limits.buffer_bytes;
         let large = size > self.limits.buffer_bytes && self.live_bytes <= floor;
-        if over && !large && urgency != Urgency::MustGo {
+        if self.exceeds_budget(size, total, urgency) && !large {
             return Err(NoRoom);
         }
         self.retire_current();

@@ -4,6 +4,7 @@
 //! with the reference to them is written. A valid group thus proves that its records are durable. With `flush=none`, all
 //! records go to segments, and neither they nor the group are synced.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_env::Env;
@@ -11,10 +12,10 @@ use ottla_plant::{Plant, planted};
 use smallvec::SmallVec;
 
 use super::Wal;
-use super::assembly::{Reference, StoredPartition};
+use super::assembly::{Reference, StoredPartition, runs_of_group};
 use super::files::WalFiles;
 use super::large::large;
-use super::staging::{LargePartitions, StagedRun, StoreAnswer, TakenRuns};
+use super::run::{LargePartitions, StagedRun, StoreAnswer, TakenRuns};
 use super::write::WriteOutcome;
 use crate::error::DiskError;
 use crate::options::FlushMode;
@@ -34,7 +35,7 @@ pub(super) struct FailedGroup {
 
 impl<E: Env> Wal<E> {
     /// Writes the oldest staged entries.
-    pub(super) fn write_step(&self, files: &mut WalFiles<E::Disk>) -> WriteOutcome {
+    pub(super) fn write_step(self: &Arc<Self>, files: &mut WalFiles<E::Disk>) -> WriteOutcome {
         // This check comes first: a failed write has taken its run out of the queue, so the next run would leave a gap.
         if self.has_ended() {
             return WriteOutcome::Failed;
@@ -54,7 +55,7 @@ impl<E: Env> Wal<E> {
             return self.write_runs(files, runs, &[]);
         }
         let (began, staged) = (self.env.now(), self.next_lsn());
-        match self.store(large) {
+        match self.store(&large) {
             Ok(stored) => {
                 if self.flush == FlushMode::Wal && !stored.is_empty() {
                     self.linger.lock().note_step(self.next_lsn() - self.durable());
@@ -78,41 +79,48 @@ impl<E: Env> Wal<E> {
         runs: TakenRuns,
         stored: &[StoredPartition],
     ) -> WriteOutcome {
-        if stored.is_empty() && !self.assembler.lock().has_skipped() {
-            return self.write_each(files, runs);
-        }
-        let mut assembler = self.assembler.lock();
-        if !assembler.skip(&runs, stored) {
-            let (group, start_lsn) = assembler.assemble(&runs, stored, self.known_durable());
-            if let Some(stopped) = self.write_group(files, group, start_lsn) {
-                self.note_failed(&runs, stored);
-                self.staging.lock().put_back(runs);
+        let mut done = 0;
+        while done < runs.len() {
+            let (count, stopped) = self.write_first_group(files, &runs[done..], stored);
+            let group = &runs[done..done + count];
+            if let Some(stopped) = stopped {
+                self.note_failed(group, stored);
+                self.staging.lock().put_back(runs.into_iter().skip(done).collect());
                 return stopped;
             }
-            assembler.written();
-        }
-        drop(assembler);
-        self.publish(&runs, stored)
-    }
-
-    /// Writes each run as it was staged.
-    fn write_each(&self, files: &mut WalFiles<E::Disk>, runs: TakenRuns) -> WriteOutcome {
-        let mut runs = runs.into_iter();
-        while let Some(run) = runs.next() {
-            if let Some(stopped) = self.write_group(files, run.group(), run.start_lsn) {
-                self.note_failed(std::slice::from_ref(&run), &[]);
-                self.staging.lock().put_back(std::iter::once(run).chain(runs).collect());
-                return stopped;
-            }
-            if let WriteOutcome::Failed = self.publish(std::slice::from_ref(&run), &[]) {
+            if let WriteOutcome::Failed = self.publish(group, stored) {
                 return WriteOutcome::Failed;
             }
+            done += count;
         }
         WriteOutcome::Done
     }
 
+    /// Writes one group for the first runs. Returns their number, and why the write failed, if it did.
+    fn write_first_group(
+        &self,
+        files: &mut WalFiles<E::Disk>,
+        runs: &[StagedRun],
+        stored: &[StoredPartition],
+    ) -> (usize, Option<WriteOutcome>) {
+        let mut assembler = self.assembler.lock();
+        if let Some(group) = assembler.staged_group(&runs[0], stored) {
+            return (1, self.write_group(files, group, runs[0].start_lsn));
+        }
+        let runs = &runs[..runs_of_group(runs, stored)];
+        if assembler.skip(runs, stored) {
+            return (runs.len(), None);
+        }
+        let (group, start_lsn) = assembler.assemble(runs, stored, self.known_durable());
+        let stopped = self.write_group(files, group, start_lsn);
+        if stopped.is_none() {
+            assembler.written();
+        }
+        (runs.len(), stopped)
+    }
+
     fn note_failed(&self, runs: &[StagedRun], stored: &[StoredPartition]) {
-        let staged_bytes = runs.iter().map(|run| run.group().len()).sum();
+        let staged_bytes = runs.iter().map(StagedRun::size_in_bytes).sum();
         let mut stored = StoredPartitions::from(stored);
         for known in stored.iter_mut().filter(|one| one.reference == Reference::Known) {
             known.reference = Reference::KnownOnce;
@@ -185,28 +193,21 @@ impl<E: Env> Wal<E> {
 
     /// Writes the records of partitions to segments. Returns these partitions, sorted by number. If a disk error passes
     /// by itself, the log takes the records, and the flusher writes them later.
-    fn store(&self, large: LargePartitions) -> Result<StoredPartitions, DiskError> {
-        let (mut stored, mut written) = (StoredPartitions::new(), SmallVec::<[_; 4]>::new());
-        let turn = self.ahead.turn.lock();
-        for (number, partition) in large {
-            match partition.store() {
+    fn store(self: &Arc<Self>, large: &LargePartitions) -> Result<StoredPartitions, DiskError> {
+        let results = match self.flush {
+            FlushMode::Wal => self.store_and_sync_all(large),
+            FlushMode::None => large.iter().map(|(_, partition)| partition.store()).collect(),
+        };
+        let mut stored = StoredPartitions::new();
+        for ((number, _), result) in large.iter().zip(results) {
+            match result {
                 Ok(StoreAnswer::Stored { stored_lsn }) => {
-                    stored.push(StoredPartition { number, reference: self.reference(stored_lsn) });
-                    written.push(partition);
+                    let reference = self.reference(stored_lsn);
+                    stored.push(StoredPartition { number: *number, reference });
                 }
                 Ok(StoreAnswer::Refused) => {}
                 Err(error) if error.passes() => {}
                 Err(error) => return Err(error),
-            }
-        }
-        drop(turn);
-        if self.flush == FlushMode::Wal && !planted(Plant::StoredNotSynced) {
-            let _time = self.ahead.begin_sync(|| self.staging.lock().queued_runs() > 0);
-            for (at, partition) in written.iter().enumerate().rev() {
-                match partition.sync() {
-                    Err(error) if error.passes() => drop(stored.remove(at)),
-                    synced => synced?,
-                }
             }
         }
         Ok(stored)

@@ -29,7 +29,10 @@ use crate::options::FlushMode;
 use crate::trouble::DiskTask;
 
 /// The writer's thread writes larger groups, so that the task can stage the next group meanwhile.
-const INLINE_BYTES_MAX: u64 = 32 << 10;
+const INLINE_BYTES_MAX: u64 = 128 << 10;
+/// The same while some partition has large steps. A larger group may then need the sync of a segment, which takes too long for a
+/// network thread.
+const SMALL_STEP_BYTES_MAX: u64 = 32 << 10;
 
 /// Wakes the writer's thread.
 #[derive(Default)]
@@ -86,7 +89,7 @@ impl<E: Env> Wal<E> {
     async fn linger(&self) {
         let durable = self.durable();
         let staged = self.next_lsn().saturating_sub(durable);
-        if staged <= INLINE_BYTES_MAX {
+        if staged <= SMALL_STEP_BYTES_MAX {
             return;
         }
         let Some((bytes, time)) = self.linger.lock().wait(staged, self.pace.average()) else {
@@ -106,7 +109,7 @@ impl<E: Env> Wal<E> {
     }
 
     /// Starts the write of all staged entries. On a quick disk the caller writes them, otherwise the writer's thread.
-    pub(crate) async fn commit(&self) {
+    pub(crate) async fn commit(self: &Arc<Self>) {
         let staged = self.next_lsn().saturating_sub(self.durable());
         if staged == 0 || self.is_stalled() {
             return;
@@ -116,7 +119,9 @@ impl<E: Env> Wal<E> {
             let _offline = self.write_staged();
             return;
         }
-        if staged > INLINE_BYTES_MAX || !self.pace.is_quick() || planted(Plant::AckBeforeDurable) {
+        let is_small = staged <= SMALL_STEP_BYTES_MAX
+            || staged < INLINE_BYTES_MAX && !self.large_steps.lock().has_streams(self.durable());
+        if !is_small || !self.pace.is_quick() || planted(Plant::AckBeforeDurable) {
             if self.next_lsn() >= self.writer.awaited_lsn.load(Ordering::SeqCst) {
                 self.writer.wake.notify_one();
             }
@@ -148,7 +153,7 @@ impl<E: Env> Wal<E> {
     ///
     /// # Errors
     /// If the directory is offline, or a disk error takes it offline.
-    pub(crate) fn write_staged(&self) -> Result<(), Failed> {
+    pub(crate) fn write_staged(self: &Arc<Self>) -> Result<(), Failed> {
         while self.durable() < self.next_lsn() && !self.is_stalled() {
             if let WriteOutcome::Failed = self.write_step(&mut self.files.lock()) {
                 return Err(self.failure());
@@ -274,7 +279,7 @@ impl<E: Env> Wal<E> {
     ///
     /// # Errors
     /// If the directory goes offline first.
-    pub(crate) async fn wait_durable(&self, lsn: u64) -> Result<(), Failed> {
+    pub(crate) async fn wait_durable(self: &Arc<Self>, lsn: u64) -> Result<(), Failed> {
         if self.durable() >= lsn {
             return Ok(());
         }
@@ -290,7 +295,7 @@ impl<E: Env> Wal<E> {
     ///
     /// # Errors
     /// If the directory goes offline first.
-    pub(crate) async fn wait_settled(&self, lsn: u64) -> Result<u64, Failed> {
+    pub(crate) async fn wait_settled(self: &Arc<Self>, lsn: u64) -> Result<u64, Failed> {
         if self.flush == FlushMode::None {
             self.write_staged()?;
         }

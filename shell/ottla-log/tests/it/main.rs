@@ -18,6 +18,7 @@ mod pace;
 mod passing;
 mod rebuilt;
 mod replica;
+mod retained;
 mod retention;
 mod spin;
 mod starts;

@@ -31,7 +31,9 @@ use crate::api::answer::{Envelope, RequestError};
 use crate::api::body;
 use crate::api::context::RequestContext;
 use crate::api::named_topic::{NamedTopic, error_without_replica};
-use crate::log::{AppendError, AppendOptions, Appended, Mark, RecordError, TransactionRule};
+use crate::log::{
+    AppendError, AppendOptions, Appended, Mark, RecordError, RecordsBuffer, TransactionRule,
+};
 use crate::node::Node;
 use crate::partition::commits::Ticket;
 use crate::partition::refused::{ProducerPartition, is_retried};
@@ -73,6 +75,8 @@ pub(crate) enum AppendStep {
 /// A Produce request that is being appended, partition by partition.
 pub(crate) struct Append<E: Env> {
     terms: ProduceTerms,
+    /// The whole request, if it has a buffer of its own.
+    own_buffer: Option<Bytes>,
     /// Of a producer with transactions.
     transactional_id: Option<Str>,
     /// Its partitions, as the transaction coordinator has confirmed them.
@@ -102,6 +106,7 @@ struct ProduceTerms {
 pub(crate) fn begin<E: Env>(
     context: &RequestContext,
     body: Bytes,
+    own_buffer: Option<Bytes>,
     now: MonoTime,
 ) -> Result<Append<E>, RequestError> {
     let request: ProduceRequest = body::read(body, context.version)?;
@@ -109,6 +114,7 @@ pub(crate) fn begin<E: Env>(
     let responses = Vec::with_capacity(request.topic_data.len());
     Ok(Append {
         terms: ProduceTerms { acks: request.acks, registry: RegistryWait::None },
+        own_buffer,
         transactional_id: request.transactional_id,
         confirmed: None,
         deadline: now + timeout.max(TIMEOUT_MIN),
@@ -172,7 +178,7 @@ impl<E: Env> Append<E> {
             }
             let mut next = self.waiting.take().or_else(|| partitions.next());
             while let Some(data) = next {
-                let batch = ProducedBatch::new(response, &data);
+                let batch = ProducedBatch::new(response, &data, self.own_buffer.as_ref());
                 let outcome = match &topic {
                     Ok(topic) => {
                         let terms = (self.terms, self.confirmed.as_ref());
@@ -255,14 +261,26 @@ struct ProducedBatch<'a> {
     topic: &'a TopicProduceResponse,
     index: i32,
     records: &'a Bytes,
+    buffer: RecordsBuffer<'a>,
     /// Header of the first batch, parsed once for all checks.
     header: Result<BatchHeader, BatchError>,
 }
 
 impl<'a> ProducedBatch<'a> {
-    fn new(topic: &'a TopicProduceResponse, data: &'a PartitionProduceData) -> Self {
+    fn new(
+        topic: &'a TopicProduceResponse,
+        data: &'a PartitionProduceData,
+        own_buffer: Option<&'a Bytes>,
+    ) -> Self {
         let records = data.records.as_ref().unwrap_or(&NO_RECORDS);
-        ProducedBatch { topic, index: data.index, records, header: BatchHeader::parse(records) }
+        let buffer = own_buffer.map_or(RecordsBuffer::Pooled, RecordsBuffer::Request);
+        ProducedBatch {
+            topic,
+            index: data.index,
+            records,
+            buffer,
+            header: BatchHeader::parse(records),
+        }
     }
 
     /// The idempotent producer of the batch, and the batch's header. `None` if the batch has no sequence number.
@@ -405,7 +423,7 @@ fn append<E: Env>(
         transaction,
         ..AppendOptions::client(term.epoch, now_ms)
     };
-    let appended = partition.log.append(records, &options).map_err(|error| {
+    let appended = partition.log.append_from(batch.buffer, records, &options).map_err(|error| {
         let log_start_offset = log_start_beside(partition, error.kafka_code());
         FailedAppend { error, log_start_offset, needs_schemas: false }
     })?;

@@ -9,6 +9,7 @@ use super::{
     check_node,
 };
 use crate::api::handlers::produce::Unacknowledged;
+use crate::net::low_watermark;
 use crate::net::socket::Moved;
 use crate::node::Node;
 use crate::phase::{NodePhase, reached};
@@ -92,6 +93,11 @@ impl<E: Env> ClientConnection<E> {
     /// Has the records written that were appended since the last wait.
     pub(super) async fn commit(&mut self) {
         if std::mem::take(&mut self.uncommitted) {
+            // The append has woken the fetches of followers, and one of them can only run on this thread. If this thread wrote
+            // the group first, that follower's write would come after the leader's instead of beside it.
+            if self.unacknowledged.back().is_some_and(|newest| !newest.is_replicated()) {
+                tokio::task::yield_now().await;
+            }
             // This thread may write the group itself.
             let is_watched = self.node.meters.waits.is_watched(self.active_at);
             let _wait = if is_watched { self.socket.meter.begin_disk_wait() } else { None };
@@ -175,6 +181,9 @@ impl<E: Env> ClientConnection<E> {
         if self.socket.is_mid_frame() {
             next = next.min(self.active_at.max(self.checked_at) + STALL_MAX);
         }
+        if self.socket.may_hide_progress() {
+            next = next.min(self.active_at + low_watermark::WAIT_MAX);
+        }
         if let Some(until) = self.muted_until {
             next = next.min(until);
         }
@@ -190,6 +199,9 @@ impl<E: Env> ClientConnection<E> {
         let now = self.node.env.now();
         while self.unacknowledged.front().is_some_and(|oldest| oldest.deadline <= now) {
             self.answer_oldest(Some(ErrorCode::RequestTimedOut))?;
+        }
+        if now >= self.active_at + low_watermark::WAIT_MAX && self.socket.may_hide_progress() {
+            self.socket.low_watermark.suspend();
         }
         if now >= self.active_at + self.limits.idle {
             return Err(ConnectionEnd::Idle);

@@ -93,3 +93,27 @@ fn a_length_field_allocates_no_memory() {
     assert!(intake.bytes.capacity() <= 128);
     assert_eq!(intake.len(), 104);
 }
+
+/// Goal: in a stream of large requests, each is read straight into a buffer that it fills.
+#[test]
+fn a_large_request_is_not_moved_once_its_length_is_known() {
+    let mut intake = intake(usize::MAX);
+    let request = |length: usize| [&(length as i32).to_be_bytes()[..], &vec![7; length]].concat();
+    feed(&mut intake, &request(300_000), 50_000, &mut Vec::new());
+
+    let next = request(900_000);
+    let into = buffer(&mut intake).unwrap();
+    let first_read = into.capacity();
+    assert!(first_read <= 128, "{first_read} bytes would be copied");
+    into.extend_from_slice(&next[..first_read]);
+    let start = buffer(&mut intake).unwrap().as_ptr();
+    assert_eq!(intake.missing_bytes(), next.len() - first_read);
+    for piece in next[first_read..].chunks(70_000) {
+        let into = buffer(&mut intake).unwrap();
+        assert!(into.capacity() <= next.len() + 128);
+        into.extend_from_slice(piece);
+    }
+    let frame = intake.next_frame(LIMIT).unwrap().unwrap();
+    assert!(frame.has_own_buffer && frame.bytes.is_unique());
+    assert_eq!((frame.bytes.as_ptr(), intake.missing_bytes()), (start.wrapping_add(4), 0));
+}

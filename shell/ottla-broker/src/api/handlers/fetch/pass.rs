@@ -577,6 +577,7 @@ fn fill<E: Env>(
             fetched.has_backlog = true;
             return Ok(());
         };
+        partition.log.note_fetch(from..run.next_offset, reader.is_application());
         let skipped = aborted.iter().map(|one| (one.producer_id, one.first_offset));
         fetched.aborted = reader.reads_committed.then(|| skipped.collect());
     }

@@ -1,0 +1,194 @@
+//! The threads that write and sync the segments of different partitions in parallel.
+//!
+//! They do two kinds of work. While the log's writer is busy with one step, they write the large appends of the next step to
+//! their segments. And in a step with several large partitions, they share the writes and syncs with the writer.
+//!
+//! Workers only save time. The writer does every part of its step that no worker has begun, so a step never waits for a
+//! thread to be started or scheduled. The simulator depends on that: it has one thread, and runs no worker during a step.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use ottla_env::{Env, Task};
+use ottla_plant::{Plant, planted};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::Wal;
+use super::run::{LargePartitions, Staged, StoreAnswer};
+use crate::error::DiskError;
+
+/// Most workers of a data directory. They mostly wait for the disk, so the number of processors does not limit them. A
+/// worker is started when there is work and no idle one.
+const WORKERS_MAX: usize = 32;
+
+/// The workers of a data directory, and the jobs that wait for them.
+#[derive(Default)]
+pub(super) struct SegmentWorkers {
+    state: Mutex<WorkersState>,
+}
+
+#[derive(Default)]
+struct WorkersState {
+    /// At most one job for each partition, and [`WORKERS_MAX`] for the current step.
+    jobs: VecDeque<SegmentJob>,
+    /// Numbers of the partitions whose [`SegmentJob::WriteAhead`] is queued or running.
+    writing_ahead: Vec<u64>,
+    /// Wakes the idle workers. The last one has slept for the shortest time.
+    idle: Vec<Arc<Notify>>,
+    tasks: Vec<Task>,
+    is_stopped: bool,
+}
+
+enum SegmentJob {
+    /// Writes the records of the partition with this number, without a sync.
+    WriteAhead(u64, Arc<dyn Staged>),
+    /// Joins the work of a step.
+    JoinStep(Arc<StepWork>),
+}
+
+/// The large partitions of one step. Each thread takes the next partition until none is left.
+struct StepWork {
+    partitions: LargePartitions,
+    /// One for each partition. A thread holds the lock while it works on that partition.
+    results: Vec<Mutex<Option<Result<StoreAnswer, DiskError>>>>,
+    next: AtomicUsize,
+}
+
+impl SegmentWorkers {
+    /// Ends each worker after its current job.
+    pub(super) fn stop(&self) {
+        let mut state = self.state.lock();
+        state.is_stopped = true;
+        let jobs = std::mem::take(&mut state.jobs);
+        state.idle.drain(..).for_each(|worker| worker.notify_one());
+        // A job may have the last reference to its partition, which is better dropped without the lock.
+        drop(state);
+        drop(jobs);
+    }
+}
+
+impl<E: Env> Wal<E> {
+    /// Has a worker write the staged records of a partition to its segment. Returns false if an earlier such job has not ended.
+    pub(super) fn write_ahead(self: &Arc<Self>, number: u64, partition: Arc<dyn Staged>) -> bool {
+        let mut state = self.workers.state.lock();
+        if state.is_stopped || state.writing_ahead.contains(&number) {
+            return false;
+        }
+        state.writing_ahead.push(number);
+        state.jobs.push_back(SegmentJob::WriteAhead(number, partition));
+        let idle = self.take_worker(&mut state);
+        drop(state);
+        idle.inspect(|worker| worker.notify_one());
+        true
+    }
+
+    /// Writes and syncs the segments of these partitions in parallel. Returns their results in the same order.
+    pub(super) fn store_and_sync_all(
+        self: &Arc<Self>,
+        partitions: &LargePartitions,
+    ) -> Vec<Result<StoreAnswer, DiskError>> {
+        let work = Arc::new(StepWork {
+            partitions: partitions.clone(),
+            results: partitions.iter().map(|_| Mutex::new(None)).collect(),
+            next: AtomicUsize::new(0),
+        });
+        for _ in 1..partitions.len().min(WORKERS_MAX + 1) {
+            let mut state = self.workers.state.lock();
+            if state.is_stopped {
+                break;
+            }
+            // Acknowledgements wait for a step, so it goes before the writes for the next one.
+            state.jobs.push_front(SegmentJob::JoinStep(Arc::clone(&work)));
+            let idle = self.take_worker(&mut state);
+            drop(state);
+            idle.inspect(|worker| worker.notify_one());
+        }
+        work.take_part();
+        // The last partition was begun last. After the wait for it, the others are mostly done.
+        (0..partitions.len()).rev().for_each(|index| work.complete(index));
+        self.workers.state.lock().jobs.retain(|job| matches!(job, SegmentJob::WriteAhead(..)));
+        // The slot stays filled, or a late worker would do its partition again.
+        let take = |result: &Mutex<Option<_>>| result.lock().replace(Ok(StoreAnswer::Refused));
+        work.results.iter().map(|result| take(result).expect("each is complete")).collect()
+    }
+
+    /// Waits until the workers have ended. Call it after the log has ended.
+    pub(crate) async fn join_workers(&self) {
+        self.workers.stop();
+        let tasks = std::mem::take(&mut self.workers.state.lock().tasks);
+        for task in tasks {
+            // A worker that has panicked has failed the node.
+            let _stopped = task.await;
+        }
+    }
+
+    /// Returns an idle worker, which the caller must wake. If there is none, starts another one within the limit.
+    fn take_worker(self: &Arc<Self>, state: &mut WorkersState) -> Option<Arc<Notify>> {
+        let idle = state.idle.pop();
+        if idle.is_none() && state.tasks.len() < WORKERS_MAX {
+            let worker = Arc::clone(self).run_worker();
+            state.tasks.push(self.env.spawn_dedicated("ottla-segment", worker));
+        }
+        idle
+    }
+
+    async fn run_worker(self: Arc<Self>) {
+        let wake = Arc::new(Notify::new());
+        loop {
+            self.env.disk_pause().await;
+            let job = {
+                let mut state = self.workers.state.lock();
+                if state.is_stopped {
+                    return;
+                }
+                let job = state.jobs.pop_front();
+                if job.is_none() {
+                    state.idle.push(Arc::clone(&wake));
+                }
+                job
+            };
+            match job {
+                Some(SegmentJob::JoinStep(work)) => work.take_part(),
+                Some(SegmentJob::WriteAhead(number, partition)) => {
+                    // After an error that passes by itself, the writer meets the same problem and deals with it.
+                    if let Err(error) = partition.store()
+                        && !error.passes()
+                    {
+                        self.fail(&error);
+                    }
+                    self.workers.state.lock().writing_ahead.retain(|other| *other != number);
+                }
+                None => wake.notified().await,
+            }
+        }
+    }
+}
+
+impl StepWork {
+    fn take_part(&self) {
+        loop {
+            let index = self.next.fetch_add(1, Ordering::Relaxed);
+            if index >= self.partitions.len() {
+                return;
+            }
+            self.complete(index);
+        }
+    }
+
+    /// Writes and syncs one partition, or waits for the thread that does so.
+    fn complete(&self, index: usize) {
+        let (_, partition) = &self.partitions[index];
+        self.results[index].lock().get_or_insert_with(|| {
+            let answer = partition.store()?;
+            if answer != StoreAnswer::Refused && !planted(Plant::StoredNotSynced) {
+                partition.sync()?;
+            }
+            Ok(answer)
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,80 @@
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_env::sim::{Sim, SimEnv};
+use ottla_protocol::Uuid;
+use parking_lot::{Condvar, Mutex};
+
+use super::super::run::{LargePartitions, Staged, StoreAnswer};
+use super::super::{Wal, WalSession};
+use crate::error::{DiskError, SYNC};
+use crate::options::DataDirOptions;
+
+const STORED: StoreAnswer = StoreAnswer::Stored { stored_lsn: 0 };
+/// Only a failing test waits so long.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Stands for all partitions of a step. A sync ends only when `together` syncs have begun.
+#[derive(Default)]
+struct Partitions {
+    together: usize,
+    syncs: Mutex<usize>,
+    begun: Condvar,
+}
+
+impl Staged for Partitions {
+    fn store(&self) -> Result<StoreAnswer, DiskError> {
+        Ok(STORED)
+    }
+
+    fn sync(&self) -> Result<(), DiskError> {
+        let mut syncs = self.syncs.lock();
+        *syncs += 1;
+        self.begun.notify_all();
+        if self
+            .begun
+            .wait_while_for(&mut syncs, |syncs| *syncs < self.together, PATIENCE)
+            .timed_out()
+        {
+            return Err(DiskError::at(SYNC, Path::new("alone"))(io::ErrorKind::TimedOut.into()));
+        }
+        Ok(())
+    }
+
+    fn became_durable(&self, _: u64, _: bool) {}
+}
+
+/// Stores a step of `count` partitions, and ends the workers. Returns the answers and the number of syncs.
+async fn store_step<E: Env>(env: E, count: u64, together: usize) -> (Vec<StoreAnswer>, usize) {
+    let session = WalSession { directory: Uuid([5; 16]), epoch: 1 };
+    let wal = Arc::new(Wal::new(env, &DataDirOptions::new("/unused"), session, 0));
+    let partitions = Arc::new(Partitions { together, ..Partitions::default() });
+    let step: LargePartitions =
+        (0..count).map(|number| (number, Arc::clone(&partitions) as Arc<dyn Staged>)).collect();
+    let answers = wal.store_and_sync_all(&step).into_iter().map(Result::unwrap).collect();
+    wal.join_workers().await;
+    let syncs = *partitions.syncs.lock();
+    (answers, syncs)
+}
+
+#[test]
+fn the_syncs_of_32_partitions_run_at_the_same_time() {
+    let stored = ottla_env::os::run(Some(1), |env| store_step(env, 32, 32)).unwrap();
+    assert_eq!(stored, (vec![STORED; 32], 32));
+}
+
+#[test]
+fn more_partitions_than_workers_are_each_synced_once() {
+    let stored = ottla_env::os::run(Some(1), |env| store_step(env, 500, 1)).unwrap();
+    assert_eq!(stored, (vec![STORED; 500], 500));
+}
+
+#[test]
+fn a_step_ends_even_if_no_worker_runs() {
+    let sim = Sim::new(1);
+    let stored = sim.block_on(store_step(SimEnv::clone(&sim.node("n")), 5, 1));
+    assert_eq!(stored, (vec![STORED; 5], 5));
+}
