@@ -91,12 +91,15 @@ fn unpack(
     start: usize,
 ) -> Result<usize, BatchError> {
     let (before, into) = output.split_at_mut(start);
-    if stands_alone {
-        // This is `LZ4_decompress_safe` of liblz4, which Kafka uses too. The broker runs it on every batch that it receives.
-        let capacity = i32::try_from(into.len()).map_err(|_| corrupt())?;
-        return decompress_to_buffer(block, Some(capacity), into).map_err(|_| corrupt());
+    // `LZ4_decompress_safe` of liblz4 is the fastest. But its binding cannot read linked blocks, and it refuses a block that
+    // fills its output with fewer than five literals at the end. Logs may hold both, so lz4_flex has the last word.
+    if stands_alone
+        && let Ok(capacity) = i32::try_from(into.len())
+        && let Ok(written) = decompress_to_buffer(block, Some(capacity), into)
+    {
+        return Ok(written);
     }
-    let window = &before[start.saturating_sub(WINDOW)..];
+    let window = if stands_alone { &[][..] } else { &before[start.saturating_sub(WINDOW)..] };
     decompress_into_with_dict(block, into, window).map_err(|_| corrupt())
 }
 

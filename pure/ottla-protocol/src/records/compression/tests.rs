@@ -182,6 +182,20 @@ fn three_records(codec: Compression, body: &[u8]) -> Result<(), BatchError> {
     Ok(())
 }
 
+/// Goal: logs stay readable that hold a block which liblz4 refuses, because it ends with a single literal.
+#[test]
+fn a_full_lz4_block_may_end_with_one_literal() {
+    // One literal, a match at offset 1 of 4 + 15 + 256 * 255 + 235 bytes, and the last literal.
+    let block = [&[0x1f, b'a', 1, 0][..], &[255; 256], &[235, 0x10, b'a']].concat();
+    let mut frame = compress(Compression::Lz4, None, b"").expect("compresses").to_vec();
+    frame.truncate(7);
+    frame.extend((block.len() as u32).to_le_bytes());
+    frame.extend(block);
+    frame.extend([0; 4]);
+    let unpacked = decompress(Compression::Lz4, &frame, LIMIT).expect("decompresses");
+    assert!(unpacked == vec![b'a'; 65_536]);
+}
+
 /// Goal: blocks that refer to earlier ones can be decompressed, so that existing logs stay readable. Kafka's consumers
 /// cannot read them.
 #[test]
