@@ -94,6 +94,16 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn spawn_dedicated<F>(&self, name: &'static str, future: F) -> Task
     where
         F: Future<Output = ()> + Send + 'static;
+    /// Like [`Env::spawn_dedicated`], for a thread that the node can do without.
+    ///
+    /// # Errors
+    /// If the system starts no further thread. The node goes on.
+    fn try_spawn_dedicated<F>(&self, name: &'static str, future: F) -> io::Result<Task>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        Ok(self.spawn_dedicated(name, future))
+    }
     /// Runs blocking `work` (disk reads) on a small fixed thread pool instead of the network
     /// threads.
     fn run_blocking<T, F>(&self, work: F) -> impl Future<Output = Result<T, Stopped>> + Send

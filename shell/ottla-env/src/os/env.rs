@@ -75,7 +75,15 @@ impl OsEnv {
         Task { done, abort: Arc::new(move || handle.abort()) }
     }
 
-    fn spawn_thread(&self, name: &'static str, future: BoxedTask) -> Task {
+    fn spawn_needed_thread(&self, name: &'static str, future: BoxedTask) -> Task {
+        self.spawn_thread(name, future).unwrap_or_else(|error| {
+            self.fail_node(&format!("the thread {name} could not be started: {error}"));
+            // Without its sender, the task reads as stopped.
+            Task { done: oneshot::channel().1, abort: Arc::new(|| {}) }
+        })
+    }
+
+    fn spawn_thread(&self, name: &'static str, future: BoxedTask) -> io::Result<Task> {
         let (ended, done) = oneshot::channel();
         let stop = Arc::new(Stop::default());
         let runtime = self.inner.runtime.clone();
@@ -89,12 +97,8 @@ impl OsEnv {
                 let _ = ended.send(());
             }
         };
-        // If the thread cannot start, `ended` is dropped with `body`, and the task reads as
-        // stopped.
-        if let Err(error) = std::thread::Builder::new().name(name.to_owned()).spawn(body) {
-            self.fail_node(&format!("the thread {name} could not be started: {error}"));
-        }
-        Task { done, abort: Arc::new(move || stop.stop()) }
+        std::thread::Builder::new().name(name.to_owned()).spawn(body)?;
+        Ok(Task { done, abort: Arc::new(move || stop.stop()) })
     }
 }
 
@@ -184,6 +188,13 @@ impl Env for OsEnv {
     }
 
     fn spawn_dedicated<F>(&self, name: &'static str, future: F) -> Task
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.spawn_needed_thread(name, Box::pin(future))
+    }
+
+    fn try_spawn_dedicated<F>(&self, name: &'static str, future: F) -> io::Result<Task>
     where
         F: Future<Output = ()> + Send + 'static,
     {

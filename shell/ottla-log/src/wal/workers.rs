@@ -38,6 +38,8 @@ struct WorkersState {
     /// Wakes the idle workers. The last one has slept for the shortest time.
     idle: Vec<Arc<Notify>>,
     tasks: Vec<Task>,
+    /// The system has refused a thread, for example because of a container's limit. The workers so far do all the work.
+    is_limited: bool,
     is_stopped: bool,
 }
 
@@ -70,15 +72,19 @@ impl SegmentWorkers {
 }
 
 impl<E: Env> Wal<E> {
-    /// Has a worker write the staged records of a partition to its segment. Returns false if an earlier such job has not ended.
+    /// Has a worker write the staged records of a partition to its segment. Returns false if an earlier such job has not ended,
+    /// or if there is no worker.
     pub(super) fn write_ahead(self: &Arc<Self>, number: u64, partition: Arc<dyn Staged>) -> bool {
         let mut state = self.workers.state.lock();
         if state.is_stopped || state.writing_ahead.contains(&number) {
             return false;
         }
+        let idle = self.take_worker(&mut state);
+        if state.tasks.is_empty() {
+            return false;
+        }
         state.writing_ahead.push(number);
         state.jobs.push_back(SegmentJob::WriteAhead(number, partition));
-        let idle = self.take_worker(&mut state);
         drop(state);
         idle.inspect(|worker| worker.notify_one());
         true
@@ -127,9 +133,19 @@ impl<E: Env> Wal<E> {
     /// Returns an idle worker, which the caller must wake. If there is none, starts another one within the limit.
     fn take_worker(self: &Arc<Self>, state: &mut WorkersState) -> Option<Arc<Notify>> {
         let idle = state.idle.pop();
-        if idle.is_none() && state.tasks.len() < WORKERS_MAX {
-            let worker = Arc::clone(self).run_worker();
-            state.tasks.push(self.env.spawn_dedicated("ottla-segment", worker));
+        if idle.is_none() && state.tasks.len() < WORKERS_MAX && !state.is_limited {
+            match self.env.try_spawn_dedicated("ottla-segment", Arc::clone(self).run_worker()) {
+                Ok(task) => state.tasks.push(task),
+                Err(error) => {
+                    state.is_limited = true;
+                    tracing::warn!(
+                        %error,
+                        workers = state.tasks.len(),
+                        "cannot start another thread for the writes of segments, so large loads may be slower; raise the \
+                         limit of processes, and restart the node"
+                    );
+                }
+            }
         }
         idle
     }
