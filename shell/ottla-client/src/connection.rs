@@ -267,6 +267,20 @@ impl<E: Env> Connection<E> {
         self.call_in_turn(request, self.version_of::<R>()?, patience, None).await
     }
 
+    /// Like [`Connection::call`], and also returns the frame of the answer, which all records in it keep in memory.
+    #[doc(hidden)]
+    pub async fn call_with_frame<R: Request>(
+        &self,
+        request: &R,
+        patience: Duration,
+    ) -> Result<(R::Response, Bytes)> {
+        let version = self.version_of::<R>()?;
+        let correlation = self.correlation.fetch_add(1, Ordering::Relaxed);
+        let frame = self.encode(request, version, correlation)?;
+        let body = self.exchange(R::NAME, correlation, frame, patience, None).await?;
+        Ok((self.decode::<R>(body.clone(), version)?, body))
+    }
+
     /// Like [`Connection::call`], for a request that the peer does not advertise.
     #[doc(hidden)]
     pub async fn call_unlisted<R: Request>(

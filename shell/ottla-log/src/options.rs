@@ -252,7 +252,7 @@ impl AppendOptions {
 pub enum RecordsBuffer<'a> {
     /// A buffer that holds little else.
     Own,
-    /// The buffer of this request. If the log keeps the records there, the whole request counts towards its budget.
+    /// This request, or this answer to a fetch. If the log keeps the records there, all of it counts towards its budget.
     Request(&'a Bytes),
     /// A buffer that the caller wants to use again. The log copies the records.
     Pooled,

@@ -11,7 +11,9 @@ use ottla_replica::{FetchPoint, Follower, LogBounds};
 
 use super::hosted::HostedPartition;
 use super::replica::ReplicaRole;
-use crate::log::{AppendError, AppendOptions, BatchOrigin, LogError, LogGap, TransactionRule};
+use crate::log::{
+    AppendError, AppendOptions, BatchOrigin, LogError, LogGap, RecordsBuffer, TransactionRule,
+};
 
 /// Pause before the next look at a log that is not durable to its end.
 const DURABLE_PAUSE_MS: i64 = 5;
@@ -22,6 +24,8 @@ const NO_EPOCH: i32 = -1;
 pub(crate) enum PartitionFetchResponse {
     Records {
         records: Bytes,
+        /// The answer in which `records` lie, with those of other partitions. Without it, the log copies the records.
+        frame: Option<Bytes>,
         high_watermark: i64,
         log_start: i64,
         /// The leader has every tombstone and marker from this offset on.
@@ -324,9 +328,14 @@ impl<E: Env> HostedPartition<E> {
             {
                 LeaderResponse::Overlapping { log_start: *log_start }
             }
-            PartitionFetchResponse::Records { records, high_watermark, log_start, purged_end }
-                if self.is_outdated(records, *high_watermark, own)
-                    && purged_end.is_none_or(|end| end > own.log_end) =>
+            PartitionFetchResponse::Records {
+                records,
+                high_watermark,
+                log_start,
+                purged_end,
+                ..
+            } if self.is_outdated(records, *high_watermark, own)
+                && purged_end.is_none_or(|end| end > own.log_end) =>
             {
                 match *purged_end == Some(ottla_log::PURGED_AND_DAMAGED) {
                     true => LeaderResponse::Refused,
@@ -373,7 +382,9 @@ impl<E: Env> HostedPartition<E> {
     ) -> Result<(), AppendError> {
         match action {
             FollowerAction::Append => {
-                let PartitionFetchResponse::Records { records, .. } = found else { return Ok(()) };
+                let PartitionFetchResponse::Records { records, frame, .. } = found else {
+                    return Ok(());
+                };
                 self.watchers().appending(records.len());
                 let options = AppendOptions {
                     leader_epoch: follower.leader_epoch(),
@@ -382,7 +393,8 @@ impl<E: Env> HostedPartition<E> {
                     defer_write: true,
                     transaction: TransactionRule::Any,
                 };
-                taken.lsn = Some(self.log.append(records.clone(), &options)?.lsn);
+                let buffer = frame.as_ref().map_or(RecordsBuffer::Pooled, RecordsBuffer::Request);
+                taken.lsn = Some(self.log.append_from(buffer, records.clone(), &options)?.lsn);
             }
             FollowerAction::RaiseHighWatermark(offset) => self.log.advance_high_watermark(offset),
             FollowerAction::AskBounds => taken.asks_for_bounds = true,

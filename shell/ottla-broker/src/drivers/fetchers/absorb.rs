@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_env::Env;
-use ottla_protocol::messages::FetchResponse;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::private_fields::PurgedEnd;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 use ottla_replica::follower::EpochEnd;
 
 use super::Fetchers;
-use super::line::LeaderConnection;
+use super::line::{LeaderConnection, ReceivedFetch};
 use super::members::{DueFetch, FetchSchedule};
 use super::tier_end::begin_at_tier_end;
 use crate::log::{AppendError, LogError, LogGap, Mark, ReadError};
@@ -30,8 +30,7 @@ pub(super) async fn absorb<E: Env>(
     leader: i32,
     line: &mut LeaderConnection<E>,
     plan: &FetchSchedule<E>,
-    response: FetchResponse,
-    version: i16,
+    ReceivedFetch { response, version, frame }: ReceivedFetch,
 ) -> i64 {
     if response.error_code != 0 {
         let error = ErrorCode::from_code_or_unknown(response.error_code);
@@ -53,7 +52,8 @@ pub(super) async fn absorb<E: Env>(
             lag = lag.max(answer.high_watermark.saturating_sub(due.point.offset));
             let bytes = answer.records.as_ref().map_or(0, |records| records.len());
             fetchers.meters.replicated_in.add(bytes);
-            let (gaps, mut found) = (gap_field::read(&answer.unknown_tagged_fields), found(answer));
+            let gaps = gap_field::read(&answer.unknown_tagged_fields);
+            let mut found = found(answer, &frame);
             if let PartitionFetchResponse::Records { records, .. } = &found
                 && due.partition.fetches_throttled()
             {
@@ -111,7 +111,7 @@ fn find<'a, E: Env>(
     plan.due.values().find(named)
 }
 
-fn found(answer: PartitionData) -> PartitionFetchResponse {
+fn found(answer: PartitionData, frame: &Bytes) -> PartitionFetchResponse {
     if answer.error_code != 0 {
         return found_error(ErrorCode::from_code_or_unknown(answer.error_code));
     }
@@ -122,6 +122,7 @@ fn found(answer: PartitionData) -> PartitionFetchResponse {
     }
     PartitionFetchResponse::Records {
         records: answer.records.unwrap_or_default(),
+        frame: Some(frame.clone()),
         high_watermark: answer.high_watermark,
         log_start: answer.log_start_offset,
         purged_end: PurgedEnd::among(&answer.unknown_tagged_fields),

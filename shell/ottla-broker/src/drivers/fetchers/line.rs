@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_client::{Connection, Error};
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
@@ -30,6 +31,14 @@ pub(super) const LATEST_TIERED: i64 = -5;
 const WITH_REPLICA_STATE: i16 = 15;
 /// Value of the field `replica_id` from version 15 on.
 const NO_REPLICA: i32 = -1;
+
+/// The leader's answer to a fetch.
+pub(super) struct ReceivedFetch {
+    pub(super) response: FetchResponse,
+    pub(super) version: i16,
+    /// The memory in which all records of the response lie.
+    pub(super) frame: Bytes,
+}
 
 /// The connection and session of one fetcher.
 pub(super) struct LeaderConnection<E: Env> {
@@ -65,13 +74,13 @@ impl<E: Env> LeaderConnection<E> {
         self.session.forget();
     }
 
-    /// Fetches all partitions in the plan. Returns the response and its version.
+    /// Fetches all partitions in the plan.
     pub(super) async fn fetch(
         &mut self,
         fetchers: &Fetchers<E>,
         leader: i32,
         plan: &FetchSchedule<E>,
-    ) -> Result<(FetchResponse, i16), Error> {
+    ) -> Result<ReceivedFetch, Error> {
         let connection = self.connected(fetchers, leader).await?;
         let version = connection.version_of::<FetchRequest>()?;
         let settings = &fetchers.config.get().replication;
@@ -96,13 +105,13 @@ impl<E: Env> LeaderConnection<E> {
         let terms = FetcherTerms { version, partition_max_bytes: settings.replica_fetch_max_bytes };
         self.session.ask(&mut request, &plan.due, &terms);
         let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
-        let response = connection.call(&request, max_wait).await?;
+        let (response, frame) = connection.call_with_frame(&request, max_wait).await?;
         if response.error_code == 0 {
             self.session.answered(response.session_id);
         } else {
             self.session.forget();
         }
-        Ok((response, version))
+        Ok(ReceivedFetch { response, version, frame })
     }
 
     /// Asks the leader for the start and end offset of its log.

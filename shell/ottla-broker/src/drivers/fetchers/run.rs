@@ -49,14 +49,13 @@ pub(super) async fn run<E: Env>(
         };
         match outcome {
             None => line.close(),
-            Some(Ok((response, version))) => {
+            Some(Ok(received)) => {
                 line.trouble.answer(leader);
                 if !std::mem::replace(&mut is_answering, true) {
                     fetchers.doubts.end(leader);
                 }
                 let lag =
-                    super::absorb::absorb(&fetchers, leader, &mut line, &plan, response, version)
-                        .await;
+                    super::absorb::absorb(&fetchers, leader, &mut line, &plan, received).await;
                 meter.fetched(lag);
             }
             Some(Err(error)) => {

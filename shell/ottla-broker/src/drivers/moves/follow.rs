@@ -181,6 +181,8 @@ fn answer<E: Env>(
     let confirmed = log.confirm(&view, point.offset..slices.next_offset, false)?;
     Ok(confirmed.map(|_| PartitionFetchResponse::Records {
         records: slices.into_bytes(),
+        // The records may be a small part of a staging buffer of the other directory.
+        frame: None,
         high_watermark: offsets.high_watermark,
         log_start: offsets.log_start,
         purged_end: log.purged_end(),
