@@ -16,12 +16,12 @@ from harness import raw
 WORK_LIMIT_S = 40
 # The disk may still be busy with work that has ended.
 AFTERMATH_S = 2
-# With the default, the cleaner would begin up to 15 s late.
-SETTINGS = {"log.cleaner.backoff.ms": 100}
+# With the defaults, the cleaner would begin up to 15 s late, and retention would run once in five minutes.
+SETTINGS = {"log.cleaner.backoff.ms": 100, "log.retention.check.interval.ms": 5000}
 
 
 def quiet(clients: Clients, cluster: Cluster) -> Figures:
-    with clients.ticker(cluster, cluster.topic()) as ticker:
+    with clients.ticker(cluster, cluster.topic(), linger_ms=0) as ticker:
         time.sleep(clients.seconds(1))
         begin = time.monotonic()
         time.sleep(clients.seconds(10))
@@ -33,7 +33,7 @@ def beside(clients: Clients, cluster: Cluster, busy: Broker, start: Callable[[],
     topic = cluster.topic(len(cluster.nodes)) if len(cluster.nodes) > 1 else in_first_directory(cluster)
     partition = next(index for index, one in cluster.partitions(topic).items() if cluster.nodes[one.leader - 1] is busy)
     clients.settle()
-    with clients.ticker(cluster, topic, partition) as ticker:
+    with clients.ticker(cluster, topic, partition, linger_ms=0) as ticker:
         time.sleep(clients.seconds(1))
         begin = time.monotonic()
         start()

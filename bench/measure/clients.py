@@ -23,8 +23,8 @@ RECORD_BYTES = 1024
 
 # Prints the seconds that each acknowledgement took. With a fourth argument it first writes to each partition, and so connects to all leaders.
 LIBRDKAFKA = """
-import itertools, sys, threading, time, confluent_kafka
-producer = confluent_kafka.Producer({"bootstrap.servers": sys.argv[1], "log_level": 0})
+import itertools, os, sys, threading, time, confluent_kafka
+producer = confluent_kafka.Producer({"bootstrap.servers": sys.argv[1], "log_level": 0, "linger.ms": os.environ["LINGER_MS"]})
 threading.Thread(target=lambda: [producer.poll(1) for _ in itertools.count()], daemon=True).start()
 if sys.argv[4:]:
     for partition in producer.list_topics(sys.argv[2]).topics[sys.argv[2]].partitions:
@@ -93,25 +93,28 @@ class Clients:
         self.lean(cluster, "fetch", topic, "--partitions", partitions, "--batch-bytes", 262_144,
                   "--record-bytes", RECORD_BYTES, "--consumers", 0, "--preload-mb", self.count(megabytes), seconds=0.1)
 
-    def produce(self, cluster: Cluster, topic: str, partitions: int, count: int, size: int, is_tls: bool = False) -> Figures:
+    def produce(self, cluster: Cluster, topic: str, partitions: int, count: int, size: int, *settings: str, is_tls: bool = False) -> Figures:
         # rdkafka_performance changes three defaults of the library.
         found = self.librdkafka(cluster, count, size, is_tls, "-P", "-t", topic, "-s", size,
-                                "-X", "linger.ms=5", "-X", "retries=2147483647", "-X", "retry.backoff.ms=100")
+                                "-X", "linger.ms=5", "-X", "retries=2147483647", "-X", "retry.backoff.ms=100", *settings)
         # A retry may have written a record twice.
         if not brokers.wait(lambda: (cluster.count(topic, partitions) or 0) >= count, 5):
             raise RuntimeError(f"{count} records were sent, but the topic has {cluster.count(topic, partitions)}")
         return found
 
-    def consume(self, cluster: Cluster, topic: str, count: int, is_tls: bool = False) -> Figures:
+    def consume(self, cluster: Cluster, topic: str, count: int, is_tls: bool = False, partitions: int = 1) -> Figures:
+        assigned = [word for partition in range(partitions) for word in ("-p", partition)]
         # With its default, librdkafka rests for a second whenever its queue is full, and the broker's speed would not show.
-        return self.librdkafka(cluster, count, RECORD_BYTES, is_tls, "-C", "-t", topic, "-p", 0, "-o", "beginning",
+        return self.librdkafka(cluster, count, RECORD_BYTES, is_tls, "-C", "-t", topic, *assigned, "-o", "beginning",
                                "-X", "fetch.queue.backoff.ms=1")
 
     def librdkafka(self, cluster: Cluster, count: int, size: int, is_tls: bool, *words: object) -> Figures:
         secure = ["-b", f"127.0.0.1:{cluster.nodes[0].port + brokers.TLS}", "-X", "security.protocol=ssl",
                   "-X", f"ssl.ca.location={self.certificates / 'ca.pem'}"]
         window = cluster.window()
-        text = output(self.tools.performance, *(secure if is_tls else ["-b", cluster.addresses]), "-c", count, "-X", "log_level=3", *words)
+        # The program at times counts one sent record too few, and then ends with 1. The number of delivered ones is checked below.
+        text = output(self.tools.performance, *(secure if is_tls else ["-b", cluster.addresses]), "-c", count, "-X", "log_level=3", *words,
+                      exit_codes=(0, 1))
         used, gigabytes = window.end(), count * size / 1e9
         # The last such line covers all records, without the start and the end of the program.
         done, milliseconds = re.findall(r"(\d+) (?:delivered|messages \(\d+ bytes\) consumed).*? in (\d+)ms", text)[-1]
@@ -153,12 +156,12 @@ class Clients:
         self.jvm = None
 
     @contextlib.contextmanager
-    def ticker(self, cluster: Cluster, topic: str, partition: int = 0, client: str = "librdkafka") -> Iterator[Ticker]:
-        """Yields once the producer has its first acknowledgement."""
+    def ticker(self, cluster: Cluster, topic: str, partition: int = 0, client: str = "librdkafka", linger_ms: int = 5) -> Iterator[Ticker]:
+        """Yields once the producer has its first acknowledgement. `linger_ms` is for librdkafka, whose default is 5."""
         words = [cluster.addresses, topic, str(partition)]
         command = {"librdkafka": [sys.executable, "-c", LIBRDKAFKA, *words], "librdkafka_all": [sys.executable, "-c", LIBRDKAFKA, *words, "all"],
                    "java": ["java", "-cp", self.tools.classes, "Loads", *words], "kafkajs": ["node", "-e", KAFKAJS, *words]}[client]
-        variables = {**os.environ, "PYTHONPATH": str(self.tools.python), "NODE_PATH": str(self.tools.node_modules)}
+        variables = {**os.environ, "PYTHONPATH": str(self.tools.python), "NODE_PATH": str(self.tools.node_modules), "LINGER_MS": str(linger_ms)}
         process = subprocess.Popen(command, env=variables, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
         try:
             ticker = Ticker(process)

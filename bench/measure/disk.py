@@ -2,37 +2,57 @@
 from __future__ import annotations
 
 import concurrent.futures
+import contextlib
 import mmap
 import os
 import pathlib
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 import machine
 from background import AFTERMATH_S
 from brokers import Cluster
-from clients import Clients, Figures
+from clients import Clients, Figures, prefixed
 
 PAGE, PAGES = 4096, 2048
+ALIGNED_PAGE = mmap.mmap(-1, PAGE)
 # The disk has stalled if one synced write of a probe takes longer.
 STALL_MS, PROBE_WRITES = 50, 40
 
 
 def alone(clients: Clients, _: Cluster) -> Figures:
-    log, other = clients.folder / "disk-log", clients.folder / "disk-other"
-    file = os.open(log, os.O_RDWR | os.O_CREAT | os.O_DIRECT | os.O_DSYNC)
+    other, cleaned = clients.folder / "disk-other", clients.folder / "disk-cleaned"
     try:
-        # As in Ottla's write-ahead log, the blocks exist before they are measured.
+        with light_writes(clients.folder) as file:
+            quiet = latency(file, lambda: time.sleep(clients.seconds(3)))
+            fill(other, clients.count(2_000))
+            cold_read = latency(file, lambda: read(other))
+            fill(other, clients.count(1_000))
+            deletion = latency(file, lambda: remove(other))
+            fill(other, clients.count(1_500))
+            # The cleaner finds the segments in the page cache.
+            read(other)
+            return prefixed(quiet=quiet, cold_read=cold_read, deletion=deletion, compaction=latency(file, lambda: compact(other, cleaned)))
+    finally:
+        for path in other, cleaned:
+            path.unlink(missing_ok=True)
+
+
+@contextlib.contextmanager
+def light_writes(folder: pathlib.Path) -> Iterator[int]:
+    """Opens a file like Ottla's write-ahead log: its blocks exist before they are measured."""
+    path = folder / "disk-log"
+    file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_DIRECT | os.O_DSYNC)
+    try:
         os.pwrite(file, mmap.mmap(-1, PAGE * PAGES), 0)
-        quiet = p99_ms(file, lambda: time.sleep(clients.seconds(3)))
-        fill(other, clients.count(2_000))
-        cold_read = p99_ms(file, lambda: read(other))
-        fill(other, clients.count(1_000))
-        return {"quiet_p99_ms": quiet, "cold_read_p99_ms": cold_read, "deletion_p99_ms": p99_ms(file, lambda: remove(other))}
+        yield file
     finally:
         os.close(file)
-        for path in log, other:
-            path.unlink(missing_ok=True)
+        path.unlink()
+
+
+def write_page(file: int, number: int) -> None:
+    os.pwrite(file, ALIGNED_PAGE, number % PAGES * PAGE)
 
 
 def probe_ms(folder: pathlib.Path) -> float:
@@ -49,19 +69,20 @@ def probe_ms(folder: pathlib.Path) -> float:
     return longest * 1e3
 
 
-def p99_ms(file: int, work: Callable[[], object]) -> float:
+def latency(file: int, work: Callable[[], object]) -> Figures:
     """Latency counts from the moment a write was due, as for a producer."""
-    page, begin = mmap.mmap(-1, PAGE), time.monotonic()
+    begin = time.monotonic()
     took: list[float] = []
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         worked, rested = pool.submit(work), pool.submit(time.sleep, AFTERMATH_S)
         while not rested.done() or begin + len(took) / 100 < time.monotonic():
             due = begin + len(took) / 100
             time.sleep(max(due - time.monotonic(), 0))
-            os.pwrite(file, page, len(took) % PAGES * PAGE)
+            write_page(file, len(took))
             took.append((time.monotonic() - due) * 1e3)
         worked.result()
-    return sorted(took)[(len(took) * 99 - 1) // 100]
+    took.sort()
+    return {"p50_ms": took[len(took) // 2], "p99_ms": took[(len(took) * 99 - 1) // 100]}
 
 
 def fill(path: pathlib.Path, megabytes: int) -> None:
@@ -75,6 +96,16 @@ def read(path: pathlib.Path) -> None:
     with path.open("rb", buffering=0) as file:
         while file.read(1_000_000):
             pass
+
+
+def compact(path: pathlib.Path, cleaned: pathlib.Path) -> None:
+    """Reads a file twice, writes half of it to another one with a sync for each megabyte, and removes it."""
+    read(path)
+    with path.open("rb", buffering=0) as source, cleaned.open("wb", buffering=0) as target:
+        while piece := source.read(2_000_000):
+            target.write(piece[:len(piece) // 2])
+            os.fdatasync(target.fileno())
+    remove(path)
 
 
 def remove(path: pathlib.Path) -> None:

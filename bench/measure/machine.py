@@ -18,6 +18,23 @@ def cpu(pid: int) -> float:
     return time.clock_gettime(~pid << 3 | 2)
 
 
+def thread_cpu(pids: Sequence[int], names: Sequence[str]) -> float:
+    """User and system seconds of the threads with these names."""
+    nanoseconds = 0
+    for thread in (thread for pid in pids for thread in pathlib.Path(f"/proc/{pid}/task").iterdir()):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if (thread / "comm").read_text().strip() in names:
+                nanoseconds += int((thread / "schedstat").read_text().split()[0])
+    return nanoseconds / 1e9
+
+
+def device_written(folder: pathlib.Path) -> float:
+    """Bytes that were written to the block device of a folder. Not a number if its file system names no such device."""
+    device = folder.stat().st_dev
+    counters = pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
+    return int(counters.read_text().split()[6]) * 512 if counters.exists() else float("nan")
+
+
 def numbers(path: str) -> dict[str, int]:
     """The lines `name: number` of a file in /proc, with sizes in bytes."""
     lines = (line.split() for line in pathlib.Path(path).read_text().splitlines())

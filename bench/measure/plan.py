@@ -9,7 +9,9 @@ import background
 import disk
 import failover
 import followers
+import loads
 import messaging
+import retention
 import scale
 import throughput
 from brokers import Cluster
@@ -25,8 +27,9 @@ NEEDED, WANTED, SPARE = range(3)
 WARM_UP = "warm_up"
 # Rounds of a cell that measures latency or compares the cost of bytes.
 ROUNDS = 5
+LOAD_ROUNDS = 3
 # These cells run only if `--cells` names them.
-LONG = ("unbroken", "soak")
+LONG = ("unbroken", "soak", "retention", "capped")
 
 
 class Step(NamedTuple):
@@ -53,6 +56,11 @@ def messaging_steps(nodes: str, suffix: str) -> list[Step]:
               Step(nodes, f"fixed_100{suffix}", fixed[100], "KFO", 29, WANTED)] * ROUNDS]
 
 
+def load_steps(nodes: str, cell: str, measure: Callable[[Clients, Cluster], Figures], seconds: float) -> list[Step]:
+    """Kafka's first round does not count: its JVM compiles the code for this shape of load."""
+    return [Step(nodes, cell, measure, "K", seconds / 2, counts=False), *[Step(nodes, cell, measure, "KO", seconds)] * LOAD_ROUNDS]
+
+
 def hiccup(nodes: str, cell: str, fault: followers.Fault, variants: str, leads_quorum: bool = False) -> Step:
     return Step(nodes, cell, functools.partial(followers.hiccup, fault=fault, leads_quorum=leads_quorum), variants, 28 * len(variants))
 
@@ -62,18 +70,27 @@ STEPS = [
     *[Step(NEW, "start", scale.start, "O", 4)] * 2,
     Step(NEW, "recovery", scale.recovery, "KO", 70),
     *[Step(NEW, "partitions", scale.partitions, "O", 40)] * ROUNDS,
-    *[Step(NEW, "disk", disk.alone, "L", 25)] * 2,
+    *[Step(NEW, "disk", disk.alone, "L", 45)] * LOAD_ROUNDS,
+    *[Step(NEW, "slow_sync", loads.slow_sync, "O", 12)] * LOAD_ROUNDS,
 
     Step(ONE, WARM_UP, throughput.warm_up, "KO", 30),
     Step(ONE, WARM_UP, throughput.warm_up, "K", 10),
-    Step(ONE, "produce_1k", throughput.produce_1k, "KO", 11, counts=False),
+    *load_steps(ONE, "one_partition", functools.partial(loads.produce, partitions=1), 14),
+    *load_steps(ONE, "produce_1k", functools.partial(loads.produce, partitions=6), 14),
+    *load_steps(ONE, "followed", loads.followed, 18),
+    *load_steps(ONE, "spread", functools.partial(loads.produce, partitions=loads.MANY_PARTITIONS, settings=loads.SPREAD), 18),
+    *load_steps(ONE, "small_batches", functools.partial(loads.produce, partitions=loads.MANY_PARTITIONS, settings=loads.SMALL_BATCHES), 22),
+    *load_steps(ONE, "lz4", functools.partial(loads.compressed, codec="lz4"), 16),
+    *load_steps(ONE, "zstd", functools.partial(loads.compressed, codec="zstd"), 20),
+    *load_steps(ONE, "awaited", loads.awaited, 20),
+    *load_steps(ONE, "tls", functools.partial(loads.produce, partitions=1, is_tls=True), 16),
+    *[Step(ONE, "capped", loads.capped, "KO", 70)] * LOAD_ROUNDS,
     *[Step(ONE, "backlog", throughput.backlog, "KO", 34), Step(ONE, "limit", throughput.limit, "L", 12)] * ROUNDS,
-    *[Step(ONE, "produce_1k", throughput.produce_1k, "KO", 11), Step(ONE, "produce_100", throughput.produce_100, "KO", 10),
+    *[Step(ONE, "produce_100", throughput.produce_100, "KO", 10),
       Step(ONE, "requests", throughput.requests, "KO", 8), Step(ONE, "latency", throughput.latency, "KO", 23)] * ROUNDS,
     *[Step(ONE, cell, measure, variants, seconds, counts=variants == "KO")
-      for cell, measure, seconds in (("tls", throughput.tls, 18), ("lz4", functools.partial(throughput.compressed, codec="lz4"), 16),
-                                     ("zstd", functools.partial(throughput.compressed, codec="zstd"), 20),
-                                     ("transactions", throughput.transactions, 16), ("fan_out", throughput.fan_out, 16))
+      for cell, measure, seconds in (("tls_fetch", throughput.tls_fetch, 18), ("transactions", throughput.transactions, 16),
+                                     ("fan_out", throughput.fan_out, 16))
       for variants in ("K", *["KO"] * ROUNDS)],
     *messaging_steps(ONE, ""),
     *[Step(ONE, "logged_in", scale.logged_in, "KO", 62)] * ROUNDS,
@@ -84,9 +101,13 @@ STEPS = [
       Step(TWO_DIRECTORIES, "cold_read", background.cold_read, "KO", 36),
       Step(TWO_DIRECTORIES, "move", background.move, "KO", 42),
       Step(TWO_DIRECTORIES, "deletion", background.deletion, "KO", 38)] * ROUNDS,
+    Step(TWO_DIRECTORIES, "retention", retention.broker, "KO", 2 * retention.LOAD_S),
+    Step(TWO_DIRECTORIES, "retention", retention.plain, "L", retention.LOAD_S),
 
     Step(THREE, WARM_UP, throughput.warm_up, "KO", 50),
     *[Step(THREE, WARM_UP, throughput.warm_up, "K", 10)] * 2,
+    *load_steps(THREE, "spread_3", functools.partial(loads.produce, partitions=loads.MANY_PARTITIONS, settings=loads.SPREAD, records=600_000), 26),
+    *load_steps(THREE, "awaited_3", loads.awaited, 45),
     Step(THREE, "steady", failover.steady, "KO", 32),
     *[Step(THREE, "replicated", throughput.replicated, "KO", 15), Step(THREE, "requests_3", throughput.requests, "KO", 8),
       Step(THREE, "quiet_3", background.quiet, "KO", 25), Step(THREE, "catch_up", background.catch_up, "KO", 38)] * ROUNDS,

@@ -1,6 +1,7 @@
 """Loads with librdkafka that rdkafka_performance lacks. Each runs in a process of its own, and prints its figures as JSON.
 
 usage: producers.py compressed BOOTSTRAP TOPIC CODEC COUNT
+       producers.py steady BOOTSTRAP TOPIC RECORDS_PER_SECOND COUNT
        producers.py transactions BOOTSTRAP TOPIC SECONDS
        producers.py churn BOOTSTRAP NAME SECONDS
 """
@@ -16,6 +17,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 RECORD_BYTES, PARTITIONS, RECORDS_PER_TRANSACTION = 1024, 6, 60
+RECORDS_AT_ONCE = 100
 LIMIT_S = 60
 
 
@@ -32,12 +34,30 @@ def orders() -> list[bytes]:
 
 def compressed(servers: str, topic: str, codec: str, count: str) -> dict[str, float]:
     producer = Producer({"bootstrap.servers": servers, "compression.type": codec})
-    for value in itertools.islice(itertools.cycle(orders()), int(count)):
+    values = orders()
+    began = time.monotonic()
+    for value in itertools.islice(itertools.cycle(values), int(count)):
         while len(producer) > 50_000:
             producer.poll(0.01)
         producer.produce(topic, value)
     producer.flush()
-    return {}
+    return {"mb_per_s": int(count) * RECORD_BYTES / 1e6 / (time.monotonic() - began)}
+
+
+def steady(servers: str, topic: str, rate: str, count: str) -> dict[str, float]:
+    """Sends at a fixed rate. rdkafka_performance would spin between its records, and take a whole processor."""
+    producer = Producer({"bootstrap.servers": servers})
+    value = bytes(RECORD_BYTES)
+    began = time.monotonic()
+    for sent in range(0, int(count), RECORDS_AT_ONCE):
+        time.sleep(max(began + sent / int(rate) - time.monotonic(), 0))
+        producer.poll(0)
+        while len(producer) > 50_000:
+            producer.poll(0.01)
+        for _ in range(min(RECORDS_AT_ONCE, int(count) - sent)):
+            producer.produce(topic, value)
+    producer.flush()
+    return {"mb_per_s": int(count) * RECORD_BYTES / 1e6 / (time.monotonic() - began)}
 
 
 def transactions(servers: str, topic: str, seconds: str) -> dict[str, float]:
@@ -81,7 +101,7 @@ def churn(servers: str, prefix: str, seconds: str) -> dict[str, float]:
 
 
 if __name__ == "__main__":
-    if sys.argv[1] == "compressed":
-        print(json.dumps(compressed(*sys.argv[2:6])))
+    if sys.argv[1] in ("compressed", "steady"):
+        print(json.dumps({"compressed": compressed, "steady": steady}[sys.argv[1]](*sys.argv[2:6])))
     else:
         print(json.dumps({"transactions": transactions, "churn": churn}[sys.argv[1]](*sys.argv[2:5])))

@@ -3,16 +3,18 @@ from __future__ import annotations
 
 import re
 import sys
+import textwrap
 from collections.abc import Iterable
 
 import followers
 import svg
-from tables import NAMES, PLOTS, TABLES, Figure, Results, number
+from tables import HEADLINES, LESS_IS_BETTER, LOADS, MORE_IS_BETTER, NAMES, PLOTS, TABLES, Figure, Results, number
 from tools import ROOT
 
 PAGE, SIZING = ROOT / "docs/benchmarks/README.md", ROOT / "docs/benchmarks/sizing.md"
 # The load of the sizing page, beside 1 GB/s.
 REPLICAS, REQUESTS_PER_S, PARTITIONS, NODES = 3, 20_000, 10_000, 6
+WIDTH = 140
 FOLLOWER_TITLE = "Wait for an acknowledgement while a follower is frozen (less is better)"
 
 
@@ -24,7 +26,7 @@ def publish(results: Results, raw_data: str) -> None:
         plots[f"plot_{name}"] = f"![{title}]({name}.svg)"
     files[PAGE.with_name("follower.svg")] = follower_plot(results)
     plots["plot_follower"] = f"![{FOLLOWER_TITLE}](follower.svg)"
-    for page, places in (PAGE, {"about": about(results), **tables(results), **plots}), (SIZING, sizing(results)):
+    for page, places in (PAGE, {"about": about(results), **tables(results), **plots}), (SIZING, sizing(results)), (ROOT / "README.md", headlines(results)):
         text = page.read_text()
         for name, figures in places.items():
             found = re.search(f"<!-- figures: {name} -->\n(.*?)<!-- end -->", text, re.DOTALL)
@@ -36,6 +38,15 @@ def publish(results: Results, raw_data: str) -> None:
         path.write_text(text)
 
 
+def headlines(results: Results) -> dict[str, str]:
+    of = results.median
+    rows = ([label, number(of(name)), number(of(name, "K"))] for label, name in HEADLINES.items())
+    behind = [*(label for name, label in MORE_IS_BETTER.items() if of(name) < of(name, "K")),
+              *(label for name, label in LESS_IS_BETTER.items() if of(name) > of(name, "K"))]
+    remark = "\n\n" + textwrap.fill(f"Kafka is still ahead in: {'; '.join(behind)}.", WIDTH) if behind else ""
+    return {"headlines": table(["", "Ottla", "Kafka"], rows) + remark}
+
+
 def follower_plot(results: Results) -> str:
     lines = {variant: {slot * followers.SLOT_S - followers.BEFORE_S: ms for slot, ms in results.series("follower_frozen", variant).items()}
              for variant in "KO"}
@@ -44,7 +55,10 @@ def follower_plot(results: Results) -> str:
 
 def about(results: Results) -> str:
     run = results.about
-    lines = [f"One run of commit {run['commit']} on {run['date']}, on {run['machine']}.", f"{run['versions']}. Raw data: [run.json](run.json)."]
+    lines = [f"Measured at commit {run['commit']} on {run['date']}, on {run['machine']}.", f"{run['versions']}. Raw data: [run.json](run.json)."]
+    for commit in dict.fromkeys(one["commit"] for one in results.samples if one["commit"] != run["commit"]):
+        cells = dict.fromkeys(f"`{one['cell']}`" for one in results.samples if one["commit"] == commit)
+        lines.append(textwrap.fill(f"These cells are from the earlier commit {commit}: {', '.join(cells)}.", WIDTH))
     if "repeated_rounds" in run:
         lines.append(f"{run['repeated_rounds']} rounds were taken again for both brokers, because the disk had stalled.")
     if run["scale"] != 1:
@@ -79,7 +93,7 @@ def table(head: list[str], rows: Iterable[list[str]]) -> str:
 def sizing(results: Results) -> dict[str, str]:
     of = results.median
     leader, follower, read = of("replicated.leader_cpu_s_per_gb"), of("replicated.follower_cpu_s_per_gb"), of("backlog.cached_cpu_s_per_gb")
-    tls_in, tls_out = max(of("tls.produce_cpu_s_per_gb") - of("backlog.produce_cpu_s_per_gb"), 0), max(of("tls.fetch_cpu_s_per_gb") - read, 0)
+    tls_in, tls_out = max(of("tls.cpu_s_per_gb") - of("one_partition.cpu_s_per_gb"), 0), max(of("tls_fetch.cpu_s_per_gb") - read, 0)
     request, partition = of("requests_3.cpu_us"), of("partitions.idle_bytes")
     written, node_mib = of("replicated.disk_written_per_byte") / REPLICAS, of("replicated.peak_mib") / REPLICAS
     costs = {"a GB at its leader, with sending it to two followers: CPU-s": leader, "a GB at a follower: CPU-s": follower,
@@ -98,7 +112,9 @@ def sizing(results: Results) -> dict[str, str]:
              "network, in each direction: Gbit/s": REPLICAS * 8,
              f"memory of the processes, with {PARTITIONS:,} partitions: MiB": NODES * node_mib + REPLICAS * PARTITIONS * partition / (1 << 20),
              "page cache for consumers that lag by a minute: GB": REPLICAS * 60}
-    return {"costs": f"Measured at commit {results.about['commit']}, on {results.about['machine']}.\n\n"
+    serial = {LOADS[cell]: of(f"{cell}.serial_cpu_s_per_gb") for cell in ("produce_1k", "followed", "spread", "small_batches")}
+    return {"ceiling": table(["load", "serial CPU-s/GB", "ceiling, GB/s"], ([name, number(cost), number(1 / cost)] for name, cost in serial.items())),
+            "costs": f"Measured on {results.about['machine']}. [The benchmarks](README.md) name the commit.\n\n"
                      + table(["cost", "Ottla"], ([name, number(value)] for name, value in costs.items())),
             "needs": table(["calculated", "the cluster", f"each of {NODES} nodes"],
                            ([name, number(value), number(value / NODES)] for name, value in needs.items()))}

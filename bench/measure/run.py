@@ -199,7 +199,7 @@ class Run:
 
 
 def is_told(key: str) -> bool:
-    return not any(word in key for word in ("client_", "machine_", "wall_", "disk_", "cpu_s_0", "cpu_s_1", "cpu_s_2", "p50", "records", "series_"))
+    return not any(word in key for word in ("client_", "wall_", "disk_", "cpu_s_0", "cpu_s_1", "cpu_s_2", "p50", "records", "series_"))
 
 
 def about(flags: argparse.Namespace) -> dict[str, Any]:

@@ -12,10 +12,6 @@ BACKLOG_RECORDS = 2_000_000
 CONSUMERS = 10
 
 
-def produce_1k(clients: Clients, cluster: Cluster) -> Figures:
-    return clients.produce(cluster, cluster.topic(6), 6, clients.count(1_000_000), RECORD_BYTES)
-
-
 def produce_100(clients: Clients, cluster: Cluster) -> Figures:
     return clients.produce(cluster, cluster.topic(6), 6, clients.count(3_000_000), 100)
 
@@ -52,21 +48,11 @@ def limit(clients: Clients, _: Cluster) -> Figures:
         path.unlink(missing_ok=True)
 
 
-def tls(clients: Clients, cluster: Cluster) -> Figures:
-    topic, count = cluster.topic(), clients.count(1_000_000)
-    return prefixed(produce=clients.produce(cluster, topic, 1, count, RECORD_BYTES, is_tls=True),
-                    fetch=clients.consume(cluster, topic, count, is_tls=True))
-
-
-def compressed(clients: Clients, cluster: Cluster, codec: str) -> Figures:
-    """A GB is one of records before their compression."""
-    topic, count = cluster.topic(6), clients.count(1_000_000)
-    window = cluster.window()
-    clients.python(cluster, "compressed", topic, codec, count)
-    used = window.end()
-    if (cluster.count(topic, 6) or 0) < count:
-        raise RuntimeError(f"{count} records were sent, but the topic has {cluster.count(topic, 6)}")
-    return {"cpu_s_per_gb": used["cpu_s"] / (count * RECORD_BYTES / 1e9)}
+def tls_fetch(clients: Clients, cluster: Cluster) -> Figures:
+    topic = cluster.topic()
+    count = clients.count(1_000_000)
+    clients.produce(cluster, topic, 1, count, RECORD_BYTES)
+    return clients.consume(cluster, topic, count, is_tls=True)
 
 
 def transactions(clients: Clients, cluster: Cluster) -> Figures:

@@ -29,6 +29,7 @@ class Tools:
         self.classes = ":".join(map(str, [home, client, *self.jars.glob("slf4j-api-*.jar")]))
         self.python = home / f"confluent-kafka-{LIBRDKAFKA}"
         self.performance, self.limit = self.python / "rdkafka_performance", home / "limit"
+        self.slow_sync = home / "slow_sync.so"
         self.node_modules = home / f"kafkajs-{KAFKAJS}/node_modules"
         if not self.performance.exists():
             self.build_librdkafka()
@@ -36,6 +37,8 @@ class Tools:
             output("npm", "install", "--silent", "--prefix", self.node_modules.parent, f"kafkajs@{KAFKAJS}")
         if is_stale(self.limit, HERE / "limit.c"):
             output("cc", "-O2", "-pthread", "-o", self.limit, HERE / "limit.c")
+        if is_stale(self.slow_sync, HERE / "slow_sync.c"):
+            output("cc", "-O2", "-shared", "-fPIC", "-o", self.slow_sync, HERE / "slow_sync.c")
         if is_stale(home / "Loads.class", HERE / "Loads.java"):
             output("javac", "-cp", self.classes, "-d", home, HERE / "Loads.java")
 
@@ -61,9 +64,9 @@ def is_stale(built: pathlib.Path, source: pathlib.Path) -> bool:
     return not built.exists() or built.stat().st_mtime < source.stat().st_mtime
 
 
-def output(*words: object) -> str:
-    """Runs a program to its end. The error has the last words of a program that fails."""
+def output(*words: object, exit_codes: tuple[int, ...] = (0,)) -> str:
+    """Runs a program to its end. The error has the last words of a program that ends with another code."""
     done = subprocess.run(list(map(str, words)), stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-    if done.returncode:
+    if done.returncode not in exit_codes:
         raise RuntimeError(f"{pathlib.Path(str(words[0])).name} ended with {done.returncode}: {(done.stdout + done.stderr).strip()[-300:]}")
     return done.stdout
