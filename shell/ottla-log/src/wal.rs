@@ -202,10 +202,7 @@ impl<E: Env> Wal<E> {
         urgency: Urgency,
         mut author: Author<'_>,
     ) -> Result<StagedEntry, StageError> {
-        self.check().map_err(StageError::Failed)?;
-        if self.is_sealed() {
-            return Err(StageError::Failed(Failed("it is being closed".into())));
-        }
+        self.check_open()?;
         if payload.len > self.admission.entry_bytes_max {
             return Err(StageError::TooLarge);
         }

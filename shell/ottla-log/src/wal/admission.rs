@@ -6,6 +6,7 @@ use ottla_env::Env;
 use tokio::sync::Notify;
 
 use super::{StageError, Urgency, Wal};
+use crate::fault::Failed;
 use crate::options::{DataDirOptions, FlushMode};
 
 /// Large appends of clients wait if more groups than this wait for the disk. This is enough to have the next group
@@ -79,6 +80,7 @@ impl<E: Env> Wal<E> {
     pub(crate) fn admit(&self, len: usize) -> Result<(), StageError> {
         self.admit_copy()?;
         if Urgency::Client.yields(len) && self.is_behind() {
+            self.check_open()?;
             self.admission.yielded.fetch_add(1, Ordering::SeqCst);
             return Err(StageError::Busy);
         }
@@ -91,8 +93,22 @@ impl<E: Env> Wal<E> {
             return Err(StageError::Unfit);
         }
         let is_full = self.next_lsn() >= self.admission.client_limit.load(Ordering::Relaxed);
-        // `busy` wakes the flusher, which measures the free space again.
-        if is_full { Err(self.busy()) } else { Ok(()) }
+        if is_full {
+            self.check_open()?;
+            // `busy` wakes the flusher, which measures the free space again.
+            return Err(self.busy());
+        }
+        Ok(())
+    }
+
+    /// Fails if the log takes no more entries. An append must then not be refused as busy: [`Wal::wait_for_space`] returns at
+    /// once, and the caller would retry without a pause, for ever.
+    pub(super) fn check_open(&self) -> Result<(), StageError> {
+        self.check().map_err(StageError::Failed)?;
+        if self.is_sealed() {
+            return Err(StageError::Failed(Failed("it is being closed".into())));
+        }
+        Ok(())
     }
 
     /// Lets clients append `bytes` more.

@@ -1,12 +1,14 @@
-//! Groups and entries: exact bytes, round trips, and damaged input.
+//! Groups and entries: exact bytes, round trips, and damaged input. Also the admission of appends.
 
 use bytes::Bytes;
+use ottla_env::sim::{Sim, SimEnv};
 use ottla_protocol::Uuid;
 use proptest::prelude::*;
 
 use super::checksum::Checksum;
 use super::group::{GroupHeader, HEADER_BYTES, WalSession};
-use super::{EntryHead, EntryKind, EpochFile, WalEntry, entries, groups};
+use super::{EntryHead, EntryKind, EpochFile, StageError, Wal, WalEntry, entries, groups};
+use crate::options::DataDirOptions;
 
 const SESSION: WalSession = WalSession { directory: Uuid([5; 16]), epoch: 9 };
 
@@ -70,6 +72,19 @@ fn invalid_groups_are_skipped_and_later_ones_found() {
     let found: Vec<u64> =
         groups(&SESSION, &file, 0, 0).iter().map(|found| found.header.start_lsn).collect();
     assert_eq!(found, [100, 103, 110]);
+}
+
+#[test]
+fn a_log_without_room_that_has_ended_is_not_busy() {
+    let sim = Sim::new(1);
+    for end in [Wal::<SimEnv>::seal, Wal::<SimEnv>::abandon] {
+        let env = SimEnv::clone(&sim.node("n"));
+        let wal = Wal::new(env, &DataDirOptions::new("/data"), SESSION, 0);
+        wal.set_free_bytes(0);
+        assert_eq!(wal.admit(100), Err(StageError::Busy));
+        end(&wal);
+        assert!(matches!(wal.admit(100), Err(StageError::Failed(_))));
+    }
 }
 
 fn entry(head: &EntryHead, payload: &[u8]) -> Vec<u8> {
