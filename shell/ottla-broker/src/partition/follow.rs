@@ -301,11 +301,7 @@ impl<E: Env> HostedPartition<E> {
         }
         match found {
             PartitionFetchResponse::WithinGap { gap_start, log_start } => {
-                let gap = EpochEnd { epoch: 0, end_offset: *gap_start };
-                match own.log_start < own.log_end.min(*gap_start) {
-                    true => LeaderResponse::Diverging { leaders: gap, own: gap },
-                    false => LeaderResponse::Overlapping { log_start: *log_start },
-                }
+                answer_within_gap(*gap_start, *log_start, own)
             }
             // The records behind this log's gap may be the only good copy of those that the leader lacks.
             PartitionFetchResponse::Records { log_start, purged_end, .. }
@@ -474,5 +470,14 @@ pub(crate) fn found_error(code: ErrorCode) -> PartitionFetchResponse {
         ErrorCode::OffsetOutOfRange => PartitionFetchResponse::OutOfRange,
         ErrorCode::OffsetMovedToTieredStorage => PartitionFetchResponse::Tiered,
         _ => PartitionFetchResponse::Refused,
+    }
+}
+
+/// A log that ends within an accepted gap of its leader is cut back to the gap's start, or begins anew if nothing would be left.
+fn answer_within_gap(gap_start: i64, log_start: i64, own: &LogBounds) -> LeaderResponse {
+    let gap = EpochEnd { epoch: 0, end_offset: gap_start };
+    match own.log_start < own.log_end.min(gap_start) {
+        true => LeaderResponse::Diverging { leaders: gap, own: gap },
+        false => LeaderResponse::Overlapping { log_start },
     }
 }
