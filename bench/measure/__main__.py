@@ -35,10 +35,10 @@ def parse() -> argparse.Namespace:
     add("what", nargs="?", choices=["render"])
     add("files", nargs="*", type=path, help="for render: the raw data of a run, or of its parts")
     add("--cells", type=lambda text: text.split(","), default=[cell for cell in plan.CELLS if cell not in plan.LONG],
-        help=f"only these of {', '.join(plan.CELLS)}; {' and '.join(plan.LONG)} run only if they are named")
+        help=f"only these of {', '.join(plan.CELLS)}; {', '.join(plan.LONG)} run only if they are named")
     add("--variants", default="KFOL", help="K Kafka, F Kafka with flush.messages=1, O Ottla, L the limit")
     add("--quick", dest="scale", action="store_const", const=0.05, default=1, help="one round with a twentieth of the load, as a test")
-    add("--minutes", type=float, default=100, help="end within this time; further rounds are left out first")
+    add("--minutes", type=float, default=120, help="end within this time; further rounds are left out first")
     add("--ottla", type=path, default=ROOT / "target/release/ottla", help="the binary")
     add("--generator", type=path, default=ROOT / "target/release/ottla-bench", help="the lean client")
     add("--kafka", type=path, default=os.environ.get("KAFKA_LIBS"), help="folder of Kafka or of its jars; without it, Maven fetches them")
