@@ -187,8 +187,10 @@ MORE_IS_BETTER = {"one_partition.mb_per_s": "the rate of one partition", "produc
                   "tls.mb_per_s": "the rate with TLS", "spread_3.mb_per_s": "the rate with three replicas",
                   "awaited.per_s": "single awaited sends to one node", "awaited_3.per_s": "single awaited sends to three replicas",
                   "produce_100.mb_per_s": "the rate of 100-byte records", "backlog.produce_mb_per_s": "the rate of a 2 GB backlog",
+                  "capped.large_mb_per_s": "a burst beyond the disk's limit",
                   "capped.small_synced_mb_per_s": "small batches on a capped volume", "highest.mb_per_s": "the highest rate of the Java client"}
-LESS_IS_BETTER = {"small_batches.written_per_byte": "disk writes for small batches", "backlog.cold_cpu_s_per_gb": "the CPU of a cold read",
+LESS_IS_BETTER = {"lz4.machine_cpu_s_per_gb": "the whole machine's CPU with lz4", "zstd.machine_cpu_s_per_gb": "that with zstd",
+                  "small_batches.written_per_byte": "disk writes for small batches", "backlog.cold_cpu_s_per_gb": "the CPU of a cold read",
                   "latency.p99_ms": "the latency of a quiet node", "retention.light_p99_ms": "the latency beside a heavy producer",
                   **{f"{cell}.p99_ms": f"the latency beside {name}" for cell, name in
                      (("compaction", "compaction"), ("cold_read", "a cold read"), ("move", "a move"), ("deletion", "a deletion"))},
