@@ -191,7 +191,11 @@ impl Stream for OsStream {
     }
     #[cfg(target_os = "linux")]
     fn set_receive_low_watermark(&self, bytes: usize) -> io::Result<()> {
-        low_watermark::set(&self.0, bytes)
+        low_watermark::set(&self.0, bytes).or_else(|error| match Errno::from_io_error(&error) {
+            // A system without this option keeps the watermark at one byte, which only costs more wakes.
+            Some(Errno::NOPROTOOPT | Errno::OPNOTSUPP) => Ok(()),
+            _ => Err(error),
+        })
     }
     async fn readable(&self) -> io::Result<()> {
         self.0.readable().await
