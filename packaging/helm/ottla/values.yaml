@@ -71,6 +71,15 @@ resources:
   requests: { cpu: 100m, memory: 256Mi }
   limits: { memory: 1Gi }
 
+# The identity with which the nodes reach a bucket for backups or tiered storage.
+serviceAccount:
+  # An account that exists.
+  name: ""
+  # Or the annotations of one that the chart creates with the name of the release, such as eks.amazonaws.com/role-arn.
+  annotations: {}
+# Further labels of the pods, such as azure.workload.identity/use: "true".
+podLabels: {}
+
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 1000

@@ -2,6 +2,12 @@
 {{- $values := .Values | toJson | fromJson }}
 {{- $hasRack := and (dig "rack" "enabled" true $values) (not (has "broker.rack" $plan.own)) (not (contains "BROKER_RACK" (toJson .Values.env))) }}
 {{- $kubectl := and $hasRack (dig "rack" "kubectlImage" "" $values) }}
+{{- $existingAccount := dig "serviceAccount" "name" "" $values }}
+{{- $accountAnnotations := dig "serviceAccount" "annotations" dict $values }}
+{{- if and $existingAccount $accountAnnotations }}
+{{- fail "serviceAccount.name is an account that exists, so the chart cannot annotate it: leave out one of name and annotations" }}
+{{- end }}
+{{- $account := $existingAccount | default .Release.Name }}
 {{- $secure := dict "readOnlyRootFilesystem" true "allowPrivilegeEscalation" false "capabilities" (dict "drop" (list "ALL")) }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -19,14 +25,20 @@ spec:
   template:
     metadata:
       labels: {{- include "ottla.labels" . | nindent 8 }}
+        {{- range $key, $value := $values.podLabels }}
+        {{- if hasKey (include "ottla.labels" $ | fromYaml) $key }}
+        {{- fail (printf "podLabels: the chart sets %s itself" $key) }}
+        {{- end }}
+        {{ quote $key }}: {{ quote $value }}
+        {{- end }}
       annotations:
         checksum/settings: {{ toJson $plan.settings | sha256sum }}
     spec:
       # The variables of a service called kafka would be read as settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      {{- if $kubectl }}
-      serviceAccountName: {{ .Release.Name }}
+      {{- if or $kubectl $existingAccount $accountAnnotations }}
+      serviceAccountName: {{ $account }}
       {{- end }}
       terminationGracePeriodSeconds: 120
       securityContext: {{ toJson .Values.podSecurityContext }}
@@ -177,13 +189,18 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: {{- include "ottla.labels" . | nindent 6 }}
-{{- if $kubectl }}
-{{- $name := printf "%s-%s-zone" .Release.Namespace .Release.Name }}
+{{- if and (or $kubectl $accountAnnotations) (not $existingAccount) }}
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ $account }}
+  {{- with $accountAnnotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
+{{- end }}
+{{- if $kubectl }}
+{{- $name := printf "%s-%s-zone" .Release.Namespace .Release.Name }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -198,5 +215,5 @@ metadata:
   name: {{ $name }}
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }} }
 subjects:
-  - { kind: ServiceAccount, name: {{ .Release.Name }}, namespace: {{ .Release.Namespace | quote }} }
+  - { kind: ServiceAccount, name: {{ $account }}, namespace: {{ .Release.Namespace | quote }} }
 {{- end }}
