@@ -111,6 +111,8 @@ long_backup() {
   tool weed from_conda seaweedfs
   step needs weed python3 conformance/backup.py "$ottla" --rounds 20 --seed "$seed"
   step needs weed python3 conformance/backup.py "$ottla" --kafka 4.4.0
+  tool azurite-blob from_npm azurite@3.37.0
+  step needs azurite-blob python3 conformance/azurite.py
   step one_test same_total_whatever_fails OTTLA_FIRST_SEED="$seed" OTTLA_BACKUP_SEEDS=50
 }
 long_tier() {
@@ -176,4 +178,5 @@ with_zig() {
   local python=$target/tools/cargo-zigbuild/bin/python
   if [ -x "$python" ]; then export CARGO_ZIGBUILD_PYTHON_PATH=$python; fi
 }
+from_npm() { npm install --global --no-audit --no-fund --prefix "$1" "${@:2}"; }
 from_pip() { python3 -m venv "$1" && "$1/bin/pip" install --quiet "${@:2}"; }

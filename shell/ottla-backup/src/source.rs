@@ -222,7 +222,9 @@ pub(crate) async fn fetch<E: Env>(
         let index = place.index as i32;
         let found = answers.remove(&(Str::default(), place.topic_id, index));
         let found = found.or_else(|| answers.remove(&(place.topic.clone(), Uuid::ZERO, index)));
-        let checked = place.check(found.as_ref().map(|one| one.error_code));
+        // A broker that throttles this client answers without any partition.
+        let throttled = (!throttle.is_zero()).then_some(ErrorCode::ThrottlingQuotaExceeded.code());
+        let checked = place.check(found.as_ref().map(|one| one.error_code).or(throttled));
         (place, checked.map(|()| found.unwrap_or_default()))
     };
     Ok(from.into_iter().map(answer).collect())

@@ -10,7 +10,9 @@ use ottla_archive::pack::PackIndex;
 use ottla_archive::point::{BackupPoint, HEAD_BYTES_MAX, PointHead};
 use ottla_archive::{ArchiveDamage, names};
 use ottla_env::Env;
-use ottla_env::store::{ObjectPart, Store, StoreCall, StoreError, StoreFault, StoredObject};
+use ottla_env::store::{
+    ObjectPart, Store, StoreCall, StoreError, StoreFault, StoredObject, list_page,
+};
 use ottla_protocol::Uuid;
 use tokio::sync::oneshot;
 
@@ -157,7 +159,8 @@ impl<E: Env> BackupVault<E> {
         folder: &str,
         after: Option<&str>,
     ) -> BackupResult<Vec<StoredObject>> {
-        self.insist(("list", folder), 0, || self.store.list(folder, after, PAGE_OBJECTS)).await
+        self.insist(("list", folder), 0, || list_page(&*self.store, folder, after, PAGE_OBJECTS))
+            .await
     }
 
     /// `None` if it has expired.

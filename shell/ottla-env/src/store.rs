@@ -39,6 +39,29 @@ pub trait Store: Send + Sync + 'static {
     fn begin_upload<'a>(&'a self, name: &'a str) -> StoreCall<'a, Box<dyn StoreUpload>>;
 }
 
+/// Calls [`Store::list`], and fails unless the page makes progress. A loop that lists after each page's last name therefore ends,
+/// also with a store or a gateway that ignores `after`.
+pub fn list_page<'a>(
+    store: &'a dyn Store,
+    folder: &'a str,
+    after: Option<&'a str>,
+    limit: usize,
+) -> StoreCall<'a, Vec<StoredObject>> {
+    Box::pin(async move {
+        let page = store.list(folder, after, limit).await?;
+        match (page.first(), after) {
+            (Some(first), Some(after)) if first.name.as_str() <= after => Err(StoreError::new(
+                StoreFault::Unusable,
+                format!(
+                    "the store lists {} when it is asked for the names after {after}",
+                    first.name
+                ),
+            )),
+            _ => Ok(page),
+        }
+    })
+}
+
 /// An object that is written in parts. A dropped upload may keep its space, so callers abort it.
 pub trait StoreUpload: Send {
     /// Adds the next part. Several calls may be under way.

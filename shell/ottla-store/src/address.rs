@@ -8,7 +8,7 @@ use ottla_env::store::Store;
 use percent_encoding::percent_decode_str;
 
 use crate::bucket::CloudBucket;
-use crate::clouds::{CLOUDS, Cloud};
+use crate::clouds::{CLOUDS, Cloud, PART_RETRIED_FOR, REQUEST_RETRIED_FOR};
 use crate::failure::FailureWords;
 use crate::transport::StoreTransport;
 use crate::variables::StoreVariables;
@@ -69,10 +69,21 @@ fn bucket(cloud: &Cloud, rest: &str, variables: &StoreVariables) -> Result<Arc<d
         return Err(format!("{name} must be https://HOST or http://HOST, without a login"));
     }
     let words = FailureWords { keys: usual_keys, secrets: variables.secrets(cloud.prefix) };
-    let objects = (cloud.build)(name, variables, StoreTransport::new(variables)?);
-    let objects =
-        objects.map_err(|error| format!("{url}: {}", words.hidden(&error.to_string())))?;
-    Ok(Arc::new(CloudBucket { url, objects, prefix, words, reads_tails: cloud.reads_tails }))
+    let transport = StoreTransport::new(variables)?;
+    let client = |retried_for| {
+        let client = (cloud.build)(name, variables, transport.clone(), retried_for);
+        client.map_err(|error| format!("{url}: {}", words.hidden(&error.to_string())))
+    };
+    let objects = client(REQUEST_RETRIED_FOR)?;
+    let uploads = client(PART_RETRIED_FOR)?;
+    Ok(Arc::new(CloudBucket {
+        url,
+        objects,
+        uploads,
+        prefix,
+        words,
+        reads_tails: cloud.reads_tails,
+    }))
 }
 
 const ENDPOINTS: [&str; 5] = [

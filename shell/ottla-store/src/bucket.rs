@@ -17,6 +17,8 @@ use crate::failure::FailureWords;
 pub(crate) struct CloudBucket {
     pub(crate) url: String,
     pub(crate) objects: Arc<dyn ObjectStore>,
+    /// The same bucket, with more patience.
+    pub(crate) uploads: Arc<dyn ObjectStore>,
     /// Empty, or ends with a slash.
     pub(crate) prefix: String,
     pub(crate) words: FailureWords,
@@ -82,6 +84,11 @@ impl Store for CloudBucket {
                 Some(after) => self.objects.list_with_offset(Some(&folder), &self.path(after)?),
                 None => self.objects.list(Some(&folder)),
             };
+            // `object_store` drops the slash from the marker of a folder, whose name may then equal the last one of the page before.
+            // And some stores ignore the offset, as Azurite does.
+            let offset = after.map(|after| self.path(after)).transpose()?;
+            let listing =
+                listing.try_filter(|one| std::future::ready(Some(&one.location) > offset.as_ref()));
             let found = listing.take(limit).map_ok(|object| StoredObject {
                 name: object.location.as_ref().get(self.prefix.len()..).unwrap_or("").to_owned(),
                 bytes: object.size,
@@ -113,7 +120,7 @@ impl Store for CloudBucket {
 
     fn begin_upload<'a>(&'a self, name: &'a str) -> StoreCall<'a, Box<dyn StoreUpload>> {
         Box::pin(async move {
-            let begun = self.objects.put_multipart(&self.path(name)?).await;
+            let begun = self.uploads.put_multipart(&self.path(name)?).await;
             let parts = begun.map_err(|error| self.words.of(&error))?;
             Ok(Box::new(CloudUpload { parts, words: self.words.clone() }) as Box<dyn StoreUpload>)
         })

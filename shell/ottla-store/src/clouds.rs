@@ -9,7 +9,7 @@ use std::time::Duration;
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
-use object_store::{ObjectStore, RetryConfig};
+use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 
 use crate::transport::StoreTransport;
 use crate::variables::StoreVariables;
@@ -26,8 +26,12 @@ pub(crate) struct Cloud {
     pub(crate) build: BuildClient,
 }
 
-type BuildClient =
-    fn(&str, &StoreVariables, StoreTransport) -> object_store::Result<Arc<dyn ObjectStore>>;
+type BuildClient = fn(
+    &str,
+    &StoreVariables,
+    StoreTransport,
+    Duration,
+) -> object_store::Result<Arc<dyn ObjectStore>>;
 
 pub(crate) const CLOUDS: [Cloud; 3] = [
     Cloud {
@@ -94,13 +98,14 @@ macro_rules! client {
             bucket: &str,
             variables: &StoreVariables,
             transport: StoreTransport,
+            retried_for: Duration,
         ) -> object_store::Result<Arc<dyn ObjectStore>> {
             let mut builder = $builder::new();
             for (key, value) in variables.keys($prefix) {
                 builder = builder.with_config(key, value);
             }
             let builder = builder.$with_bucket(bucket).with_http_connector(transport);
-            Ok(Arc::new(builder.with_retry(retries()).build()?))
+            Ok(Arc::new(builder.with_retry(retries(retried_for)).build()?))
         }
     };
 }
@@ -109,9 +114,18 @@ client!(s3, AmazonS3Builder, "AWS_", with_bucket_name);
 client!(google, GoogleCloudStorageBuilder, "GOOGLE_", with_bucket_name);
 client!(azure, MicrosoftAzureBuilder, "AZURE_", with_container_name);
 
-/// Few, so that a wrong endpoint is reported at once. Callers have retries of their own.
-fn retries() -> RetryConfig {
-    RetryConfig { max_retries: 2, retry_timeout: Duration::from_secs(5), ..RetryConfig::default() }
+/// A request that the store refuses for the moment is retried for this time. Callers have retries of their own.
+pub(crate) const REQUEST_RETRIED_FOR: Duration = Duration::from_secs(10);
+/// The same for the requests of an upload in parts, whose failure would cost all parts that the store has accepted.
+pub(crate) const PART_RETRIED_FOR: Duration = Duration::from_secs(100);
+
+fn retries(retry_timeout: Duration) -> RetryConfig {
+    let backoff = BackoffConfig {
+        init_backoff: Duration::from_millis(100),
+        max_backoff: Duration::from_secs(2),
+        base: 3.0,
+    };
+    RetryConfig { backoff, max_retries: usize::MAX, retry_timeout }
 }
 
 #[cfg(test)]

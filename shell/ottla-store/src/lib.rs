@@ -5,6 +5,7 @@
 //! Modules are listed lowest first: each uses only those above it.
 
 mod variables;
+mod progress;
 mod transport;
 mod failure;
 mod bucket;

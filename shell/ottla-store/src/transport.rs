@@ -1,32 +1,45 @@
 //! HTTP for `object_store`: hyper's pool of connections, with Ottla's TLS.
+//!
+//! A request that makes no progress is sent again on another connection, and the first answer counts. The earlier attempt goes on,
+//! because the store may only be slow.
 
 use std::error::Error;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http_body_util::BodyExt as _;
-use hyper::Uri;
+use futures_util::StreamExt as _;
+use futures_util::future::{Either, select};
+use futures_util::stream::FuturesUnordered;
+use http_body_util::{BodyExt as _, Limited};
 use hyper::header::{HeaderValue, USER_AGENT};
+use hyper::{Method, StatusCode, Uri};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::{self, Connected, Connection};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
-    HttpResponse, HttpResponseBody, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
+    HttpResponseBody, HttpService,
 };
 use ottla_env::Disk;
-use ottla_env::os::OsDisk;
+use ottla_env::os::{OsDisk, OsSleep};
 use ottla_tls::{ClientTls, STORE_BYTES_MAX, TlsSettings};
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::progress::{CountedBody, SILENCE_MAX, WatchedBody};
 use crate::variables::StoreVariables;
 
-/// The connections of one store. A request has no time limit once it is connected: the caller of the store sets it.
+/// The connections of one store. The caller of the store sets the time limit of a whole call.
 #[derive(Debug, Clone)]
-pub(crate) struct StoreTransport(Client<StoreDialer, HttpRequestBody>);
+pub(crate) struct StoreTransport {
+    client: Client<StoreDialer, CountedBody>,
+    /// Until the store has answered once, its address may be wrong. So a failure is reported at once instead of being retried.
+    has_answered: Arc<AtomicBool>,
+}
 
 #[derive(Debug, Clone)]
 struct StoreDialer {
@@ -67,7 +80,10 @@ impl StoreTransport {
         tcp.set_connect_timeout(Some(CONNECT_MAX));
         let mut builder = Client::builder(TokioExecutor::new());
         builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX);
-        Ok(StoreTransport(builder.build(StoreDialer { tcp, tls })))
+        Ok(StoreTransport {
+            client: builder.build(StoreDialer { tcp, tls }),
+            has_answered: Arc::default(),
+        })
     }
 }
 
@@ -104,16 +120,82 @@ impl HttpConnector for StoreTransport {
 impl HttpService for StoreTransport {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static("ottla"));
+        let pieces = Arc::new(AtomicU64::new(0));
+        let mut attempts = FuturesUnordered::new();
+        attempts.push(self.attempt(request.clone(), Arc::clone(&pieces)));
+        let mut seen_pieces = 0;
+        let mut silence = Duration::ZERO;
+        loop {
+            let outcome = match select(attempts.next(), OsSleep::new(PROGRESS_INTERVAL)).await {
+                Either::Left((outcome, _)) => outcome,
+                Either::Right(_) => None,
+            };
+            match outcome {
+                Some(Err(_)) if !attempts.is_empty() => {}
+                Some(outcome) => return outcome,
+                None => {
+                    let before =
+                        std::mem::replace(&mut seen_pieces, pieces.load(Ordering::Relaxed));
+                    silence = if before == seen_pieces {
+                        silence + PROGRESS_INTERVAL
+                    } else {
+                        Duration::ZERO
+                    };
+                }
+            }
+            if attempts.len() < ATTEMPTS_MAX && silence >= SILENCE_MAX * attempts.len() as u32 {
+                attempts.push(self.attempt(request.clone(), Arc::clone(&pieces)));
+                silence = Duration::ZERO;
+            }
+        }
+    }
+}
+
+impl StoreTransport {
+    async fn attempt(
+        &self,
+        request: HttpRequest,
+        pieces: Arc<AtomicU64>,
+    ) -> Result<HttpResponse, HttpError> {
         let host = request.uri().authority().map(ToString::to_string).unwrap_or_default();
-        let response = self.0.request(request).await.map_err(|error| match error.is_connect() {
-            true => failure(HttpErrorKind::Connect, &format!("cannot connect to {host}"), &error),
-            false => failure(HttpErrorKind::Interrupted, &format!("lost {host}"), &error),
+        let is_download = request.method() == Method::GET;
+        let has_answered = self.has_answered.load(Ordering::Relaxed);
+        // `object_store` retries this kind for every request. Each request of Ottla may be repeated.
+        let kind = if has_answered { HttpErrorKind::Request } else { HttpErrorKind::Unknown };
+        let answer = self.client.request(request.map(|body| CountedBody::new(body, pieces))).await;
+        let response = answer.map_err(|error| match error.is_connect() {
+            true => failure(kind, &format!("cannot connect to {host}"), &error),
+            false => failure(kind, &format!("lost {host}"), &error),
         })?;
         let lost = move |error: hyper::Error| {
             failure(HttpErrorKind::Interrupted, &format!("lost {host}"), &error)
         };
-        Ok(response.map(|body| HttpResponseBody::new(body.map_err(lost))))
+        let mut response = response.map(|body| HttpResponseBody::new(body.map_err(lost)));
+        if is_download {
+            response = response.map(|body| HttpResponseBody::new(WatchedBody::new(body)));
+        }
+        if response.status() == StatusCode::NOT_FOUND {
+            return Ok(doubt_absence(response, has_answered).await);
+        }
+        self.has_answered.store(true, Ordering::Relaxed);
+        Ok(response)
     }
+}
+
+/// A store names a code when it has no such object. A gateway whose store is away answers 404 without one, and that must not count
+/// as a loss. Such an answer gets the status of a failed gateway, which is retried, or else that of a request to the wrong server.
+async fn doubt_absence(response: HttpResponse, has_answered: bool) -> HttpResponse {
+    let (mut head, body) = response.into_parts();
+    let body = Limited::new(body, ERROR_BYTES_MAX).collect().await;
+    let mut body = body.map(|all| all.to_bytes()).unwrap_or_default();
+    let has_code = head.headers.contains_key("x-ms-error-code")
+        || String::from_utf8_lossy(&body).contains("<Code>");
+    if !has_code {
+        head.status =
+            if has_answered { StatusCode::BAD_GATEWAY } else { StatusCode::MISDIRECTED_REQUEST };
+        body = NOT_FROM_STORE.into();
+    }
+    HttpResponse::from_parts(head, body.into())
 }
 
 /// hyper's own texts leave out the cause.
@@ -122,6 +204,11 @@ fn failure(kind: HttpErrorKind, what: &str, error: &(dyn Error + 'static)) -> Ht
     HttpError::new(kind, io::Error::other(format!("{what}: {}", cause.unwrap_or(error))))
 }
 
+const NOT_FROM_STORE: &str = "<Error><Code>NotFromStore</Code><Message>a gateway or another server has sent 404 without \
+                              a store's error code; check the store and its endpoint</Message></Error>";
+const ERROR_BYTES_MAX: usize = 64 << 10;
+const ATTEMPTS_MAX: usize = 3;
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 const CA_VARIABLES: [&str; 2] = ["AWS_CA_BUNDLE", "SSL_CERT_FILE"];
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// S3 closes an idle connection after about 20 seconds.

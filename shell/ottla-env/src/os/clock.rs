@@ -55,6 +55,18 @@ pub(super) fn wall_ms() -> i64 {
 /// See [`crate::Env::sleep_until`].
 pub struct OsSleep(Pin<Box<tokio::time::Sleep>>);
 
+impl OsSleep {
+    /// For the libraries of a real network, which have no [`crate::Env`]. Must be called within a tokio runtime's context.
+    pub fn new(duration: Duration) -> OsSleep {
+        OsSleep(Box::pin(tokio::time::sleep(duration)))
+    }
+
+    /// Lets the sleep end `duration` from now.
+    pub fn restart(&mut self, duration: Duration) {
+        self.0.as_mut().reset(tokio::time::Instant::now() + duration);
+    }
+}
+
 impl Future for OsSleep {
     type Output = ();
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {

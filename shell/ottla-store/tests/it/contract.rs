@@ -1,5 +1,5 @@
 //! The same calls on the simulated store and on a real one. `STORE_UNDER_TEST` names an empty store in place of a
-//! folder: `conformance/backup.py` gives it a bucket of SeaweedFS.
+//! folder: `conformance/backup.py` gives it a bucket of SeaweedFS, and `conformance/azurite.py` a container of Azurite.
 
 use std::os::unix::fs::PermissionsExt;
 

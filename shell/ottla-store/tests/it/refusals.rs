@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 const SECRET: &str = "c2VjcmV0LXNlY3JldA==";
 
 /// Keys for each cloud, and an endpoint on loopback.
-fn variables(address: SocketAddr) -> StoreVariables {
+pub(crate) fn variables(address: SocketAddr) -> StoreVariables {
     let endpoint = format!("http://{address}");
     let all = [
         ("AWS_ACCESS_KEY_ID", "id"),
