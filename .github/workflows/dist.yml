@@ -11,7 +11,7 @@ jobs:
         machine: [x86_64, aarch64]
     runs-on: ubuntu-24.04
     container: { image: "rust:1-bookworm", options: --init }
-    timeout-minutes: 45
+    timeout-minutes: 75
     steps:
       - uses: actions/checkout@v4
         with: { persist-credentials: false }

@@ -32,7 +32,7 @@ def main() -> None:
     parser.add_argument("--out", type=Path, default=REPOSITORY / "target/packages")
     parser.add_argument("--fast", action="store_true", help="do not compress")
     parser.add_argument("--machine", choices=list(DEBIAN_NAMES), help="static, dist: only for this processor")
-    parser.add_argument("--profile", default="release", help="static, dist: cargo's profile")
+    parser.add_argument("--profile", default="dist", help="static, dist: cargo's profile")
     flags = parser.parse_args()
     os.umask(0o022)
     out = flags.out.resolve()

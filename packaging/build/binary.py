@@ -1,11 +1,14 @@
 """The binary that goes into a package: how it is built, and what it needs to run."""
 
+import os
 import platform
 import re
 import shutil
 import subprocess
 import sys
 from pathlib import Path
+
+import training
 
 PACKAGING = Path(__file__).resolve().parent.parent
 REPOSITORY = PACKAGING.parent
@@ -72,11 +75,31 @@ def build_release() -> Path:
 
 
 def build_static(machine: str, profile: str) -> Path:
-    """Zig compiles the parts in C, because it brings musl for both processors."""
+    """Zig compiles the parts in C, because it brings musl for both processors.
+
+    With the profile `dist`, a binary for this machine's processor is built twice: the first one runs loads, and their profile
+    guides the optimization of the second. The other processor gets no such profile, because its binary cannot run here.
+    """
     if not shutil.which("cargo-zigbuild"):
         sys.exit("static binaries need cargo-zigbuild and zig: pip install cargo-zigbuild ziglang")
     target = f"{machine}-unknown-linux-musl"
     output("rustup", "target", "add", target, folder=REPOSITORY)
-    flags = ["--profile", profile, "--target", target, "--target-dir", "target"]
-    output("cargo", "zigbuild", "--locked", "-p", "ottla", *flags, folder=REPOSITORY)
+    if profile != "dist" or machine != platform.machine():
+        return zigbuild(target, profile)
+    output("rustup", "component", "add", "llvm-tools", folder=REPOSITORY)
+    profdata = Path(output("rustc", "--print", "target-libdir", folder=REPOSITORY).strip()).with_name("bin") / "llvm-profdata"
+    profiles = fresh(REPOSITORY / "target/training")
+    # Zig's linker does not take the flag that brings in the profiler's runtime.
+    training.train(zigbuild(target, profile, "-Cprofile-generate", "-Clinker=rust-lld"), profiles)
+    merged = profiles / "merged.profdata"
+    output(profdata, "merge", "--output", merged, *profiles.glob("*.profraw"))
+    return zigbuild(target, profile, f"-Cprofile-use={merged}")
+
+
+def zigbuild(target: str, profile: str, *rustc_flags: str) -> Path:
+    command = ["cargo", "zigbuild", "--locked", "-p", "ottla", "--profile", profile, "--target", target, "--target-dir", "target"]
+    # This form of the variable allows spaces in a path.
+    all_flags = [*os.environ.get("RUSTFLAGS", "").split(), *rustc_flags]
+    variables = {"CARGO_ENCODED_RUSTFLAGS": "\x1f".join(all_flags)} if rustc_flags else {}
+    subprocess.run(command, cwd=REPOSITORY, env=os.environ | variables, check=True, stdout=subprocess.DEVNULL)
     return REPOSITORY / "target" / target / ("debug" if profile == "dev" else profile) / "ottla"
