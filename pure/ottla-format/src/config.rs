@@ -85,6 +85,8 @@ impl Default for TierSettings {
 #[derive(Debug, Clone, PartialEq)]
 pub struct LogConfig {
     pub segment_bytes: u32,
+    /// Whether `segment_bytes` is only the default, so that a size limit may lower it; see [`LogConfig::roll_bytes`].
+    pub adapts_segment_bytes: bool,
     pub segment_ms: i64,
     pub segment_jitter_ms: i64,
     pub segment_index_bytes: u32,
@@ -116,10 +118,29 @@ pub struct LogConfig {
     pub tier: TierSettings,
 }
 
+impl LogConfig {
+    /// The size at which a segment ends.
+    ///
+    /// Retention removes only whole segments, so a log exceeds its size limit by up to one of them. With the default of 1 GiB, a
+    /// limit of some megabytes would have no effect. So a segment has at most half of the smallest limit.
+    pub fn roll_bytes(&self) -> u32 {
+        if !self.adapts_segment_bytes {
+            return self.segment_bytes;
+        }
+        let total = Some(self.retention_bytes).filter(|_| self.cleanup_policy.delete);
+        let local = Some(self.tier.local_retention_bytes).filter(|_| self.tier.uploads());
+        let limits = total.into_iter().chain(local).filter(|limit| *limit >= 0);
+        let half =
+            limits.min().map_or(u32::MAX, |limit| u32::try_from(limit / 2).unwrap_or(u32::MAX));
+        half.max(ROLL_BYTES_MIN).min(self.segment_bytes)
+    }
+}
+
 impl Default for LogConfig {
     fn default() -> LogConfig {
         LogConfig {
             segment_bytes: 1 << 30,
+            adapts_segment_bytes: false,
             segment_ms: 7 * DAY_MS,
             segment_jitter_ms: 0,
             segment_index_bytes: 10 << 20,
@@ -148,4 +169,6 @@ impl Default for LogConfig {
     }
 }
 
+/// The least `segment.bytes` that Kafka allows.
+const ROLL_BYTES_MIN: u32 = 1 << 20;
 const DAY_MS: i64 = 86_400_000;

@@ -217,7 +217,7 @@ impl Segment {
         config: &LogConfig,
         now_ms: i64,
     ) -> Option<RollReason> {
-        if self.size + incoming.size > u64::from(config.segment_bytes) && self.size > 0 {
+        if self.size + incoming.size > u64::from(config.roll_bytes()) && self.size > 0 {
             Some(RollReason::Size)
         } else if self.size > 0
             && incoming.segment_age_ms(self.first_timestamp, self.created_ms, now_ms)

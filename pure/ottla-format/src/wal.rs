@@ -4,4 +4,5 @@ pub mod checksum;
 pub mod entry;
 pub mod group;
 pub mod epoch;
+pub mod correction;
 pub mod found;

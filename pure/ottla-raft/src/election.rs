@@ -24,6 +24,10 @@ impl ElectionState {
     /// id, so the quorum cannot tell that it has forgotten anything. It founds no quorum either.
     pub const GIVEN_UP: i32 = i32::MAX - 1;
 
+    /// Epochs in which a voter does not vote after it has lost its election state. It may have voted in some of them. Far more
+    /// than can pass while it catches up.
+    pub(crate) const FORGOTTEN_EPOCHS: i32 = 100;
+
     pub fn has_given_up(&self) -> bool {
         self.votes_from == Self::GIVEN_UP
     }

@@ -129,6 +129,19 @@ pub fn given_up(config: &BrokerConfig) -> ElectionState {
     ElectionState { votes_from, ..ElectionState::default() }
 }
 
+/// The election state of one of several voters that has its log, which ends in `last_epoch`, and has lost `quorum-state`.
+pub fn without_votes(last_epoch: i32) -> ElectionState {
+    let votes_from = last_epoch.saturating_add(ElectionState::FORGOTTEN_EPOCHS);
+    ElectionState { epoch: last_epoch, votes_from, ..ElectionState::default() }
+}
+
+/// The election state of one of several voters whose log may have lost its last records. A leader may have counted them as
+/// committed, so with this node's vote a candidate that lacks them could win.
+pub fn with_incomplete_log(known: ElectionState) -> ElectionState {
+    let votes_from = if known.is_blank() { known.votes_from } else { ElectionState::GIVEN_UP };
+    ElectionState { leader: None, votes_from, ..known }
+}
+
 #[cfg(test)]
 mod tests {
     use ottla_protocol::Uuid;

@@ -48,14 +48,16 @@ pub enum AsideReason {
     UnknownFolder,
     /// The log's folder had these records behind the log's end, or where no segment fits.
     UnknownSegments,
-    /// A copy of a damaged segment. The log has kept its whole batches.
+    /// A copy of a damaged segment or metadata log. The node has kept its whole parts, or has other copies.
     Damaged,
+    /// The files of a damaged write-ahead log. Its lost writes may have had the only copy of records.
+    LostWrites,
     /// Apache Kafka or a person gave the folder its name. The node never removes it.
     Unexplained,
 }
 
 impl AsideReason {
-    const ALL: [AsideReason; 9] = [
+    const ALL: [AsideReason; 10] = [
         Self::NotInMetadata,
         Self::NotAssigned,
         Self::NameTaken,
@@ -64,6 +66,7 @@ impl AsideReason {
         Self::UnknownFolder,
         Self::UnknownSegments,
         Self::Damaged,
+        Self::LostWrites,
         Self::Unexplained,
     ];
 
@@ -78,6 +81,7 @@ impl AsideReason {
             Self::UnknownFolder => "unknown_folder",
             Self::UnknownSegments => "unknown_segments",
             Self::Damaged => "damaged",
+            Self::LostWrites => "lost_writes",
             Self::Unexplained => "unexplained",
         }
     }
@@ -93,7 +97,10 @@ impl fmt::Display for AsideReason {
             Self::Truncated => "the replica cut off these committed records to follow its leader",
             Self::UnknownFolder => "its folder belongs to no log of the directory",
             Self::UnknownSegments => "the log's folder had segments that do not fit into the log",
-            Self::Damaged => "the segment is damaged, and the log goes on with its whole batches",
+            Self::Damaged => "the file is damaged, and the node goes on with the whole parts and other copies",
+            Self::LostWrites => {
+                "the write-ahead log has lost writes, so logs without another replica may lack their last records"
+            }
             Self::Unexplained => "Apache Kafka or a person marked it as stray",
         })
     }

@@ -17,13 +17,14 @@ use ottla_format::kafka_dir::METADATA_FOLDER;
 use ottla_format::segment::HeaderWalk;
 use ottla_format::segment::names::{self, FileStage, SegmentFileKind};
 
+use crate::changes::SegmentChanges;
 use crate::failure::{PlanFailure, refusal};
 use crate::findings::Findings;
 use crate::listing::{FolderListing, FolderReader, ListedFile};
 use crate::loss::{Loss, without};
 use crate::manifest::SegmentEnds;
 use crate::owner::FolderOwner;
-use crate::survey::{SegmentChanges, Survey};
+use crate::survey::Survey;
 
 mod marking;
 mod relist;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use crate::changes::SegmentChanges;
 use crate::loss::{Loss, merged};
 use crate::manifest::AbsentSegments;
-use crate::survey::SegmentChanges;
 
 /// The result of the comparison.
 #[derive(Debug, Default)]
@@ -38,6 +38,8 @@ pub struct Findings {
     pub unindexed: Vec<(u64, i64)>,
     /// Likewise the segments that the cleaner has emptied, and whose files are missing.
     pub fileless: Vec<(u64, i64)>,
+    /// Numbers of the logs whose last records may have been in lost writes of the write-ahead log.
+    pub unknown_ends: Vec<u64>,
 }
 
 impl Findings {
@@ -45,7 +47,7 @@ impl Findings {
     pub fn logs(&self) -> BTreeSet<u64> {
         let segments = self.unindexed.iter().chain(&self.fileless).map(|(number, _)| number);
         let keys = self.gaps.keys().chain(self.with_surplus.keys()).chain(self.changed.keys());
-        keys.chain(segments).chain(&self.nameless).copied().collect()
+        keys.chain(segments).chain(&self.nameless).chain(&self.unknown_ends).copied().collect()
     }
 
     pub fn gaps_of(&self, number: u64) -> &[Range<i64>] {

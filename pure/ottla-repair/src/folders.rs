@@ -262,6 +262,7 @@ impl StartPlan {
         let mut skipped = self.findings.skipped.iter().filter_map(|number| logs.get(number));
         let doubts = [
             (self.case == RecoveryCase::ReplayToHole, "the write-ahead log has a hole"),
+            (self.case == RecoveryCase::GroupLost, "the write-ahead log is damaged"),
             (has_unknown, "a folder belongs to no log"),
             (losses.iter().any(|loss| !known.contains(&loss.key())), "a log has a new gap"),
             // A follower with a gap is about to be cut back to it, so it must not count as in sync.

@@ -47,6 +47,7 @@ impl StartPlan {
         };
         let unshared = self.survey.manifest.unshared.iter().cloned();
         let mut repairs: Vec<_> = unshared.map(StartRepair::CopyUnshared).collect();
+        repairs.extend(self.lost_writes(logs));
         repairs.extend(write(&self.survey.manifest, &during));
         repairs.extend(losses.into_iter().map(StartRepair::NameGap));
         self.add_file_repairs(&mut repairs, logs, folders, reader)?;
@@ -65,6 +66,15 @@ impl StartPlan {
         }
         repairs.extend(write(&during, &after));
         Ok(repairs)
+    }
+
+    fn lost_writes(&self, logs: &SurveyedLogs) -> Option<StartRepair> {
+        let mut in_doubt = self.findings.unknown_ends.iter().filter_map(|number| logs.get(number));
+        let is_metadata = |log: &SurveyedLog| log.id.topic_id == Uuid::ONE;
+        self.survey
+            .wal_damage
+            .exists()
+            .then(|| StartRepair::NoteLostWrites { of_metadata: in_doubt.any(is_metadata) })
     }
 
     /// It has the new gaps, and still those that have ended: until a checkpoint lists the files that are back, only their gaps make

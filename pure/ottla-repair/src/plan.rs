@@ -24,6 +24,7 @@ use crate::manifest::DirManifest;
 use crate::session::{self, RecoveryCase, RecoveryPlan, SessionStart};
 use crate::surplus::Surplus;
 use crate::survey::{Survey, SurveyedLog};
+use crate::unlogged::find_unlogged;
 
 /// One step of a start. Its text says what happens, and why.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +44,11 @@ pub enum StartRepair {
     /// Removes `ottla.run`, so that the node tells the controller that it may have lost records.
     Confess {
         why: &'static str,
+    },
+    /// Begins a set-aside folder for the damaged write-ahead log, so that `health` names it. Marks the metadata log if it may lack
+    /// its last records.
+    NoteLostWrites {
+        of_metadata: bool,
     },
     /// Makes a log of a folder, in place of the empty one with a number. Sets it aside if its batches do not fit.
     TakeIn {
@@ -153,6 +159,9 @@ impl StartPlan {
                 let given = GivenOffsets::of_all(&survey);
                 let terms = ComparisonTerms { follows_crash, may_mark };
                 let findings = compare(reader, &root, directory, &mut survey, terms)?;
+                if follows_crash {
+                    find_unlogged(reader, &root, directory, &mut survey)?;
+                }
                 Ok(StartPlan {
                     root,
                     directory,
@@ -254,6 +263,9 @@ impl fmt::Display for StartRepair {
                 "replays {groups} writes of the write-ahead log, and drops {lost_groups}: they follow a hole"
             ),
             Self::Confess { why } => format!("tells the controller that records may be lost: {why}"),
+            Self::NoteLostWrites { .. } => {
+                "takes the records of lost writes from the segments, and sets the write-ahead log aside: it is damaged".to_owned()
+            }
             Self::TakeIn { folder, why, .. } => format!("takes {} in if its records fit: {why}", name(folder)),
             Self::SetFolderAside { folder, why } => format!("sets {} aside: {why}", name(folder)),
             Self::RemoveEmptyFolder { folder } => {

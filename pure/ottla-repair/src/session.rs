@@ -25,7 +25,7 @@ pub enum RecoveryCase {
     CheckpointLost,
     /// The epoch file is missing, or does not match the checkpoint.
     EpochContradicts,
-    /// A group is missing or damaged, and a later group says that it was durable. Or the newest file is gone.
+    /// Groups that were durable are missing or damaged. All others are replayed; see [`crate::wal_damage`].
     GroupLost,
 }
 
@@ -104,46 +104,28 @@ pub fn plan(survey: &Survey) -> RecoveryPlan {
     }
 }
 
-/// Follows the groups from `start_lsn` to the first gap. Refuses if a later group says that the missing ones were
-/// durable.
+/// Follows the groups from `start_lsn` to the first hole that a power cut has left.
 fn chain(survey: &Survey, start_lsn: u64) -> RecoveryPlan {
     let mut end_lsn = start_lsn;
     let mut taken = 0;
     for found in &survey.groups {
-        if found.header.start_lsn > end_lsn {
+        let start_lsn = found.header.start_lsn;
+        if start_lsn > end_lsn && !survey.wal_damage.resumes_at.contains(&start_lsn) {
             break;
         }
         end_lsn = end_lsn.max(found.header.end_lsn());
         taken += 1;
     }
-    let beyond = &survey.groups[taken..];
+    let lost_groups = survey.groups.len() - taken;
     if planted(Plant::RecoveryDropsLastGroup) {
         taken = taken.saturating_sub(1);
     }
-    if let Some(note) = survey.lost_file() {
-        let why = format!(
-            "the newest file of the write-ahead log is gone, which began at position {}. Put it back, or replace the disk if other nodes have the records. Without the note {}, \
-             the node would start without the records in it, and give their offsets again",
-            note.start_lsn,
-            note.path.display()
-        );
-        return RecoveryPlan::Refuse { case: RecoveryCase::GroupLost, why };
-    }
-    if beyond.is_empty() {
-        return go(RecoveryCase::Replay, taken, end_lsn, 0);
-    }
-    match beyond.iter().find(|found| found.header.durable_lsn > end_lsn) {
-        None => go(RecoveryCase::ReplayToHole, taken, end_lsn, beyond.len()),
-        Some(witness) => {
-            let why = format!(
-                "the write-ahead log has a gap at position {end_lsn}, but the group at {} says that \
-                 entries up to {} were on stable storage. Without its files *.wal*, the node would start from its checkpoint, \
-                 and give the later offsets again",
-                witness.header.start_lsn, witness.header.durable_lsn
-            );
-            RecoveryPlan::Refuse { case: RecoveryCase::GroupLost, why }
-        }
-    }
+    let case = match lost_groups {
+        _ if survey.wal_damage.exists() => RecoveryCase::GroupLost,
+        0 => RecoveryCase::Replay,
+        _ => RecoveryCase::ReplayToHole,
+    };
+    go(case, taken, end_lsn, lost_groups)
 }
 
 fn go(case: RecoveryCase, groups: usize, end_lsn: u64, lost_groups: usize) -> RecoveryPlan {

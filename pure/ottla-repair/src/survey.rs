@@ -3,21 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ottla_format::checkpoint::{
-    Checkpoint, CopyState, PartitionRecord, SegmentRecord, decode_name,
-};
+use ottla_format::checkpoint::{Checkpoint, CopyState, PartitionRecord, SegmentRecord};
 use ottla_format::id::TopicIdPartition;
 use ottla_format::kafka_dir::dir_name::DirName;
-use ottla_format::wal::entry::{EntryKind, OPEN_END, WalEntry, entries};
+use ottla_format::wal::entry::{WalEntry, entries};
 use ottla_format::wal::epoch::EpochFile;
 use ottla_format::wal::found::{FoundGroup, NewestNote, WalFile, groups};
-use ottla_format::wal::group::WalSession;
+use ottla_format::wal::group::{PAGE_BYTES, WalSession};
 use ottla_protocol::Uuid;
 
 use crate::aside::AsideNote;
+use crate::changes::{SegmentChanges, StoredRecords};
 use crate::listing::{FolderListing, FolderListings};
 use crate::manifest::DirManifest;
 use crate::owner::{FolderOwner, LogIdentity};
+use crate::wal_damage::{WalDamage, durable_holes, infer};
 
 /// Facts about a data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -28,6 +28,11 @@ pub struct Survey {
     pub notes: Vec<NewestNote>,
     /// Valid groups of the newest session, in order of position.
     pub groups: Vec<FoundGroup>,
+    pub wal_damage: WalDamage,
+    /// The logs that have a folder, and whose Create entry the write-ahead log has lost.
+    pub recreated: Vec<(u64, TopicIdPartition)>,
+    /// The number of the metadata log and its new start, if a snapshot replaces its missing segments.
+    pub metadata_start: Option<(u64, i64)>,
     /// The entries behind the checkpoint, by the number of their log.
     pub changes: BTreeMap<u64, SegmentChanges>,
     /// By the partition's number.
@@ -44,6 +49,14 @@ pub struct Survey {
     pub ended: BTreeSet<u64>,
     /// The checkpoint's file has such a log.
     pub lists_ended: bool,
+}
+
+/// The content of a write-ahead file.
+#[derive(Debug, Default)]
+pub struct WalBytes {
+    pub bytes: Bytes,
+    /// The end of the last page that cannot be read, or 0. Such pages are zeroes here.
+    pub unreadable_end: usize,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -104,42 +117,6 @@ impl SurveyedLog {
     }
 }
 
-/// Records of a partition that lie in segments alone, according to entries behind the checkpoint.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StoredRecords {
-    /// The segments have all records below this offset.
-    pub end: i64,
-    /// If a truncation is the reason for `end`, the batches that it has kept reach at least this offset. Otherwise 0.
-    pub reached: i64,
-    /// The segments may also have later records without an entry (`flush=none`). `end` only says where they end at the
-    /// latest.
-    pub is_open: bool,
-    /// A later entry deletes the partition. Its folder may belong to a new one with the same name.
-    pub is_deleted: bool,
-    /// Records below this offset are deleted, so their absence is no loss.
-    pub start: i64,
-}
-
-/// Changes of a partition's segments by entries after the checkpoint.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct SegmentChanges {
-    /// The name of a log that the checkpoint lacks.
-    pub created: Option<TopicIdPartition>,
-    /// The checkpoint covers the partition's entries up to this position.
-    applied_lsn: u64,
-    /// The offset after the last stored record.
-    stored_end: Option<i64>,
-    pub is_deleted: bool,
-    /// The first offset that was removed at the end of the log.
-    removed_from: Option<i64>,
-    /// The `extra` of the Truncate entry at that offset.
-    reached: i64,
-    /// Segments with records at or after this offset may be shorter or missing.
-    pub cut_from: Option<i64>,
-    /// Records below this offset are deleted, so their absence is no loss.
-    pub start: i64,
-}
-
 impl Survey {
     /// Finds the groups of the last session, unless it has stopped in order. `read` gives the bytes of a write-ahead file, and may
     /// use the memory of the one before.
@@ -149,7 +126,7 @@ impl Survey {
     pub fn add_groups<F>(
         &mut self,
         directory: Uuid,
-        mut read: impl FnMut(&WalFile, Bytes) -> Result<Bytes, F>,
+        mut read: impl FnMut(&WalFile, Bytes) -> Result<WalBytes, F>,
     ) -> Result<(), F> {
         let (Some(checkpoint), Some(epoch)) = (&self.checkpoint, self.epoch) else {
             return Ok(());
@@ -159,30 +136,112 @@ impl Survey {
         }
         let session = WalSession { directory, epoch: epoch.epoch };
         let from_lsn = checkpoint.header.wal_start_lsn.max(epoch.start_lsn);
-        let applied = checkpoint.partitions.iter();
-        let applied = applied.map(|partition| (partition.number, partition.applied_lsn)).collect();
-        let mut chain_end = from_lsn;
-        let mut bytes = Bytes::new();
-        for (index, file) in self.files.iter().enumerate() {
-            if self.files.get(index + 1).is_some_and(|next| next.start_lsn <= from_lsn) {
-                continue;
-            }
-            bytes = read(file, bytes)?;
-            let least = self.groups.last().map_or(0, |last| last.header.end_lsn());
-            for found in groups(&session, &bytes, index, least) {
-                if found.header.end_lsn() > from_lsn {
-                    // Groups after a gap were not durable, so they have changed no segment.
-                    if found.header.start_lsn <= chain_end {
-                        note_changes(&mut self.changes, &applied, &found, &bytes);
-                        chain_end = found.header.end_lsn();
-                    }
-                    self.groups.push(found);
-                }
-            }
+        self.read_groups(&session, from_lsn, &mut read)?;
+        let resumes_at = durable_holes(&self.groups, from_lsn);
+        if !resumes_at.is_empty() {
+            self.wal_damage = WalDamage { resumes_at, ..WalDamage::default() };
+            self.read_groups(&session, from_lsn, &mut read)?;
         }
+        self.wal_damage.lacks_end |= self.lost_file().is_some();
         let stored = self.changes.iter().filter_map(|(number, one)| Some((*number, one.stored()?)));
         self.stored = stored.collect();
         Ok(())
+    }
+
+    /// Notes the entries up to the first hole that is no known damage. Later groups were not durable, so they have changed no
+    /// segment.
+    fn read_groups<F>(
+        &mut self,
+        session: &WalSession,
+        from_lsn: u64,
+        read: &mut impl FnMut(&WalFile, Bytes) -> Result<WalBytes, F>,
+    ) -> Result<(), F> {
+        self.groups.clear();
+        self.changes.clear();
+        let listed = self.records().map(|one| (one.number, SegmentChanges::after(Some(one))));
+        let listed: BTreeMap<u64, SegmentChanges> = listed.collect();
+        let mut chain_end = from_lsn;
+        let mut file = WalBytes::default();
+        for index in 0..self.files.len() {
+            if self.files.get(index + 1).is_some_and(|next| next.start_lsn <= from_lsn) {
+                continue;
+            }
+            file = read(&self.files[index], file.bytes)?;
+            let least = self.groups.last().map_or(0, |last| last.header.end_lsn());
+            let found = groups(session, &file.bytes, index, least);
+            if index + 1 == self.files.len() {
+                let valid_end = found.last().map_or(0, FoundGroup::end);
+                self.wal_damage.lacks_end = self.is_end_damaged(&file, valid_end);
+            }
+            for group in found.into_iter().filter(|group| group.header.end_lsn() > from_lsn) {
+                let start_lsn = group.header.start_lsn;
+                if start_lsn <= chain_end || self.wal_damage.resumes_at.contains(&start_lsn) {
+                    // The replay reports malformed groups.
+                    let all = entries(&group.payload(&file.bytes), start_lsn).unwrap_or_default();
+                    all.iter().for_each(|entry| self.note_entry(entry, &listed));
+                    chain_end = group.header.end_lsn();
+                }
+                self.groups.push(group);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the newest file may have had groups after `valid_end`. A file gets its whole length before its note.
+    fn is_end_damaged(&self, file: &WalBytes, valid_end: u64) -> bool {
+        let (Some(epoch), Some(newest)) = (self.epoch, self.files.last()) else { return false };
+        let names_it =
+            |note: &NewestNote| note.epoch == epoch.epoch && note.start_lsn == newest.start_lsn;
+        let length = file.bytes.len();
+        let is_cut = |note: &NewestNote| match note.file_bytes {
+            Some(whole) => (length as u64) < whole,
+            None => length == 0 || !length.is_multiple_of(PAGE_BYTES),
+        };
+        self.notes.iter().any(|note| names_it(note) && is_cut(note))
+            || newest.start_lsn >= epoch.start_lsn && file.unreadable_end as u64 > valid_end
+    }
+
+    /// `listed` has the state of each log in the checkpoint.
+    fn note_entry(&mut self, entry: &WalEntry, listed: &BTreeMap<u64, SegmentChanges>) {
+        // Entries with number 0 belong to no single partition.
+        if entry.head.number == 0 {
+            return;
+        }
+        let first = |number| listed.get(&number).cloned().unwrap_or_default();
+        let number = entry.head.number;
+        if self.wal_damage.resumes_at.first().is_some_and(|first| *first < entry.lsn) {
+            let changes = self.changes.get(&number).cloned().unwrap_or_else(|| first(number));
+            if let Some(lost) = infer(entry, &changes, |id| self.log_named(id)) {
+                let number = lost.head.number;
+                self.changes.entry(number).or_insert_with(|| first(number)).note(&lost);
+                self.wal_damage.inferred.insert(entry.lsn, lost);
+            }
+        }
+        self.changes.entry(number).or_insert_with(|| first(number)).note(entry);
+    }
+
+    /// The number and the id of the log that has the folder of this partition's name, unless an entry has deleted it.
+    pub(crate) fn log_named(&self, name: &TopicIdPartition) -> Option<(u64, TopicIdPartition)> {
+        let listed = self.records().map(|record| (record.number, &record.id));
+        let created =
+            self.changes.iter().filter_map(|(number, one)| Some((*number, one.created.as_ref()?)));
+        let found = listed.chain(created).find(|(number, id)| {
+            (id.partition, &id.topic) == (name.partition, &name.topic)
+                && !self.changes.get(number).is_some_and(|one| one.is_deleted)
+        });
+        found.map(|(number, id)| (number, id.clone()))
+    }
+
+    /// Lets the metadata log begin at `offset`, the end of a snapshot.
+    pub fn start_metadata_at(&mut self, offset: i64) {
+        let Some(record) = self.records().find(|record| record.id.topic_id == Uuid::ONE) else {
+            return;
+        };
+        let number = record.number;
+        let first = SegmentChanges::after(Some(record));
+        let changes = self.changes.entry(number).or_insert(first);
+        changes.start = changes.start.max(offset);
+        self.metadata_start = Some((number, offset));
     }
 
     /// The logs of the checkpoint.
@@ -205,13 +264,19 @@ impl Survey {
         ended.map(|note| format!("{}-{}", note.log.topic, note.log.partition)).collect()
     }
 
-    /// The folders that a comparison needs. A log without a folder and without a gap costs nothing.
-    pub fn folders_to_compare(&self) -> Vec<String> {
+    /// The folders that a comparison needs. A log without a folder and without a gap costs nothing. After a crash, each folder may
+    /// have records that the write-ahead log lacks.
+    pub fn folders_to_compare(&self) -> BTreeSet<String> {
+        let is_crashed = self.checkpoint.is_some() && !self.has_stopped_in_order();
+        let all = self.names.iter().filter(|name| is_crashed && !name.is_link);
         let with_gaps: BTreeSet<_> = self.manifest.losses.iter().map(|loss| &loss.id).collect();
         let is_deleted = |number| self.changes.get(&number).is_some_and(|one| one.is_deleted);
         let records = self.records().filter(|record| !is_deleted(record.number));
         let records = records.filter(|record| record.has_folder || with_gaps.contains(&record.id));
-        records.map(|record| record.id.to_string()).collect()
+        records
+            .map(|record| record.id.to_string())
+            .chain(all.map(|name| name.text.clone()))
+            .collect()
     }
 
     fn has_stopped_in_order(&self) -> bool {
@@ -292,75 +357,5 @@ impl Survey {
         let folder = self.folders.get(&id.to_string()).unwrap_or(FolderListing::EMPTY);
         let own = FolderOwner { topic_id: id.topic_id, log: Some(log) };
         folder.owner.is_some_and(|owner| owner.admits(own)) && !folder.log_files().is_empty()
-    }
-}
-
-impl SegmentChanges {
-    /// A partition that was cut has no stored records behind the cut, until a checkpoint covers it. So the segments have
-    /// all stored records below the lowest cut.
-    fn stored(&self) -> Option<StoredRecords> {
-        let stored_end = if self.is_deleted { i64::MIN } else { self.stored_end? };
-        let end = stored_end.min(self.removed_from.unwrap_or(i64::MAX));
-        let is_open = stored_end == OPEN_END;
-        let reached = if self.removed_from == Some(end) { self.reached } else { 0 };
-        Some(StoredRecords {
-            end,
-            reached,
-            is_open,
-            is_deleted: self.is_deleted,
-            start: self.start,
-        })
-    }
-
-    fn note(&mut self, entry: &WalEntry) {
-        let offset = entry.head.offset;
-        let lower =
-            |known: Option<i64>, offset: i64| Some(known.map_or(offset, |known| known.min(offset)));
-        let removed_from = match entry.head.kind {
-            EntryKind::Truncate => Some(offset),
-            EntryKind::Restart | EntryKind::Delete => Some(i64::MIN),
-            _ => None,
-        };
-        if let Some(offset) = removed_from {
-            self.cut_from = lower(self.cut_from, offset);
-        }
-        if entry.head.kind == EntryKind::LogStart {
-            self.start = self.start.max(offset);
-        }
-        // An open end also stands for records that came after the checkpoint.
-        let is_open = entry.head.kind == EntryKind::Stored && entry.head.extra == OPEN_END;
-        if entry.lsn <= self.applied_lsn && !is_open {
-            return;
-        }
-        if entry.head.kind == EntryKind::Create {
-            self.created = decode_name(&entry.payload).ok().map(|(id, _)| id);
-        }
-        self.is_deleted |= entry.head.kind == EntryKind::Delete;
-        if removed_from.is_some_and(|offset| self.removed_from.is_none_or(|known| offset < known)) {
-            self.removed_from = removed_from;
-            self.reached =
-                if entry.head.kind == EntryKind::Truncate { entry.head.extra } else { 0 };
-        }
-        if entry.head.kind == EntryKind::Stored {
-            self.stored_end = self.stored_end.max(Some(entry.head.extra));
-        }
-    }
-}
-
-fn note_changes(
-    changes: &mut BTreeMap<u64, SegmentChanges>,
-    applied: &BTreeMap<u64, u64>,
-    found: &FoundGroup,
-    file: &Bytes,
-) {
-    // The replay reports malformed groups.
-    let Ok(entries) = entries(&found.payload(file), found.header.start_lsn) else { return };
-    // Entries with number 0 belong to no single partition.
-    for entry in entries.iter().filter(|entry| entry.head.number > 0) {
-        let change = changes.entry(entry.head.number).or_insert_with(|| {
-            let applied_lsn = applied.get(&entry.head.number).copied().unwrap_or(0);
-            SegmentChanges { applied_lsn, ..SegmentChanges::default() }
-        });
-        change.note(entry);
     }
 }

@@ -1,8 +1,9 @@
 //! The objects of one partition, as a listing of the bucket has shown them. The bucket is the only record of them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use crate::claim::TierTrust;
 use crate::log::TieredLog;
 use crate::object::TierObject;
 
@@ -13,6 +14,9 @@ pub struct TierCatalogue {
     pub(crate) objects: Vec<TierObject>,
     /// The starts that leaders have written before they deleted objects.
     pub(crate) starts: BTreeSet<i64>,
+    pub trust: TierTrust,
+    /// The lowest offset that each generation has uploaded.
+    first_offsets: BTreeMap<u32, i64>,
 }
 
 impl TierCatalogue {
@@ -26,22 +30,52 @@ impl TierCatalogue {
             self.objects.extend(TierObject::parse(name).filter(is_new));
             self.starts.extend(TierObject::parse_start(name));
         }
+        self.first_offsets.clear();
+        for object in &self.objects {
+            let first = self.first_offsets.entry(object.generation).or_insert(i64::MAX);
+            *first = object.offsets.start.min(*first);
+        }
+    }
+
+    /// Whether the object has the log's records.
+    ///
+    /// An earlier generation has gone on after this cluster was copied from it, with the same offsets and epochs. Only those of its
+    /// objects are of the shared history whose records had left the disk by then. The next generation has uploaded all later
+    /// records again, so its first offset is the boundary.
+    fn counts(&self, log: &TieredLog, object: &TierObject) -> bool {
+        self.is_trusted(object, log.whole_start) && log.owns(object)
+    }
+
+    /// The part of [`TierCatalogue::counts`] that needs no epochs. The records below `evicted_end` are only in the tier.
+    fn is_trusted(&self, object: &TierObject, evicted_end: i64) -> bool {
+        let generations = &self.trust.generations;
+        let later = generations.iter().filter(|later| **later > object.generation);
+        let boundary = match later.filter_map(|later| self.first_offsets.get(later)).min() {
+            Some(first) => *first,
+            None if self.trust.has_right && object.generation == self.trust.generation() => {
+                i64::MAX
+            }
+            None => evicted_end,
+        };
+        object.offsets.end <= boundary
+            && (object.generation == 0 || generations.contains(&object.generation))
     }
 
     pub fn forget(&mut self, object: &TierObject) {
         self.objects.retain(|one| one != object);
     }
 
-    /// The object with this last offset and epoch.
+    /// The object with this last offset and epoch. The caller or its leader relies on an object that ends there.
     pub fn ending_with(&self, last_offset: i64, epoch: i32) -> Option<&TierObject> {
         let later = self.objects[self.first_behind(last_offset)..].iter();
-        later.take_while(|one| one.offsets.end - 1 == last_offset).find(|one| one.epoch == epoch)
+        let mut ending = later.take_while(|one| one.offsets.end - 1 == last_offset);
+        ending.find(|one| one.epoch == epoch && self.is_trusted(one, last_offset + 1))
     }
 
     /// The log's object that has `offset`. If several have, the one that ends first.
     pub fn holding(&self, log: &TieredLog, offset: i64) -> Option<&TierObject> {
         let mut later = self.objects[self.first_behind(offset)..].iter();
-        later.find(|one| one.offsets.start <= offset && log.owns(one))
+        later.find(|one| one.offsets.start <= offset && self.counts(log, one))
     }
 
     /// The log's objects from the one with `offset` on, up to the first hole.
@@ -76,7 +110,8 @@ impl TierCatalogue {
                 offset = object.offsets.end;
                 return Some(Ok(object));
             }
-            let later = self.objects[self.first_behind(from)..].iter().filter(|one| log.owns(one));
+            let later =
+                self.objects[self.first_behind(from)..].iter().filter(|one| self.counts(log, one));
             offset = later.map(|one| one.offsets.start).fold(log.whole_start, i64::min);
             Some(Err(from..offset))
         })
@@ -90,7 +125,8 @@ impl TierCatalogue {
             |one: &TierObject| one.offsets.end <= log.log_start && one.epoch <= first_epoch;
         let fitting = || {
             let below = self.objects.iter().filter(|one| one.offsets.start < log.log_start);
-            below.filter(|one| is_earlier(one) || log.owns(one))
+            let trusted = below.filter(|one| self.is_trusted(one, log.log_start));
+            trusted.filter(|one| is_earlier(one) || log.owns(one))
         };
         let last = fitting().max_by_key(|one| (one.offsets.end.min(log.log_start), one.epoch))?;
         let first = fitting().map(|one| one.offsets.start).min()?;

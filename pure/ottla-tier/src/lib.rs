@@ -4,6 +4,7 @@
 //! Modules are listed lowest first: each uses only those above it.
 
 mod object;
+mod claim;
 mod log;
 mod index;
 mod builder;
@@ -14,7 +15,8 @@ mod tests;
 
 pub use builder::TierObjectBuilder;
 pub use catalogue::TierCatalogue;
+pub use claim::{ClaimRefusal, ClaimTerms, IssuedClaims, TierClaim, TierTrust};
 pub use index::{TierChunk, TierIndex};
 pub use log::TieredLog;
 pub use object::TierObject;
-pub use step::{TierStep, TierTurn, TierUpload};
+pub use step::{TierStep, TierTurn, TierUpload, is_small_upload};

@@ -66,7 +66,18 @@ impl TieredLog {
             high_watermark: self.last_stable.min(self.flushed_end),
             log_end: self.flushed_end,
         };
-        plan(&self.segments, &bounds, self.now_ms, &local).new_log_start
+        let segments: Vec<_> = self.segments.iter().map(|segment| self.aging(segment)).collect();
+        plan(&segments, &bounds, self.now_ms, &local).new_log_start
+    }
+
+    /// A segment with a record from the future ages from its last write. It would otherwise keep itself and all later segments on
+    /// the disk (KAFKA-20609).
+    pub(crate) fn aging(&self, segment: &SegmentFacts) -> SegmentFacts {
+        let is_future = segment.max_timestamp > self.now_ms;
+        SegmentFacts {
+            max_timestamp: if is_future { -1 } else { segment.max_timestamp },
+            ..*segment
+        }
     }
 
     /// The segments with their offsets.

@@ -8,25 +8,28 @@ use std::ops::Range;
 pub struct TierObject {
     /// The object has every record that the log had at these offsets.
     pub offsets: Range<i64>,
-    /// The leader epoch of the last offset. With that offset it identifies all records up to there.
+    /// The leader epoch of the last offset. With that offset it identifies all records up to there, within one generation.
     pub epoch: i32,
     /// No record has a later timestamp. Retention counts from here.
     pub newest_ms: i64,
     /// The size of the batches, with which the object begins.
     pub bytes: u64,
+    /// The generation of the cluster that has uploaded it; see [`crate::TierClaim`]. Names leave out generation 0.
+    pub generation: u32,
 }
 
 impl TierObject {
     /// Reads a name without its folder.
     pub fn parse(name: &str) -> Option<TierObject> {
         let fields = name.strip_suffix(".tier")?.split('-').map(|field| field.parse().ok());
-        let [last, epoch, first, newest_ms, bytes]: [i64; 5] =
-            fields.collect::<Option<Vec<_>>>()?.try_into().ok()?;
+        let fields: Vec<i64> = fields.collect::<Option<_>>()?;
+        let (&[last, epoch, first, newest_ms, bytes], generation) = fields.split_first_chunk()?;
         let object = TierObject {
             offsets: first..last.checked_add(1)?,
             epoch: epoch.try_into().ok()?,
             newest_ms,
             bytes: bytes.try_into().ok()?,
+            generation: generation.first().copied().unwrap_or(0).try_into().ok()?,
         };
         (first <= last && object.to_string() == name).then_some(object)
     }
@@ -49,8 +52,12 @@ impl TierObject {
 
 impl fmt::Display for TierObject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let TierObject { offsets, epoch, newest_ms, bytes } = self;
+        let TierObject { offsets, epoch, newest_ms, bytes, generation } = self;
         let (first, last) = (offsets.start, offsets.end - 1);
-        write!(f, "{last:020}-{epoch:010}-{first:020}-{newest_ms}-{bytes}.tier")
+        write!(f, "{last:020}-{epoch:010}-{first:020}-{newest_ms}-{bytes}")?;
+        if *generation > 0 {
+            write!(f, "-{generation}")?;
+        }
+        f.write_str(".tier")
     }
 }

@@ -19,6 +19,8 @@ pub struct TierTurn {
     pub may_look: bool,
     /// A store that refuses deletions must not hold the uploads up.
     pub may_delete: bool,
+    /// The last upload was not [small](is_small_upload), or is long enough ago.
+    pub may_upload_small: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,10 +75,13 @@ impl TierCatalogue {
         let expired = self.deleted_before(log).or_else(|| self.expired(log));
         (expired.map(|(offset, why)| TierStep::Expire(offset, why)))
             .or_else(evicts)
-            .or_else(|| self.deletion(log, epoch).filter(|_| turn.may_delete))
+            .or_else(|| {
+                self.deletion(log, epoch).filter(|_| turn.may_delete && self.trust.has_right)
+            })
             .or_else(|| {
                 let due = self.due(log).filter(|due| is_whole(log, due) && !self.is_elsewhere(log));
-                due.map(TierStep::Upload)
+                let due = due.filter(|due| turn.may_upload_small || !is_small_upload(log, due));
+                due.filter(|_| self.trust.has_right).map(TierStep::Upload)
             })
     }
 
@@ -88,8 +93,8 @@ impl TierCatalogue {
         let bound = log.high_watermark.min(log.flushed_end);
         let committed = |one: &&TierObject| one.offsets.end <= bound;
         let chain: Vec<_> = self.chain(log, log.whole_start).take_while(committed).collect();
-        let last =
-            chain.last().filter(|_| !log.config.tier.is_given_up() && !self.is_elsewhere(log))?;
+        let may_evict = self.trust.has_right && !log.config.tier.is_given_up();
+        let last = chain.last().filter(|_| may_evict && !self.is_elsewhere(log))?;
         // The bucket has the records that the disk has lost.
         let mended = log.flaws.iter().map(|flaw| flaw.end).filter(|end| *end <= last.offsets.end);
         let due = Some(log.wanted_start()).filter(|wanted| *wanted > log.log_start);
@@ -118,7 +123,7 @@ impl TierCatalogue {
         let mut later = log.spans().skip_while(|(_, offsets)| offsets.end <= from);
         let (segment, offsets) = later.next().filter(|(_, span)| span.end <= log.last_stable)?;
         let behind = later.map(|(one, _)| one.size).reduce(|sum, size| sum + size);
-        let age_ms = log.now_ms.saturating_sub(segment.largest_timestamp()).max(0);
+        let age_ms = log.now_ms.saturating_sub(log.aging(segment).largest_timestamp()).max(0);
         let has_waited = behind.is_some_and(|bytes| {
             (0..=age_ms).contains(&tier.copy_lag_ms)
                 || u64::try_from(tier.copy_lag_bytes).is_ok_and(|lag| bytes >= lag)
@@ -135,6 +140,11 @@ impl TierCatalogue {
     /// records would be stranded there once that is mended.
     pub fn is_elsewhere(&self, log: &TieredLog) -> bool {
         log.earliest < log.whole_start && self.only_tiered(log).all(|part| part.is_err())
+    }
+
+    /// Whether the tier lacks records that have left the disk.
+    pub fn has_hole(&self, log: &TieredLog) -> bool {
+        self.only_tiered(log).any(|part| part.is_err())
     }
 
     /// The size of the log's records in the tier, also of those that it has on its disk too.
@@ -223,5 +233,14 @@ fn is_whole(log: &TieredLog, due: &TierUpload) -> bool {
     !log.flaws.iter().any(|flaw| flaw.start < due.offsets.end && due.offsets.start < flaw.end)
 }
 
+/// Whether an upload takes only a few records from the active segment. Each object costs several requests, which clouds bill.
+/// With late timestamps or a short local retention, each look would find such records due.
+pub fn is_small_upload(log: &TieredLog, due: &TierUpload) -> bool {
+    log.segments.last().is_some_and(|active| {
+        active.base_offset < due.offsets.end && active.size < SMALL_OBJECT_BYTES
+    })
+}
+
+const SMALL_OBJECT_BYTES: u64 = 16 << 20;
 /// Objects that one step deletes.
 const DELETIONS_MAX: usize = 1000;

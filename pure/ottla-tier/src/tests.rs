@@ -13,13 +13,18 @@ use crate::{
     TieredLog,
 };
 
-const LEADER: TierTurn =
-    TierTurn { leads_in: Some(7), is_listed: true, may_look: false, may_delete: true };
+const LEADER: TierTurn = TierTurn {
+    leads_in: Some(7),
+    is_listed: true,
+    may_look: false,
+    may_delete: true,
+    may_upload_small: true,
+};
 
 /// Each offset takes a byte, and is written at the time of its number.
 fn object(offsets: Range<i64>, epoch: i32) -> TierObject {
     let bytes = (offsets.end - offsets.start).unsigned_abs();
-    TierObject { newest_ms: offsets.end, offsets, epoch, bytes }
+    TierObject { newest_ms: offsets.end, offsets, epoch, bytes, generation: 0 }
 }
 
 fn listed(objects: &[TierObject], start: Option<i64>) -> TierCatalogue {
@@ -27,6 +32,7 @@ fn listed(objects: &[TierObject], start: Option<i64>) -> TierCatalogue {
     names.extend(start.map(TierObject::start_name));
     names.sort();
     let mut catalogue = TierCatalogue::default();
+    catalogue.trust.has_right = true;
     catalogue.replace_from(0, names.iter().map(|name| (name.as_str(), 1000)));
     catalogue
 }
@@ -195,12 +201,40 @@ fn a_log_without_a_checkpoint_finds_its_start_in_the_bucket() {
     assert_eq!(listed(&objects, Some(30)).front(&log), None);
 }
 
+#[test]
+fn a_restored_log_trusts_no_object_beyond_its_copy() {
+    let log = log(0, 20, |config| config.tier.local_retention_ms = 1);
+    let (shared, foreign) = (object(0..20, 1), object(20..30, 5));
+    let mut catalogue = listed(&[shared.clone(), foreign.clone()], None);
+    catalogue.trust.has_right = false;
+    assert_eq!(catalogue.next_step(&log, LEADER), None);
+    assert_eq!([0, 20].map(|offset| catalogue.holding(&log, offset)), [Some(&shared), None]);
+
+    let trust = crate::TierTrust { generations: vec![2], has_right: true };
+    catalogue.trust = trust.clone();
+    assert_eq!(upload_of(&catalogue, &log), Some((20..30, Some(10))));
+    let of = |generation, offsets| TierObject { generation, ..object(offsets, 5) };
+    assert_eq!(TierObject::parse(&of(2, 20..40).to_string()), Some(of(2, 20..40)));
+    let mut catalogue = listed(&[shared.clone(), foreign, of(1, 20..28), of(2, 20..40)], None);
+    catalogue.trust = trust;
+    let evicted = TieredLog { whole_start: 40, log_start: 40, ..log };
+    assert_eq!(Vec::from_iter(catalogue.chain(&evicted, 0).cloned()), [shared, of(2, 20..40)]);
+}
+
+#[test]
+fn a_record_from_the_future_keeps_no_segment_on_the_disk() {
+    let mut log = log(0, 0, |config| config.tier.local_retention_ms = 1);
+    log.segments[0].max_timestamp = 3_000_000;
+    assert_eq!(log.wanted_start(), 55);
+}
+
 /// The object in `tests/stored` has three batches with the offsets 0 to 8, of which the producer 7 has written the last.
 #[test]
 fn an_object_of_version_1_is_read_and_written_and_every_damaged_byte_is_found() {
     let stored = Bytes::from_static(include_bytes!("../tests/stored/version-1.tier"));
     let bytes = stored.windows(4).position(|word| word == b"OTIR").unwrap();
-    let name = TierObject { offsets: 0..9, epoch: 1, newest_ms: 1008, bytes: bytes as u64 };
+    let name =
+        TierObject { offsets: 0..9, epoch: 1, newest_ms: 1008, bytes: bytes as u64, generation: 0 };
     let read = |all: &Bytes| {
         let index = TierIndex::decode(&name, &all.slice(bytes..))?;
         let part = |range: &Range<u64>| all.slice(range.start as usize..range.end as usize);

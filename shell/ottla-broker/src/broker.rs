@@ -20,7 +20,6 @@ use crate::drivers::disk::{watch_calls, watch_directories};
 use crate::drivers::repair;
 use crate::drivers::tier::TierDriver;
 use crate::founding::{self, Beginning};
-use crate::home::find_metadata;
 use crate::identity::ConfigCell;
 use crate::log::{self, DataDirOptions, DataDirs};
 use crate::metrics::Monitor;
@@ -34,8 +33,9 @@ use crate::phase::{NodePhase, PhaseSender};
 use crate::resource_limits::ResourceLimits;
 use crate::security::keyring::Keyring;
 use crate::security::users;
-use crate::tier::NodeTier;
+use crate::tier::{NodeTier, TierOwnership};
 
+mod damaged_files;
 mod start_error;
 mod wiring;
 
@@ -54,6 +54,8 @@ const LEAVE_MAX: Duration = Duration::from_secs(10);
 const CLOSE_MAX: Duration = Duration::from_secs(1);
 /// Time limit for the last lines of the audit log.
 const AUDIT_MAX: Duration = Duration::from_secs(2);
+/// Time limit for the store to abort the unfinished uploads.
+const ABORT_MAX: Duration = Duration::from_secs(2);
 /// Limit for connections to the controller listeners, from other nodes and from tools.
 const CONTROLLER_CONNECTIONS: usize = 10_000;
 /// Limit for the memory of requests that arrive on these connections, in bytes.
@@ -97,6 +99,16 @@ impl<E: Env> Broker<E> {
     /// # Errors
     /// See [`Broker::start`].
     pub async fn start_as(claim: Claim, env: E, layers: Layers) -> Result<Broker<E>, StartError> {
+        match Self::start_once(claim, &env, layers.clone()).await {
+            Err(error) if error.is_metadata_damage() => {
+                damaged_files::give_up_metadata(&env, layers.clone(), error).await?;
+                Self::start_once(claim, &env, layers).await
+            }
+            started => started,
+        }
+    }
+
+    async fn start_once(claim: Claim, env: &E, layers: Layers) -> Result<Broker<E>, StartError> {
         let env = env.for_new_node();
         tokio::select! {
             biased;
@@ -106,8 +118,7 @@ impl<E: Env> Broker<E> {
     }
 
     async fn start_parts(claim: Claim, env: E, layers: Layers) -> Result<Broker<E>, StartError> {
-        let config =
-            BrokerConfig::build(find_metadata(env.disk(), layers)).map_err(StartError::Config)?;
+        let config = damaged_files::restore_identities(&env, layers)?;
         let keyring = open_keyring(&env, &config).map_err(StartError::Config)?;
         audit::check(&env, &config).map_err(StartError::Config)?;
         let cell = ConfigCell::new(config.clone(), keyring);
@@ -212,7 +223,15 @@ impl<E: Env> Broker<E> {
         // A quarter of the budget.
         let memory_bytes = resource_limits(&node.env, &config).requests;
         let own = (&node.identity, node.config.clone());
-        let tier = NodeTier::new(node.env.clone(), store, own, memory_bytes);
+        let metadata = Arc::downgrade(&node.metadata);
+        let live_brokers = Box::new(move || {
+            let image = metadata.upgrade().map(|metadata| metadata.image()).unwrap_or_default();
+            image.live_brokers().map(|broker| (broker.id, broker.incarnation_id)).collect()
+        });
+        let weak = Arc::downgrade(node);
+        let main = Box::new(move || Some(weak.upgrade()?.data_dirs.main().clone()));
+        let ownership = TierOwnership::new(&node.env, &node.identity, main, live_brokers);
+        let tier = NodeTier::new(node.env.clone(), store, own, ownership, memory_bytes);
         if config.is_broker() && node.partitions.node_wide().tier.set(Arc::clone(&tier)).is_ok() {
             let driver = || TierDriver::new(tier, Arc::clone(&node.partitions));
             self.tasks.drivers.push(node.tier.get_or_init(driver).start());
@@ -265,6 +284,9 @@ impl<E: Env> Broker<E> {
             }
         }
         self.finish_audit().await;
+        if let Some(driver) = self.node.tier.get() {
+            let _a_lifecycle_rule_must = env.timeout(ABORT_MAX, driver.tier.abort_uploads()).await;
+        }
         self.node.raft.resign().await;
         self.controller_phase.send_replace(NodePhase::Closing);
         self.tasks.drained().await;
@@ -413,6 +435,7 @@ fn data_dir_options(
         cluster_id: cluster_id.map(str::to_owned),
         is_controller: config.is_controller(),
         is_broker: config.is_broker(),
+        has_peers: config.has_peers(),
         lost_directories: config.ottla.log_dirs_lost.clone(),
         expects_kafka: disk.is_shared(),
         serves_from_followers: config.replication.replica_selector != ReplicaSelector::Leader,

@@ -18,13 +18,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use ottla_client::ClientOptions;
 use ottla_config::{BrokerConfig, SettingOrigin, VoterAddress};
 use ottla_env::{Disk, Env};
 use ottla_log::data_dir::read_identity;
 use ottla_log::error::DiskError;
 use ottla_log::kafka_dir::META_PROPERTIES;
-use ottla_protocol::messages::DescribeClusterRequest;
+use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_quorum::METADATA_FOLDER;
 use tokio::sync::mpsc;
@@ -262,6 +263,33 @@ async fn ask_all<E: Env>(env: &E, keyring: &Arc<Keyring>, addresses: &[String]) 
 
 /// Asks a controller for its cluster id. The id is empty if the controller belongs to no cluster yet.
 async fn ask<E: Env>(env: &E, keyring: &Keyring, address: &str) -> Option<String> {
+    let response = describe(env, keyring, address).await?;
+    match response.error_code {
+        0 => Some(response.cluster_id.to_string()),
+        code if code == WAITING.code() => Some(String::new()),
+        _ => None,
+    }
+}
+
+/// The active controller of this cluster, if it is another node and one of the configured controllers knows it.
+pub(crate) async fn active_controller<E: Env>(
+    env: &E,
+    config: &BrokerConfig,
+    keyring: &Keyring,
+    cluster_id: &str,
+) -> Option<i32> {
+    let addresses = controllers(config);
+    let answers = join_all(addresses.iter().map(|address| describe(env, keyring, address))).await;
+    let answers = answers.into_iter().flatten();
+    let own = answers.filter(|answer| answer.error_code == 0 && *answer.cluster_id == *cluster_id);
+    own.map(|answer| answer.controller_id).find(|id| *id >= 0 && *id != config.node_id)
+}
+
+async fn describe<E: Env>(
+    env: &E,
+    keyring: &Keyring,
+    address: &str,
+) -> Option<DescribeClusterResponse> {
     let options = ClientOptions {
         connect_timeout: ASK_MAX,
         request_timeout: ASK_MAX,
@@ -270,12 +298,7 @@ async fn ask<E: Env>(env: &E, keyring: &Keyring, address: &str) -> Option<String
     let connection = keyring.connect(env, PeerRole::Controller, address, &options).await.ok()?;
     let request =
         DescribeClusterRequest { endpoint_type: CONTROLLERS, ..DescribeClusterRequest::default() };
-    let response = connection.call(&request, Duration::ZERO).await.ok()?;
-    match response.error_code {
-        0 => Some(response.cluster_id.to_string()),
-        code if code == WAITING.code() => Some(String::new()),
-        _ => None,
-    }
+    connection.call(&request, Duration::ZERO).await.ok()
 }
 
 /// Computes a cluster id from the list of voters: the 128-bit FNV-1a hash, with the version bits of a random UUID. As

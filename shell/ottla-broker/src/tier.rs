@@ -17,15 +17,18 @@ use crate::log::{TierFront, TopicIdPartition};
 
 mod bucket;
 mod cache;
+mod comparison;
 mod loads;
+mod ownership;
 mod read;
 mod search;
 mod upload;
 
-pub(crate) use bucket::{TierBucket, TierFault};
+pub(crate) use bucket::{PAGE_NAMES, TierBucket, TierFault};
 use cache::TierCache;
 pub(crate) use cache::{SLOW_AFTER, TierDelay, TierWait};
-pub(crate) use read::TierRead;
+pub(crate) use ownership::TierOwnership;
+pub(crate) use read::{CONSUMER_BYTES_MIN, TierRead};
 
 pub(crate) struct NodeTier<E: Env> {
     pub(crate) env: E,
@@ -33,6 +36,9 @@ pub(crate) struct NodeTier<E: Env> {
     pub(crate) cache: TierCache<E>,
     /// The folder of this cluster in the bucket.
     pub(crate) root: Arc<str>,
+    pub(crate) ownership: TierOwnership<E>,
+    /// True once the node stops.
+    stopping: tokio::sync::watch::Sender<bool>,
     partitions: Mutex<BTreeMap<(Uuid, i32), Arc<PartitionTier>>>,
     /// The bytes that uploads may have in memory.
     upload_room: tokio::sync::Semaphore,
@@ -65,6 +71,7 @@ impl<E: Env> NodeTier<E> {
         env: E,
         store: Arc<dyn Store>,
         (identity, config): (&NodeIdentity, ConfigCell),
+        ownership: TierOwnership<E>,
         memory_bytes: usize,
     ) -> Arc<NodeTier<E>> {
         Arc::new(NodeTier {
@@ -72,6 +79,8 @@ impl<E: Env> NodeTier<E> {
             cache: TierCache::new(env.clone(), memory_bytes.max(CACHE_BYTES_MIN)),
             env,
             root: Arc::clone(&identity.cluster_id),
+            ownership,
+            stopping: tokio::sync::watch::Sender::new(false),
             partitions: Mutex::default(),
             upload_room: tokio::sync::Semaphore::new((memory_bytes / 2).max(upload::UPLOAD_BYTES)),
         })
@@ -82,7 +91,22 @@ impl<E: Env> NodeTier<E> {
             let folder = format!("{}/{}/{}", self.root, id.topic_id, id.partition);
             Arc::new(PartitionTier { folder, listing: Default::default(), known: Mutex::default() })
         };
-        Arc::clone(self.partitions.lock().entry((id.topic_id, id.partition)).or_insert_with(new))
+        let partition = Arc::clone(
+            self.partitions.lock().entry((id.topic_id, id.partition)).or_insert_with(new),
+        );
+        self.apply_trust(&partition);
+        partition
+    }
+
+    fn apply_trust(&self, partition: &PartitionTier) {
+        let trust = self.ownership.trust();
+        partition.known.lock().catalogue.trust = trust;
+    }
+
+    /// Waits until the uploads in parts are aborted. Stores bill the parts of an unfinished one.
+    pub(crate) async fn abort_uploads(&self) {
+        self.stopping.send_replace(true);
+        self.stopping.closed().await;
     }
 
     /// Forgets the partitions that have left this node.
@@ -92,10 +116,12 @@ impl<E: Env> NodeTier<E> {
 
     /// Brings the catalogue up to date for the objects that end behind `from`. The first listing takes all.
     pub(crate) async fn list(&self, partition: &PartitionTier, from: i64) -> Result<(), TierFault> {
+        self.judge_once().await?;
         let _alone = partition.listing.lock().await;
         let from = if partition.known.lock().is_listed { from } else { 0 };
         let after = partition.path(&TierObject::before(from));
-        let found = self.bucket.list_all(&partition.folder, after).await?;
+        let found = self.bucket.list_all(&partition.folder, Some(after)).await?;
+        self.apply_trust(partition);
         let names = found.iter().filter_map(|one| {
             Some((one.name.strip_prefix(&partition.folder)?.strip_prefix('/')?, one.bytes))
         });

@@ -30,9 +30,10 @@ mod identity;
 mod opening;
 mod removing;
 mod repairing;
+mod tier_claims;
 
 pub(crate) use identity::check_owner;
-pub use identity::{random_id, read_identity, write_identity};
+pub use identity::{damaged_identity, random_id, read_identity, restore_identity, write_identity};
 pub(crate) use opening::PlannedDir;
 
 /// Pause after a sync that failed for a reason that passes by itself, such as a full disk.

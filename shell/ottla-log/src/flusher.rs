@@ -7,7 +7,9 @@
 //! After an error that passes by itself (ADR 1), the pass is repeated from its beginning. All its work is still noted,
 //! and each step may be done twice.
 
+mod checkpoint_timer;
 mod halt;
+mod retention;
 mod schedule;
 
 use std::sync::Arc;
@@ -16,7 +18,10 @@ use std::time::Duration;
 
 use ottla_env::{Disk, Env, File, MonoTime, OpenOptions};
 use ottla_plant::{Plant, planted};
+use ottla_protocol::Uuid;
 
+use self::checkpoint_timer::CheckpointTimer;
+pub(crate) use self::retention::{expire_producers, run_retention};
 use self::schedule::FlushSchedule;
 use crate::checkpoint::{Builder, CheckpointHeader, FILE_NAME};
 use crate::error::DiskError;
@@ -24,8 +29,7 @@ use crate::fault::Failed;
 use crate::headway::Headway;
 use crate::partition::{FlushError, PartitionLog};
 use crate::registry::LogRegistry;
-use crate::removal::{expire_aside, free_space, remove_deleted_folders};
-use crate::review::review_aside;
+use crate::removal::{free_space, remove_deleted_folders};
 use crate::space::{Needs, Space};
 use crate::trouble::DiskTask;
 use crate::unsynced::{SyncWork, Unsynced};
@@ -42,8 +46,6 @@ const LOG_PAUSE: Duration = Duration::from_millis(100);
 
 /// Age at which entries are flushed while the disk is short of space.
 const SHORT_FLUSH_MS: u64 = 1_000;
-/// Interval of retention while the disk is short of space.
-const SHORT_RETENTION_MS: u64 = 10_000;
 
 /// A checkpoint for the log cleaner follows the last one after this many times its duration, and at least after [`TICK`].
 const CLEANER_PAUSE_FACTOR: u32 = 20;
@@ -86,6 +88,14 @@ pub(crate) struct Flusher<E: Env> {
     last_producer_check: MonoTime,
     /// Earliest time of a checkpoint that only the log cleaner needs.
     cleaner_turn: MonoTime,
+    checkpoint_timer: CheckpointTimer,
+    /// Numbers of the logs with a size limit that have grown. At a high rate they would be many times too large by the next
+    /// interval of retention.
+    grown: Vec<u64>,
+    /// The last time at which retention has removed records of such a log.
+    trimmed: Option<MonoTime>,
+    /// No checkpoint has begun since then.
+    has_expired_files: bool,
 }
 
 /// The next work of the loop.
@@ -108,6 +118,10 @@ impl<E: Env> Flusher<E> {
         let now = volume.env.now();
         let space = Space::new(volume.env.disk(), &volume.options);
         Flusher {
+            checkpoint_timer: CheckpointTimer::new(now, &volume.options),
+            grown: Vec::new(),
+            trimmed: None,
+            has_expired_files: false,
             space,
             volume,
             registry,
@@ -212,7 +226,11 @@ impl<E: Env> Flusher<E> {
         let age = now.since(self.last_pass);
         // Deletions free space only in a flush, so it comes early on a short disk, and for the folder of a deleted log.
         let has_deleted = !self.volume.deleted_folders.lock().is_empty();
-        let is_early = self.space.is_short() || has_deleted;
+        let hurries = self.hurries_for_size_limit(now);
+        if hurries && since_checkpoint > 0 && self.has_expired_files {
+            return DueWork::FlushAndCheckpoint;
+        }
+        let is_early = self.space.is_short() || has_deleted || hurries;
         let age_max_ms = if is_early { SHORT_FLUSH_MS } else { options.flush_age_ms };
         let is_old = age >= Duration::from_millis(age_max_ms.min(options.flush_age_ms));
         let is_cleaner_due =
@@ -226,7 +244,19 @@ impl<E: Env> Flusher<E> {
         }
         let has_work = unflushed > 0 || has_deleted;
         let is_awaited = self.volume.awaits_flush.load(Ordering::Acquire);
-        if (is_old || is_awaited) && has_work { DueWork::Flush } else { DueWork::Nothing }
+        if (is_old || is_awaited) && has_work {
+            return DueWork::Flush;
+        }
+        let is_checkpoint_due =
+            since_checkpoint > 0 && self.checkpoint_timer.is_due(now, || self.is_idle());
+        if is_checkpoint_due { DueWork::FlushAndCheckpoint } else { DueWork::Nothing }
+    }
+
+    /// Whether no partition has records to flush. In a cluster the metadata log is never idle, so it does not count.
+    fn is_idle(&self) -> bool {
+        let first: Vec<u64> = self.volume.dirty.lock().iter().take(2).copied().collect();
+        let mut dirty = first.into_iter().filter_map(|number| self.registry.by_number(number));
+        dirty.all(|log| log.id().topic_id == Uuid::ONE)
     }
 
     /// Whether the staging buffers approach their budget.
@@ -259,6 +289,10 @@ impl<E: Env> Flusher<E> {
         for (at, number) in dirty.iter().enumerate() {
             let Some(partition) = self.registry.by_number(*number) else { continue };
             let flushed = self.flush_in_pieces(&partition, &mut schedule).await;
+            if partition.id().topic_id != Uuid::ONE {
+                self.checkpoint_timer.note_flush(now);
+            }
+            self.grown.extend(partition.has_size_limit().then_some(*number));
             self.cached.push(partition);
             if flushed.is_err() {
                 // The failed flush has put this partition back on the list. The remaining ones are still missing there.
@@ -303,6 +337,8 @@ impl<E: Env> Flusher<E> {
 
     /// Writes all batches to segments, syncs them, replaces the checkpoint, then frees files of the write-ahead log.
     pub(crate) async fn checkpoint(&mut self, clean: bool) -> Result<(), Halt> {
+        let began = self.volume.env.now();
+        self.has_expired_files = false;
         let settled = self.begin_pass().await?;
         let from = self.volume.wal.begin_checkpoint(settled);
         let number = self.volume.checkpoints.begun.fetch_add(1, Ordering::AcqRel) + 1;
@@ -313,6 +349,7 @@ impl<E: Env> Flusher<E> {
             return written;
         }
         self.volume.checkpoints.done.store(number, Ordering::Release);
+        self.checkpoint_timer.note_checkpoint(began, self.volume.env.now());
         self.end_pass(from);
         let recycled = self.volume.wal.checkpointed(from);
         self.or_halt(recycled)?;
@@ -507,51 +544,6 @@ impl<E: Env> Flusher<E> {
         } else if was_short {
             wal.trouble.end(DiskTask::Clients);
         }
-    }
-
-    fn retention(&mut self) {
-        review_aside(&self.volume);
-        expire_aside(&self.volume, self.space.is_short());
-        self.volume.save_losses();
-        let held = std::mem::take(&mut *self.volume.cleaner.expired.lock());
-        for partition in held.into_iter().filter_map(|number| self.registry.by_number(number)) {
-            retain(&partition, self.volume.env.wall_ms());
-        }
-        let now = self.volume.env.now();
-        // Not with retention, which runs often on a full disk, just when producers retry.
-        let every = Duration::from_millis(self.volume.options.producer_check_ms);
-        if now.since(self.last_producer_check) >= every {
-            self.last_producer_check = now;
-            expire_producers(&self.registry, self.volume.env.wall_ms());
-        }
-        let every = self.volume.options.retention_check_ms;
-        let every = if self.space.is_short() { every.min(SHORT_RETENTION_MS) } else { every };
-        let every = Duration::from_millis(every);
-        if now.since(self.last_retention) < every {
-            return;
-        }
-        self.last_retention = now;
-        run_retention(&self.registry, self.volume.env.wall_ms());
-    }
-}
-
-/// Applies retention to all partitions.
-pub(crate) fn run_retention<E: Env>(registry: &LogRegistry<E>, now_ms: i64) {
-    for partition in registry.all() {
-        retain(&partition, now_ms);
-    }
-}
-
-/// Forgets the expired producers of all partitions.
-pub(crate) fn expire_producers<E: Env>(registry: &LogRegistry<E>, now_ms: i64) {
-    for partition in registry.all() {
-        partition.expire_producers(now_ms);
-    }
-}
-
-fn retain<E: Env>(partition: &Arc<PartitionLog<E>>, now_ms: i64) {
-    if let Err(error) = partition.retain(now_ms) {
-        tracing::warn!(partition = %partition.id(), %error, "retention failed; the next run retries it");
     }
 }
 

@@ -48,6 +48,8 @@ pub struct Inventory {
     pub aside: Vec<AsideLog>,
     /// The next start replaces the manifest, and forgets its content.
     pub has_damaged_manifest: bool,
+    /// The write-ahead log has lost writes, or has a flipped bit.
+    pub has_damaged_wal: bool,
     /// The steps of the next start in this directory, before it is settled with the node's other ones.
     pub repairs: Vec<StartRepair>,
 }
@@ -87,6 +89,8 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Option<Start
     let aside = found.aside.iter().map(|note| note.log.clone()).collect();
     let mut inventory =
         Inventory { aside, has_damaged_manifest: sources.is_damaged, ..Inventory::default() };
+    inventory.has_damaged_wal =
+        found.wal_damage.exists() || found.groups.iter().any(|group| group.flipped.is_some());
     // An export keeps the list of losses, and the next adoption goes on with it.
     if case_of(&found) == RecoveryCase::New {
         return Ok((Inventory { losses: manifest.losses, ..inventory }, None));
@@ -162,6 +166,22 @@ pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec
     Ok(accepted)
 }
 
+/// Accepts that the newest file of the write-ahead log is gone. Returns its path. An empty file takes its place, so the next start
+/// goes on, and still knows that writes are lost.
+///
+/// # Errors
+/// If the node runs, and those of the disk.
+pub fn accept_lost_wal<D: Disk>(disk: &D, root: &Path) -> Result<Option<PathBuf>, OpenError> {
+    let _lock = handover::lock(disk, root)?;
+    let found = survey(disk, root, Uuid::ZERO)?;
+    let Some(note) = found.lost_file().filter(|_| found.wal_damage.lacks_end) else {
+        return Ok(None);
+    };
+    let path = note.path.with_extension("wal");
+    disk.replace_file(&path, &[]).map_err(DiskError::at("write", &path))?;
+    Ok(Some(path))
+}
+
 /// Only a start closes a gap at the end of a log. Without that, Apache Kafka would give these offsets to new records.
 fn refuse_open_end<D: Disk>(
     disk: &D,
@@ -188,6 +208,7 @@ fn refuse_open_end<D: Disk>(
 pub fn give_up_metadata<E: Env>(
     env: &E,
     root: &Path,
+    reason: AsideReason,
     renew: impl FnOnce(&Path) -> io::Result<()>,
 ) -> Result<AsideLog, OpenError> {
     let disk = env.disk();
@@ -206,6 +227,8 @@ pub fn give_up_metadata<E: Env>(
     let name = dir_name::parse(METADATA_FOLDER).expect("the folder has a partition's name");
     let mut note = aside::note_of_folder(disk, &folder, &name)?;
     note.log.topic_id = Uuid::ONE;
+    note.log.reason = reason;
+    note.log.since_ms = env.wall_ms();
     note.log.path = aside::unique_path(env, root, (&name.topic, name.partition), DirRole::Stray);
     note.ended = number.map(|number| LogIdentity { directory, number });
     aside::shelve(disk, &folder, &note)?;

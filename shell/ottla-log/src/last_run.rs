@@ -8,6 +8,7 @@ use ottla_repair::last_run::{LastRun, RUN_FILE, RunStage};
 use crate::error::{DiskError, SYNC, if_there};
 use crate::fault::OpenError;
 use crate::kafka_dir::META_PROPERTIES;
+use crate::small_file::read_small_file;
 use crate::wal::has_epoch;
 use crate::{checkpoint, manifest};
 
@@ -16,8 +17,7 @@ const BYTES_MAX: u64 = 2 << 20;
 /// `None` without a whole file, and in a copy of a directory that was in use: the node may have gone on after the copy.
 pub(crate) fn read<D: Disk>(disk: &D, root: &Path) -> Result<Option<LastRun>, DiskError> {
     let path = root.join(RUN_FILE);
-    let bytes = disk.read_file_if_any(&path, BYTES_MAX).map_err(DiskError::at("read", &path))?;
-    let Some(bytes) = bytes else { return Ok(None) };
+    let Some(bytes) = read_small_file(disk, &path, BYTES_MAX)? else { return Ok(None) };
     let Some((run, born)) = LastRun::parse(&String::from_utf8_lossy(&bytes)) else {
         tracing::warn!(path = %path.display(), "ignores a damaged file, and writes it again");
         return Ok(None);

@@ -10,6 +10,7 @@ pub mod validate;
 pub mod index;
 pub mod options;
 pub mod fault;
+mod small_file;
 mod twin;
 mod manifest;
 mod damage;
@@ -73,5 +74,7 @@ pub use partition::{
     PURGED_AND_DAMAGED, PartitionLog, ProgressListener, ReadOutcome, ReadView, SegmentPatch,
     SegmentScrub, Sendable, TierFront, has_records_below,
 };
+pub use recovery::INCOMPLETE_METADATA;
 pub use rewrite::SegmentRewrite;
+pub use small_file::read_small_file;
 pub use validate::BatchOrigin;

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use crate::error::{DiskError, SYNC, if_there};
 use crate::fault::OpenError;
 use crate::kafka_dir::MANIFEST;
+use crate::small_file::read_small_file;
 
 const BYTES_MAX: u64 = 1 << 30;
 
@@ -56,8 +57,11 @@ pub(crate) fn read_files<D: Disk>(
     let mut files = BTreeMap::new();
     for name in FILES {
         let path = root.join(name);
-        let bytes =
-            disk.read_file_if_any(&path, BYTES_MAX).map_err(DiskError::at("read", &path))?;
+        // The older files have no checksum, so an empty one would pass for whole.
+        let bytes = match name {
+            MANIFEST => read_small_file(disk, &path, BYTES_MAX)?,
+            _ => disk.read_file_if_any(&path, BYTES_MAX).map_err(DiskError::at("read", &path))?,
+        };
         files.extend(bytes.map(|bytes| (name, String::from_utf8_lossy(&bytes).into_owned())));
     }
     Ok(upgrade::read(root, &files)?)

@@ -65,6 +65,8 @@ pub struct DataDirOptions {
     pub is_controller: bool,
     /// This node may have partitions.
     pub is_broker: bool,
+    /// Other nodes have the cluster's metadata, and may have the records.
+    pub has_peers: bool,
     /// `ottla.log.dirs.lost`: ids of directories whose data is gone for good, or `*` for all that are missing.
     pub lost_directories: Vec<String>,
     /// Keeps Apache Kafka from starting on the directory, and looks for its traces; see `handover`.
@@ -94,6 +96,10 @@ pub struct DataDirOptions {
     pub flush_age_ms: u64,
     /// A checkpoint begins after this many bytes in the write-ahead log.
     pub checkpoint_bytes: u64,
+    /// A checkpoint begins once no partition has had records to flush for this time.
+    pub checkpoint_idle_ms: u64,
+    /// A checkpoint begins this long after the last one, if there are new entries.
+    pub checkpoint_age_ms: u64,
     /// Limit for open segment files.
     pub handles_max: usize,
     /// Interval of retention.
@@ -120,6 +126,7 @@ impl DataDirOptions {
             cluster_id: None,
             is_controller: true,
             is_broker: true,
+            has_peers: false,
             lost_directories: Vec::new(),
             expects_kafka: false,
             serves_from_followers: false,
@@ -134,6 +141,8 @@ impl DataDirOptions {
             flush_bytes: 32 << 20,
             flush_age_ms: 10_000,
             checkpoint_bytes: 256 << 20,
+            checkpoint_idle_ms: 3_000,
+            checkpoint_age_ms: 60_000,
             handles_max: 4096,
             retention_check_ms: 300_000,
             aside_retention_ms: 604_800_000,

@@ -230,6 +230,12 @@ impl<E: Env> PartitionLog<E> {
         self.state.lock().listener = Some(listener);
     }
 
+    /// Whether the log must stay within twice its size limit. With a `segment.bytes` of its own, it has Kafka's timing instead.
+    pub(crate) fn has_size_limit(&self) -> bool {
+        let config = &self.state.lock().config;
+        config.retention_bytes >= 0 && config.adapts_segment_bytes
+    }
+
     /// The topic's configuration.
     pub fn config(&self) -> Arc<LogConfig> {
         self.state.lock().config.clone()

@@ -1,23 +1,28 @@
 //! The start of a data directory: survey, plan, apply (ADR 53). [`prepare`] surveys it, and `ottla-repair` makes a plan. [`apply`]
 //! carries that out; it may be interrupted anywhere.
 //!
-//! A start never gives up acknowledged records silently. Missing segments are marked for a repair, or become gaps. If the
-//! checkpoint, the write-ahead log or the metadata log lacks something, it refuses to open the directory and says what to do.
+//! A start never gives up acknowledged records silently. Missing segments are marked for a repair, or become gaps. The records of
+//! lost writes in the write-ahead log come from the segments, or become gaps too. If the checkpoint or the metadata log lacks
+//! something that has no other copy here, the start refuses to open the directory and says what to do.
 
 mod executor;
+mod lost_writes;
 mod replay;
 mod stored;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use executor::Executor;
+pub use lost_writes::INCOMPLETE_METADATA;
 use ottla_env::{Disk, Env};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::Uuid;
 use ottla_repair::plan::StartPlan;
 use ottla_repair::session::{RecoveryCase, RecoveryPlan, SessionStart, case_of, plan};
+use ottla_repair::survey::Survey;
 use replay::ReplayTotals;
 
 use crate::error::{DiskError, if_there};
@@ -45,6 +50,8 @@ pub(crate) struct StartTraces {
     pub(crate) replayed_starts: BTreeMap<u64, i64>,
     /// The leader epochs of the logs with gaps, by number, before this start raised their log start.
     pub(crate) epochs_with_gaps: BTreeMap<u64, Vec<(i32, i64)>>,
+    /// The set-aside folder for the files of a damaged write-ahead log.
+    pub(crate) damaged_wal: Option<PathBuf>,
 }
 
 /// Surveys a locked directory, and plans its start. Adopts it first if it is Kafka's.
@@ -71,9 +78,26 @@ pub(crate) fn prepare<D: Disk>(
             "refuses to open the data directory: acknowledged records may be lost"
         );
     }
+    lost_writes::report(&found, options)?;
     let manifest = ManifestFile::load(disk, root)?;
-    survey::complete(disk, root, &mut found, (*manifest.current()).clone())?;
-    Ok((StartPlan::new(found, root, directory, true, &DiskReader(disk))?, manifest))
+    let plan_with = |mut found: Survey| -> Result<StartPlan, OpenError> {
+        survey::complete(disk, root, &mut found, (*manifest.current()).clone())?;
+        Ok(StartPlan::new(found, root, directory, true, &DiskReader(disk))?)
+    };
+    let plan = match plan_with(found) {
+        Err(OpenError::MetadataMissing { path, offsets }) => {
+            let end = survey::metadata_snapshot_end(disk, root)?;
+            if end < offsets.end {
+                return Err(OpenError::MetadataMissing { path, offsets });
+            }
+            tracing::warn!(path = %root.display(), end, "a snapshot replaces missing files of the metadata log");
+            let mut found = survey(disk, root, directory)?;
+            found.start_metadata_at(end);
+            plan_with(found)?
+        }
+        plan => plan?,
+    };
+    Ok((plan, manifest))
 }
 
 /// Carries a plan out, and begins a new session. `node_losses` are the gaps that all directories had before this start.
@@ -85,11 +109,20 @@ pub(crate) fn apply<E: Env>(
 ) -> Result<StartTraces, OpenError> {
     let disk = volume.env.disk();
     let survey = &plan.survey;
-    wal::remove_notes(disk, &survey.notes)?;
     let covered = survey.checkpoint.as_ref().map_or(0, |found| found.header.wal_start_lsn);
-    space::clear_for_start(disk, &volume.options, &survey.files, &survey.groups, covered);
+    if survey.wal_damage.exists() {
+        // The files and their notes are the evidence of the damage, which an interrupted start must find again.
+        space::clear_for_start(disk, &volume.options, &[], &[], covered);
+    } else {
+        wal::remove_notes(disk, &survey.notes)?;
+        space::clear_for_start(disk, &volume.options, &survey.files, &survey.groups, covered);
+    }
     let traces = Executor::run(volume, registry, &mut plan, node_losses)?;
     volume.is_recovering.store(false, Ordering::Release);
+    if let Some(folder) = &traces.damaged_wal {
+        wal::remove_notes(disk, &plan.survey.notes)?;
+        lost_writes::move_files(disk, &std::mem::take(&mut plan.survey.files), folder)?;
+    }
     remove_later_files(disk, &plan.survey.files, plan.session.end_lsn)?;
     begin_session(volume, &plan.session)?;
     volume.wal.adopt(plan.survey.files.into_iter().map(|file| file.path).collect())?;

@@ -99,4 +99,5 @@ fn read_direct<F: File>(file: &F, buf: &mut [u8], position: u64) -> io::Result<u
 }
 
 pub(crate) const PAGE_BYTES: usize = 4096;
-const FAILED_PAGES_MAX: u32 = 256;
+/// Each read of a bad sector may take seconds, so the rest of a file counts as unreadable after so many.
+pub(crate) const FAILED_PAGES_MAX: u32 = 256;

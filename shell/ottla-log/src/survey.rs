@@ -62,6 +62,17 @@ pub(crate) fn complete<D: Disk>(
     Ok(())
 }
 
+/// The offset at which the latest snapshot of the metadata ends, by its name. 0 without one.
+pub(crate) fn metadata_snapshot_end<D: Disk>(disk: &D, root: &Path) -> Result<i64, DiskError> {
+    let folder = root.join(METADATA_FOLDER);
+    let entries = match disk.read_dir(&folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        entries => entries.map_err(DiskError::at("list", &folder))?,
+    };
+    let end = |name: &str| name.strip_suffix(".checkpoint")?.split_once('-')?.0.parse().ok();
+    Ok(entries.iter().filter_map(|entry| end(&entry.name)).max().unwrap_or(0))
+}
+
 /// Lists those of these folders that exist.
 pub(crate) fn list_folders<D: Disk>(
     disk: &D,

@@ -35,6 +35,7 @@ use crate::start_error::RaftStartError;
 mod append;
 mod carry_out;
 mod core;
+pub(crate) mod damage;
 mod describe;
 mod election_file;
 mod fetch;

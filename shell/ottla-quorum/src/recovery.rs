@@ -6,7 +6,7 @@ use std::path::Path;
 use bytes::Bytes;
 use ottla_config::BrokerConfig;
 use ottla_env::{Disk, Env};
-use ottla_log::{AsideLog, DataDir, OpenError, inspect};
+use ottla_log::{AsideLog, AsideReason, DataDir, OpenError, inspect};
 use ottla_metadata::controller::Controller;
 use ottla_metadata::{MetadataRecord, recovered};
 use ottla_protocol::records::{batches, records};
@@ -14,7 +14,7 @@ use ottla_raft::opening::given_up;
 use ottla_raft::settings::BATCH_BYTES_MAX;
 use ottla_raft::{ElectionState, NodeId, OffsetAndEpoch, VoterSet, quorum_state};
 
-use crate::driver::snapshot;
+use crate::driver::{damage, snapshot};
 use crate::metadata_log::{METADATA_FOLDER, MetadataLog};
 
 /// The first words of the file, with the version of its format.
@@ -143,6 +143,7 @@ impl SavedMetadata {
         let listed = voters.is_none().then_some(listed);
         let election = quorum_state::format(&ElectionState { epoch, ..Default::default() }, listed);
         disk.replace_file(&folder.join(quorum_state::FILE), election.as_bytes()).map_err(failed)?;
+        damage::remove_mark(disk, &folder).map_err(failed)?;
         // Last, so that an interrupted run can be repeated. The next start restarts the log at the snapshot.
         snapshot::write_at(env, &folder, at, voters, &recovered::raised(&self.records))
             .map_err(failed)?;
@@ -151,11 +152,15 @@ impl SavedMetadata {
 }
 
 /// Sets the metadata of a stopped node aside. A controller forgets its votes with it, so it gives none until it has caught up.
-pub fn give_up<E: Env>(env: &E, config: &BrokerConfig) -> Result<AsideLog, OpenError> {
+pub fn give_up<E: Env>(
+    env: &E,
+    config: &BrokerConfig,
+    reason: AsideReason,
+) -> Result<AsideLog, OpenError> {
     let listed: Vec<NodeId> = config.quorum.voters.iter().map(|voter| NodeId(voter.id)).collect();
     let text =
         quorum_state::format(&given_up(config), Some(&listed[..]).filter(|ids| !ids.is_empty()));
-    inspect::give_up_metadata(env, Path::new(&config.data_dir), |folder| {
+    inspect::give_up_metadata(env, Path::new(&config.data_dir), reason, |folder| {
         env.disk().replace_file(&folder.join(quorum_state::FILE), text.as_bytes())
     })
 }

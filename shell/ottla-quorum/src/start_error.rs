@@ -66,6 +66,17 @@ impl fmt::Display for RaftStartError {
 impl std::error::Error for RaftStartError {}
 
 impl RaftStartError {
+    /// Whether the metadata on this disk is damaged, so that another attempt would fail too.
+    pub fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Self::Read(ReadError::Corrupt { .. })
+                | Self::Batch { .. }
+                | Self::File { .. }
+                | Self::Gap { .. }
+        )
+    }
+
     /// See [`OpenError::advised`].
     pub fn advised<D: Disk>(self, disk: &D) -> Self {
         match self {

@@ -66,6 +66,8 @@ keys! {
         backup_retention_ms: i64 = "604800000", at_least(1), "ottla.backup.retention.ms", ReadOnly, Medium;
         /// Folder or bucket for the topics with `remote.storage.enable`. All nodes need the same one, also controllers.
         tier_url: Option<String> = null, Check::NonEmpty, "ottla.tier.url", ReadOnly, Medium;
+        /// Gives the tier's bucket to a cluster that was restored from files or copied. `ottla cluster health` names the value.
+        tier_generations: Vec<String> = "", Check::Any, "ottla.tier.generations", ClusterWide, Low;
         /// Time in which the node reads all of its segments and its own files once, to find damage that no reader meets. -1
         /// turns this off.
         scrub_interval_ms: i64 = "604800000", at_least(-1), "ottla.scrub.interval.ms", ReadOnly, Medium;

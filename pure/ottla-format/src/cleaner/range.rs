@@ -126,7 +126,7 @@ pub fn groups(segments: &[SegmentRecord], end: i64, config: &LogConfig) -> Vec<u
     let mut base_offset = 0;
     for (at, one) in segments.iter().enumerate() {
         let next = segments.get(at + 1).map_or(end, |next| next.base_offset);
-        let fits = bytes + one.size <= u64::from(config.segment_bytes)
+        let fits = bytes + one.size <= u64::from(config.roll_bytes())
             && (one.size == 0 || !is_out_of_reach(base_offset, next - 1));
         match groups.last_mut() {
             Some(count) if fits => *count += 1,

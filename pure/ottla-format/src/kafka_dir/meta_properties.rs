@@ -56,6 +56,12 @@ pub fn is_zookeepers(text: &str) -> bool {
     text.lines().any(|line| line.trim() == "version=0")
 }
 
+/// Whether the file names a version that this code cannot read: that of ZooKeeper's time, or a later one.
+pub fn has_other_version(text: &str) -> bool {
+    let mut versions = text.lines().filter_map(|line| line.trim().strip_prefix("version="));
+    versions.any(|version| version.parse::<u32>().is_ok_and(|version| version != 1))
+}
+
 /// The text of the file, in the format of Java's Properties. `date` is the comment on the second line.
 pub fn format(meta: &MetaProperties, date: &str) -> String {
     let mut text = format!("#\n#{date}\nnode.id={}\n", meta.node_id);

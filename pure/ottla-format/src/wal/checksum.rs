@@ -70,7 +70,7 @@ const JOINED_BYTES_MIN: usize = 256;
 const COPIED_BYTES_MAX: usize = 64;
 
 /// The polynomial of CRC-32C. As in the CRC, the highest bit stands for x^0.
-const POLYNOMIAL: u32 = 0x82f6_3b78;
+pub(super) const POLYNOMIAL: u32 = 0x82f6_3b78;
 const ONE: u32 = 1 << 31;
 
 /// `POWERS[place][digit]` is x^(8 * digit * 256^place).

@@ -5,13 +5,16 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 
+use super::correction::{CorrectedBit, correct};
 use super::group::{GROUP_ALIGNMENT, GroupHeader, HEADER_BYTES, WalSession};
 
-/// An empty file that names the newest file of a session.
+/// A small file that names the newest file of a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewestNote {
     pub epoch: u64,
     pub start_lsn: u64,
+    /// The length of that file. Releases before 0.5.0 do not note it, and a crash may lose it.
+    pub file_bytes: Option<u64>,
     pub path: PathBuf,
 }
 
@@ -29,6 +32,8 @@ pub struct FoundGroup {
     pub file: usize,
     pub position: usize,
     pub header: GroupHeader,
+    /// The file has the group with this bit flipped.
+    pub flipped: Option<CorrectedBit>,
 }
 
 impl FoundGroup {
@@ -39,7 +44,15 @@ impl FoundGroup {
 
     /// The payload. `file` has the bytes of the group's file.
     pub fn payload(&self, file: &Bytes) -> Bytes {
-        file.slice(self.place())
+        self.restore(file.slice(self.place()))
+    }
+
+    /// The payload, from the bytes at [`FoundGroup::place`].
+    pub fn restore(&self, stored: Bytes) -> Bytes {
+        match self.flipped {
+            Some(bit) => bit.restore(stored),
+            None => stored,
+        }
     }
 
     /// The place of the payload in the file.
@@ -54,12 +67,20 @@ impl FoundGroup {
 pub fn groups(session: &WalSession, bytes: &[u8], file: usize, from_lsn: u64) -> Vec<FoundGroup> {
     let mut found = Vec::new();
     let (mut position, mut least) = (0, from_lsn);
+    let mut expected_at = 0;
     while position + HEADER_BYTES <= bytes.len() {
-        match GroupHeader::parse(session, &bytes[position..]) {
-            Some(header) if header.start_lsn >= least => {
-                found.push(FoundGroup { file, position, header });
+        let parsed = match GroupHeader::parse(session, &bytes[position..]) {
+            None if position == expected_at => {
+                correct(session, &bytes[position..]).map(|(header, bit)| (header, Some(bit)))
+            }
+            whole => whole.map(|header| (header, None)),
+        };
+        match parsed {
+            Some((header, flipped)) if header.start_lsn >= least => {
+                found.push(FoundGroup { file, position, header, flipped });
                 least = header.end_lsn();
                 position += header.padded_bytes as usize;
+                expected_at = position;
             }
             // This group is torn, or from an earlier session, or was never written. A valid one may follow.
             _ => position += GROUP_ALIGNMENT,

@@ -21,7 +21,7 @@ const VERSION: u16 = 3;
 /// Versions that can be read. In version 2, `elsewhere_bytes` is always zero.
 const VERSIONS: [u16; 2] = [2, VERSION];
 /// The checksum covers the header from here on, after the payload.
-const CHECKED_FROM: usize = 12;
+pub(super) const CHECKED_FROM: usize = 12;
 
 /// One session of a data directory: the time from one start to the next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +71,17 @@ impl GroupHeader {
 
     /// Parses the group at the beginning of `bytes`. `None` if it is not a valid group of this session.
     pub fn parse(session: &WalSession, bytes: &[u8]) -> Option<GroupHeader> {
-        let head = bytes.get(..HEADER_BYTES)?;
+        let (head, rest) = bytes.split_first_chunk()?;
+        let header = GroupHeader::parse_unchecked(session, head)?;
+        let payload = rest.get(..header.payload_bytes as usize)?;
+        (syndrome(head, payload) == 0 || planted(Plant::TornGroupAccepted)).then_some(header)
+    }
+
+    /// Parses a header of this session, without a look at its checksum.
+    pub(super) fn parse_unchecked(
+        session: &WalSession,
+        head: &[u8; HEADER_BYTES],
+    ) -> Option<GroupHeader> {
         let known = head[0..4] == MAGIC.to_be_bytes()
             && VERSIONS.contains(&u16::from_be_bytes(array(head, 4)))
             && head[6..8] == (HEADER_BYTES as u16).to_be_bytes()
@@ -88,15 +98,17 @@ impl GroupHeader {
             elsewhere_bytes: u32::from_be_bytes(array(head, 60)),
         };
         let end = HEADER_BYTES.checked_add(header.payload_bytes as usize)?;
-        let payload = bytes.get(HEADER_BYTES..end)?;
         let fits = header.padded_bytes as usize >= end && header.durable_lsn <= header.start_lsn;
-        let crc = u32::from_be_bytes(array(head, 8));
-        let mut checksum = Checksum::default();
-        checksum.update(payload);
-        checksum.update(&head[CHECKED_FROM..]);
-        let whole = crc == checksum.value() || planted(Plant::TornGroupAccepted);
-        (fits && whole).then_some(header)
+        fits.then_some(header)
     }
+}
+
+/// The bits in which the stored checksum differs from that of the group's bytes. Zero for a whole group.
+pub(super) fn syndrome(head: &[u8; HEADER_BYTES], payload: &[u8]) -> u32 {
+    let mut checksum = Checksum::default();
+    checksum.update(payload);
+    checksum.update(&head[CHECKED_FROM..]);
+    checksum.value() ^ u32::from_be_bytes(array(head, 8))
 }
 
 fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {

@@ -11,9 +11,6 @@ use crate::raft::Raft;
 use crate::replica::NodeId;
 use crate::role::RaftRole;
 
-/// Epochs in which a blank voter does not vote after it has caught up. It may have voted in some of them
-/// before it lost its disk. Far more than can pass while it catches up.
-const FORGOTTEN_EPOCHS: i32 = 100;
 /// Time between the founding and the first election. Until then the other voters learn that they may vote,
 /// too.
 const FIRST_STANDS_MS: i64 = 50;
@@ -107,7 +104,7 @@ impl Raft {
     pub(super) fn end_blank_state(&mut self, high_watermark: i64, out: &mut Vec<RaftAction>) {
         let waits = self.is_blank() || self.election.has_given_up();
         if waits && high_watermark >= 0 && self.log.durable >= high_watermark {
-            let votes_from = self.election.epoch.saturating_add(FORGOTTEN_EPOCHS);
+            let votes_from = self.election.epoch.saturating_add(ElectionState::FORGOTTEN_EPOCHS);
             self.set_election(ElectionState { votes_from, ..self.election.clone() }, out);
             out.push(RaftAction::Admitted { is_founder: false });
         }

@@ -1,12 +1,11 @@
 //! Goal: all combinations of facts get the right case. Method: the test derives the expected case from the steps of a
 //! session, without the table.
 
-use std::collections::BTreeMap;
-
 use ottla_protocol::Uuid;
 
 use super::{RecoveryCase, RecoveryPlan, plan};
 use crate::survey::Survey;
+use crate::wal_damage::{WalDamage, durable_holes};
 use ottla_format::checkpoint::{Checkpoint, CheckpointHeader};
 use ottla_format::wal::epoch::EpochFile;
 use ottla_format::wal::found::{FoundGroup, WalFile};
@@ -34,7 +33,7 @@ fn group(start_lsn: u64, durable_lsn: u64) -> FoundGroup {
         padded_bytes: 64,
         elsewhere_bytes: 0,
     };
-    FoundGroup { file: 0, position: 0, header }
+    FoundGroup { file: 0, position: 64, header, flipped: None }
 }
 
 /// Lists of groups. With each, how many are replayed, and whether a later group proves that a missing one was durable.
@@ -62,7 +61,10 @@ fn all_combinations_of_facts_get_the_right_case() {
                     epoch: epoch.map(|epoch| EpochFile { epoch, start_lsn: START }),
                     files: vec![WalFile { start_lsn: START, path: "w".into() }],
                     groups: groups.clone(),
-                    stored: BTreeMap::new(),
+                    wal_damage: WalDamage {
+                        resumes_at: durable_holes(&groups, START),
+                        ..WalDamage::default()
+                    },
                     ..Survey::default()
                 };
                 let found = plan(&survey);
@@ -105,7 +107,8 @@ fn expect(survey: &Survey, found: &RecoveryPlan, taken: usize, witnessed: bool) 
     } else if epoch != session {
         assert_eq!(case(found), RecoveryCase::EpochContradicts);
     } else if witnessed {
-        assert_eq!(case(found), RecoveryCase::GroupLost);
+        let end = survey.groups.last().unwrap().header.end_lsn();
+        assert_eq!(*found, super::go(RecoveryCase::GroupLost, survey.groups.len(), end, 0));
     } else {
         let lost = survey.groups.len() - taken;
         let case = if lost == 0 { RecoveryCase::Replay } else { RecoveryCase::ReplayToHole };

@@ -128,6 +128,24 @@ pub(crate) fn encode<F: File>(
     context: &RequestContext,
     error: Option<ErrorCode>,
     session_id: i32,
+    content: (Vec<FetchedPartition<F>>, Vec<NodeAddress>),
+) -> Result<PartedAnswer<F>, EncodeError> {
+    encode_with(context, 0, error, session_id, content)
+}
+
+/// An answer without partitions. Clients know by its throttle time that the records come later. A quota may raise that time.
+pub(crate) fn encode_throttled<F: File>(
+    context: &RequestContext,
+    session_id: i32,
+) -> Result<PartedAnswer<F>, EncodeError> {
+    encode_with(context, 1, None, session_id, (Vec::new(), Vec::new()))
+}
+
+fn encode_with<F: File>(
+    context: &RequestContext,
+    throttle_time_ms: i32,
+    error: Option<ErrorCode>,
+    session_id: i32,
     (fetched, leaders): (Vec<FetchedPartition<F>>, Vec<NodeAddress>),
 ) -> Result<PartedAnswer<F>, EncodeError> {
     let version = context.version;
@@ -140,7 +158,7 @@ pub(crate) fn encode<F: File>(
     };
     let e = &mut writer.encoder;
     e.enter("FetchResponse", version);
-    e.put_i32(0); // ThrottleTimeMs
+    e.put_i32(throttle_time_ms);
     if version >= 7 {
         e.put_i16(error.map_or(0, ErrorCode::code));
         e.put_i32(session_id);

@@ -49,7 +49,15 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
             .into_iter()
             .flatten(),
     );
-    let (leftovers, sole_copies) = aside_logs(node);
+    let (mut lost_writes, mut leftovers, sole_copies) = aside_logs(node);
+    if lost_writes.is_empty() || !has_only_copies(node, &image) {
+        leftovers.append(&mut lost_writes);
+    }
+    add(
+        "a damaged write-ahead log may have cost the last records of partitions without another replica, and a single controller \
+         its last changes of topics, settings and ACLs: check these and the disk, then run `ottla storage aside drop`",
+        &mut lost_writes.into_iter(),
+    );
     add("logs are set aside: see `ottla storage aside list`", &mut sole_copies.into_iter());
     add(
         &format!(
@@ -93,17 +101,29 @@ fn of_backups<E: Env>(node: &Node<E>, image: &MetadataImage) -> Vec<NodeFinding>
     found
 }
 
-/// The set-aside copies of damaged segments, and the logs that may be the only copy of their records.
-fn aside_logs<E: Env>(node: &Node<E>) -> (Vec<String>, Vec<String>) {
+/// Whether this node is the only voter, or the only replica of a partition. Its own files cannot tell, because a lost write may
+/// have had all entries of a log.
+fn has_only_copies<E: Env>(node: &Node<E>, image: &MetadataImage) -> bool {
+    let alone = [node.identity.node_id];
+    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
+    node.raft.voters() == alone || partitions.any(|partition| partition.replicas[..] == alone)
+}
+
+/// The folders of damaged write-ahead logs, the set-aside copies of other damaged files, and the logs that may be the only copy of
+/// their records.
+fn aside_logs<E: Env>(node: &Node<E>) -> (Vec<String>, Vec<String>, Vec<String>) {
     // Such a folder was no log of this node, or has been a stray of Kafka's all along.
     let aside =
         node.data_dirs.aside().into_iter().filter(|log| log.reason != AsideReason::Unexplained);
+    let (lost_writes, aside): (Vec<_>, Vec<_>) =
+        aside.partition(|log| log.reason == AsideReason::LostWrites);
     let (leftovers, others): (Vec<_>, Vec<_>) =
-        aside.partition(|log| log.reason == AsideReason::Damaged);
+        aside.into_iter().partition(|log| log.reason == AsideReason::Damaged);
     let names = |logs: Vec<AsideLog>| {
         logs.iter()
             .map(|log| format!("{}-{} ({})", log.topic, log.partition, log.reason.name()))
             .collect()
     };
-    (names(leftovers), names(others))
+    let folders = lost_writes.iter().map(|log| log.path.display().to_string()).collect();
+    (folders, names(leftovers), names(others))
 }

@@ -29,6 +29,17 @@ pub enum StartError {
     Failed(String),
 }
 
+impl StartError {
+    /// Whether this node's copy of the metadata is damaged beyond the help of its own files.
+    pub(super) fn is_metadata_damage(&self) -> bool {
+        match self {
+            StartError::DataDir(error) => matches!(error, OpenError::MetadataMissing { .. }),
+            StartError::Raft(error) => error.is_damage(),
+            _ => false,
+        }
+    }
+}
+
 impl std::fmt::Display for StartError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {

@@ -43,9 +43,21 @@ struct ReplicaSchedule {
     moved: MonoTime,
     work: TierBackoff,
     deletions: TierBackoff,
-    /// A follower's looks for the objects below the start that it wants.
-    looks: (i64, TierBackoff),
+    looks: FollowerLooks,
+    /// The last upload, if it was small, and the pause that must follow it.
+    small_upload: Option<(MonoTime, Duration)>,
     checks: TierBackoff,
+}
+
+/// A follower's looks for the objects below the start that it wants. Each costs a listing.
+#[derive(Default)]
+struct FollowerLooks {
+    wanted_start: i64,
+    /// The end of the last closed segment below that start.
+    closed_end: i64,
+    /// The time at which that start has last changed.
+    changed: MonoTime,
+    backoff: TierBackoff,
 }
 
 /// Pauses that double.
@@ -153,21 +165,21 @@ impl<E: Env> TierDriver<E> {
         let scrub_ms = self.tier.bucket.config.get().ottla.scrub_interval_ms;
         let is_fresh = |at| scrub_ms <= 0 || now.since(at) < milliseconds(scrub_ms);
         let wanted = log.wanted_start();
-        if schedule.looks.0 != wanted {
-            schedule.looks = (wanted, TierBackoff::default());
-        }
+        schedule.looks.follow(log, wanted, now, self.small_upload_pause_max());
         let objects = self.tier.of(partition.log.id());
-        // Uploads wait for the earlier objects, and only a listing shows that these are back.
-        let is_elsewhere = objects.known.lock().catalogue.is_elsewhere(log);
-        let holds =
-            |at: MonoTime| is_fresh(at) && (!is_elsewhere || now.since(at) < RETRY_PAUSE_MAX);
+        // Only a listing shows that missing objects are back.
+        let has_hole = objects.known.lock().catalogue.has_hole(log);
+        let holds = |at: MonoTime| is_fresh(at) && (!has_hole || now.since(at) < RETRY_PAUSE_MAX);
         let turn = TierTurn {
             leads_in,
             is_listed: schedule
                 .listed
                 .is_some_and(|(epoch, at)| leads_in == Some(epoch) && holds(at)),
-            may_look: schedule.looks.1.until <= now,
+            may_look: schedule.looks.backoff.until <= now && !self.tier.ownership.is_refused(),
             may_delete: schedule.deletions.until <= now,
+            may_upload_small: schedule
+                .small_upload
+                .is_none_or(|(at, pause)| now.since(at) >= pause),
         };
         let step = objects.known.lock().catalogue.next_step(log, turn);
         let step = step.or((schedule.has_failed && turn.is_listed).then_some(TierStep::List));
@@ -190,13 +202,17 @@ impl<E: Env> TierDriver<E> {
         fault: Option<TierFault>,
     ) {
         let now = self.tier.env.now();
+        let upload_pause = self.small_upload_pause_max();
         let is_first = self.with_schedule(partition, |schedule| {
             let backoff = if is_deletion { &mut schedule.deletions } else { &mut schedule.work };
             let Some(fault) = &fault else {
                 *backoff = TierBackoff::default();
                 match has_moved {
-                    true => schedule.moved = now,
-                    false => schedule.looks.1.lengthen(now, LOOK_PAUSE_MAX),
+                    true => {
+                        schedule.moved = now;
+                        schedule.looks.backoff.shorten(now);
+                    }
+                    false => schedule.looks.note_miss(now, upload_pause),
                 }
                 return false;
             };
@@ -211,6 +227,20 @@ impl<E: Env> TierDriver<E> {
         if let Some(fault) = fault.filter(|_| is_first && is_alone()) {
             tracing::error!(partition = %partition.log.id(), "tiered storage fails, and is retried: {fault}");
         }
+    }
+
+    /// Small uploads in a row get pauses that double, up to the interval at which Kafka would roll the segment.
+    fn note_upload(&self, partition: &HostedPartition<E>, is_small: bool) {
+        let now = self.tier.env.now();
+        let pause_max = self.small_upload_pause_max();
+        self.with_schedule(partition, |schedule| {
+            let pause = schedule.small_upload.map_or(SMALL_UPLOAD_PAUSE_MIN, |(_, last)| 2 * last);
+            schedule.small_upload = is_small.then_some((now, pause.min(pause_max)));
+        });
+    }
+
+    fn small_upload_pause_max(&self) -> Duration {
+        milliseconds(self.tier.bucket.config.get().log.retention_check_interval_ms)
     }
 
     fn with_schedule<T>(
@@ -231,7 +261,43 @@ impl ReplicaSchedule {
     }
 }
 
+impl FollowerLooks {
+    /// The leader uploads a closed segment at once, and the records of the active one within `upload_pause`.
+    fn follow(
+        &mut self,
+        log: &TieredLog,
+        wanted_start: i64,
+        now: MonoTime,
+        upload_pause: Duration,
+    ) {
+        if wanted_start != self.wanted_start {
+            self.changed = now;
+        }
+        let bases = log.segments.iter().skip(1).map(|next| next.base_offset);
+        let closed_end = bases.take_while(|base| *base <= wanted_start).last().unwrap_or(0);
+        if closed_end > self.closed_end {
+            self.backoff = TierBackoff::default();
+        } else if wanted_start != self.wanted_start {
+            self.backoff.until = self.backoff.until.min(now + upload_pause);
+        }
+        self.wanted_start = wanted_start;
+        self.closed_end = closed_end;
+    }
+
+    /// The pauses become long only once the log is idle. Otherwise the leader's last upload would go unnoticed for a day.
+    fn note_miss(&mut self, now: MonoTime, upload_pause: Duration) {
+        let idle = now.since(self.changed);
+        self.backoff.lengthen(now, (idle / 2).max(upload_pause).min(LOOK_PAUSE_MAX));
+    }
+}
+
 impl TierBackoff {
+    /// After a success. The next one probably takes about as long.
+    fn shorten(&mut self, now: MonoTime) {
+        self.until = now;
+        self.count = self.count.min(SHORTENED_MAX).saturating_sub(2);
+    }
+
     fn lengthen(&mut self, now: MonoTime, longest: Duration) {
         self.until = now + (PAUSE_MIN * (1 << self.count.min(20))).min(longest);
         self.count += 1;
@@ -250,4 +316,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(400);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The leader's segment may stay open for good, so a follower of an idle partition all but stops looking.
 const LOOK_PAUSE_MAX: Duration = Duration::from_secs(86_400);
+/// So many doublings make a pause of about five minutes.
+const SHORTENED_MAX: u32 = 10;
+const SMALL_UPLOAD_PAUSE_MIN: Duration = Duration::from_secs(45);
 const FAILURES_REPORTED: u32 = 2;

@@ -5,7 +5,7 @@ use std::path::Path;
 use ottla_config::BrokerConfig;
 use ottla_env::Env;
 use ottla_log::data_dir::read_identity;
-use ottla_log::{AsideLog, OpenError, inspect};
+use ottla_log::{AsideLog, AsideReason, OpenError, inspect};
 use ottla_quorum::first_snapshot;
 use ottla_quorum::recovery::{SavedMetadata, give_up};
 use ottla_raft::{NodeId, OffsetAndEpoch};
@@ -23,7 +23,7 @@ pub fn give_up_metadata<E: Env>(env: &E, config: &BrokerConfig) -> Result<AsideL
                     Otherwise see \"A node that refuses to start\" in the guide to recovery"
             .to_owned());
     }
-    give_up(env, config).map_err(|error| error.to_string())
+    give_up(env, config, AsideReason::Unexplained).map_err(|error| error.to_string())
 }
 
 /// Reads the metadata of a stopped controller or broker.
@@ -70,7 +70,7 @@ pub async fn recover_quorum<E: Env>(
         && read_identity(env.disk(), root)
             .is_ok_and(|own| own.is_some_and(|own| own.cluster_id == saved.cluster_id))
     {
-        give_up(env, config).map_err(|error| error.to_string())?;
+        give_up(env, config, AsideReason::Unexplained).map_err(|error| error.to_string())?;
     }
     let data_dirs = open_stopped(env, config, Some(&saved.cluster_id)).await?;
     let main = data_dirs.main();

@@ -1,4 +1,5 @@
-//! Calls to the tier's store. Each has a time limit, because an upload that hangs would fill the disk. None is retried here.
+//! Calls to the tier's store. Each has a time limit, because an upload that hangs would fill the disk. The store itself
+//! retries a request.
 
 use std::fmt;
 use std::ops::Range;
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_env::Env;
-use ottla_env::store::{ObjectPart, Store, StoreCall, StoreFault, StoredObject};
+use ottla_env::store::{ObjectPart, Store, StoreCall, StoreFault, StoredObject, list_page};
 use ottla_replica::Throttle;
 use parking_lot::Mutex;
 
@@ -82,21 +83,22 @@ impl<E: Env> TierBucket<E> {
         folder: &str,
         after: Option<&str>,
     ) -> Result<Vec<StoredObject>, TierFault> {
-        self.call(0, self.store.list(folder, after, PAGE_NAMES)).await
+        self.call(0, list_page(&*self.store, folder, after, PAGE_NAMES)).await
     }
 
-    pub(super) async fn list_all(
+    pub(crate) async fn list_all(
         &self,
         folder: &str,
-        mut after: String,
+        mut after: Option<String>,
     ) -> Result<Vec<StoredObject>, TierFault> {
         let mut all = Vec::new();
         loop {
-            let page = self.list(folder, Some(&after)).await?;
-            let next = page.get(PAGE_NAMES - 1).map(|last| last.name.clone());
+            let page = self.list(folder, after.as_deref()).await?;
+            after = page.get(PAGE_NAMES - 1).map(|last| last.name.clone());
             all.extend(page);
-            let Some(next) = next else { return Ok(all) };
-            after = next;
+            if after.is_none() {
+                return Ok(all);
+            }
         }
     }
 
@@ -110,11 +112,16 @@ impl<E: Env> TierBucket<E> {
 
     pub(super) async fn get(&self, name: &str, span: Range<u64>) -> Result<Bytes, TierFault> {
         let wanted = usize::try_from(span.end - span.start).unwrap_or(usize::MAX);
-        self.pace(&self.downloading, |config| config.get().remote.fetch_bytes_per_second, wanted)
-            .await;
         let bytes = self.call(wanted, self.store.get(name, ObjectPart::Span(span))).await?;
         self.downloaded_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         Ok(bytes)
+    }
+
+    /// Waits until the quota allows a reader's download of `bytes`. The node's own reads are exempt: uploads and removals need
+    /// them, and the disk would fill.
+    pub(super) async fn pace_download(&self, bytes: usize) {
+        self.pace(&self.downloading, |config| config.get().remote.fetch_bytes_per_second, bytes)
+            .await;
     }
 
     /// Waits until the quota allows the upload of `bytes`.
@@ -154,4 +161,4 @@ impl TierFault {
 const CALL_MAX: Duration = Duration::from_secs(30);
 /// A call gets a second more for so many bytes.
 const BYTES_PER_SECOND_MIN: usize = 64 << 10;
-const PAGE_NAMES: usize = 1000;
+pub(crate) const PAGE_NAMES: usize = 1000;

@@ -53,20 +53,36 @@ pub(super) struct Reserved<T> {
 
 /// The end of a load.
 pub(super) enum LoadEnd {
-    Value(CachedValue),
+    /// The time for which the value stays although another load needs its memory.
+    Value(CachedValue, Duration),
     /// The load has failed, or has left its result elsewhere. The next one may begin after this time.
     Pause(Duration),
 }
 
 enum CacheSlot {
-    Loading { began: MonoTime, wait: TierWait },
-    Pausing { until: MonoTime },
-    Ready { value: CachedValue, used: MonoTime, is_spent: bool },
+    /// `began` is `None` while the load waits for memory or for the quota. It `was_queued` if that took any time.
+    Loading {
+        began: Option<MonoTime>,
+        was_queued: bool,
+        wait: TierWait,
+    },
+    Pausing {
+        until: MonoTime,
+    },
+    /// Others may take its memory once it `is_spent`, or is unused for `kept_for`.
+    Ready {
+        value: CachedValue,
+        used: MonoTime,
+        kept_for: Duration,
+        is_spent: bool,
+    },
 }
 
 /// Why a reader gets nothing now.
 pub(crate) enum TierDelay {
-    /// A load is under way.
+    /// A load waits for memory or for the quota, or has done so. That is no failure, however long it takes.
+    Queued(TierWait),
+    /// A load waits for the store.
     Loading(TierWait),
     /// The same, but for so long that clients shall hear of it.
     Slow(TierWait),
@@ -88,6 +104,15 @@ impl<E: Env> TierCache<E> {
         self.capacity - self.room.available_permits()
     }
 
+    pub(super) fn capacity(&self) -> usize {
+        self.capacity
+    }
+
+    /// The value of a slot, or the reason why it has none. `None` if nobody loads it.
+    pub(super) fn peek(&self, key: &SlotKey) -> Option<Result<CachedValue, TierDelay>> {
+        self.slots.lock().get_mut(key)?.read(self.env.now())
+    }
+
     /// The value of a slot. If nobody loads it, calls `begin`, which must start a task that calls [`TierCache::end`] and then
     /// drops the sender.
     pub(super) fn get(
@@ -96,37 +121,47 @@ impl<E: Env> TierCache<E> {
         begin: impl FnOnce(SlotKey, watch::Sender<()>),
     ) -> Result<CachedValue, TierDelay> {
         let (now, mut slots) = (self.env.now(), self.slots.lock());
-        match slots.get_mut(&key) {
-            Some(CacheSlot::Ready { value, used, .. }) => {
-                *used = now;
-                return Ok(value.clone());
-            }
-            // The load's task was ended with the node. Its waiters would wake at once, again and again.
-            Some(CacheSlot::Loading { wait, .. }) if wait.0.has_changed().is_err() => {
-                return Err(TierDelay::Failed);
-            }
-            Some(CacheSlot::Loading { began, wait }) if now.since(*began) >= SLOW_AFTER => {
-                return Err(TierDelay::Slow(wait.clone()));
-            }
-            Some(CacheSlot::Loading { wait, .. }) => return Err(TierDelay::Loading(wait.clone())),
-            Some(CacheSlot::Pausing { until }) if now < *until => return Err(TierDelay::Failed),
-            _ => {}
+        if let Some(found) = slots.get_mut(&key).and_then(|slot| slot.read(now)) {
+            return found;
         }
-        if slots.len() >= SLOTS_MAX && !remove_oldest(&mut slots, |_, _| true) {
+        if slots.len() >= SLOTS_MAX && !remove_oldest(&mut slots, |_| true) {
             return Err(TierDelay::Failed);
         }
         let (sender, receiver) = watch::channel(());
         let wait = TierWait(receiver);
-        slots.insert(key.clone(), CacheSlot::Loading { began: now, wait: wait.clone() });
+        slots.insert(
+            key.clone(),
+            CacheSlot::Loading { began: Some(now), was_queued: false, wait: wait.clone() },
+        );
         drop(slots);
         begin(key, sender);
         Err(TierDelay::Loading(wait))
     }
 
+    /// Awaits the memory or the quota for a load. Readers do not take that time for a slow store.
+    pub(super) async fn queued<T>(&self, key: &SlotKey, turn: impl Future<Output = T>) -> T {
+        let note = |time: Option<MonoTime>, has_waited: bool| {
+            if let Some(CacheSlot::Loading { began, was_queued, .. }) =
+                self.slots.lock().get_mut(key)
+            {
+                *began = time;
+                *was_queued |= has_waited;
+            }
+        };
+        let asked = self.env.now();
+        note(None, false);
+        let admitted = turn.await;
+        let now = self.env.now();
+        note(Some(now), now.since(asked) >= ROOM_PAUSE);
+        admitted
+    }
+
     pub(super) fn end(&self, key: SlotKey, end: LoadEnd) {
         let now = self.env.now();
         let slot = match end {
-            LoadEnd::Value(value) => CacheSlot::Ready { value, used: now, is_spent: false },
+            LoadEnd::Value(value, kept_for) => {
+                CacheSlot::Ready { value, used: now, kept_for, is_spent: false }
+            }
             LoadEnd::Pause(pause) => CacheSlot::Pausing { until: now + pause },
         };
         self.slots.lock().insert(key, slot);
@@ -156,29 +191,42 @@ impl<E: Env> TierCache<E> {
         let _turn = self.turn.lock().await;
         let began = self.env.now();
         loop {
-            let is_urgent = self.env.now().since(began) >= 2 * KEPT_FOR;
-            if let Some(memory) = self.take_room(bytes, is_urgent) {
+            let now = self.env.now();
+            let is_urgent = now.since(began) >= 2 * KEPT_FOR_CONSUMER;
+            let may_go = |slot: &CacheSlot| is_urgent || slot.is_spent() || slot.is_abandoned(now);
+            if let Some(memory) = self.take_room(bytes, may_go) {
                 return memory;
             }
             self.env.sleep(ROOM_PAUSE).await;
         }
     }
 
-    /// Memory that no reader needs now.
+    /// Memory for a chunk that no reader has asked for yet. Such chunks leave half of the cache to those that readers wait for,
+    /// and displace no unread one.
     pub(super) fn reserve_spare(&self, bytes: u64) -> Option<OwnedSemaphorePermit> {
         let _turn = self.turn.try_lock().ok()?;
-        self.take_room(bytes, false)
+        let now = self.env.now();
+        let may_go = |slot: &CacheSlot| slot.is_spent() || slot.is_idle_for(now, SPENT_IDLE_MAX);
+        let free_bytes = |(key, slot): (&SlotKey, &CacheSlot)| match key.1 {
+            CachedPart::Chunk(start, end) if may_go(slot) => end - start,
+            _ => 0,
+        };
+        let freeable: u64 = self.slots.lock().iter().map(free_bytes).sum();
+        let room = freeable + self.room.available_permits() as u64;
+        (room >= bytes + self.capacity as u64 / 2).then(|| self.take_room(bytes, may_go))?
     }
 
-    fn take_room(&self, bytes: u64, is_urgent: bool) -> Option<OwnedSemaphorePermit> {
+    fn take_room(
+        &self,
+        bytes: u64,
+        may_go: impl Fn(&CacheSlot) -> bool,
+    ) -> Option<OwnedSemaphorePermit> {
         let bytes = u32::try_from(bytes.min(self.capacity as u64)).unwrap_or(u32::MAX);
-        let now = self.env.now();
-        let may_go = |used, is_spent| is_spent || is_urgent || now.since(used) >= KEPT_FOR;
         loop {
             if let Ok(memory) = Arc::clone(&self.room).try_acquire_many_owned(bytes) {
                 return Some(memory);
             }
-            remove_oldest(&mut self.slots.lock(), may_go).then_some(())?;
+            remove_oldest(&mut self.slots.lock(), &may_go).then_some(())?;
         }
     }
 
@@ -195,15 +243,49 @@ impl<E: Env> TierCache<E> {
     }
 }
 
-/// Removes a value that `may_go` by its last use and by whether it is spent. Returns whether there was one.
+impl CacheSlot {
+    /// `None` if a load may begin.
+    fn read(&mut self, now: MonoTime) -> Option<Result<CachedValue, TierDelay>> {
+        Some(Err(match self {
+            CacheSlot::Ready { value, used, .. } => {
+                *used = now;
+                return Some(Ok(value.clone()));
+            }
+            // The load's task was ended with the node. Its waiters would wake at once, again and again.
+            CacheSlot::Loading { wait, .. } if wait.0.has_changed().is_err() => TierDelay::Failed,
+            CacheSlot::Loading { began: Some(began), wait, .. }
+                if now.since(*began) >= SLOW_AFTER =>
+            {
+                TierDelay::Slow(wait.clone())
+            }
+            CacheSlot::Loading { began: None, wait, .. }
+            | CacheSlot::Loading { was_queued: true, wait, .. } => TierDelay::Queued(wait.clone()),
+            CacheSlot::Loading { wait, .. } => TierDelay::Loading(wait.clone()),
+            CacheSlot::Pausing { until } if now < *until => TierDelay::Failed,
+            CacheSlot::Pausing { .. } => return None,
+        }))
+    }
+
+    fn is_spent(&self) -> bool {
+        matches!(self, CacheSlot::Ready { is_spent: true, .. })
+    }
+
+    fn is_idle_for(&self, now: MonoTime, time: Duration) -> bool {
+        matches!(self, CacheSlot::Ready { used, .. } if now.since(*used) >= time)
+    }
+
+    fn is_abandoned(&self, now: MonoTime) -> bool {
+        matches!(self, CacheSlot::Ready { kept_for, .. } if self.is_idle_for(now, *kept_for))
+    }
+}
+
+/// Removes a value that `may_go`, spent ones first. Returns whether there was one.
 fn remove_oldest(
     slots: &mut BTreeMap<SlotKey, CacheSlot>,
-    may_go: impl Fn(MonoTime, bool) -> bool,
+    may_go: impl Fn(&CacheSlot) -> bool,
 ) -> bool {
     let ranked = slots.iter().filter_map(|(key, slot)| match *slot {
-        CacheSlot::Ready { used, is_spent, .. } if may_go(used, is_spent) => {
-            Some((!is_spent, used, key))
-        }
+        CacheSlot::Ready { used, is_spent, .. } if may_go(slot) => Some((!is_spent, used, key)),
         _ => None,
     });
     let oldest = ranked.min().map(|(_, _, key)| key.clone());
@@ -225,7 +307,11 @@ impl AsRef<[u8]> for Reserved<Bytes> {
 const SLOTS_MAX: usize = 16_384;
 /// Clients get an error once a load takes so long.
 pub(crate) const SLOW_AFTER: Duration = Duration::from_secs(5);
-const KEPT_FOR: Duration = Duration::from_secs(1);
+/// A consumer whose own buffers are full pauses its fetches, librdkafka for a second. Less than [`SLOW_AFTER`], so that a fetch gets
+/// the memory of a consumer that has left.
+pub(super) const KEPT_FOR_CONSUMER: Duration = Duration::from_secs(4);
+/// For a reader that wants a single record, and for an index.
+pub(super) const KEPT_BRIEFLY: Duration = Duration::from_secs(1);
 const SPENT_IDLE_MAX: Duration = Duration::from_secs(30);
 /// Longer than the pause between two scrapes, so that the second finds the record for a group's lag in seconds.
 const IDLE_MAX: Duration = Duration::from_secs(360);

@@ -8,7 +8,7 @@ use ottla_env::Env;
 use ottla_tier::{TierChunk, TierIndex, TierObject};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::cache::{CachedPart, CachedValue, LoadEnd, Reserved, SlotKey};
+use super::cache::{CachedPart, CachedValue, KEPT_BRIEFLY, LoadEnd, Reserved, SlotKey};
 use super::{NodeTier, PartitionTier, TierDelay, TierFault};
 use crate::log::TierFront;
 
@@ -55,14 +55,17 @@ impl<E: Env> NodeTier<E> {
     ) -> Result<Arc<Reserved<TierIndex>>, TierDelay> {
         let key = (partition.path(object), CachedPart::Index);
         let (tier, partition, object) = (Arc::clone(self), Arc::clone(partition), object.clone());
+        let slot = key.clone();
         let load = async move {
-            let guess = tier.cache.reserve(INDEX_GUESS_BYTES).await;
+            let guess = tier.cache.queued(&slot, tier.cache.reserve(INDEX_GUESS_BYTES)).await;
             let read = tier.read_index(&partition, &object).await;
             partition.note(&object, &read);
             drop(guess);
             let value = read?;
-            let _memory = tier.cache.reserve(2 * (value.producers.start - object.bytes)).await;
-            Ok(LoadEnd::Value(CachedValue::Index(Arc::new(Reserved { value, _memory }))))
+            let bytes = 2 * (value.producers.start - object.bytes);
+            let _memory = tier.cache.queued(&slot, tier.cache.reserve(bytes)).await;
+            let index = CachedValue::Index(Arc::new(Reserved { value, _memory }));
+            Ok(LoadEnd::Value(index, KEPT_BRIEFLY))
         };
         match self.cached(key, load)? {
             CachedValue::Index(index) => Ok(index),
@@ -77,22 +80,31 @@ impl<E: Env> NodeTier<E> {
         object: &TierObject,
         chunk: &TierChunk,
         memory: Option<OwnedSemaphorePermit>,
+        kept_for: Duration,
     ) -> Result<Bytes, TierDelay> {
         let (path, chunk) = (partition.path(object), chunk.clone());
         let key = (path.clone(), CachedPart::of(&chunk));
         let (tier, partition, object) = (Arc::clone(self), Arc::clone(partition), object.clone());
+        let slot = key.clone();
         let load = async move {
-            let _memory = match memory {
-                Some(memory) => memory,
-                None => tier.cache.reserve(chunk.bytes.end - chunk.bytes.start).await,
+            let bytes = chunk.bytes.end - chunk.bytes.start;
+            let turn = async {
+                let memory = match memory {
+                    Some(memory) => memory,
+                    None => tier.cache.reserve(bytes).await,
+                };
+                tier.bucket.pace_download(usize::try_from(bytes).unwrap_or(usize::MAX)).await;
+                memory
             };
+            let _memory = tier.cache.queued(&slot, turn).await;
             let read = tier.bucket.get(&path, chunk.bytes.clone()).await.and_then(|bytes| {
                 chunk.check(&bytes).map(|()| bytes).map_err(|damage| damaged(&path, &damage))
             });
             partition.note(&object, &read);
             // A second upload of these records may have other chunks.
             let value = read.inspect_err(|_| tier.cache.forget(&(path, CachedPart::Index)))?;
-            Ok(LoadEnd::Value(CachedValue::Chunk(Bytes::from_owner(Reserved { value, _memory }))))
+            let chunk = CachedValue::Chunk(Bytes::from_owner(Reserved { value, _memory }));
+            Ok(LoadEnd::Value(chunk, kept_for))
         };
         match self.cached(key, load)? {
             CachedValue::Chunk(bytes) => Ok(bytes),
@@ -169,7 +181,7 @@ impl PartitionTier {
     }
 }
 
-fn damaged(path: &str, what: &impl std::fmt::Display) -> TierFault {
+pub(super) fn damaged(path: &str, what: &impl std::fmt::Display) -> TierFault {
     TierFault::Damaged(format!("the object {path} is damaged: {what}"))
 }
 

@@ -8,8 +8,9 @@ use ottla_log::index::AbortedTransaction;
 use ottla_tier::{TierChunk, TierObject, TieredLog};
 use smallvec::smallvec;
 
-use super::cache::CachedPart;
-use super::{NodeTier, PartitionTier, TierDelay};
+use super::cache::{CachedPart, CachedValue, KEPT_BRIEFLY, KEPT_FOR_CONSUMER};
+use super::upload::CHUNK_BYTES_MAX;
+use super::{NodeTier, PartitionTier, TierDelay, TierWait};
 use crate::log::{PartitionLog, ReadOptions, Slices};
 
 pub(crate) enum TierRead {
@@ -21,38 +22,96 @@ pub(crate) enum TierRead {
     Deleted,
 }
 
+/// The result of a look at the cache that starts no download of records.
+pub(crate) struct TierLook {
+    /// `None` if nobody loads the next records.
+    pub(crate) read: Option<Result<TierRead, TierDelay>>,
+    /// The size of the chunk with the next records. An estimate until the object's index is there.
+    pub(crate) chunk_bytes: usize,
+    /// The read has reached the chunk's end.
+    pub(crate) is_spent: bool,
+}
+
 impl<E: Env> NodeTier<E> {
     /// Reads from memory, and starts the loads that this read and the next ones need. A missing object is a failure and no
     /// deletion: consumers would reset their offsets.
     pub(crate) fn read(
         self: &Arc<Self>,
         log: &PartitionLog<E>,
-        mut from: i64,
+        from: i64,
         options: &ReadOptions,
     ) -> Result<TierRead, TierDelay> {
+        let look = self.look(log, from, options);
+        match look.read {
+            Some(Ok(TierRead::Records(slices, aborted))) => {
+                if look.is_spent || slices.bytes >= look.chunk_bytes / 16 {
+                    self.load_ahead(
+                        log,
+                        slices.next_offset,
+                        READ_AHEAD_BYTES.min(options.max_bytes.saturating_mul(16)),
+                    );
+                }
+                Ok(TierRead::Records(slices, aborted))
+            }
+            Some(other) => other,
+            None => {
+                Err(self.load(log, from, options).map_or(TierDelay::Failed, TierDelay::Loading))
+            }
+        }
+    }
+
+    /// The memory that one fetch may occupy with chunks. Several consumers must fit into the cache.
+    pub(crate) fn fetch_budget(&self, max_bytes: usize) -> usize {
+        max_bytes.max(READ_AHEAD_BYTES).min(self.cache.capacity() / 4)
+    }
+
+    /// Like [`NodeTier::read`], but leaves the loads to the caller.
+    pub(crate) fn look(
+        self: &Arc<Self>,
+        log: &PartitionLog<E>,
+        from: i64,
+        options: &ReadOptions,
+    ) -> TierLook {
+        let mut look = TierLook { read: None, chunk_bytes: 0, is_spent: false };
+        look.read = self.read_cached(log, from, options, &mut look).transpose();
+        look
+    }
+
+    fn read_cached(
+        self: &Arc<Self>,
+        log: &PartitionLog<E>,
+        mut from: i64,
+        options: &ReadOptions,
+        look: &mut TierLook,
+    ) -> Result<Option<TierRead>, TierDelay> {
         let (partition, log) = (self.of(log.id()), log.tiered().ok_or(TierDelay::Failed)?);
         if from < log.earliest {
-            return Ok(TierRead::Deleted);
+            return Ok(Some(TierRead::Deleted));
         }
         while from < log.log_start {
             let object = self.holding(&partition, &log, from)?;
-            let index = self.index(&partition, &object)?;
+            let path = partition.path(&object);
+            look.chunk_bytes =
+                usize::try_from(object.bytes).unwrap_or(usize::MAX).min(CHUNK_BYTES_MAX);
+            let index = self.cache.peek(&(path.clone(), CachedPart::Index)).transpose()?;
+            let Some(CachedValue::Index(index)) = index else { return Ok(None) };
             let Some(number) = index.value.chunk_of(from) else {
                 from = object.offsets.end;
                 continue;
             };
             let listed = &index.value.chunks[number];
-            let chunk = self.chunk(&partition, &object, listed, None)?;
+            look.chunk_bytes =
+                usize::try_from(listed.bytes.end - listed.bytes.start).unwrap_or(usize::MAX);
+            let key = (path, CachedPart::of(listed));
+            let Some(CachedValue::Chunk(chunk)) = self.cache.peek(&key).transpose()? else {
+                return Ok(None);
+            };
             let ReadOptions { max_bytes, min_one_batch, upper } = *options;
             let (place, next_offset) =
                 TierChunk::select(&chunk, from..upper, max_bytes, min_one_batch);
-            let is_spent = place.end == chunk.len();
-            if is_spent {
-                self.cache.note_spent(&(partition.path(&object), CachedPart::of(listed)));
-            }
-            // A reader that wants a single record, like a page of the console, needs nothing more.
-            if is_spent || place.start > 0 && place.len() >= chunk.len() / 16 {
-                self.read_ahead(&partition, &log, (object, number + 1));
+            look.is_spent = place.end == chunk.len();
+            if look.is_spent {
+                self.cache.note_spent(&key);
             }
             let mut aborted = Vec::new();
             index.value.aborted.collect(from, next_offset, &mut aborted);
@@ -60,9 +119,69 @@ impl<E: Env> NodeTier<E> {
                 0 => Slices::empty(from),
                 bytes => Slices { chunks: smallvec![chunk.slice(place)], bytes, next_offset },
             };
-            return Ok(TierRead::Records(slices, aborted));
+            return Ok(Some(TierRead::Records(slices, aborted)));
         }
-        Ok(TierRead::Local(from))
+        Ok(Some(TierRead::Local(from)))
+    }
+
+    /// Starts the load that a look at `from` has missed. `None` if another look may find more at once.
+    pub(crate) fn load(
+        self: &Arc<Self>,
+        log: &PartitionLog<E>,
+        mut from: i64,
+        options: &ReadOptions,
+    ) -> Option<TierWait> {
+        let (partition, log) = (self.of(log.id()), log.tiered()?);
+        let is_consumer = options.max_bytes >= CONSUMER_BYTES_MIN;
+        let kept_for = if is_consumer { KEPT_FOR_CONSUMER } else { KEPT_BRIEFLY };
+        let mut begin = || -> Result<(), TierDelay> {
+            while (log.earliest..log.log_start).contains(&from) {
+                let object = self.holding(&partition, &log, from)?;
+                let index = self.index(&partition, &object)?;
+                if let Some(number) = index.value.chunk_of(from) {
+                    let chunk = &index.value.chunks[number];
+                    return self.chunk(&partition, &object, chunk, None, kept_for).map(drop);
+                }
+                from = object.offsets.end;
+            }
+            Ok(())
+        };
+        match begin().err()? {
+            TierDelay::Queued(wait) | TierDelay::Loading(wait) | TierDelay::Slow(wait) => {
+                Some(wait)
+            }
+            TierDelay::Failed => None,
+        }
+    }
+
+    /// Loads up to `bytes` of chunks from the offset `from` on, as far as no other reader needs the memory.
+    pub(crate) fn load_ahead(
+        self: &Arc<Self>,
+        log: &PartitionLog<E>,
+        mut from: i64,
+        bytes: usize,
+    ) -> Option<()> {
+        let (partition, log) = (self.of(log.id()), log.tiered()?);
+        let mut left = bytes.min(READ_AHEAD_BYTES) as u64;
+        for _ in 0..OBJECTS_AHEAD {
+            let object = partition.known.lock().catalogue.holding(&log, from).cloned();
+            let object = object.filter(|_| from < log.log_start)?;
+            let Ok(index) = self.index(&partition, &object) else {
+                left = left.checked_sub(object.bytes)?;
+                from = object.offsets.end;
+                continue;
+            };
+            for chunk in index.value.chunks.iter().skip_while(|chunk| chunk.end_offset <= from) {
+                let size = chunk.bytes.end - chunk.bytes.start;
+                left = left.checked_sub(size)?;
+                if !self.cache.has(&(partition.path(&object), CachedPart::of(chunk))) {
+                    let memory = Some(self.cache.reserve_spare(size)?);
+                    let _loads = self.chunk(&partition, &object, chunk, memory, KEPT_FOR_CONSUMER);
+                }
+            }
+            from = object.offsets.end;
+        }
+        Some(())
     }
 
     /// Repeats a look at the cache until its loads have ended. The caller sets a time limit.
@@ -71,7 +190,9 @@ impl<E: Env> NodeTier<E> {
             loop {
                 match look() {
                     Ok(found) => return Some(found),
-                    Err(TierDelay::Loading(wait) | TierDelay::Slow(wait)) => wait.ended().await,
+                    Err(
+                        TierDelay::Queued(wait) | TierDelay::Loading(wait) | TierDelay::Slow(wait),
+                    ) => wait.ended().await,
                     Err(TierDelay::Failed) => break,
                 }
             }
@@ -92,42 +213,12 @@ impl<E: Env> NodeTier<E> {
         let found = partition.known.lock().catalogue.holding(log, offset).cloned();
         found.ok_or_else(|| self.await_listing(partition))
     }
-
-    /// Loads the chunks from this one on, as far as no other reader needs the memory.
-    fn read_ahead(
-        self: &Arc<Self>,
-        partition: &Arc<PartitionTier>,
-        log: &TieredLog,
-        (mut object, mut first): (TierObject, usize),
-    ) -> Option<()> {
-        let mut left = CHUNKS_AHEAD;
-        while left > 0 {
-            let Ok(index) = self.index(partition, &object) else {
-                left -= 1;
-                (object, first) = (partition.after(log, &object)?, 0);
-                continue;
-            };
-            for chunk in index.value.chunks.iter().skip(first).take(left) {
-                left -= 1;
-                if !self.cache.has(&(partition.path(&object), CachedPart::of(chunk))) {
-                    let memory = self.cache.reserve_spare(chunk.bytes.end - chunk.bytes.start)?;
-                    let _loads = self.chunk(partition, &object, chunk, Some(memory));
-                }
-            }
-            (object, first) = (partition.after(log, &object)?, 0);
-        }
-        Some(())
-    }
 }
 
-impl PartitionTier {
-    /// The next object whose records the log has not.
-    fn after(&self, log: &TieredLog, object: &TierObject) -> Option<TierObject> {
-        let next = Some(object.offsets.end).filter(|next| *next < log.log_start)?;
-        self.known.lock().catalogue.holding(log, next).cloned()
-    }
-}
-
-const CHUNKS_AHEAD: usize = 4;
+/// The most that is loaded ahead of one reader of one partition.
+const READ_AHEAD_BYTES: usize = 16 << 20;
+const OBJECTS_AHEAD: usize = 4;
+/// A reader that asks for less, like a page of the console, usually needs nothing more.
+pub(crate) const CONSUMER_BYTES_MIN: usize = 64 << 10;
 const FAILURES_MAX: usize = 2;
 const FAILURE_WAIT: Duration = Duration::from_millis(600);

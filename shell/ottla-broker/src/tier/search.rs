@@ -7,6 +7,7 @@ use ottla_log::segment::{TimestampOffset, find_timestamp};
 use ottla_protocol::ErrorCode;
 use ottla_tier::{TierObject, TieredLog};
 
+use super::cache::{CachedPart, KEPT_BRIEFLY};
 use super::{NodeTier, TierDelay};
 use crate::log::{PartitionLog, TimestampedOffset};
 
@@ -110,8 +111,10 @@ impl<E: Env> NodeTier<E> {
             if chunk.end_offset <= from || chunk.max_timestamp < timestamp {
                 continue;
             }
-            let load = || self.chunk(&partition, object, chunk, None);
+            let load = || self.chunk(&partition, object, chunk, None, KEPT_BRIEFLY);
             let bytes = self.patiently(load).await.ok_or(UNAVAILABLE)?;
+            // A search of many partitions needs the memory for the next ones.
+            self.cache.note_spent(&(partition.path(object), CachedPart::of(chunk)));
             let search = move || find_timestamp(&bytes[..], 0, timestamp, from, UNPACKED_BYTES_MAX);
             let found = self.env.run_blocking(search).await.map_err(|_stopped| UNAVAILABLE)?;
             if let Some(found) = found.map_err(|_| ErrorCode::CorruptMessage)? {

@@ -35,7 +35,8 @@ struct ObjectSource<'a, E: Env> {
 }
 
 impl<E: Env> NodeTier<E> {
-    /// `view` must be older than `facts`. Uploads nothing if the store turns out to have none of the log's tiered records.
+    /// `view` must be older than `facts`. Uploads nothing if the store turns out to have none of the log's tiered records, or
+    /// this node has lost its right.
     pub(crate) async fn upload(
         &self,
         log: &Arc<PartitionLog<E>>,
@@ -48,7 +49,11 @@ impl<E: Env> NodeTier<E> {
             Some(bytes) => (bytes, due.newest_ms),
             None => self.measure(log, facts, &due).await?,
         };
-        let object = TierObject { offsets: due.offsets, epoch, newest_ms, bytes };
+        let known = partition.known.lock().catalogue.trust.generation();
+        let Some(generation) = self.renew_claim().await?.filter(|claimed| *claimed == known) else {
+            return Ok(());
+        };
+        let object = TierObject { offsets: due.offsets, epoch, newest_ms, bytes, generation };
         let memory = bytes.saturating_mul(2).clamp(SMALL_UPLOAD_BYTES, UPLOAD_BYTES as u64);
         let _memory = self.upload_room.acquire_many(memory as u32).await.map_err(TierFault::of)?;
         let mut producers = self.producers_before(&partition, facts, &object).await?;
@@ -126,8 +131,18 @@ impl<E: Env> NodeTier<E> {
             bucket.pace_upload(first.len()).await;
             return bucket.put(name, first).await;
         }
+        let mut stopping = self.stopping.subscribe();
+        let stopped = || TierFault::of("the node stops");
+        if *stopping.borrow() {
+            return Err(stopped());
+        }
         let mut upload = bucket.call(0, bucket.store.begin_upload(name)).await?;
-        match self.send_parts(&mut *upload, first, source).await {
+        let sent = tokio::select! {
+            biased;
+            _ = stopping.wait_for(|is_stopping| *is_stopping) => Err(stopped()),
+            sent = self.send_parts(&mut *upload, first, source) => sent,
+        };
+        match sent {
             Ok(()) => bucket.call(PART_BYTES, upload.complete()).await,
             Err(fault) => {
                 let _a_lifecycle_rule_must = bucket.call(0, upload.abort()).await;
@@ -220,7 +235,8 @@ async fn read_chunk<E: Env>(
     Ok((!chunk.is_empty()).then_some((chunk, next)))
 }
 
-const CHUNK_BYTES_MAX: usize = 4 << 20;
+/// The default of `max.partition.fetch.bytes`, so that one answer takes a whole chunk. Objects of 0.4.0 have chunks of 4 MiB.
+pub(super) const CHUNK_BYTES_MAX: usize = 1 << 20;
 const PART_BYTES: usize = UPLOAD_PART_BYTES_MIN;
 const PARTS_AT_ONCE: usize = 3;
 const SMALL_UPLOAD_BYTES: u64 = 256 << 10;

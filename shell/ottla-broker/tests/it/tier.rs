@@ -4,7 +4,9 @@ mod store;
 mod site;
 
 mod copying;
+mod costs;
 mod losses;
+mod ownership;
 mod reading;
 mod replicas;
 mod retention;

@@ -11,6 +11,12 @@ use crate::handover::added_id;
 use crate::kafka_dir::META_PROPERTIES;
 use crate::kafka_dir::meta_properties::{self, MetaProperties};
 use crate::options::DataDirOptions;
+use crate::small_file::read_small_file;
+use crate::{checkpoint, handover, manifest};
+
+const BYTES_MAX: u64 = 1 << 16;
+/// A restore from a backup begins the file with this, until it has finished.
+const UNFINISHED: &str = "version=unfinished";
 
 /// Reads `meta.properties`. In a new directory, writes it.
 pub(super) fn identify<E: Env>(
@@ -80,9 +86,9 @@ pub fn random_id<E: Env>(env: &E) -> Uuid {
 /// If the file cannot be read, is damaged, or is that of an unfinished restore or of a broker with ZooKeeper.
 pub fn read_identity<D: Disk>(disk: &D, root: &Path) -> Result<Option<MetaProperties>, OpenError> {
     let path = root.join(META_PROPERTIES);
-    let bytes = disk.read_file_if_any(&path, 1 << 16).map_err(DiskError::at("read", &path))?;
+    let bytes = disk.read_file_if_any(&path, BYTES_MAX).map_err(DiskError::at("read", &path))?;
     let text = String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned();
-    if text.starts_with("version=unfinished") {
+    if text.starts_with(UNFINISHED) {
         let what = "a restore into it has not finished. Repeat the same `ottla backup restore` to go on, or empty the \
                     directory";
         return Err(OpenError::Foreign { path: root.to_path_buf(), what: what.to_owned() });
@@ -96,8 +102,60 @@ pub fn read_identity<D: Disk>(disk: &D, root: &Path) -> Result<Option<MetaProper
         return Err(OpenError::Foreign { path: root.to_path_buf(), what: what.to_owned() });
     }
     let found = (!text.is_empty()).then(|| meta_properties::parse(&text)).transpose();
-    let cure = "Without this file, a start prints its right lines if ottla.manifest has them";
+    let cure =
+        "A start restores this file if ottla.manifest is whole, and names the configured node.id";
     found.map_err(|error| OpenError::Corrupt { path, what: format!("{error}. {cure}") })
+}
+
+/// Writes `meta.properties` anew if it is [damaged](damaged_identity). Returns whether it did. The directory is not open.
+///
+/// # Errors
+/// If another process uses the directory, and those of the disk.
+pub fn restore_identity<E: Env>(env: &E, root: &Path, node_id: i32) -> Result<bool, OpenError> {
+    let Some(known) = damaged_identity(env.disk(), root, node_id)? else { return Ok(false) };
+    let _lock = handover::lock(env.disk(), root)?;
+    write_identity(env, root, &known)?;
+    tracing::warn!(path = %root.display(), "restored a damaged or missing meta.properties from ottla.manifest; check the disk");
+    Ok(true)
+}
+
+/// The identity in the manifest, if `meta.properties` is missing or damaged. The configuration has `node_id`.
+///
+/// A file that differs from the manifest in more than one character comes from a person or a format. It stays, and a start
+/// refuses it.
+///
+/// # Errors
+/// Those of the disk.
+pub fn damaged_identity<D: Disk>(
+    disk: &D,
+    root: &Path,
+    node_id: i32,
+) -> Result<Option<MetaProperties>, OpenError> {
+    let manifest = manifest::read(disk, root)?;
+    let Some((directory_id, roster)) = manifest.roster.filter(|(_, own)| own.node_id == node_id)
+    else {
+        return Ok(None);
+    };
+    let known =
+        MetaProperties { cluster_id: roster.cluster_id, node_id, directory_id: Some(directory_id) };
+    let bytes = read_small_file(disk, &root.join(META_PROPERTIES), BYTES_MAX)?.unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    let is_damaged = match meta_properties::parse(&text) {
+        Ok(found) => {
+            found == MetaProperties { directory_id: None, ..known.clone() }
+                || differs_in_one_character(&found, &known)
+        }
+        Err(_) => !text.starts_with(UNFINISHED) && !meta_properties::has_other_version(&text),
+    };
+    // An export gives the directory to Kafka, and may take the directory id out of the file.
+    let is_restorable = is_damaged && !manifest.is_handing_over && checkpoint::exists(disk, root)?;
+    Ok(is_restorable.then_some(known))
+}
+
+fn differs_in_one_character(one: &MetaProperties, other: &MetaProperties) -> bool {
+    let [one, other] = [one, other].map(|identity| meta_properties::format(identity, ""));
+    one.chars().count() == other.chars().count()
+        && one.chars().zip(other.chars()).filter(|(one, other)| one != other).count() == 1
 }
 
 /// Replaces `meta.properties`.

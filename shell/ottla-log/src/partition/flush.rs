@@ -82,22 +82,28 @@ impl<E: Env> PartitionLog<E> {
     /// Writes all batches to segments. With a checkpoint, adds the partition's state as of the last of them. Returns
     /// the number of bytes written.
     pub(crate) fn flush(&self, checkpoint: Option<&mut Builder>) -> Result<u64, FlushError> {
-        self.flush_some(checkpoint, u64::MAX).map(|piece| piece.bytes)
+        self.flush_some(checkpoint, u64::MAX, i64::MAX).map(|piece| piece.bytes)
     }
 
     /// Writes about `bytes_max` bytes to segments. Unless these were the last, the caller must flush again: the partition
     /// is not on the list of dirty ones.
     pub(crate) fn flush_piece(&self, bytes_max: u64) -> Result<FlushedPiece, FlushError> {
-        self.flush_some(None, bytes_max)
+        self.flush_some(None, bytes_max, i64::MAX)
+    }
+
+    /// Writes the batches below `offset` to segments. The caller must flush again.
+    pub(super) fn flush_below(&self, offset: i64) -> Result<(), FlushError> {
+        self.flush_some(None, u64::MAX, offset).map(drop)
     }
 
     fn flush_some(
         &self,
         checkpoint: Option<&mut Builder>,
         bytes_max: u64,
+        upper: i64,
     ) -> Result<FlushedPiece, FlushError> {
         let mut files = self.files.lock();
-        let flushed = self.flush_alone(checkpoint, bytes_max, &mut files);
+        let flushed = self.flush_alone(checkpoint, bytes_max, upper, &mut files);
         if flushed.is_err() {
             self.mark_dirty(&mut self.state.lock());
         }
@@ -108,6 +114,7 @@ impl<E: Env> PartitionLog<E> {
         &self,
         checkpoint: Option<&mut Builder>,
         bytes_max: u64,
+        upper: i64,
         written: &mut Lazy<Unsynced>,
     ) -> Result<FlushedPiece, FlushError> {
         self.check_replacements()?;
@@ -126,7 +133,7 @@ impl<E: Env> PartitionLog<E> {
                 checkpoint.is_some().then(|| state.record(self.number, &self.id));
             let end =
                 if record.is_some() { state.offsets.log_end } else { self.flush_end(&mut state) };
-            let piece_end = piece_end(&state, bytes_max).min(end);
+            let piece_end = piece_end(&state, bytes_max).min(end).min(upper);
             (piece_end, piece_end == end, state.file_work.removed.to_vec(), record, is_dirty)
         };
         self.remove_segment_files(&removed, written)?;
@@ -497,7 +504,7 @@ fn gather(state: &mut LogState, end: i64, now_ms: i64) -> Option<Chunk> {
             Some(active) => active.roll_reason(&incoming, &state.config, now_ms).is_some(),
             // After a start the indexes are not in memory, and recovery does not know `segment.ms` yet.
             None => {
-                facts.must_roll(&incoming, state.config.segment_bytes)
+                facts.must_roll(&incoming, state.config.roll_bytes())
                     || state.is_configured
                         && facts.is_older(state.config.segment_ms, &incoming, now_ms)
             }

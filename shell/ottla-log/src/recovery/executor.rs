@@ -11,7 +11,7 @@ use ottla_repair::folders::FolderSurvey;
 use ottla_repair::plan::{NumberedLog, StartPlan, StartRepair, SurveyedLogs};
 
 use super::replay::replay;
-use super::{StartTraces, flushed};
+use super::{StartTraces, flushed, lost_writes};
 use crate::checkpoint::{Builder, CheckpointHeader};
 use crate::error::{DiskError, SYNC, if_there};
 use crate::fault::OpenError;
@@ -134,17 +134,10 @@ impl<'a, E: Env> Executor<'a, E> {
         tracing::debug!(path = %volume.path().display(), "the start {repair}");
         match repair {
             StartRepair::Mark { log, offsets } => self.log(&log).mark_absent(offsets),
-            StartRepair::Replay { groups, lost_groups } => {
-                if lost_groups > 0 {
-                    tracing::warn!(
-                        path = %volume.path().display(), lost_groups,
-                        "the write-ahead log has a hole, as after a power cut; the entries behind it are dropped"
-                    );
-                }
-                self.traces.replayed = replay(volume, self.registry, self.plan, groups, &self.cut)?;
-            }
+            StartRepair::Replay { groups, lost_groups } => self.replay(groups, lost_groups)?,
             StartRepair::FinishAside(note) => aside::finish(disk, &note)?,
             StartRepair::Confess { .. } => last_run::confess(disk, volume.path())?,
+            StartRepair::NoteLostWrites { of_metadata } => self.note_lost_writes(of_metadata)?,
             StartRepair::TakeIn { folder, replaces, .. } => {
                 if !self.take_in(&folder, replaces)? {
                     set_unknown_aside(volume, &folder)?;
@@ -190,6 +183,32 @@ impl<'a, E: Env> Executor<'a, E> {
                 owner::write(disk, &log.folder(), log.owner())?;
             }
         }
+        Ok(())
+    }
+
+    fn replay(&mut self, groups: usize, lost_groups: usize) -> Result<(), OpenError> {
+        if lost_groups > 0 {
+            tracing::warn!(
+                path = %self.volume.path().display(), lost_groups,
+                "the write-ahead log has a hole, as after a power cut; the entries behind it are dropped"
+            );
+        }
+        self.traces.replayed = replay(self.volume, self.registry, self.plan, groups, &self.cut)?;
+        if let Some((number, offset)) = self.plan.survey.metadata_start
+            && let Some(log) = self.registry.by_number(number)
+        {
+            RecoveringLog(log).replay_start(offset);
+        }
+        Ok(())
+    }
+
+    fn note_lost_writes(&mut self, of_metadata: bool) -> Result<(), DiskError> {
+        let volume = self.volume;
+        if of_metadata {
+            lost_writes::mark_metadata_incomplete(volume.env.disk(), volume.path())?;
+        }
+        let folder = lost_writes::begin_folder(volume, &self.plan.survey.files)?;
+        self.traces.damaged_wal = Some(folder);
         Ok(())
     }
 

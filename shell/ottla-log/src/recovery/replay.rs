@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use ottla_env::{Disk, Env, File};
 use ottla_repair::plan::StartPlan;
+use ottla_repair::wal_damage::WalDamage;
 
 use super::flushed;
 use super::stored::{EntryReplayError, StoredReplay};
@@ -37,10 +38,17 @@ pub(super) fn replay<E: Env>(
         ended: &survey.ended,
         cut,
         gaps: findings.gaps.clone(),
+        damage: &survey.wal_damage,
     };
+    for (number, id) in &survey.recreated {
+        tracing::warn!(partition = %id, "the write-ahead log lacks the creation of this log, so it comes from its folder");
+        let config = Arc::new(LogConfig::default());
+        registry.insert(PartitionLog::new(id.clone(), *number, volume.clone(), config));
+    }
     sync_groups(volume.env.disk(), volume.path(), &survey.files, groups)?;
     let totals = replay.groups(&survey.files, groups)?;
     replay.stored.end(registry, findings).map_err(|error| error.at(volume.path()))?;
+    findings.unknown_ends = replay.stored.unknown_ends(survey.wal_damage.lacks_end);
     replay.gaps.clone_from(&findings.gaps);
     for log in registry.all().into_iter().map(RecoveringLog) {
         log.end_replay();
@@ -94,6 +102,7 @@ struct Replay<'a, E: Env> {
     cut: &'a BTreeSet<u64>,
     /// The offsets whose files are missing, by the number of each log that may lack files.
     gaps: BTreeMap<u64, Vec<Range<i64>>>,
+    damage: &'a WalDamage,
 }
 
 impl<E: Env> Replay<'_, E> {
@@ -124,10 +133,16 @@ impl<E: Env> Replay<'_, E> {
             for (group, payload) in read.iter().zip(&payloads) {
                 let path = &files[group.file].path;
                 let corrupt = |what| OpenError::Corrupt { path: path.clone(), what };
+                if self.damage.resumes_at.contains(&group.header.start_lsn) {
+                    self.stored.pass_hole();
+                }
                 for entry in entries(payload, group.header.start_lsn).map_err(corrupt)? {
                     totals.bytes += entry.payload.len() as u64;
                     totals.entries += 1;
-                    self.entry(&entry).map_err(|error| error.at(path))?;
+                    let damage = self.damage;
+                    for entry in damage.inferred.get(&entry.lsn).into_iter().chain([&entry]) {
+                        self.entry(entry).map_err(|error| error.at(path))?;
+                    }
                 }
                 self.flush_if_large()?;
             }
@@ -166,6 +181,9 @@ impl<E: Env> Replay<'_, E> {
             // The partition was deleted before the checkpoint was written, or the entry belongs to no single one.
             (_, None) => {}
             (kind, Some(partition)) => {
+                if !self.stored.bridge_hole(&partition, entry)? {
+                    return Ok(());
+                }
                 if kind == EntryKind::Truncate {
                     // The truncation reads the segments that the checkpoint lists.
                     self.adopt_swaps(&partition)?;

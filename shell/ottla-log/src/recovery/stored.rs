@@ -3,14 +3,16 @@
 //! Such a partition takes its records from the segments, in the order in which the entries name them. Nothing is cut or
 //! removed before that, so an interrupted recovery finds the same records again.
 
+mod holes;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use ottla_env::Env;
 use ottla_protocol::records::batches;
+use ottla_repair::changes::StoredRecords;
 use ottla_repair::findings::Findings;
-use ottla_repair::survey::StoredRecords;
 
 use crate::epochs::EpochEntry;
 use crate::error::DiskError;
@@ -80,11 +82,14 @@ struct Progress {
     owed_start: Option<i64>,
     /// The leader epochs in the entries whose records the log has yet to take in.
     epochs: Vec<EpochEntry>,
+    /// The number of holes in the write-ahead log after which an entry has told the log's end.
+    holes_bridged: usize,
 }
 
 /// The partitions with stored records, by number.
 pub(super) struct StoredReplay {
     partitions: BTreeMap<u64, Progress>,
+    holes_passed: usize,
 }
 
 impl StoredReplay {
@@ -100,10 +105,11 @@ impl StoredReplay {
                     gaps: Vec::new(),
                     owed_start: None,
                     epochs: Vec::new(),
+                    holes_bridged: 0,
                 },
             )
         };
-        StoredReplay { partitions: stored.into_iter().map(begin).collect() }
+        StoredReplay { partitions: stored.into_iter().map(begin).collect(), holes_passed: 0 }
     }
 
     /// Whether a partition has records in its segments that the log has not taken in yet.
@@ -157,6 +163,9 @@ impl StoredReplay {
         for (number, progress) in &mut self.partitions {
             let Some(partition) = registry.by_number(*number).map(RecoveringLog) else { continue };
             progress.settle(&partition)?;
+            if progress.records.has_unlogged {
+                partition.take_in(progress.records.end, None)?;
+            }
             if progress.records.is_open {
                 partition.take_in(progress.records.end, None)?;
                 // No entry names these records. Behind a missing segment, later files show how far the log had come.

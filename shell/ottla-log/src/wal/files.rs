@@ -243,7 +243,7 @@ impl<D: Disk> WalFiles<D> {
             Ok(file) => {
                 self.current = Some(CurrentFile { file, path, position: 0, bytes });
                 if let Some(newest) = &mut self.newest {
-                    newest.note(&self.disk, &self.folder, start_lsn);
+                    newest.note(&self.disk, &self.folder, start_lsn, bytes);
                 }
                 Ok(())
             }

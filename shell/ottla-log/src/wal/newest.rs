@@ -1,12 +1,12 @@
-//! An empty file beside the newest file of the write-ahead log, which names it and its session. Without that note, a start could
-//! not tell the loss of that file from the end of the log.
+//! A small file beside the newest file of the write-ahead log, which names it, its session and its length. Without that note, a
+//! start could not tell the loss of that file, or of its end, from the end of the log.
 //!
 //! The note follows once the file's name is durable, and is not synced. So it may be late, but it is never early. It
 //! goes before the last file does.
 
 use std::path::{Path, PathBuf};
 
-use ottla_env::{Disk, OpenOptions};
+use ottla_env::{Disk, File, OpenOptions};
 use ottla_format::wal::found::NewestNote;
 
 use super::files::{file_name, parse_file_name};
@@ -21,9 +21,22 @@ pub(crate) fn list_notes<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<NewestN
     let parse = |name: &str| {
         let (file, epoch) = name.split_once('-')?;
         let (epoch, start_lsn) = (epoch.parse().ok()?, parse_file_name(file)?);
-        Some(NewestNote { epoch, start_lsn, path: folder.join(name) })
+        let path = folder.join(name);
+        Some(NewestNote { epoch, start_lsn, file_bytes: read_length(disk, &path, start_lsn), path })
     };
     Ok(entries.iter().filter_map(|entry| parse(&entry.name)).collect())
+}
+
+/// The line has the position, because a renamed note still has the length of the file before. It stands twice, so that damage in the
+/// note does not pass for a cut file.
+fn content(start_lsn: u64, file_bytes: u64) -> String {
+    format!("{start_lsn:020} {file_bytes:020}\n").repeat(2)
+}
+
+fn read_length<D: Disk>(disk: &D, path: &Path, start_lsn: u64) -> Option<u64> {
+    let text = String::from_utf8(disk.read_file(path, 128).ok()?).ok()?;
+    let file_bytes = text.split_whitespace().nth(1)?.parse().ok()?;
+    (text == content(start_lsn, file_bytes)).then_some(file_bytes)
 }
 
 /// Removes notes durably, before a start removes or reuses the files that they name.
@@ -57,17 +70,24 @@ impl NewestWriter {
     }
 
     /// Names the file that begins at `start_lsn`. A failure only leaves the note late, and must not stop the writes.
-    pub(super) fn note<D: Disk>(&mut self, disk: &D, folder: &Path, start_lsn: u64) {
+    pub(super) fn note<D: Disk>(
+        &mut self,
+        disk: &D,
+        folder: &Path,
+        start_lsn: u64,
+        file_bytes: u64,
+    ) {
         let path = folder.join(format!("{}-{}", file_name(start_lsn), self.epoch));
         let written = match self.path.take() {
             Some(old) => disk.rename(&old, &path),
             None => disk.open(&path, &OpenOptions::read_write_create()).map(drop),
         };
-        match written {
-            Ok(()) => self.path = Some(path),
-            Err(error) => {
-                tracing::debug!(%error, "cannot note the newest write-ahead file; the next one gets a note")
-            }
+        let filled = written.and_then(|()| {
+            let file = disk.open(self.path.insert(path), &OpenOptions::read_write())?;
+            file.write_all_at(content(start_lsn, file_bytes).as_bytes(), 0)
+        });
+        if let Err(error) = filled {
+            tracing::debug!(%error, "cannot note the newest write-ahead file; the next one gets a note");
         }
     }
 }

@@ -10,9 +10,11 @@ use bytes::Bytes;
 use ottla_env::{Disk, File, FileKind, OpenOptions};
 use ottla_format::wal::found::{FoundGroup, WalFile};
 use ottla_plant::{Plant, planted};
+use ottla_repair::survey::WalBytes;
 
 use super::files::parse_file_name;
 use crate::error::DiskError;
+use crate::salvage::{FAILED_PAGES_MAX, PAGE_BYTES};
 
 /// The files of the write-ahead log in a folder, oldest first. Empty if the folder does not exist.
 pub(crate) fn files<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<WalFile>, DiskError> {
@@ -37,20 +39,39 @@ pub(crate) fn files<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<WalFile>, Di
 
 /// Reads a whole file of at most [`FILE_BYTES_MAX`]. It takes the memory of `last`, because new pages cost more than the
 /// read.
-pub(crate) fn read<D: Disk>(disk: &D, path: &Path, last: Bytes) -> Result<Bytes, DiskError> {
-    let fill = || {
-        let file = disk.open(path, &OpenOptions::read_only())?;
-        let length = file.len()?;
-        if length > FILE_BYTES_MAX {
-            let text = format!("it has {length} bytes, but at most {FILE_BYTES_MAX} are allowed");
-            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
-        }
-        let mut bytes = last.try_into_mut().unwrap_or_default();
-        bytes.resize(usize::try_from(length).map_err(io::Error::other)?, 0);
-        file.read_exact_at(&mut bytes, 0)?;
-        Ok(bytes.freeze())
+pub(crate) fn read<D: Disk>(disk: &D, path: &Path, last: Bytes) -> Result<WalBytes, DiskError> {
+    let failed = |error| DiskError::at("read", path)(error);
+    let file = disk.open(path, &OpenOptions::read_only()).map_err(failed)?;
+    let length = file.len().map_err(failed)?;
+    if length > FILE_BYTES_MAX {
+        let text = format!("it has {length} bytes, but at most {FILE_BYTES_MAX} are allowed");
+        return Err(failed(io::Error::new(io::ErrorKind::InvalidData, text)));
+    }
+    let mut bytes = last.try_into_mut().unwrap_or_default();
+    bytes.resize(usize::try_from(length).map_err(io::Error::other).map_err(failed)?, 0);
+    let unreadable_end = match file.read_exact_at(&mut bytes, 0).map_err(failed) {
+        Err(error) if error.is_bad_sector() => read_pages(&file, &mut bytes, path)?,
+        read => read.map(|()| 0)?,
     };
-    fill().map_err(DiskError::at("read", path))
+    Ok(WalBytes { bytes: bytes.freeze(), unreadable_end })
+}
+
+/// Reads a file page by page, with zeroes for those on bad sectors. Returns the end of the last such page, or 0.
+fn read_pages<F: File>(file: &F, bytes: &mut [u8], path: &Path) -> Result<usize, DiskError> {
+    let mut unreadable_end = 0;
+    let mut failed_pages = 0;
+    for (start, page) in (0..).step_by(PAGE_BYTES).zip(bytes.chunks_mut(PAGE_BYTES)) {
+        if failed_pages < FAILED_PAGES_MAX {
+            match file.read_exact_at(page, start as u64).map_err(DiskError::at("read", path)) {
+                Ok(()) => continue,
+                Err(error) if error.is_bad_sector() => failed_pages += 1,
+                Err(error) => return Err(error),
+            }
+        }
+        page.fill(0);
+        unreadable_end = start + page.len();
+    }
+    Ok(unreadable_end)
 }
 
 /// Reads the first of `groups` once more, and those that follow it closely in the same file. Returns their payloads.
@@ -61,18 +82,21 @@ pub(crate) fn read_payloads<D: Disk>(
 ) -> Result<Vec<Bytes>, DiskError> {
     let Some(first) = groups.first() else { return Ok(Vec::new()) };
     let (start, path) = (first.position, &files[first.file].path);
-    let is_near =
-        |group: &&FoundGroup| group.file == first.file && group.position < start + WINDOW_BYTES;
-    let places: Vec<_> = groups.iter().take_while(is_near).map(FoundGroup::place).collect();
+    // The bytes between two groups may be unreadable.
+    let is_near = |pair: &&[FoundGroup]| {
+        pair[1].file == first.file
+            && pair[1].position as u64 == pair[0].end()
+            && pair[1].position < start + WINDOW_BYTES
+    };
+    let near = &groups[..=groups.windows(2).take_while(|pair| is_near(pair)).count()];
+    let places: Vec<_> = near.iter().map(FoundGroup::place).collect();
     let mut bytes = vec![0; places.last().map_or(0, |last| last.end - start)];
     let file = disk.open(path, &OpenOptions::read_only());
     let read = file.and_then(|file| file.read_exact_at(&mut bytes, start as u64));
     read.map_err(DiskError::at("read", path))?;
     let bytes = Bytes::from(bytes);
-    Ok(places
-        .into_iter()
-        .map(|place| bytes.slice(place.start - start..place.end - start))
-        .collect())
+    let stored = places.iter().map(|place| bytes.slice(place.start - start..place.end - start));
+    Ok(near.iter().zip(stored).map(|(group, stored)| group.restore(stored)).collect())
 }
 
 /// One read takes the groups that begin within this many bytes. The allocator reuses memory of that size.

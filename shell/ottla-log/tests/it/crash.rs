@@ -329,8 +329,14 @@ fn check(script: &Script, prefix: usize, plan: &LossPlan, seed: u64) -> Result<u
     let (_sim, dir) = open(again.state_at(second, &plan), &script.options)
         .map_err(|error| format!("after recovery's effect {second}: {error}"))?;
     // Until recovery has synced what a killed process has left, a power cut may still undo an unacknowledged operation.
-    let has_synced = (0..second).any(|at| again.effect(at).starts_with("sync"));
-    let allowed = if has_synced { step..=step } else { least..=step };
+    let has_synced = |from| (from..second).any(|at| again.effect(at).starts_with("sync"));
+    // Recovery also keeps whole batches that no entry names. Only its checkpoint makes those final.
+    let renames_checkpoint = |at: &usize| again.effect(*at).contains("to ottla.checkpoint in");
+    let is_final = match script.steps[step].name.starts_with("append") {
+        true => (0..second).find(renames_checkpoint).is_some_and(has_synced),
+        false => has_synced(0),
+    };
+    let allowed = if is_final { step..=step } else { least..=step };
     let repeated = fingerprint(&dir);
     if script.steps[allowed].iter().any(|step| step.fingerprint == repeated) {
         return Ok(step);

@@ -73,9 +73,13 @@ pub(crate) fn filled(orderly: bool) -> (SimDisk, Seen) {
 }
 
 pub(crate) fn open(disk: SimDisk) -> Result<(Sim, DataDir<SimEnv>), OpenError> {
+    open_at(disk, "/data")
+}
+
+pub(crate) fn open_at(disk: SimDisk, root: &str) -> Result<(Sim, DataDir<SimEnv>), OpenError> {
     let sim = Sim::new(1);
     let env = sim.node_on("n", disk);
-    let (dir, _) = DataDir::open(env, options())?;
+    let (dir, _) = DataDir::open(env, small(Path::new(root)))?;
     Ok((sim, dir))
 }
 
@@ -130,30 +134,22 @@ fn damaged_records_are_never_returned() {
 }
 
 #[test]
-fn a_flipped_bit_in_the_write_ahead_log_loses_at_most_the_last_group() {
+fn a_flipped_bit_in_the_write_ahead_log_loses_nothing() {
     let (disk, expected) = filled(false);
     let mut random = Random::new(4);
-    let mut refused = 0;
     for path in files(&disk, Path::new("/data/wal")) {
-        let len = disk.metadata(&path).unwrap().len;
-        // The note of the newest file is empty.
-        for _ in 0..if len == 0 { 0 } else { 150 } {
-            let (byte, bit) = (random.below(len), random.below(8) as u8);
+        let bytes = disk.read_file(&path, u64::MAX).unwrap();
+        let used: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
+        // A spare file has only zeroes.
+        for _ in 0..if used.is_empty() { 0 } else { 100 } {
+            let (byte, bit) = (used[random.index(used.len())], random.below(8) as u8);
             let copy = disk.after(&LossPlan::kill());
-            copy.flip_bit(&path, byte, bit).unwrap();
-            match open(copy) {
-                Err(OpenError::Corrupt { .. }) => refused += 1,
-                Err(error) => panic!("{error}"),
-                Ok((_sim, dir)) => {
-                    let partition = dir.partitions().pop().unwrap();
-                    let seen = read_all(&partition).unwrap();
-                    assert!(expected.starts_with(&seen), "{}: byte {byte}", path.display());
-                    assert!(seen.len() + 1 >= expected.len(), "{}: byte {byte}", path.display());
-                }
-            }
+            copy.flip_bit(&path, byte as u64, bit).unwrap();
+            let (_sim, dir) = open(copy).unwrap();
+            let seen = read_all(&dir.partitions().pop().unwrap()).unwrap();
+            assert!(seen == expected && dir.aside().is_empty(), "{}: byte {byte}", path.display());
         }
     }
-    assert!(refused > 5, "{refused}");
 }
 
 /// Appends until the directory fails, and checks that later appends fail too. Returns the number of acknowledged

@@ -11,6 +11,7 @@ mod damage;
 mod damaged_cuts;
 mod handover;
 mod lookups;
+mod lost_writes;
 mod missing;
 mod model;
 mod moves;

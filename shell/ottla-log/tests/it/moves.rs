@@ -218,7 +218,11 @@ fn a_moved_replica_removes_a_last_segment_that_the_tier_has() {
         target.advance_high_watermark(1);
         sim.sleep(Duration::from_secs(10)).await;
         log.advance_high_watermark(1);
-        log.evict_to(0, &TierObject { offsets: 0..1, epoch: 0, newest_ms: 100, bytes: 0 }).unwrap();
+        log.evict_to(
+            0,
+            &TierObject { offsets: 0..1, epoch: 0, newest_ms: 100, bytes: 0, generation: 0 },
+        )
+        .unwrap();
         target.delete_records_before(log.offsets().log_start).unwrap();
         target.become_replica(&log).unwrap();
         dirs.delete_replaced(&log).unwrap();

@@ -1,7 +1,6 @@
 //! Opens the metadata log at the start of the node: reads the election state, the snapshots and the set of voters
 //! from the disk, and starts the consensus machine with them.
 
-use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,13 +12,10 @@ use ottla_env::{Disk, Env, WarningPause};
 use ottla_log::{DataDir, OpenError};
 use ottla_protocol::Uuid;
 use ottla_protocol::private_fields::NodeProcess;
-use ottla_protocol::records::{BatchError, batches};
 use ottla_raft::opening::{self, LoggedVoters, QuorumOpening};
 use ottla_raft::replica::Endpoints;
-use ottla_raft::{
-    ElectionState, NodeId, QuorumSettings, Raft, RaftStart, ReplicaKey, RoleName, VoterSet,
-};
-use ottla_raft::{endpoints, quorum_state, twin, voter_sources};
+use ottla_raft::{ElectionState, NodeId, QuorumSettings, Raft, RaftStart, ReplicaKey, RoleName};
+use ottla_raft::{endpoints, twin, voter_sources};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -27,13 +23,10 @@ use super::core::RaftCore;
 use super::links::Links;
 use super::seen::AppliedByNode;
 use super::twin::TwinCheck;
-use super::{QuorumView, RaftDriver, snapshot};
+use super::{QuorumView, RaftDriver, damage, snapshot};
 use crate::host::QuorumHost;
 use crate::metadata_log::MetadataLog;
 use crate::start_error::{RaftStartError, file_error};
-
-/// Bytes to read at a time when the log is searched for sets of voters.
-const READ_BYTES: usize = 1 << 20;
 
 /// See [`RaftDriver::open`].
 pub(super) async fn open<E: Env>(
@@ -47,18 +40,29 @@ pub(super) async fn open<E: Env>(
     let log = MetadataLog::open(&data_dir)?;
     let folder = data_dir.path().join(format!("{}", log.partition.id()));
     make_folder(&env, data_dir.path(), &folder)?;
-    let file = read_election(&env, &folder)?;
-    let snapshots = snapshot::open(&env, &data_dir, &log, &folder).await?;
-    let log_view = log.view(&snapshots);
+    let file = damage::read_election(&env, &folder)?;
+    let mut snapshots = snapshot::open(&env, &data_dir, &log, &folder).await?;
     let own = &own_endpoints(&env, config, bound).await;
     let me = ReplicaKey::new(NodeId(data_dir.node_id()), data_dir.directory_id());
-    let file = file.as_deref();
-    let opening = QuorumOpening { config, me, own, founds, file, log_end: log_view.end };
+    let stored = file.as_ref().map(|(_, election)| election.clone());
+    let file = file.as_ref().map(|(text, _)| text.as_slice());
+    let log_end = log.partition.offsets().log_end;
+    let opening = QuorumOpening { config, me, own, founds, file, log_end };
     if let Some(founder) = opening.founder() {
         snapshot::format(&env, &folder, &founder).map_err(|error| file_error(&folder, &error))?;
     }
-    let election = match file {
-        Some(text) => parse_election(&folder, text)?,
+    let logged = damage::read_voters(&env, &log, &folder, &mut snapshots).await?;
+    let log_view = log.view(&snapshots);
+    check_peers(&opening, &logged, &data_dir).map_err(RaftStartError::Disk)?;
+    let static_voters = opening.static_voters(&logged);
+    let voters = logged.sets.last().map_or(&static_voters, |(_, set)| set);
+    let has_other_voters =
+        config.is_controller() && voters.len() > usize::from(voters.contains(&me));
+    let election = match stored {
+        Some(election) => election,
+        None if !opening.is_empty() && has_other_voters => {
+            opening::without_votes(log_view.last_epoch())
+        }
         None if !opening.is_empty() => ElectionState::default(),
         // The command that gives up the metadata was interrupted before it wrote the file.
         None if data_dir.aside().iter().any(|log| log.topic_id == Uuid::ONE) => {
@@ -66,15 +70,15 @@ pub(super) async fn open<E: Env>(
         }
         None => opening::first_election(snapshot::is_formatted(&env, data_dir.path(), &folder)?),
     };
-    let first = snapshot::voters(&env, &folder, snapshots.last().copied())?;
-    let logged = voters_in(&env, &log, first).await?;
-    check_peers(&opening, &logged, &data_dir).map_err(RaftStartError::Disk)?;
+    let listed = logged.sets.is_empty().then(|| Vec::from_iter(voters.ids()));
+    let election =
+        damage::heed_incomplete_log(&env, &folder, election, has_other_voters, listed.as_deref())?;
     let start = RaftStart {
         me,
         listener: endpoints::listener_name(config),
         settings: QuorumSettings::of(config),
         bootstrap: voter_sources::bootstrap(config, own),
-        static_voters: opening.static_voters(&logged),
+        static_voters,
         endpoints: own.clone(),
         kraft_versions: voter_sources::KRAFT_VERSIONS,
         auto_join: config.quorum.auto_join_enable && config.is_controller(),
@@ -203,50 +207,4 @@ fn make_folder<E: Env>(env: &E, root: &Path, folder: &Path) -> Result<(), RaftSt
         if there { Ok(()) } else { disk.create_dir_all(folder).and_then(|()| disk.sync_dir(root)) }
     });
     made.map_err(|error| file_error(folder, &error))
-}
-
-fn read_election<E: Env>(env: &E, folder: &Path) -> Result<Option<Vec<u8>>, RaftStartError> {
-    let path = folder.join(quorum_state::FILE);
-    match env.disk().read_file(&path, quorum_state::BYTES_MAX) {
-        Ok(text) => Ok(Some(text)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(file_error(&path, &error)),
-    }
-}
-
-fn parse_election(folder: &Path, text: &[u8]) -> Result<ElectionState, RaftStartError> {
-    let path = folder.join(quorum_state::FILE);
-    quorum_state::parse(text).map_err(|what| RaftStartError::File { path, what })
-}
-
-/// Reads the voters from the log. `first` is the set in the latest snapshot.
-async fn voters_in<E: Env>(
-    env: &E,
-    log: &MetadataLog<E>,
-    first: Option<(i64, VoterSet)>,
-) -> Result<LoggedVoters, RaftStartError> {
-    let offsets = log.partition.offsets();
-    let after = first.as_ref().map_or(i64::MIN, |(offset, _)| *offset);
-    let mut sets = Vec::from_iter(first);
-    let mut elected_by = None;
-    let mut from = offsets.log_start;
-    while from < offsets.log_end {
-        let read = log.read(env, from, READ_BYTES, offsets.log_end).await;
-        let chunk = read.map_err(RaftStartError::Read)?;
-        let before = from;
-        for batch in batches(&chunk) {
-            let damaged = |error| RaftStartError::Batch { offset: before, error };
-            let (header, batch) = batch.map_err(damaged)?;
-            let set = voter_sources::of_batch(&header, &batch).map_err(damaged)?;
-            sets.extend(set.filter(|(offset, _)| *offset > after));
-            elected_by =
-                voter_sources::of_election(&header, &batch).map_err(damaged)?.or(elected_by);
-            from = header.next_offset();
-        }
-        if from <= before {
-            let error = BatchError::Truncated { needed: 1, remaining: 0 };
-            return Err(RaftStartError::Batch { offset: from, error });
-        }
-    }
-    Ok(LoggedVoters { sets, elected_by })
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use bytes::{Bytes, BytesMut};
 use ottla_env::{Disk, Env, File, FileKind, OpenOptions, open_read};
 use ottla_log::error::DiskError;
-use ottla_log::{DataDir, LogError};
+use ottla_log::{DataDir, LogError, read_small_file};
 use ottla_metadata::MetadataRecord;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::control::ControlRecord;
@@ -253,8 +253,8 @@ pub(super) fn voters<E: Env>(
     if !env.disk().try_exists(&path).map_err(|error| file_error(&path, &error))? {
         return Ok(None);
     }
-    let whole =
-        env.disk().read_file(&path, BYTES_MAX).map_err(|error| file_error(&path, &error))?;
+    let whole = read_small_file(env.disk(), &path, BYTES_MAX);
+    let whole = whole.map_err(|error| RaftStartError::Disk(error.into()))?.unwrap_or_default();
     let contents = Contents::of(&Bytes::from(whole));
     let contents = contents.map_err(|error| {
         let what = format!("the snapshot is damaged: {error}");

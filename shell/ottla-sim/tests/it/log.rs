@@ -32,10 +32,10 @@ fn a_log_keeps_its_promises_with_all_operations_and_faults() {
     keeps_its_promises(Height::LogLife, 0, 20);
 }
 
-/// In these seeds the flipped bit hits records that no checkpoint covers: in the middle of the log, and at its end.
+/// In these seeds the flipped bit hits records that no checkpoint covers.
 #[test]
 fn a_flipped_bit_costs_one_batch_that_the_start_names() {
-    for seed in [83, 99] {
+    for seed in [83, 102, 145] {
         keeps_its_promises(Height::LogLife, seed, 1);
     }
 }

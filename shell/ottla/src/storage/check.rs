@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_config::BrokerConfig;
 use ottla_env::os::OsDisk;
-use ottla_log::data_dir::read_identity;
+use ottla_log::data_dir::{damaged_identity, read_identity};
 use ottla_log::data_dirs::check_roll;
 use ottla_log::inspect::{self, Inventory};
 use ottla_log::verify::{DamagedBytes, verify};
@@ -17,6 +17,11 @@ use ottla_tools::output;
 pub(super) fn check(config: &BrokerConfig) -> Exit {
     let mut exit = Exit::Done;
     for root in super::directories(config) {
+        if damaged_identity(&OsDisk, root, config.node_id).is_ok_and(|known| known.is_some()) {
+            let text = "meta.properties is damaged or missing; a start restores it from ottla.manifest. Check again after that";
+            output::print(&format!("{}: {text}\n", root.display()));
+            return Exit::Failed;
+        }
         let found = match read_identity(&OsDisk, root) {
             Ok(None) => {
                 Err("it has no meta.properties: it is new, or its disk is not mounted".to_owned())
@@ -31,7 +36,8 @@ pub(super) fn check(config: &BrokerConfig) -> Exit {
             Ok((found, describe_copies(&copies) + &describe_damage(&read_checksums(root)?)))
         });
         if !found.as_ref().is_ok_and(|(found, damage)| {
-            found.losses.is_empty() && !found.has_damaged_manifest && damage.is_empty()
+            let has_damaged_file = found.has_damaged_manifest || found.has_damaged_wal;
+            found.losses.is_empty() && !has_damaged_file && damage.is_empty()
         }) {
             exit = Exit::Failed;
         }
@@ -104,6 +110,12 @@ fn describe(found: &Inventory) -> String {
              `ottla storage export` to go back\n",
         );
     }
+    if found.has_damaged_wal {
+        text.push_str(
+            "  damaged: the write-ahead log; a start corrects a flipped bit, and takes lost writes from the segments and from \
+             other replicas\n",
+        );
+    }
     // Writing to a string cannot fail.
     for loss in &found.losses {
         let _ = writeln!(text, "  missing: {loss}");
@@ -128,6 +140,12 @@ pub(super) fn accept(config: &BrokerConfig, topic: Option<&str>) -> Result<(), S
     super::handover::owner(config)?;
     let mut text = String::new();
     for root in super::directories(config) {
+        if topic.is_none()
+            && let Some(path) =
+                inspect::accept_lost_wal(&OsDisk, root).map_err(|error| error.to_string())?
+        {
+            let _ = writeln!(text, "Accepted the loss of {}.", path.display());
+        }
         for loss in inspect::accept(&OsDisk, root, topic).map_err(|error| error.to_string())? {
             let from = loss.offsets.start;
             let last = loss.offsets.end - 1;

@@ -92,10 +92,12 @@ fn a_directory_keeps_its_identity() {
     let folder = two_disks();
     shell(&folder, "cp -a b copy");
     assert!(refusal(&folder, "a,b,copy", &[]).contains("list only one of them"));
-    shell(&folder, "rm b/meta.properties");
-    let removed = refusal(&folder, "a,b", &[]);
-    let lines = removed.split_once("meta.properties: ").unwrap().1.split_once(". To").unwrap().0;
-    folder.file("b/meta.properties", &lines.replace(", ", "\n"));
+    shell(
+        &folder,
+        "sed -i 's/^directory.id=.*/directory.id=AAAAAAAAAAAAAAAAAAAAAw/' b/meta.properties",
+    );
+    assert!(refusal(&folder, "a,b", &[]).contains("removed or replaced"));
+    shell(&folder, "rm b/meta.properties; echo damaged > a/meta.properties");
     assert_eq!(read(&folder, "a,b", &[]), ["paid\n"; 2]);
 }
 

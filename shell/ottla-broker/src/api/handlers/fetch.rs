@@ -81,13 +81,16 @@ pub(crate) async fn serve<E: Env>(
         }
     };
     let mut pass = read_until_enough(node, &reader, &limits, &mut turn, phase).await;
+    let is_throttled = is_owed(&pass) && !pass.is_urgent && pass.tier.is_throttled(&pass.fetched);
     if is_owed(&pass) {
         tiered::give_up(&mut pass.fetched);
     }
-    if throttle.is_some_and(|throttle| !quota::admits(throttle, pass.bytes, node.env.now())) {
+    if is_throttled
+        || throttle.is_some_and(|throttle| !quota::admits(throttle, pass.bytes, node.env.now()))
+    {
         // The session learns nothing, so a later answer has all that this one leaves out.
         let session_id = if let Turn::Next(lease) = turn { lease.id() } else { NO_SESSION };
-        return Ok(fetch_response::encode(context, None, session_id, (Vec::new(), Vec::new()))?);
+        return Ok(fetch_response::encode_throttled(context, session_id)?);
     }
     let keeps_session = remember_in_session(&mut turn, &pass);
     let session_id = match turn {
@@ -210,8 +213,13 @@ async fn read_until_enough<E: Env>(
             biased;
             () = waiter.arrived(i64::try_from(missing).unwrap_or(i64::MAX)) => woken_early = true,
             () = &mut timer => {
-                if is_late || !is_owed(&pass) {
+                if !is_owed(&pass) {
                     return pass;
+                }
+                if is_late {
+                    // Its loads may have begun to wait for their turn since.
+                    drop(pass);
+                    return pass::read(node, reader, turn).await;
                 }
                 (timer, is_late) = (node.env.sleep_until(limits.began + SLOW_AFTER), true);
             }

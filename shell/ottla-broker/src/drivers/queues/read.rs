@@ -173,7 +173,7 @@ impl<E: Env> LedQueue<E> {
                         self.env.run_blocking(move || reads.run(true).map(|end| (reads, end)));
                     (reads, end) = rest.await.map_err(|_| ErrorCode::KafkaStorageError)??;
                 }
-                ReadsEnd::NeedsTier(TierDelay::Loading(wait)) => {
+                ReadsEnd::NeedsTier(TierDelay::Queued(wait) | TierDelay::Loading(wait)) => {
                     if !waits_for_tier && reads.reading.is_empty() {
                         return Ok(QueueRead::AwaitsTier);
                     }

@@ -14,6 +14,7 @@ pub(super) fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfi
     let (local_retention_ms, local_retention_bytes) = topic.local_retention();
     LogConfig {
         segment_bytes: size(internal_bytes.unwrap_or(topic.segment_bytes)),
+        adapts_segment_bytes: false,
         segment_ms: topic.segment_ms.min(segment_ms_max),
         segment_jitter_ms: topic.segment_jitter_ms,
         segment_index_bytes: size(topic.segment_index_bytes),

@@ -76,6 +76,9 @@ impl<E: Env> ReplicaDriver<E> {
         let broker = self.config.get();
         let config = broker.topic_config(overrides);
         let mut log = log_config(&config, &broker);
+        // Kafka's sample configuration names the default of the broker's key, so that value counts as unset.
+        log.adapts_segment_bytes = !overrides.contains_key("segment.bytes")
+            && log.segment_bytes == ottla_log::LogConfig::default().segment_bytes;
         let lacks_default = self.invalid_keys.lock().iter().any(|key| key.starts_with("log."));
         if lacks_default || BrokerConfig::invalid_topic_keys(overrides).next().is_some() {
             (log.retention_ms, log.retention_bytes, log.min_compaction_lag_ms) = (-1, -1, i64::MAX);

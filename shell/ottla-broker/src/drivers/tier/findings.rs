@@ -25,6 +25,12 @@ impl<E: Env> TierDriver<E> {
                 rough(*age)
             )
         });
+        let refusal = self.tier.refusal().filter(|_| self.tiered().next().is_some());
+        let age = age.filter(|_| refusal.is_none());
+        found.extend(refusal.map(|place| NodeFinding {
+            problem: "nodes have no right to the tier, so the disks may fill".to_owned(),
+            place,
+        }));
         match (fault, age) {
             (Some(fault), age) => found.push(NodeFinding {
                 problem: "tiered storage fails, so the disks may fill".to_owned(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_env::Env;
 use ottla_log::retention::Breach;
-use ottla_tier::{TierObject, TierStep, TieredLog};
+use ottla_tier::{TierObject, TierStep, TieredLog, is_small_upload};
 
 use super::TierDriver;
 use crate::log::{LogError, PartitionLog, ReadView, RemovalReason, TierFront};
@@ -47,6 +47,9 @@ impl<E: Env> TierDriver<E> {
             }
             TierStep::Evict => return self.evict(log, facts.whole_start).await,
             TierStep::Delete { start, names } => {
+                if tier.renew_claim().await?.is_none() {
+                    return Ok(false);
+                }
                 // First, or the next leader would take the deleted objects for lost ones.
                 if let Some(start) = start {
                     tier.bucket
@@ -59,7 +62,11 @@ impl<E: Env> TierDriver<E> {
                 }
                 objects.known.lock().catalogue.note_deleted(start, &names);
             }
-            TierStep::Upload(due) => tier.upload(log, (view, facts), due).await?,
+            TierStep::Upload(due) => {
+                let is_small = is_small_upload(facts, &due);
+                tier.upload(log, (view, facts), due).await?;
+                self.note_upload(partition, is_small);
+            }
         }
         Ok(true)
     }
@@ -99,18 +106,26 @@ impl<E: Env> TierDriver<E> {
         let Some(facts) = log.tiered().filter(|facts| facts.whole_start >= from) else {
             return Ok(false);
         };
-        let Some(last) = objects.known.lock().catalogue.evictable(&facts).cloned() else {
-            return Ok(false);
+        let evicted: Vec<TierObject> = {
+            let catalogue = &objects.known.lock().catalogue;
+            let Some(last) = catalogue.evictable(&facts) else { return Ok(false) };
+            let chain = catalogue.chain(&facts, facts.whole_start);
+            let due = chain.take_while(|one| one.offsets.end <= last.offsets.end);
+            due.take(EVICTIONS_MAX).cloned().collect()
         };
-        match self.tier.read_index(&objects, &last).await {
-            Ok(_) => {}
-            Err(fault @ TierFault::Failed(_)) => return Err(fault),
-            // The leader uploads these records again.
-            Err(fault) => {
-                objects.known.lock().catalogue.forget(&last);
-                return Err(fault);
+        for object in &evicted {
+            match self.tier.agrees_with(log, &facts, object).await {
+                Ok(true) => {}
+                Ok(false) => return Ok(false),
+                Err(fault @ TierFault::Failed(_)) => return Err(fault),
+                // The leader uploads these records again.
+                Err(fault) => {
+                    objects.known.lock().catalogue.forget(object);
+                    return Err(fault);
+                }
             }
         }
+        let Some(last) = evicted.last().cloned() else { return Ok(false) };
         self.change(log, move |log| log.evict_to(facts.whole_start, &last)).await?;
         Ok(log.whole_start() > from)
     }
@@ -164,5 +179,7 @@ impl<E: Env> TierDriver<E> {
     }
 }
 
+/// Objects whose records one step removes from the disk.
+const EVICTIONS_MAX: usize = 32;
 const CHECK_PAUSE_MIN: Duration = Duration::from_secs(10);
 const CHECK_PAUSE_MAX: Duration = Duration::from_secs(3600);

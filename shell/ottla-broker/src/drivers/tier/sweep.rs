@@ -1,5 +1,7 @@
 //! Removes the objects of deleted topics. A node that reads the record of a deletion writes a mark, and every node removes the
 //! objects of marked topics. A topic that is merely unknown keeps its objects.
+//!
+//! Each sweep also renews the node's claim, so that a snapshot of its disk is soon older than the bucket.
 
 use std::time::Duration;
 
@@ -7,7 +9,7 @@ use bytes::Bytes;
 use ottla_env::Env;
 
 use super::{RETRY_PAUSE_MAX, TierBackoff, TierDriver};
-use crate::tier::TierFault;
+use crate::tier::{PAGE_NAMES, TierFault};
 
 impl<E: Env> TierDriver<E> {
     /// The first sweep also shows at once whether the keys and the bucket are right. While the store fails, the sweeps find
@@ -15,9 +17,11 @@ impl<E: Env> TierDriver<E> {
     pub(super) async fn sweep_all(&self) {
         let (env, bucket) = (&self.tier.env, &self.tier.bucket);
         let (mut due, mut retry) = (env.now(), TierBackoff::default());
+        let mut reported = None;
         loop {
             let has_failed = bucket.fault.lock().is_some() || retry.count > 0;
             let has_news = self.registry.node_wide().deleted_topics.lock().first().is_some();
+            let has_news = has_news && !self.tier.ownership.is_refused() || !self.tier.is_judged();
             if env.now() >= retry.until && (env.now() >= due || has_failed || has_news) {
                 let fault = self.sweep().await.err().map(|fault| fault.to_string());
                 let former = std::mem::replace(&mut *self.sweep_fault.lock(), fault.clone());
@@ -29,18 +33,36 @@ impl<E: Env> TierDriver<E> {
                         }
                     }
                     None => {
-                        (due, retry) = (env.now() + SWEEP_PAUSE, TierBackoff::default());
+                        (due, retry) = (env.now() + self.sweep_pause(), TierBackoff::default());
                         if former.is_some() {
                             tracing::info!("the tier at {} works again", bucket.store.url());
                         }
                     }
                 }
             }
+            let refusal = self.tier.refusal();
+            if let Some(why) = refusal.as_ref().filter(|_| refusal != reported) {
+                tracing::error!(
+                    "this node leaves the tier alone, and keeps its records on the disk: {why}"
+                );
+            }
+            reported = refusal;
             env.sleep(LOOK_PAUSE).await;
         }
     }
 
+    fn sweep_pause(&self) -> Duration {
+        match self.tier.ownership.is_refused() {
+            true if self.tier.awaits_peers() => LOOK_PAUSE,
+            true => RETRY_PAUSE_MAX,
+            false => SWEEP_PAUSE,
+        }
+    }
+
     async fn sweep(&self) -> Result<(), TierFault> {
+        if self.tier.renew_claim().await?.is_none() {
+            return Ok(());
+        }
         let (bucket, root) = (&self.tier.bucket, &self.tier.root);
         let (deleted, marks) =
             (&self.registry.node_wide().deleted_topics, format!("{root}/deleted"));
@@ -57,24 +79,34 @@ impl<E: Env> TierDriver<E> {
             }
             deleted.lock().remove(&id);
         }
-        for mark in bucket.list(&marks, None).await? {
+        for mark in bucket.list_all(&marks, None).await? {
             let id = mark.name.rsplit('/').next().and_then(|id| id.parse().ok());
             // The metadata may have come back from a backup.
             let Some(id) = id.filter(|id| self.registry.topic_by_id(*id).is_none()) else {
                 continue;
             };
-            loop {
-                let found = bucket.list(&format!("{root}/{id}"), None).await?;
-                if found.is_empty() {
-                    break;
-                }
-                bucket.delete(&Vec::from_iter(found.into_iter().map(|one| one.name))).await?;
-            }
+            self.delete_folder(&format!("{root}/{id}")).await?;
             if self.tier.env.wall_ms().saturating_sub(mark.modified_ms) > MARK_KEPT_MS {
                 bucket.delete(&[mark.name]).await?;
             }
         }
         Ok(())
+    }
+
+    /// Lists each name once, because a name may outlast its deletion, as the marker of a folder does.
+    async fn delete_folder(&self, folder: &str) -> Result<(), TierFault> {
+        let mut after = None;
+        loop {
+            let page = self.tier.bucket.list(folder, after.as_deref()).await?;
+            let names: Vec<String> = page.into_iter().map(|one| one.name).collect();
+            if !names.is_empty() {
+                self.tier.bucket.delete(&names).await?;
+            }
+            after = names.get(PAGE_NAMES - 1).cloned();
+            if after.is_none() {
+                return Ok(());
+            }
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Goal: each kind of damage to each kind of file, at each place and moment, is healed, or is a named loss of exactly its
-//! records, or refuses the start and has a cure. Method: a simulated cluster for each cell of that table.
+//! records. A start is refused only if a single node has no other copy, or if the disk fails reads, and then has a cure.
+//! Method: a simulated cluster for each cell of that table.
 //!
 //! `cargo test` walks a part of the cells. `OTTLA_DAMAGE_CELLS=all` walks all, and any other text those whose name has it.
 
@@ -21,7 +22,7 @@ use crate::world::batch;
 mod cells;
 mod lives;
 
-use cells::{Cell, DamagedFile, DamagedPlace, Moment, Struck};
+use cells::{Cell, DamagedFile, DamagedPlace, Harm, Moment};
 
 const TOPIC: &str = "t";
 const SETTINGS: [(&str, &str); 4] = [
@@ -232,6 +233,26 @@ impl<'a> Trial<'a> {
         panic!("not healthy: {:?}", self.settle().await)
     }
 
+    /// Follows the advice of `health` if it says that the last records may be lost. Returns whether it does.
+    async fn accept_lost_writes(&mut self, at: usize) -> bool {
+        let env = self.cluster.seats[at].env();
+        let mut aside = ottla_log::inspect::aside_logs(env.disk(), Path::new("/data")).unwrap();
+        let Some(log) = aside.pop().filter(|log| log.reason == ottla_log::AsideReason::LostWrites)
+        else {
+            return false;
+        };
+        // The other replicas have the records, so the folder is only a note.
+        if self.nodes.len() > 1 {
+            return false;
+        }
+        let problems = self.admin().cluster_status().await.unwrap().problems();
+        assert!(problems.iter().any(|one| one.problem.contains("write-ahead log")), "{problems:?}");
+        ottla_log::inspect::drop_aside(&env, &log).unwrap();
+        self.end = self.log_end().await;
+        assert!(self.end >= CHECKPOINTED);
+        true
+    }
+
     async fn assert_lacks_only(&self, lost: &BTreeSet<i64>) {
         for at in 0..self.nodes.len() {
             let served = self.offsets_of(at).await;
@@ -242,42 +263,23 @@ impl<'a> Trial<'a> {
     }
 
     /// Follows `docs/guide/recovery.md` after a start has refused.
-    async fn cure(&mut self, at: usize, struck: &Struck, backup: &SimDisk) -> &'static str {
+    async fn cure(&mut self, at: usize, cell: Cell, backup: &SimDisk) -> &'static str {
         self.halt(at, Moment::Killed).await;
+        let is_alone = self.nodes.len() == 1;
+        assert!(is_alone || cell.harm == Harm::Unreadable, "a node of a cluster needs no person");
         let (disk, root) = (self.cluster.sim.disk(NAMES[at]), Path::new("/data"));
         disk.clear_faults();
-        let _gone = disk.remove_file(&struck.path);
-        let cure = match struck.file {
-            DamagedFile::Named("meta.properties") => {
-                let refusal = self.start(at, &[]).await.unwrap_err();
-                let lines = refusal
-                    .split_once("meta.properties: ")
-                    .unwrap()
-                    .1
-                    .split_once(". To begin")
-                    .unwrap()
-                    .0;
-                self.halt(at, Moment::Killed).await;
-                let disk = self.cluster.sim.disk(NAMES[at]);
-                disk.replace_file(&struck.path, lines.replace(", ", "\n").as_bytes()).unwrap();
-                "the lines of the message"
-            }
-            DamagedFile::Named("ottla.manifest" | "ottla.run") => "without the file",
-            _ if self.nodes.len() > 1 => {
+        let cure = match cell.file {
+            // The start has replaced the file, but reads of its name have gone on failing.
+            DamagedFile::Named("meta.properties") if !is_alone => "a further start",
+            DamagedFile::MetadataSegment if !is_alone => {
                 disk.remove_dir_all(root).unwrap();
                 self.start(at, &[("ottla.log.dirs.lost", "*")]).await.unwrap();
                 return "an empty disk";
             }
             DamagedFile::WriteAheadLog => {
-                for entry in disk.read_dir(&root.join("wal")).unwrap() {
-                    if entry.name.contains(".wal") {
-                        disk.remove_file(&root.join("wal").join(entry.name)).unwrap();
-                    }
-                }
-                self.start(at, &[]).await.unwrap();
-                self.end = self.log_end().await;
-                assert!(self.end >= CHECKPOINTED);
-                return "back to the checkpoint";
+                assert!(ottla_log::inspect::accept_lost_wal(&disk, root).unwrap().is_some());
+                "accepting the lost file"
             }
             DamagedFile::MetadataSegment => {
                 disk.remove_dir_all(root).unwrap();
@@ -285,7 +287,7 @@ impl<'a> Trial<'a> {
                 self.end = CHECKPOINTED;
                 "a backup"
             }
-            _ => "without the file",
+            other => panic!("{other:?} has another copy"),
         };
         self.start(at, &[]).await.unwrap();
         cure
@@ -320,9 +322,10 @@ async fn walk(cluster: &Cluster, cell: Cell) -> CellOutcome {
         Ok(()) => CellOutcome::Healed,
         Err(refusal) => {
             println!("  {refusal}");
-            CellOutcome::Cured(trial.cure(at, &struck, &backup).await)
+            CellOutcome::Cured(trial.cure(at, cell, &backup).await)
         }
     };
+    let has_lost_writes = trial.accept_lost_writes(at).await;
     trial.write(3).await;
     cluster.client.sleep(SCRUBBED).await;
     let lost = trial.accept_losses().await;
@@ -333,7 +336,10 @@ async fn walk(cluster: &Cluster, cell: Cell) -> CellOutcome {
     trial.start(at, &[]).await.unwrap();
     assert_eq!(trial.settle().await, [""; 0]);
     trial.assert_lacks_only(&lost).await;
-    if lost.is_empty() { outcome } else { CellOutcome::NamedLoss }
+    match outcome {
+        CellOutcome::Healed if has_lost_writes || !lost.is_empty() => CellOutcome::NamedLoss,
+        other => other,
+    }
 }
 
 #[test]

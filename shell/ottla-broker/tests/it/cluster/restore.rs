@@ -110,7 +110,7 @@ impl Cluster {
     }
 
     /// Creates a topic with one partition on these brokers.
-    async fn create_on(&self, node: &Node<SimEnv>, name: &str, broker_ids: &[i32]) {
+    pub(super) async fn create_on(&self, node: &Node<SimEnv>, name: &str, broker_ids: &[i32]) {
         let mut request = create_request(name, -1, -1);
         let assignment =
             CreatableReplicaAssignment { broker_ids: broker_ids.to_vec(), ..Default::default() };
@@ -151,7 +151,11 @@ impl Cluster {
     }
 
     /// Starts these nodes at the same time.
-    async fn start_these(&self, seats: &[usize], settings: &[(&str, &str)]) -> Vec<Node<SimEnv>> {
+    pub(super) async fn start_these(
+        &self,
+        seats: &[usize],
+        settings: &[(&str, &str)],
+    ) -> Vec<Node<SimEnv>> {
         let mut nodes = Vec::new();
         for started in seats.iter().map(|at| self.begin(*at, settings)).collect::<Vec<_>>() {
             let started = self.client.timeout(FORMING_MAX, started).await.expect("in time");

@@ -61,7 +61,7 @@ fn a_log_that_must_ask_for_its_start_takes_no_empty_store_for_an_empty_tier() {
             site.until_problem("the store has no records of t-0").await;
             site.stop(0).await;
         }
-        assert_eq!(Vec::from_iter(site.store.bucket.objects().keys()), [start]);
+        assert_eq!(site.names_without_claims(), [start.as_str()]);
 
         for (name, bytes) in objects {
             site.store.bucket.put(&name, bytes).await.unwrap();
@@ -80,7 +80,7 @@ fn a_log_whose_records_were_deleted_before_any_upload_finds_its_start_after_a_mo
         site.set(&[TIERED]).await;
         site.sleep(5).await;
         site.stop(0).await;
-        let names = Vec::from_iter(site.store.bucket.objects().into_keys());
+        let names = site.names_without_claims();
         assert!(
             matches!(&names[..], [one] if one.ends_with("/start-00000000000000000008")),
             "{names:?}"
@@ -116,7 +116,7 @@ fn a_deletion_up_to_the_local_start_confirms_that_the_tier_is_empty() {
     on_site(ONE, &[TWO_DIRECTORIES], async |site| {
         fill(site, EVICT_OLD).await;
         move_by_hand(site);
-        let names = Vec::from_iter(site.store.bucket.objects().into_keys());
+        let names = site.names_without_claims();
         site.store.bucket.delete(&names).await.unwrap();
         site.start(0).await;
         site.until_problem("kafka-delete-records up to offset 16").await;

@@ -247,9 +247,11 @@ fn a_thousand_cold_readers_get_their_records_through_a_small_cache() {
                 std::mem::take(&mut readers).into_iter().zip(posted)
             {
                 let answer = client.answer::<FetchRequest>(12, id).await;
-                match values(&answer.responses[0].partitions[0]).first() {
+                assert!(!answer.responses.is_empty() || answer.throttle_time_ms > 0);
+                let topic = answer.responses.first();
+                match topic.and_then(|one| values(&one.partitions[0]).into_iter().next()) {
                     Some(found) => {
-                        assert!(*found == (offset, site.written[offset as usize].0.clone()))
+                        assert!(found == (offset, site.written[offset as usize].0.clone()))
                     }
                     None => readers.push((offset, request, client)),
                 }

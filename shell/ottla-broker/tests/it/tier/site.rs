@@ -242,6 +242,10 @@ impl TierSite<'_> {
         };
         self.store.bucket.objects().into_keys().filter_map(parse).collect()
     }
+
+    pub(super) fn names_without_claims(&self) -> Vec<String> {
+        self.store.bucket.objects().into_keys().filter(|name| !name.ends_with(".claim")).collect()
+    }
 }
 
 /// Producers and consumers of partition 0.

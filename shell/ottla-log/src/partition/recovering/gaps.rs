@@ -10,7 +10,6 @@ use crate::aside::log_files;
 use crate::checkpoint::SegmentRecord;
 use crate::error::DiskError;
 use crate::index::FileView;
-use crate::loss::Loss;
 use crate::segment::{CheckedWalk, SegmentPart};
 use crate::tail::BatchLocation;
 
@@ -52,7 +51,7 @@ impl<E: Env> RecoveringLog<E> {
     /// Ends a recovery of a log with gaps. The log starts at its first segment. If its last records are missing, it ends
     /// with an empty batch, so that readers and followers reach its end.
     pub(crate) fn close_gaps(&self) -> Result<(), FlushError> {
-        self.roll_behind_gap()?;
+        self.roll_behind_gaps()?;
         self.flush(None)?;
         let gaps = self.gap_ranges();
         let (last, log_end) = {
@@ -93,20 +92,29 @@ impl<E: Env> RecoveringLog<E> {
         if end < log_end { self.append_empty_batch(log_end - 1) } else { Ok(()) }
     }
 
-    /// Begins a segment for replayed records that follow a gap. In the segment before it, they would leave no place for a
+    /// Begins a segment for the replayed records that follow each gap. In the segment before it, they would leave no place for a
     /// stand-in or for the missing file.
-    fn roll_behind_gap(&self) -> Result<(), FlushError> {
-        let (last, offsets) = {
-            let state = self.state.lock();
-            (state.segments.list.last().copied(), state.offsets)
-        };
-        let from = offsets.flushed_end;
-        let ends_here = |loss: &Loss| loss.offsets.end == from;
-        if from < offsets.log_end
-            && last.is_some_and(|last| last.base_offset < from)
-            && self.volume.losses.of(&self.id).iter().any(ends_here)
-        {
-            self.roll(from, self.volume.env.wall_ms(), &mut self.files.lock())?;
+    fn roll_behind_gaps(&self) -> Result<(), FlushError> {
+        for gap in self.gap_ranges() {
+            let offsets = self.state.lock().offsets;
+            if !(offsets.flushed_end..offsets.log_end).contains(&gap.end) {
+                continue;
+            }
+            if offsets.flushed_end < gap.end {
+                // The write-ahead log has lost these records, so the batches in memory lie on both sides.
+                self.flush_below(gap.start)?;
+                let mut state = self.state.lock();
+                let is_empty =
+                    |last: &mut SegmentRecord| last.size == 0 && last.base_offset >= gap.start;
+                if state.segments.list.pop_if(is_empty).is_some() {
+                    state.segments.active = None;
+                }
+                state.offsets.flushed_end = gap.end;
+            }
+            let last = self.state.lock().segments.list.last().copied();
+            if last.is_some_and(|last| last.base_offset < gap.end) {
+                self.roll(gap.end, self.volume.env.wall_ms(), &mut self.files.lock())?;
+            }
         }
         Ok(())
     }

@@ -36,7 +36,11 @@ fn an_eviction_keeps_an_empty_last_segment() {
     log.attach(0, &TierFront::default()).unwrap();
     write();
     log.roll(1, 1000, &mut log.files.lock()).unwrap();
-    log.evict_to(0, &TierObject { offsets: 0..1, epoch: 0, newest_ms: 1000, bytes: 0 }).unwrap();
+    log.evict_to(
+        0,
+        &TierObject { offsets: 0..1, epoch: 0, newest_ms: 1000, bytes: 0, generation: 0 },
+    )
+    .unwrap();
     write();
     sim.block_on(dir.close());
     drop(log);

@@ -258,17 +258,22 @@ fn a_log_without_flush_ends_at_its_first_lost_record() {
 }
 
 #[test]
-fn the_loss_of_the_newest_write_ahead_file_is_refused_with_a_cure() {
+fn the_loss_of_the_newest_write_ahead_file_of_a_single_node_is_refused_with_a_cure() {
     let node = Node::filled();
     node.write(12..14);
     let (disk, wal) = (node.stop(Stop::Killed), Path::new("/a/wal"));
     let names = disk.read_dir(wal).unwrap().into_iter().map(|entry| entry.name);
     let newest = names.filter(|name| name.ends_with(".wal")).max().unwrap();
     disk.remove_file(&wal.join(&newest)).unwrap();
-    let refusal = inspect::check(&disk, Path::new("/a")).unwrap_err().to_string();
-    let note = refusal.split_once("Without the note ").unwrap().1.split_once(',').unwrap().0;
-    disk.remove_file(Path::new(note)).unwrap();
-    assert_eq!(numbers(&Node::start(&disk).log()), all_but(12, &[]));
+    assert!(inspect::check(&disk, Path::new("/a")).unwrap().has_damaged_wal);
+    let Err(refusal) = crate::damage::open_at(disk.after(&LossPlan::kill()), "/a") else {
+        panic!("the node starts")
+    };
+    assert!(refusal.to_string().contains("ottla storage accept"), "{refusal}");
+    assert_eq!(inspect::accept_lost_wal(&disk, Path::new("/a")).unwrap(), Some(wal.join(newest)));
+    let node = Node::start(&disk);
+    assert_eq!(numbers(&node.log()), all_but(14, &[]));
+    assert_eq!(node.dirs.aside()[0].reason, ottla_log::AsideReason::LostWrites);
 }
 
 /// The segments alone have the records 12 to 20. A follower cuts them at 17, or only an epoch behind them. Then the disk damages

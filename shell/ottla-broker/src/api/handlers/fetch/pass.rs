@@ -11,7 +11,7 @@ use ottla_protocol::private_fields::TakesUncommitted;
 use ottla_protocol::{ErrorCode, Str};
 use ottla_replica::leader::FollowerFetch;
 
-use super::tiered::TierPass;
+use super::tiered::{TierPass, TierReads};
 use super::{FileOf, leaders, request, sent_offsets};
 use crate::api::access::RequestAccess;
 use crate::api::fetch_response::{DivergingEpoch, FetchedBytes, FetchedPartition};
@@ -145,14 +145,15 @@ pub(super) async fn read<E: Env>(
     if !is_incremental {
         pass.fetched.reserve(count);
     }
+    let mut tier = TierReads::new(reader.max_bytes);
     for step in 0..count {
         let at = (start + step) % count;
         let (key, interest) = interests.get_index(at).expect("the index is below the count");
         let left = reader.max_bytes.saturating_sub(pass.bytes);
         let mut fetched =
-            read_one(node, reader, (key, interest), (left, pass.bytes == 0), &mut pass.tier).await;
+            read_one(node, reader, (key, interest), (left, pass.bytes == 0), &mut tier).await;
         fetched.place = at;
-        pass.tier.note(&fetched);
+        tier.note(&fetched);
         pass.bytes += fetched.bytes;
         pass.throttled_for = pass.throttled_for.into_iter().chain(fetched.throttled_for).min();
         pass.is_urgent |= fetched.error.is_some() && !fetched.awaits_tier
@@ -167,6 +168,7 @@ pub(super) async fn read<E: Env>(
             pass.fetched.push(fetched);
         }
     }
+    pass.tier = tier.admit();
     pass
 }
 
@@ -218,7 +220,7 @@ async fn read_one<E: Env>(
     reader: &FetchTerms,
     (key, interest): (&InterestKey, &Interest),
     (left, min_one_batch): (usize, bool),
-    tier: &mut TierPass,
+    tier: &mut TierReads<E>,
 ) -> FetchedPartition<FileOf<E>> {
     let mut fetched = FetchedPartition::empty(key);
     let outcome = match look(node, reader, key, interest, &mut fetched) {

@@ -1,9 +1,15 @@
 //! The part of a fetch that lies in the tier. It never waits for the store: the fetch goes on with its other partitions, and
 //! reads again when a load has ended.
 //!
+//! A fetch may name a thousand tiered partitions. If each began a load, the chunks would displace each other before the consumer
+//! has read them. So a pass first looks at all partitions, and then begins only as many loads as fit into the fetch's budget,
+//! beside the chunks that it has not read to their end.
+//!
 //! Tools take an answer without any record for proof that compaction has removed the rest. So such an answer waits for the tier
-//! beyond its deadline, and then has an error for each partition that still waits.
+//! beyond its deadline. If it has waited for the store, it then has an error for each partition that still waits. If it has waited
+//! for memory or for the quota, it has no partitions and a throttle time, like that of a consumer beyond its own quota.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select_all;
@@ -13,71 +19,163 @@ use ottla_protocol::ErrorCode;
 use crate::api::fetch_response::{FetchedBytes, FetchedPartition};
 use crate::log::ReadOptions;
 use crate::partition::registry::HostedPartition;
-use crate::tier::{TierDelay, TierRead, TierWait};
+use crate::tier::{CONSUMER_BYTES_MIN, TierDelay, TierRead, TierWait};
 
-/// The tiered partitions of one pass.
+/// Limit for the loads of one fetch, however small their chunks are.
+const LOADS_MAX: usize = 64;
+
+/// The tiered partitions of one pass, while it reads them.
+pub(super) struct TierReads<E: Env> {
+    fetch_max_bytes: usize,
+    /// The size of the chunks that this fetch waits for, or has not read to their end.
+    held_bytes: usize,
+    /// The size of the chunks in the answer. They stay in memory until the client has read it.
+    served_bytes: usize,
+    /// The answer was full before the pass had looked at all partitions.
+    is_full: bool,
+    unloaded: Vec<UnloadedRecords<E>>,
+    /// The partitions whose consumer will come for more, with the next offset.
+    served: Vec<(Arc<HostedPartition<E>>, i64)>,
+    pass: TierPass,
+}
+
+/// Records that nobody loads yet.
+struct UnloadedRecords<E: Env> {
+    partition: Arc<HostedPartition<E>>,
+    from: i64,
+    options: ReadOptions,
+    chunk_bytes: usize,
+}
+
+/// The partitions of a finished pass that wait for the tier.
 #[derive(Default)]
 pub(super) struct TierPass {
     /// The loads that would bring records.
     waits: Vec<TierWait>,
     /// The partitions that have no error yet, and no records.
-    loading: usize,
-    /// Each keeps a chunk in memory until the client has read the answer.
-    served: usize,
+    waiting: usize,
+    /// Those of them for which the budget has no room.
+    unadmitted: usize,
+    /// A load waits for memory or for the quota, or has done so.
+    is_queued: bool,
 }
 
-impl TierPass {
+impl<E: Env> TierReads<E> {
+    pub(super) fn new(fetch_max_bytes: usize) -> TierReads<E> {
+        TierReads {
+            fetch_max_bytes,
+            held_bytes: 0,
+            served_bytes: 0,
+            is_full: false,
+            unloaded: Vec::new(),
+            served: Vec::new(),
+            pass: TierPass::default(),
+        }
+    }
+
     /// Adds the records from `from` on. Returns the offset at which the local log goes on, if the tier has none.
-    pub(super) fn read<E: Env, F>(
+    pub(super) fn read<F>(
         &mut self,
-        partition: &HostedPartition<E>,
+        partition: &Arc<HostedPartition<E>>,
         (from, options): (i64, &ReadOptions),
         fetched: &mut FetchedPartition<F>,
     ) -> Result<Option<i64>, ErrorCode> {
-        if self.served >= SERVED_MAX || options.max_bytes == 0 && !options.min_one_batch {
+        let Some(tier) = partition.tier() else {
+            fetched.awaits_tier = true;
+            return Err(ErrorCode::KafkaStorageError);
+        };
+        if self.served_bytes >= tier.fetch_budget(self.fetch_max_bytes)
+            || options.max_bytes == 0 && !options.min_one_batch
+        {
+            self.is_full = true;
             fetched.has_backlog = true;
             return Ok(None);
         }
-        match partition.read_tiered(from, options) {
-            Ok(TierRead::Records(slices, aborted)) => {
-                self.served += usize::from(slices.bytes > 0);
+        let look = tier.look(&partition.log, from, options);
+        fetched.awaits_tier = !matches!(look.read, Some(Ok(_)));
+        self.held_bytes += if look.read.is_none() || look.is_spent { 0 } else { look.chunk_bytes };
+        match look.read {
+            Some(Ok(TierRead::Records(slices, aborted))) => {
+                self.served_bytes += if slices.bytes > 0 { look.chunk_bytes } else { 0 };
+                if look.is_spent || slices.bytes >= CONSUMER_BYTES_MIN {
+                    self.served.push((Arc::clone(partition), slices.next_offset));
+                }
                 fetched.has_backlog = slices.next_offset < options.upper;
                 (fetched.bytes, fetched.next_offset) = (slices.bytes, slices.next_offset);
                 fetched.records = FetchedBytes::Memory(slices.chunks);
                 if let Some(skipped) = &mut fetched.aborted {
                     skipped.extend(aborted.iter().map(|one| (one.producer_id, one.first_offset)));
                 }
-                Ok(None)
             }
-            Ok(TierRead::Local(offset)) => Ok(Some(offset)),
-            Ok(TierRead::Deleted) => Err(ErrorCode::OffsetOutOfRange),
-            Err(TierDelay::Loading(wait)) => {
-                self.waits.push(wait);
-                fetched.awaits_tier = true;
-                Ok(None)
+            Some(Ok(TierRead::Local(offset))) => return Ok(Some(offset)),
+            Some(Ok(TierRead::Deleted)) => return Err(ErrorCode::OffsetOutOfRange),
+            Some(Err(TierDelay::Queued(wait))) => {
+                self.pass.is_queued = true;
+                self.pass.waits.push(wait);
             }
-            Err(delay) => {
-                if let TierDelay::Slow(wait) = delay {
-                    self.waits.push(wait);
-                }
-                fetched.awaits_tier = true;
-                Err(ErrorCode::KafkaStorageError)
+            Some(Err(TierDelay::Loading(wait))) => self.pass.waits.push(wait),
+            Some(Err(TierDelay::Slow(wait))) => {
+                self.pass.waits.push(wait);
+                return Err(ErrorCode::KafkaStorageError);
             }
+            Some(Err(TierDelay::Failed)) => {
+                self.held_bytes -= look.chunk_bytes;
+                return Err(ErrorCode::KafkaStorageError);
+            }
+            None => self.unloaded.push(UnloadedRecords {
+                partition: Arc::clone(partition),
+                from,
+                options: *options,
+                chunk_bytes: look.chunk_bytes,
+            }),
         }
+        Ok(None)
     }
 
     pub(super) fn note<F>(&mut self, fetched: &FetchedPartition<F>) {
-        self.loading += usize::from(fetched.awaits_tier && fetched.error.is_none());
+        self.pass.waiting += usize::from(fetched.awaits_tier && fetched.error.is_none());
     }
 
+    /// Begins the loads that fit into the budget. The rest of it goes to the chunks ahead of the served partitions.
+    pub(super) fn admit(mut self) -> TierPass {
+        for UnloadedRecords { partition, from, options, chunk_bytes } in &self.unloaded {
+            let Some(tier) = partition.tier() else { continue };
+            let fits = self.held_bytes + chunk_bytes <= tier.fetch_budget(self.fetch_max_bytes)
+                && self.pass.waits.len() < LOADS_MAX;
+            let is_first = self.pass.waits.is_empty() && self.served_bytes == 0;
+            // A full answer leaves at once, and the partitions after its end may hold chunks too.
+            if self.is_full || !(fits || is_first) {
+                self.pass.unadmitted += 1;
+                continue;
+            }
+            self.held_bytes += chunk_bytes;
+            self.pass.waits.extend(tier.load(&partition.log, *from, options));
+        }
+        if self.pass.unadmitted == 0 && !self.is_full {
+            for (partition, next_offset) in &self.served {
+                let Some(tier) = partition.tier() else { continue };
+                let spare = tier.fetch_budget(self.fetch_max_bytes).saturating_sub(self.held_bytes);
+                tier.load_ahead(&partition.log, *next_offset, spare / self.served.len());
+            }
+        }
+        self.pass
+    }
+}
+
+impl TierPass {
     pub(super) fn is_loading(&self) -> bool {
-        self.loading > 0
+        self.waiting > 0
+    }
+
+    /// Whether the partitions without records have waited for their turn, and the store has failed none.
+    pub(super) fn is_throttled<F>(&self, fetched: &[FetchedPartition<F>]) -> bool {
+        self.is_queued && fetched.iter().all(|one| one.error.is_none())
     }
 
     /// Waits until another pass may find more. Waits forever if no partition waits for the tier.
     pub(super) async fn loaded(&self, env: &impl Env) {
-        // These records have left the disk during the pass, so their load has not begun.
-        if self.loading > self.waits.len() {
+        // These records have left the disk during the pass, or their load has ended meanwhile.
+        if self.waiting > self.waits.len() + self.unadmitted {
             return env.sleep(Duration::from_millis(1)).await;
         }
         if self.waits.is_empty() {
@@ -93,5 +191,3 @@ pub(super) fn give_up<F>(fetched: &mut [FetchedPartition<F>]) {
         one.error.get_or_insert(ErrorCode::KafkaStorageError);
     }
 }
-
-const SERVED_MAX: usize = 4;

@@ -56,8 +56,6 @@ pub(super) struct Cell {
 
 /// A damaged file, and the offsets of the partition that were in its damaged bytes.
 pub(super) struct Struck {
-    pub(super) file: DamagedFile,
-    pub(super) path: PathBuf,
     pub(super) offsets: BTreeSet<i64>,
 }
 
@@ -152,7 +150,7 @@ impl Cell {
                 start += batch.len();
             }
         }
-        Struck { file: self.file, path, offsets }
+        Struck { offsets }
     }
 }
 

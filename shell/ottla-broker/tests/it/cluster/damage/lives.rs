@@ -101,3 +101,42 @@ fn a_replica_supplies_records_above_its_high_watermark() {
         assert!(cluster.sim.disk(NAMES[1]).read_file(path, 1 << 20).unwrap() == whole);
     });
 }
+
+/// The second node has lost the end of its write-ahead log, and the third was down while a topic was created.
+#[test]
+fn a_voter_that_may_have_lost_records_elects_none_that_lacks_them() {
+    Cluster::combined(4).run(async |cluster| {
+        let mut trial = Trial::begin(cluster, &[]).await;
+        trial.halt(2, Moment::Killed).await;
+        cluster.client.sleep(Duration::from_secs(10)).await;
+        cluster.create_on(trial.nodes[0].as_ref().unwrap(), "later", &[1]).await;
+        trial.halt(0, Moment::Killed).await;
+        trial.halt(1, Moment::Killed).await;
+        let (disk, wal) = (cluster.sim.disk(NAMES[1]), Path::new("/data/wal"));
+        for entry in disk.read_dir(wal).unwrap().iter().filter(|one| one.name.ends_with(".wal")) {
+            disk.remove_file(&wal.join(&entry.name)).unwrap();
+        }
+        let (_second, mut third) = (cluster.begin(1, &SETTINGS), cluster.begin(2, &SETTINGS));
+        assert!(cluster.client.timeout(Duration::from_secs(15), &mut third).await.is_err());
+        let first = cluster.start_these(&[0], &SETTINGS).await;
+        let answer = metadata(&mut cluster.connect(&first[0]).await, &["later"]).await;
+        assert_eq!(answer.topics[0].error_code, 0);
+    });
+}
+
+#[test]
+fn damaged_metadata_is_kept_while_the_others_have_no_majority() {
+    Cluster::combined(5).run(async |cluster| {
+        let mut trial = Trial::begin(cluster, &[]).await;
+        trial.halt(2, Moment::Stopped).await;
+        trial.halt(1, Moment::Stopped).await;
+        let (disk, folder) = (cluster.sim.disk(NAMES[2]), Path::new("/data/__cluster_metadata-0"));
+        for entry in disk.read_dir(folder).unwrap().iter().filter(|one| one.name != "quorum-state")
+        {
+            disk.remove_file(&folder.join(&entry.name)).unwrap();
+        }
+        let refusal = trial.start(2, &[("initial.broker.registration.timeout.ms", "10000")]).await;
+        assert!(refusal.unwrap_err().contains("the metadata log lacks"));
+        assert_eq!(ottla_log::inspect::aside_logs(&disk, Path::new("/data")).unwrap(), []);
+    });
+}

@@ -1,0 +1,134 @@
+//! The effect of the write-ahead log's entries on the segments of one log.
+
+use ottla_format::checkpoint::{CopyState, PartitionRecord, decode_name};
+use ottla_format::id::TopicIdPartition;
+use ottla_format::wal::entry::{EntryKind, OPEN_END, WalEntry};
+use ottla_protocol::records::batches;
+
+/// Records of a partition that lie in segments alone, according to entries behind the checkpoint.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StoredRecords {
+    /// The segments have all records below this offset.
+    pub end: i64,
+    /// If a truncation is the reason for `end`, the batches that it has kept reach at least this offset. Otherwise 0.
+    pub reached: i64,
+    /// The segments may also have later records without an entry (`flush=none`). `end` only says where they end at the
+    /// latest.
+    pub is_open: bool,
+    /// A later entry deletes the partition. Its folder may belong to a new one with the same name.
+    pub is_deleted: bool,
+    /// Records below this offset are deleted, so their absence is no loss.
+    pub start: i64,
+    /// The entries may not name all records below `end`.
+    pub has_unlogged: bool,
+}
+
+/// Changes of a partition's segments by entries after the checkpoint.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct SegmentChanges {
+    /// The name of a log that the checkpoint lacks.
+    pub created: Option<TopicIdPartition>,
+    /// The checkpoint covers the partition's entries up to this position.
+    pub(crate) applied_lsn: u64,
+    /// The offset after the last stored record.
+    pub(crate) stored_end: Option<i64>,
+    pub is_deleted: bool,
+    /// The first offset that was removed at the end of the log.
+    pub(crate) removed_from: Option<i64>,
+    /// The `extra` of the Truncate entry at that offset.
+    pub(crate) reached: i64,
+    /// Segments with records at or after this offset may be shorter or missing.
+    pub cut_from: Option<i64>,
+    /// Records below this offset are deleted, so their absence is no loss.
+    pub start: i64,
+    /// The log end after the entries.
+    pub(crate) log_end: i64,
+    /// The size of the appended batches. `u64::MAX` if an entry refers to records in the segments.
+    pub(crate) appended_bytes: u64,
+    /// The log is the copy of a replica in another directory.
+    pub(crate) is_copy: bool,
+}
+
+impl SegmentChanges {
+    /// The state before the first entry. A log that the checkpoint lacks has no `record`.
+    pub(crate) fn after(record: Option<&PartitionRecord>) -> SegmentChanges {
+        record.map_or_else(SegmentChanges::default, |record| SegmentChanges {
+            applied_lsn: record.applied_lsn,
+            log_end: record.log_end,
+            is_copy: record.copying.is_copy,
+            ..SegmentChanges::default()
+        })
+    }
+
+    /// A partition that was cut has no stored records behind the cut, until a checkpoint covers it. So the segments have
+    /// all stored records below the lowest cut.
+    pub(crate) fn stored(&self) -> Option<StoredRecords> {
+        let stored_end = if self.is_deleted { i64::MIN } else { self.stored_end? };
+        let end = stored_end.min(self.removed_from.unwrap_or(i64::MAX));
+        let is_open = stored_end == OPEN_END;
+        let reached = if self.removed_from == Some(end) { self.reached } else { 0 };
+        Some(StoredRecords {
+            end,
+            reached,
+            is_open,
+            is_deleted: self.is_deleted,
+            start: self.start,
+            has_unlogged: false,
+        })
+    }
+
+    pub(crate) fn note(&mut self, entry: &WalEntry) {
+        let offset = entry.head.offset;
+        let lower =
+            |known: Option<i64>, offset: i64| Some(known.map_or(offset, |known| known.min(offset)));
+        let removed_from = match entry.head.kind {
+            EntryKind::Truncate => Some(offset),
+            EntryKind::Restart | EntryKind::Delete => Some(i64::MIN),
+            _ => None,
+        };
+        if let Some(offset) = removed_from {
+            self.cut_from = lower(self.cut_from, offset);
+        }
+        if entry.head.kind == EntryKind::LogStart {
+            self.start = self.start.max(offset);
+        }
+        // An open end also stands for records that came after the checkpoint.
+        let is_open = entry.head.kind == EntryKind::Stored && entry.head.extra == OPEN_END;
+        if entry.lsn <= self.applied_lsn && !is_open {
+            return;
+        }
+        if entry.head.kind == EntryKind::Create {
+            self.created = decode_name(&entry.payload).ok().map(|(id, _)| id);
+        }
+        self.is_deleted |= entry.head.kind == EntryKind::Delete;
+        if removed_from.is_some_and(|offset| self.removed_from.is_none_or(|known| offset < known)) {
+            self.removed_from = removed_from;
+            self.reached =
+                if entry.head.kind == EntryKind::Truncate { entry.head.extra } else { 0 };
+        }
+        if entry.head.kind == EntryKind::Stored {
+            self.stored_end = self.stored_end.max(Some(entry.head.extra));
+        }
+        self.follow_log_end(entry);
+    }
+
+    fn follow_log_end(&mut self, WalEntry { head, payload, .. }: &WalEntry) {
+        match head.kind {
+            EntryKind::Append => {
+                let last = batches(payload).map_while(Result::ok).last();
+                self.log_end = last.map_or(self.log_end, |(header, _)| header.next_offset());
+                self.appended_bytes = self.appended_bytes.saturating_add(payload.len() as u64);
+            }
+            EntryKind::Stored => {
+                self.log_end = if head.extra == OPEN_END { head.offset } else { head.extra };
+                self.appended_bytes = u64::MAX;
+            }
+            EntryKind::Truncate => self.log_end = self.log_end.min(head.offset),
+            EntryKind::Restart => self.log_end = head.offset,
+            EntryKind::Create | EntryKind::Move => {
+                self.is_copy = CopyState::from_entry(head.offset, head.extra).is_copy;
+            }
+            _ => {}
+        }
+    }
+}

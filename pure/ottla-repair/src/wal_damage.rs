@@ -1,0 +1,84 @@
+//! Writes that the write-ahead log has lost although they were durable.
+//!
+//! A start replays the groups after such a hole too, because they have acknowledged records. It takes the records of the hole from
+//! the segments. The hole may also have had a truncation or a deletion. The later entries then contradict the log, so the start
+//! infers the lost entry from the first of them. Without that, it would have to refuse the directory.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ottla_format::checkpoint::{decode_name, encode_name};
+use ottla_format::id::TopicIdPartition;
+use ottla_format::wal::entry::{EntryHead, EntryKind, WalEntry};
+use ottla_format::wal::found::FoundGroup;
+use ottla_format::wal::group::PAGE_BYTES;
+
+use crate::changes::SegmentChanges;
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct WalDamage {
+    /// The position of the first group after each hole.
+    pub resumes_at: Vec<u64>,
+    /// The newest file is gone, cut short or unreadable, so the log may have had later groups.
+    pub lacks_end: bool,
+    /// The lost entry that must be replayed before the one that ends at each position.
+    pub inferred: BTreeMap<u64, WalEntry>,
+}
+
+impl WalDamage {
+    pub fn exists(&self) -> bool {
+        self.lacks_end || !self.resumes_at.is_empty()
+    }
+}
+
+/// The positions at which the `groups` resume after holes. Empty if a power cut explains the first hole.
+///
+/// That is so only with `flush=none`, whose groups reach the disk in any order. With `flush=wal` each group is durable before the
+/// next one is written, and each fills whole pages.
+pub(crate) fn durable_holes(groups: &[FoundGroup], start_lsn: u64) -> Vec<u64> {
+    let mut end_lsn = start_lsn;
+    let mut holes = Vec::new();
+    for FoundGroup { header, .. } in groups {
+        holes.extend((header.start_lsn > end_lsn).then_some(end_lsn..header.start_lsn));
+        end_lsn = end_lsn.max(header.end_lsn());
+    }
+    let fills_pages = |group: &FoundGroup| {
+        group.position.is_multiple_of(PAGE_BYTES)
+            && (group.header.padded_bytes as usize).is_multiple_of(PAGE_BYTES)
+    };
+    let was_durable = holes.first().is_some_and(|first| {
+        groups.iter().all(fills_pages)
+            || groups.iter().any(|group| group.header.durable_lsn > first.start)
+    });
+    holes.into_iter().filter(|_| was_durable).map(|hole| hole.end).collect()
+}
+
+/// The entry that a hole must have had, if `next` contradicts the `changes` so far. `namesake` finds the log that has the folder
+/// of a partition.
+pub(crate) fn infer(
+    next: &WalEntry,
+    changes: &SegmentChanges,
+    namesake: impl FnOnce(&TopicIdPartition) -> Option<(u64, TopicIdPartition)>,
+) -> Option<WalEntry> {
+    let lost = |kind, number, offset, payload| WalEntry {
+        head: EntryHead { kind, number, offset, extra: 0 },
+        payload,
+        lsn: next.lsn - 1,
+    };
+    match next.head.kind {
+        _ if next.lsn <= changes.applied_lsn => None,
+        EntryKind::Append | EntryKind::Stored => {
+            let is_append = next.head.kind == EntryKind::Append;
+            let before = next.head.log_end_before().filter(|_| is_append);
+            let log_end = before.unwrap_or(next.head.offset);
+            (log_end < changes.log_end)
+                .then(|| lost(EntryKind::Truncate, next.head.number, log_end, Bytes::new()))
+        }
+        EntryKind::Create => {
+            let (id, segment_bytes) = decode_name(&next.payload).ok()?;
+            let (number, old) = namesake(&id).filter(|(number, _)| *number != next.head.number)?;
+            Some(lost(EntryKind::Delete, number, 0, encode_name(&old, segment_bytes).into()))
+        }
+        _ => None,
+    }
+}
