@@ -204,7 +204,8 @@ fn a_log_without_a_checkpoint_finds_its_start_in_the_bucket() {
 #[test]
 fn a_restored_log_trusts_no_object_beyond_its_copy() {
     let log = log(0, 20, |config| config.tier.local_retention_ms = 1);
-    let (shared, foreign) = (object(0..20, 1), object(20..30, 5));
+    let shared = object(0..20, 1);
+    let foreign = object(20..30, 5);
     let mut catalogue = listed(&[shared.clone(), foreign.clone()], None);
     catalogue.trust.has_right = false;
     assert_eq!(catalogue.next_step(&log, LEADER), None);

@@ -131,7 +131,8 @@ impl<E: Env> NodeTier<E> {
         mut from: i64,
         options: &ReadOptions,
     ) -> Option<TierWait> {
-        let (partition, log) = (self.of(log.id()), log.tiered()?);
+        let partition = self.of(log.id());
+        let log = log.tiered()?;
         let is_consumer = options.max_bytes >= CONSUMER_BYTES_MIN;
         let kept_for = if is_consumer { KEPT_FOR_CONSUMER } else { KEPT_BRIEFLY };
         let mut begin = || -> Result<(), TierDelay> {
@@ -161,7 +162,8 @@ impl<E: Env> NodeTier<E> {
         mut from: i64,
         bytes: usize,
     ) -> Option<()> {
-        let (partition, log) = (self.of(log.id()), log.tiered()?);
+        let partition = self.of(log.id());
+        let log = log.tiered()?;
         let mut left = bytes.min(READ_AHEAD_BYTES) as u64;
         for _ in 0..OBJECTS_AHEAD {
             let object = partition.known.lock().catalogue.holding(&log, from).cloned();

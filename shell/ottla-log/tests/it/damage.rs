@@ -142,7 +142,8 @@ fn a_flipped_bit_in_the_write_ahead_log_loses_nothing() {
         let used: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
         // A spare file has only zeroes.
         for _ in 0..if used.is_empty() { 0 } else { 100 } {
-            let (byte, bit) = (used[random.index(used.len())], random.below(8) as u8);
+            let byte = used[random.index(used.len())];
+            let bit = random.below(8) as u8;
             let copy = disk.after(&LossPlan::kill());
             copy.flip_bit(&path, byte as u64, bit).unwrap();
             let (_sim, dir) = open(copy).unwrap();

@@ -83,7 +83,8 @@ fn a_copy_deletes_no_object_and_a_second_claimant_is_refused() {
         site.write_and_evict(6).await;
         let copy = site.snapshot(0);
         site.write_and_evict(4).await;
-        let (original, objects) = (site.snapshot(0), site.objects());
+        let original = site.snapshot(0);
+        let objects = site.objects();
         site.restore(0, &copy).await;
         site.set(&[("retention.ms", "300")]).await;
         site.sleep(5).await;

@@ -112,11 +112,13 @@ fn a_voter_that_may_have_lost_records_elects_none_that_lacks_them() {
         cluster.create_on(trial.nodes[0].as_ref().unwrap(), "later", &[1]).await;
         trial.halt(0, Moment::Killed).await;
         trial.halt(1, Moment::Killed).await;
-        let (disk, wal) = (cluster.sim.disk(NAMES[1]), Path::new("/data/wal"));
+        let disk = cluster.sim.disk(NAMES[1]);
+        let wal = Path::new("/data/wal");
         for entry in disk.read_dir(wal).unwrap().iter().filter(|one| one.name.ends_with(".wal")) {
             disk.remove_file(&wal.join(&entry.name)).unwrap();
         }
-        let (_second, mut third) = (cluster.begin(1, &SETTINGS), cluster.begin(2, &SETTINGS));
+        let _second = cluster.begin(1, &SETTINGS);
+        let mut third = cluster.begin(2, &SETTINGS);
         assert!(cluster.client.timeout(Duration::from_secs(15), &mut third).await.is_err());
         let first = cluster.start_these(&[0], &SETTINGS).await;
         let answer = metadata(&mut cluster.connect(&first[0]).await, &["later"]).await;
@@ -130,7 +132,8 @@ fn damaged_metadata_is_kept_while_the_others_have_no_majority() {
         let mut trial = Trial::begin(cluster, &[]).await;
         trial.halt(2, Moment::Stopped).await;
         trial.halt(1, Moment::Stopped).await;
-        let (disk, folder) = (cluster.sim.disk(NAMES[2]), Path::new("/data/__cluster_metadata-0"));
+        let disk = cluster.sim.disk(NAMES[2]);
+        let folder = Path::new("/data/__cluster_metadata-0");
         for entry in disk.read_dir(folder).unwrap().iter().filter(|one| one.name != "quorum-state")
         {
             disk.remove_file(&folder.join(&entry.name)).unwrap();
