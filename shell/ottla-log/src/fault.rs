@@ -75,8 +75,8 @@ pub enum ReadError {
     OffsetOutOfRange { log_start: i64, log_end: i64 },
     /// The bytes on disk are damaged. They are never returned.
     Corrupt { path: PathBuf, what: String },
-    /// An error of the disk.
-    Io { path: PathBuf, what: String },
+    /// An error of the disk. `is_damage` means that retries have failed too, and the log has marked the records as damaged.
+    Io { path: PathBuf, what: String, is_damage: bool },
     /// The partition was deleted.
     Deleted,
 }
@@ -105,7 +105,9 @@ impl fmt::Display for ReadError {
             ReadError::Corrupt { path, what } => {
                 write!(f, "{} is corrupt: {what}", path.display())
             }
-            ReadError::Io { path, what } => write!(f, "cannot read {}: {what}", path.display()),
+            ReadError::Io { path, what, .. } => {
+                write!(f, "cannot read {}: {what}", path.display())
+            }
             ReadError::Deleted => f.write_str("the partition was deleted"),
         }
     }

@@ -37,7 +37,7 @@ impl fmt::Display for RaftStartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Log(error) => write!(f, "cannot open the metadata log: {error}"),
-            Self::Read(error @ ReadError::Corrupt { .. }) => {
+            Self::Read(error) if self.is_damage() => {
                 write!(f, "cannot read the metadata log: {error}. {METADATA_CURE}")
             }
             Self::Read(error) => write!(f, "cannot read the metadata log: {error}"),
@@ -70,7 +70,7 @@ impl RaftStartError {
     pub fn is_damage(&self) -> bool {
         matches!(
             self,
-            Self::Read(ReadError::Corrupt { .. })
+            Self::Read(ReadError::Corrupt { .. } | ReadError::Io { is_damage: true, .. })
                 | Self::Batch { .. }
                 | Self::File { .. }
                 | Self::Gap { .. }

@@ -185,3 +185,54 @@ impl StoreUpload for SimUpload {
 }
 
 const DELAY_MS_MAX: u64 = 40;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sim::Sim;
+    use crate::store::list_page;
+
+    /// A gateway that drops the parameter for the start of a listing.
+    struct IgnoresStart(SimStore);
+
+    impl Store for IgnoresStart {
+        fn url(&self) -> &str {
+            self.0.url()
+        }
+        fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> StoreCall<'a, ()> {
+            self.0.put(name, bytes)
+        }
+        fn create<'a>(&'a self, name: &'a str, bytes: Bytes) -> StoreCall<'a, ()> {
+            self.0.create(name, bytes)
+        }
+        fn get<'a>(&'a self, name: &'a str, part: ObjectPart) -> StoreCall<'a, Bytes> {
+            self.0.get(name, part)
+        }
+        fn list<'a>(
+            &'a self,
+            folder: &'a str,
+            _after: Option<&'a str>,
+            limit: usize,
+        ) -> StoreCall<'a, Vec<StoredObject>> {
+            self.0.list(folder, None, limit)
+        }
+        fn delete<'a>(&'a self, names: &'a [String]) -> StoreCall<'a, ()> {
+            self.0.delete(names)
+        }
+        fn begin_upload<'a>(&'a self, name: &'a str) -> StoreCall<'a, Box<dyn StoreUpload>> {
+            self.0.begin_upload(name)
+        }
+    }
+
+    #[test]
+    fn a_page_that_repeats_names_is_an_error() {
+        let sim = Sim::new(1);
+        let store = IgnoresStart(SimStore::new(sim.node("n")));
+        sim.block_on(async {
+            store.put("f/a", Bytes::new()).await.unwrap();
+            assert_eq!(list_page(&store, "f", None, 1).await.unwrap().len(), 1);
+            let error = list_page(&store, "f", Some("f/a"), 1).await.unwrap_err();
+            assert!(error.to_string().contains("lists f/a when it is asked"), "{error}");
+        });
+    }
+}

@@ -262,7 +262,7 @@ impl<E: Env> PartitionLog<E> {
                     from = log_start;
                     continue;
                 }
-                Err(ReadError::Io { path, what }) if !self.has_vanished(from) => {
+                Err(ReadError::Io { path, what, .. }) if !self.has_vanished(from) => {
                     return Err(DiskError::at("read", &path)(std::io::Error::other(what)));
                 }
                 // Damaged records must not keep a follower from its leader. The later segments may be whole.

@@ -463,7 +463,7 @@ pub(super) fn io_error(path: &Path, error: &io::Error) -> ReadError {
         io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
             ReadError::Corrupt { path, what }
         }
-        _ => ReadError::Io { path, what },
+        _ => ReadError::Io { path, what, is_damage: false },
     }
 }
 

@@ -282,7 +282,7 @@ pub(super) fn unreadable(
     failure: Option<&str>,
 ) -> ReadError {
     match failure {
-        Some(what) => ReadError::Io { path, what: what.to_owned() },
+        Some(what) => ReadError::Io { path, what: what.to_owned(), is_damage: true },
         None => ReadError::Corrupt {
             path,
             what: format!("the offsets {} to {} are damaged", offsets.start, offsets.end - 1),

@@ -11,6 +11,7 @@ use ottla_format::wal::found::NewestNote;
 
 use super::files::{file_name, parse_file_name};
 use crate::error::{DiskError, SYNC, if_there};
+use crate::small_file::read_small_file;
 
 /// The notes in a folder. A crash may leave more than one.
 pub(crate) fn list_notes<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<NewestNote>, DiskError> {
@@ -20,11 +21,17 @@ pub(crate) fn list_notes<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<NewestN
     };
     let parse = |name: &str| {
         let (file, epoch) = name.split_once('-')?;
-        let (epoch, start_lsn) = (epoch.parse().ok()?, parse_file_name(file)?);
-        let path = folder.join(name);
-        Some(NewestNote { epoch, start_lsn, file_bytes: read_length(disk, &path, start_lsn), path })
+        Some((parse_file_name(file)?, epoch.parse().ok()?))
     };
-    Ok(entries.iter().filter_map(|entry| parse(&entry.name)).collect())
+    let mut notes = Vec::new();
+    for entry in &entries {
+        let Some((start_lsn, epoch)) = parse(&entry.name) else { continue };
+        let path = folder.join(&entry.name);
+        let text = read_small_file(disk, &path, 128)?.unwrap_or_default();
+        let file_bytes = parse_length(&text, start_lsn);
+        notes.push(NewestNote { epoch, start_lsn, file_bytes, path });
+    }
+    Ok(notes)
 }
 
 /// The line has the position, because a renamed note still has the length of the file before. It stands twice, so that damage in the
@@ -33,8 +40,8 @@ fn content(start_lsn: u64, file_bytes: u64) -> String {
     format!("{start_lsn:020} {file_bytes:020}\n").repeat(2)
 }
 
-fn read_length<D: Disk>(disk: &D, path: &Path, start_lsn: u64) -> Option<u64> {
-    let text = String::from_utf8(disk.read_file(path, 128).ok()?).ok()?;
+fn parse_length(text: &[u8], start_lsn: u64) -> Option<u64> {
+    let text = std::str::from_utf8(text).ok()?;
     let file_bytes = text.split_whitespace().nth(1)?.parse().ok()?;
     (text == content(start_lsn, file_bytes)).then_some(file_bytes)
 }

@@ -22,7 +22,7 @@ use crate::world::batch;
 mod cells;
 mod lives;
 
-use cells::{Cell, DamagedFile, DamagedPlace, Harm, Moment};
+use cells::{Cell, DamagedFile, DamagedPlace, Moment};
 
 const TOPIC: &str = "t";
 const SETTINGS: [(&str, &str); 4] = [
@@ -265,18 +265,10 @@ impl<'a> Trial<'a> {
     /// Follows `docs/guide/recovery.md` after a start has refused.
     async fn cure(&mut self, at: usize, cell: Cell, backup: &SimDisk) -> &'static str {
         self.halt(at, Moment::Killed).await;
-        let is_alone = self.nodes.len() == 1;
-        assert!(is_alone || cell.harm == Harm::Unreadable, "a node of a cluster needs no person");
+        assert_eq!(self.nodes.len(), 1, "a node of a cluster needs no person");
         let (disk, root) = (self.cluster.sim.disk(NAMES[at]), Path::new("/data"));
         disk.clear_faults();
         let cure = match cell.file {
-            // The start has replaced the file, but reads of its name have gone on failing.
-            DamagedFile::Named("meta.properties") if !is_alone => "a further start",
-            DamagedFile::MetadataSegment if !is_alone => {
-                disk.remove_dir_all(root).unwrap();
-                self.start(at, &[("ottla.log.dirs.lost", "*")]).await.unwrap();
-                return "an empty disk";
-            }
             DamagedFile::WriteAheadLog => {
                 assert!(ottla_log::inspect::accept_lost_wal(&disk, root).unwrap().is_some());
                 "accepting the lost file"

@@ -154,6 +154,8 @@ pub struct DiskFault {
     /// Affected calls; all if empty.
     calls: Vec<Call>,
     part_of_path: String,
+    /// The fault ends with such a call on its path.
+    ends_with: Option<Call>,
     /// Number of calls that still succeed.
     skip: u64,
     /// Number of calls that then go wrong.
@@ -178,7 +180,14 @@ impl DiskFault {
     }
 
     fn of(outcome: DiskCallFault) -> DiskFault {
-        DiskFault { outcome, calls: Vec::new(), part_of_path: String::new(), skip: 0, count: 1 }
+        DiskFault {
+            outcome,
+            calls: Vec::new(),
+            part_of_path: String::new(),
+            ends_with: None,
+            skip: 0,
+            count: 1,
+        }
     }
 
     /// Affects only these calls.
@@ -212,9 +221,18 @@ impl DiskFault {
         DiskFault { count: calls, ..self }
     }
 
+    /// Ends the fault with the first such call on its path, as a bad sector goes away when its file is replaced.
+    #[must_use]
+    pub fn until(self, call: Call) -> DiskFault {
+        DiskFault { ends_with: Some(call), ..self }
+    }
+
     fn concerns(&self, call: Call, path: &Path) -> bool {
-        (self.calls.is_empty() || self.calls.contains(&call))
-            && (self.part_of_path.is_empty() || path.to_string_lossy().contains(&self.part_of_path))
+        (self.calls.is_empty() || self.calls.contains(&call)) && self.has_path(path)
+    }
+
+    fn has_path(&self, path: &Path) -> bool {
+        self.part_of_path.is_empty() || path.to_string_lossy().contains(&self.part_of_path)
     }
 }
 
@@ -244,6 +262,7 @@ impl PlannedFaults {
 
     /// Decides whether this call goes wrong, and how. If several faults match, the first decides.
     pub(super) fn next(&mut self, call: Call, path: &Path) -> Option<DiskCallFault> {
+        self.planned.retain(|fault| fault.ends_with != Some(call) || !fault.has_path(path));
         let is_lost = self.lost.iter().any(|folder| path.starts_with(folder));
         let mut outcome = is_lost.then_some(DiskCallFault::Fails(Errno::InputOutput));
         for fault in self.planned.iter_mut().filter(|fault| fault.concerns(call, path)) {

@@ -159,6 +159,8 @@ fn fail_reads_until_written(env: &SimEnv, disk: &SimDisk, path: &Path) {
     // A fault goes by a part of the path, and the first one decides. A short read spares the file's copy.
     disk.plan(DiskFault::short().at(&format!("{}.copy", path.display())).times(u64::MAX));
     let fault = DiskFault::new(Errno::InputOutput).on(&[Call::Read]).at(path.to_str().unwrap());
+    // A start reads its identity again right after it has replaced the file, so no clock can end that fault in time.
+    let fault = if path.ends_with("meta.properties") { fault.until(Call::Rename) } else { fault };
     disk.plan(fault.times(u64::MAX));
     let (clock, disk, path) = (env.clone(), disk.clone(), path.to_path_buf());
     env.spawn("sector", async move {
