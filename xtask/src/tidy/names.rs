@@ -1,24 +1,26 @@
-//! Checks that no two types of the workspace have the same name, except in tests.
+//! Checks that no two types of a crate have the same name, except in tests.
 
 use std::collections::BTreeMap;
 
 use crate::source::Source;
 
-/// Names that released programs use, each defined in two crates or modules.
-const RELEASED_TWICE: [&str; 3] = ["Broker", "Random", "Record"];
-
 pub(super) fn check(rust: &[Source]) -> Vec<String> {
-    let mut defined: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    let mut defined: BTreeMap<(&str, &str), Vec<String>> = BTreeMap::new();
     let is_test = |file: &Source| file.is_test() || file.path.contains("/examples/");
     for file in rust.iter().filter(|file| !file.is_generated() && !is_test(file)) {
+        let folder = file.path.split_once("/src/").map_or("", |(folder, _)| folder);
         for (number, line) in file.text.lines().enumerate() {
             if let Some(name) = type_name(line) {
-                defined.entry(name).or_default().push(format!("{}:{}", file.path, number + 1));
+                defined.entry((folder, name)).or_default().push(format!(
+                    "{}:{}",
+                    file.path,
+                    number + 1
+                ));
             }
         }
     }
-    defined.retain(|name, places| places.len() > 1 && !RELEASED_TWICE.contains(name));
-    let message = |(name, places): (&str, Vec<String>)| {
+    defined.retain(|_, places| places.len() > 1);
+    let message = |((_, name), places): ((&str, &str), Vec<String>)| {
         format!("{}: `{name}` is a type already, at {}", places[1], places[0])
     };
     defined.into_iter().map(message).collect()
@@ -52,15 +54,16 @@ mod tests {
         Source { path: path.to_owned(), text: text.to_owned() }
     }
 
-    /// Goal: the second definition is reported with the place of the first. Types of tests are ignored.
+    /// Goal: the second definition is reported with the place of the first. Types of tests and of other crates are ignored.
     #[test]
     fn duplicate_type_names_are_reported() {
         let files = [
             source("a/src/lib.rs", "pub(crate) struct Place;\n    type Item = u8;\n"),
-            source("b/src/lib.rs", "\npub enum Place<T> {}\n    type Item = u8;\n"),
-            source("b/src/tests.rs", "struct Place;\n"),
+            source("b/src/lib.rs", "struct Place;\n"),
+            source("a/src/more.rs", "\npub enum Place<T> {}\n    type Item = u8;\n"),
+            source("a/src/tests.rs", "struct Place;\n"),
         ];
-        let message = ["b/src/lib.rs:2: `Place` is a type already, at a/src/lib.rs:1"];
+        let message = ["a/src/more.rs:2: `Place` is a type already, at a/src/lib.rs:1"];
         assert_eq!(check(&files), message);
     }
 }

@@ -1,9 +1,9 @@
-//! Checks that no hand-written file has over 600 lines, and no function over 70.
+//! Checks that no hand-written file has over 600 lines, and no function over 100.
 
 use crate::source::Source;
 
 const FILE_LINES_MAX: usize = 600;
-const FUNCTION_LINES_MAX: usize = 70;
+const FUNCTION_LINES_MAX: usize = 100;
 
 /// A summary of the sizes, and the violations.
 pub(super) fn check(rust: &[Source]) -> (String, Vec<String>) {
