@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use ottla_protocol::Str;
 
+use crate::history::BalanceHistory;
 use crate::load::LoadNotes;
 use crate::moves::{BalancePlan, MoveReason, ProposedMove};
 use crate::planner::{PlanGoals, plan};
@@ -44,6 +45,7 @@ pub struct BalanceRound {
     /// Moves are under way, and more may follow when they end.
     pub is_busy: bool,
     pub report: BalanceReport,
+    pub history: BalanceHistory,
 }
 
 /// The memory of the active controller between its plans.
@@ -101,7 +103,7 @@ impl Balancer {
         };
         let is_busy = pace.acts && !(self.under_way.is_empty() && begin.is_empty());
         let report = BalanceReport { waits, ..self.report(plan, &begin) };
-        BalanceRound { begin, cancel, is_busy, report }
+        BalanceRound { begin, cancel, is_busy, report, history: BalanceHistory::of(&view) }
     }
 
     /// Notes that the cluster has accepted a move.
@@ -207,5 +209,5 @@ impl Balancer {
 }
 
 fn is_spreading(reason: MoveReason) -> bool {
-    (MoveReason::Racks..=MoveReason::Replicas).contains(&reason)
+    (MoveReason::Racks..=MoveReason::Directories).contains(&reason)
 }

@@ -5,14 +5,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_protocol::Str;
+use ottla_protocol::placement::rack_numbers;
 
+use crate::disk_fill::DiskFill;
 use crate::moves::{MoveReason, ProposedMove, RelievedDisks};
 use crate::view::{BalanceView, BrokerFuture, BrokerView, PartitionView, ReplicaView};
 
-/// Shares of a disk, in thousandths. A disk above `FULL` is relieved down to `RELIEVED`. No copy goes beyond `BRIM`.
-pub(crate) const FULL: i64 = 800;
-pub(crate) const RELIEVED: i64 = 700;
-pub(crate) const BRIM: i64 = 980;
 /// Fewer bytes than these are no difference between brokers, and no weight of a replica.
 pub(crate) const LIGHT_BYTES: i64 = 1 << 20;
 /// Replicas of topics with at most this many partitions are counted on demand, which bounds the memory.
@@ -20,10 +18,12 @@ const COUNTED_PARTITIONS_MAX: usize = 4;
 
 pub(crate) struct PlanBoard<'a> {
     pub(crate) seats: Vec<BrokerSeat>,
-    /// The brokers that may get replicas.
+    /// The brokers that get equal shares. A slow one keeps what it has.
     pub(crate) takers: Vec<usize>,
     /// One broker of each rack.
     pub(crate) rack_seats: Vec<usize>,
+    /// Some brokers that take replicas have a rack, and others have none yet.
+    pub(crate) lacks_racks: bool,
     pub(crate) parts: Vec<PlacedPartition<'a>>,
     pub(crate) topics: Vec<PlacedTopic<'a>>,
     steps: usize,
@@ -33,24 +33,13 @@ pub(crate) struct BrokerSeat {
     pub(crate) id: i32,
     pub(crate) rack: usize,
     pub(crate) is_up: bool,
+    pub(crate) is_slow: bool,
     pub(crate) future: BrokerFuture,
     /// Sum of the weights of its replicas, and their number.
     pub(crate) weight: i64,
     pub(crate) count: usize,
     /// At least one.
     pub(crate) disks: Vec<DiskFill>,
-}
-
-#[derive(Default)]
-pub(crate) struct DiskFill {
-    pub(crate) path: Str,
-    pub(crate) total: i64,
-    pub(crate) other: i64,
-    /// Bytes after all moves.
-    pub(crate) used: i64,
-    /// Bytes of replicas that move away. Their space is not free yet.
-    departing: i64,
-    pub(crate) is_relieved: bool,
 }
 
 pub(crate) struct PlacedTopic<'a> {
@@ -79,21 +68,9 @@ pub(crate) struct PlacedPartition<'a> {
 pub(crate) struct ReplicaSlot {
     pub(crate) seat: usize,
     pub(crate) disk: usize,
+    /// The present size, and the one that the replica needs room for.
     pub(crate) bytes: i64,
-}
-
-impl DiskFill {
-    /// The used thousandths with `more` bytes, rounded up. 0 for a disk of unknown size.
-    pub(crate) fn share(&self, more: i64) -> i64 {
-        if self.total == 0 {
-            return 0;
-        }
-        ((self.used + more) as f64 * 1e3 / self.total as f64).ceil() as i64
-    }
-
-    pub(crate) fn has_room(&self, bytes: i64, limit: i64) -> bool {
-        self.share(bytes) <= limit && self.share(bytes + self.departing) <= BRIM
-    }
+    pub(crate) peak_bytes: i64,
 }
 
 impl BrokerSeat {
@@ -101,17 +78,20 @@ impl BrokerSeat {
         let disks = broker.disks.iter().map(|disk| {
             let known = relieved.get(&(id, disk.path.clone()));
             let other = known.map_or(disk.other_bytes, |known| disk.other_bytes.min(*known));
-            let (path, total, is_relieved) = (disk.path.clone(), disk.total_bytes, known.is_some());
-            DiskFill { path, total, other, used: other, departing: 0, is_relieved }
+            DiskFill::new(disk, other, known.is_some())
         });
         let mut disks: Vec<DiskFill> = disks.collect();
         disks.resize_with(disks.len().max(1), DiskFill::default);
-        let (is_up, future) = (broker.is_up, broker.future);
-        BrokerSeat { id, rack, is_up, future, weight: 0, count: 0, disks }
+        let &BrokerView { is_up, is_slow, future, .. } = broker;
+        BrokerSeat { id, rack, is_up, is_slow, future, weight: 0, count: 0, disks }
     }
 
     pub(crate) fn takes(&self) -> bool {
         self.is_up && self.future == BrokerFuture::Stays
+    }
+
+    pub(crate) fn gets_share(&self) -> bool {
+        self.takes() && !self.is_slow
     }
 
     /// Orders brokers by their bytes, and by their replicas if the bytes are nearly the same.
@@ -124,7 +104,7 @@ impl BrokerSeat {
         match self.disks.len() {
             1 => 0,
             count => {
-                let fill = |at: &usize| (self.disks[*at].share(bytes), self.disks[*at].used);
+                let fill = |at: &usize| (self.disks[*at].peak_share(bytes), self.disks[*at].used);
                 (0..count).min_by_key(fill).unwrap_or(0)
             }
         }
@@ -136,7 +116,7 @@ impl PlacedPartition<'_> {
         self.slots.iter().find(|slot| slot.seat == seat)
     }
 
-    fn former(&self, seat: usize) -> Option<&ReplicaSlot> {
+    pub(crate) fn former(&self, seat: usize) -> Option<&ReplicaSlot> {
         self.was.iter().find(|slot| slot.seat == seat)
     }
 
@@ -159,19 +139,20 @@ impl<'a> PlanBoard<'a> {
         for replica in view.topics.values().flatten().flat_map(|partition| &partition.replicas) {
             brokers.entry(replica.broker).or_insert(&unknown);
         }
-        let mut racks = BTreeMap::new();
-        let seats = brokers.iter().map(|(id, broker)| {
-            let next = racks.len();
-            BrokerSeat::new(*id, *racks.entry(&broker.rack).or_insert(next), broker, relieved)
-        });
+        let names = Vec::from_iter(brokers.values().map(|broker| broker.rack.as_deref()));
+        let seats = brokers.iter().zip(rack_numbers(&names));
+        let seats = seats.map(|((id, broker), rack)| BrokerSeat::new(*id, rack, broker, relieved));
         let seats: Vec<BrokerSeat> = seats.collect();
-        let takers: Vec<usize> = (0..seats.len()).filter(|seat| seats[*seat].takes()).collect();
+        let takers: Vec<usize> =
+            (0..seats.len()).filter(|seat| seats[*seat].gets_share()).collect();
         let first_in = |rack| seats.iter().position(|seat| seat.rack == rack);
-        let rack_seats = (0..racks.len()).filter_map(first_in).collect();
+        let rack_seats = (0..).map_while(first_in).collect();
+        let lacks_racks = takers.iter().any(|seat| names[*seat].is_none());
         let mut board = PlanBoard {
             seats,
             takers,
             rack_seats,
+            lacks_racks,
             parts: Vec::new(),
             topics: Vec::new(),
             steps: 0,
@@ -187,7 +168,7 @@ impl<'a> PlanBoard<'a> {
 
     fn add(&mut self, view: &'a PartitionView) {
         let (topic, bytes) = (self.topics.len() - 1, view.bytes());
-        let weight = bytes.max(view.peak_bytes);
+        let weight = view.room_bytes();
         let mut slots = Vec::with_capacity(view.replicas.len());
         let mut is_calm = !view.is_moving();
         for replica in &view.replicas {
@@ -202,15 +183,22 @@ impl<'a> PlanBoard<'a> {
             if replica.is_removing {
                 continue;
             }
-            let bytes = if replica.is_in_sync && present.is_some() { replica.bytes } else { bytes };
-            let disk = next.or(present).unwrap_or_else(|| seat.emptiest(bytes));
-            seat.disks[disk].used += bytes;
+            // A replica that its running broker does not report is on a failed disk, and takes no room on the others.
+            let is_offline = present.is_none() && !replica.is_in_sync && !replica.is_adding;
+            let bytes = match present {
+                Some(_) if replica.is_in_sync => replica.bytes,
+                None if is_offline => 0,
+                _ => bytes,
+            };
+            let peak_bytes = if is_offline { 0 } else { weight };
+            let disk = next.or(present).unwrap_or_else(|| seat.emptiest(peak_bytes));
+            seat.disks[disk].add(bytes, peak_bytes);
             seat.weight += weight;
             seat.count += 1;
             if let Some(count) = self.topics[topic].counts.get_mut(at) {
                 *count += 1;
             }
-            slots.push(ReplicaSlot { seat: at, disk, bytes });
+            slots.push(ReplicaSlot { seat: at, disk, bytes, peak_bytes });
         }
         let (was, reason) = (slots.clone(), None);
         self.parts.push(PlacedPartition {
@@ -255,32 +243,31 @@ impl<'a> PlanBoard<'a> {
     /// The place that a replica would get on a broker. One that returns keeps its disk.
     fn slot_on(&self, part: usize, seat: usize) -> ReplicaSlot {
         let part = &self.parts[part];
-        let new =
-            || ReplicaSlot { seat, disk: self.seats[seat].emptiest(part.bytes), bytes: part.bytes };
+        let new = || ReplicaSlot {
+            seat,
+            disk: self.seats[seat].emptiest(part.weight),
+            bytes: part.bytes,
+            peak_bytes: part.weight,
+        };
         part.former(seat).copied().unwrap_or_else(new)
     }
 
-    /// Whether the broker has no replica of the partition, and its disk stays within `limit` with one.
-    fn fits(&self, part: usize, to: usize, limit: i64) -> bool {
+    /// Whether the broker has no replica of the partition, and has room for one. With it, the disk must stay within `share_max`.
+    fn fits(&self, part: usize, to: usize, share_max: impl Fn(&DiskFill) -> i64) -> bool {
         if self.parts[part].slot(to).is_some() {
             return false;
         }
         let slot = self.slot_on(part, to);
-        self.seats[to].disks[slot.disk].has_room(slot.bytes, limit)
+        let disk = &self.seats[to].disks[slot.disk];
+        disk.takes(slot.peak_bytes, share_max(disk))
     }
 
-    /// Whether a shift for racks or for equal shares leaves the higher goals as they are. A disk may become as full as the
-    /// one that gives, or brokers on well-filled disks, or on one shared disk, could not be balanced at all.
+    /// Whether a shift for racks or for equal shares leaves the higher goals as they are.
     pub(crate) fn allows(&self, part: usize, from: usize, to: usize) -> bool {
-        let placed = &self.parts[part];
-        if placed.slot(to).is_some() || !self.keeps_racks(part, from, to) {
-            return false;
-        }
-        let share = placed.slot(from).map_or(0, |slot| self.seats[from].disks[slot.disk].share(0));
-        let limit = (share + 10).clamp(RELIEVED, if share <= FULL { FULL } else { BRIM });
-        let slot = self.slot_on(part, to);
-        let disk = &self.seats[to].disks[slot.disk];
-        disk.has_room(slot.bytes, if disk.is_relieved { RELIEVED } else { limit })
+        let Some(slot) = self.parts[part].slot(from) else { return false };
+        let giver = &self.seats[from].disks[slot.disk];
+        let share_max = |disk: &DiskFill| disk.spread_limit(giver);
+        self.fits(part, to, share_max) && self.keeps_racks(part, from, to)
     }
 
     /// Whether a shift leaves the topic at least as even as it is.
@@ -289,12 +276,13 @@ impl<'a> PlanBoard<'a> {
         self.count(topic, from) > self.count(topic, to)
     }
 
-    /// The best broker for a replica that must go, with disks filled up to `limit`.
-    pub(crate) fn best_taker(&self, part: usize, from: usize, limit: i64) -> Option<usize> {
+    /// The best broker for a replica that must go, of those whose disk stays within `share_max`.
+    pub(crate) fn best_taker(&self, part: usize, from: usize, share_max: i64) -> Option<usize> {
         let topic = self.parts[part].topic;
-        let takers = self.takers.iter().copied().filter(|to| self.fits(part, *to, limit));
-        takers.min_by_key(|to| {
-            (self.rack_mates(part, from, *to), self.count(topic, *to), self.seats[*to].load())
+        let may_take = |to: &usize| self.seats[*to].takes() && self.fits(part, *to, |_| share_max);
+        (0..self.seats.len()).filter(may_take).min_by_key(|to| {
+            let seat = &self.seats[*to];
+            (self.rack_mates(part, from, *to), seat.is_slow, self.count(topic, *to), seat.load())
         })
     }
 
@@ -313,7 +301,7 @@ impl<'a> PlanBoard<'a> {
         for (slot, sign) in [(old, -1_i32), (new, 1)] {
             let seat = &mut self.seats[slot.seat];
             let (disk, bytes) = (&mut seat.disks[slot.disk], i64::from(sign) * slot.bytes);
-            disk.used += bytes;
+            disk.add(bytes, i64::from(sign) * slot.peak_bytes);
             if placed.was.contains(&slot) {
                 disk.departing -= bytes;
             }

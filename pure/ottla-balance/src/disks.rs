@@ -1,11 +1,12 @@
 //! Brings full disks down: first by moves to the broker's other disks, then to other brokers.
 
-use crate::board::{FULL, PlanBoard, RELIEVED, ReplicaSlot};
+use crate::board::{PlanBoard, ReplicaSlot};
+use crate::disk_fill::{FULL, RELIEVED};
 use crate::moves::{BalancePlan, Hindrance, MoveReason};
 
 pub(crate) fn relieve_all(board: &mut PlanBoard<'_>, plan: &mut BalancePlan) {
     let mut full = Vec::new();
-    for seat in board.takers.iter().copied() {
+    for seat in (0..board.seats.len()).filter(|seat| board.seats[*seat].takes()) {
         for (at, disk) in board.seats[seat].disks.iter().enumerate() {
             if disk.share(0) > if disk.is_relieved { RELIEVED } else { FULL } {
                 full.push((disk.share(0), seat, at));
@@ -70,8 +71,8 @@ fn relieve(
 
 fn to_other_disk(board: &mut PlanBoard<'_>, part: usize, seat: usize, reason: MoveReason) -> bool {
     let Some(&slot) = board.parts[part].slot(seat) else { return false };
-    let disk = board.seats[seat].emptiest(slot.bytes);
-    let fits = disk != slot.disk && board.seats[seat].disks[disk].has_room(slot.bytes, RELIEVED);
+    let disk = board.seats[seat].emptiest(slot.peak_bytes);
+    let fits = disk != slot.disk && board.seats[seat].disks[disk].takes(slot.peak_bytes, RELIEVED);
     if fits {
         board.put(part, seat, ReplicaSlot { disk, ..slot }, reason);
     }

@@ -131,7 +131,7 @@ fn best_handover(
     let mut best = (0.0, None);
     for out in held.iter().copied().filter(|part| leader(*part) == from) {
         let others = board.parts[out].slots[1..].iter().map(|slot| slot.seat);
-        for to in others.filter(|to| board.seats[*to].takes()) {
+        for to in others.filter(|to| board.seats[*to].gets_share()) {
             let back = match quietest[to] {
                 _ if led.counts[from] > led.counts[to] => None,
                 None => continue,

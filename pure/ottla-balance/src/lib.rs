@@ -11,7 +11,11 @@ mod load;
 
 mod view;
 
+mod history;
+
 mod moves;
+
+mod disk_fill;
 
 mod board;
 
@@ -25,6 +29,8 @@ mod spread;
 
 mod bytes;
 
+mod directories;
+
 mod leaders;
 
 mod planner;
@@ -34,6 +40,7 @@ mod report;
 mod balancer;
 
 pub use balancer::{BalancePace, BalanceRound, Balancer};
+pub use history::BalanceHistory;
 pub use load::{BrokerLoad, LedTopic, LoadNotes, TrafficByPartition, traffic_between};
 pub use moves::{BalancePlan, Hindrance, MoveReason, ProposedMove, RelievedDisks};
 pub use planner::{PlanGoals, plan};

@@ -29,6 +29,8 @@ pub struct LoadNotes {
     /// Replicas that lack records, or have some that the others lack.
     pub damaged: Vec<(String, i32)>,
     pub led: BTreeMap<String, LedTopic>,
+    /// For each directory, the bytes by which its write-ahead log may still grow.
+    pub wal_growth_bytes: BTreeMap<String, u64>,
 }
 
 /// The partitions of a topic that a broker leads.

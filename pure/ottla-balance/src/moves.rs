@@ -61,6 +61,7 @@ pub enum MoveReason {
     Topic,
     Bytes,
     Replicas,
+    Directories,
     Leaders,
     Traffic { broker: i32 },
 }
@@ -76,6 +77,7 @@ impl MoveReason {
             Self::Topic => "topic",
             Self::Bytes => "bytes",
             Self::Replicas => "replicas",
+            Self::Directories => "directories",
             Self::Leaders => "leaders",
             Self::Traffic { .. } => "traffic",
         }
@@ -94,6 +96,9 @@ impl fmt::Display for MoveReason {
             Self::Topic => out.write_str("the topic is spread unevenly"),
             Self::Bytes => out.write_str("brokers hold unequal bytes"),
             Self::Replicas => out.write_str("brokers hold unequal numbers of replicas"),
+            Self::Directories => {
+                out.write_str("the topic is spread unevenly over a broker's disks")
+            }
             Self::Leaders => out.write_str("brokers lead unequal numbers of partitions"),
             Self::Traffic { broker } => write!(out, "broker {broker} leads too much traffic"),
         }

@@ -4,7 +4,7 @@ use crate::board::PlanBoard;
 use crate::bytes::WeightBand;
 use crate::moves::{BalancePlan, MoveReason, ProposedMove, RelievedDisks, RestingPartitions};
 use crate::view::BalanceView;
-use crate::{bytes, disks, leaders, replace, spread};
+use crate::{bytes, directories, disks, leaders, replace, spread};
 
 /// The goals of a plan. It always replaces the replicas of leaving and absent brokers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,6 +50,7 @@ pub fn plan(view: &BalanceView, goals: &PlanGoals) -> BalancePlan {
         let band = WeightBand::of(&board, goals.tolerance_percent);
         bytes::even_out(&mut board, band, &goals.resting);
         bytes::even_counts(&mut board, band);
+        directories::spread_each_topic(&mut board);
         leaders::by_number(&mut board);
         leaders::by_traffic(&mut board);
     }

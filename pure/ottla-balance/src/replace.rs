@@ -1,6 +1,7 @@
 //! Replaces the replicas of leaving and absent brokers, as long as a whole copy of each partition stays.
 
-use crate::board::{BRIM, FULL, PlanBoard, RELIEVED};
+use crate::board::PlanBoard;
+use crate::disk_fill::RELIEVED;
 use crate::moves::{Hindrance, MoveReason};
 use crate::view::{BrokerFuture, ReplicaView};
 
@@ -11,7 +12,7 @@ const DAMAGED: &str =
     "it is damaged, and no other replica is whole and in sync. See `ottla cluster health`";
 const NO_BROKER: &str =
     "there are too few other nodes. Add a node, or give the topic fewer replicas";
-const NO_ROOM: &str = "no other broker has room for it. Add a node or a disk";
+const NO_ROOM: &str = "no other broker has room for it below 80 % of a disk. Add a node or a disk";
 
 pub(crate) fn replace_all(board: &mut PlanBoard<'_>, hindrances: &mut Vec<Hindrance>) {
     if board.seats.iter().all(|seat| seat.future == BrokerFuture::Stays) {
@@ -63,11 +64,11 @@ fn check_source(board: &PlanBoard<'_>, part: usize, broker: i32) -> Result<(), &
     Err(if is_damaged { DAMAGED } else { LAST_WHOLE })
 }
 
-/// A missing replica is worse than a full disk, so disks may fill further if there is no other way.
+/// Prefers a disk that stays well below the share at which its relief would begin.
 fn taker(board: &PlanBoard<'_>, part: usize, from: usize) -> Result<usize, &'static str> {
-    let mut limits = [RELIEVED, FULL, BRIM].into_iter();
-    limits.find_map(|limit| board.best_taker(part, from, limit)).ok_or_else(|| {
-        let has_broker = board.takers.iter().any(|to| board.parts[part].slot(*to).is_none());
-        if has_broker { NO_ROOM } else { NO_BROKER }
+    let roomy = board.best_taker(part, from, RELIEVED);
+    roomy.or_else(|| board.best_taker(part, from, i64::MAX)).ok_or_else(|| {
+        let is_free = |to: usize| board.seats[to].takes() && board.parts[part].slot(to).is_none();
+        if (0..board.seats.len()).any(is_free) { NO_ROOM } else { NO_BROKER }
     })
 }

@@ -4,9 +4,10 @@ use crate::board::PlanBoard;
 use crate::level::{LevelShares, Levelled};
 use crate::moves::MoveReason;
 
-/// Moves replicas that share a rack to racks with fewer replicas of their partition.
+/// Moves replicas that share a rack to racks with fewer replicas of their partition. It waits until each broker has its rack,
+/// because a move would otherwise rest on a guess.
 pub(crate) fn over_racks(board: &mut PlanBoard<'_>) {
-    if board.rack_seats.len() < 2 {
+    if board.rack_seats.len() < 2 || board.lacks_racks {
         return;
     }
     for part in 0..board.parts.len() {

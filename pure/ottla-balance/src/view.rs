@@ -7,7 +7,7 @@ use ottla_protocol::Str;
 use crate::load::{BrokerLoad, TrafficByPartition};
 
 /// Larger sizes in a report count as this one, so that no sum overflows.
-const BYTES_MAX: i64 = 1 << 52;
+pub(crate) const BYTES_MAX: i64 = 1 << 52;
 
 /// Brokers, disks and partitions at one moment.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -23,6 +23,8 @@ pub struct BrokerView {
     pub rack: Option<Str>,
     /// The broker is unfenced, and has reported its load.
     pub is_up: bool,
+    /// The controller has the broker as slow. It gets no leaderships, and replicas only if no other broker can take them.
+    pub is_slow: bool,
     pub future: BrokerFuture,
     pub disks: Vec<DiskView>,
 }
@@ -46,6 +48,8 @@ pub struct DiskView {
     pub total_bytes: i64,
     /// Used bytes that belong to no replica in this directory.
     pub other_bytes: i64,
+    /// Free bytes that the broker keeps for its own files.
+    pub reserved_bytes: i64,
     /// The directory rejects records.
     pub is_exhausted: bool,
 }
@@ -101,7 +105,11 @@ impl BalanceView {
             let is_known = dir.total_bytes > 0 && dir.usable_bytes >= 0;
             let total_bytes = if is_known { dir.total_bytes.min(BYTES_MAX) } else { 0 };
             let used = total_bytes.saturating_sub(dir.usable_bytes).max(0);
+            let growth =
+                load.notes.wal_growth_bytes.get(dir.log_dir.as_str()).copied().unwrap_or(0);
             disks.push(DiskView {
+                // As the broker has it, also if the limit of that log was set above the size of the disk.
+                reserved_bytes: i64::try_from(growth).unwrap_or(i64::MAX).min(total_bytes / 4),
                 path: dir.log_dir.detach(),
                 total_bytes,
                 // Negative on a file system that compresses.
@@ -157,6 +165,11 @@ impl PartitionView {
     /// The size of the largest replica.
     pub fn bytes(&self) -> i64 {
         self.replicas.iter().map(|replica| replica.bytes).max().unwrap_or(0)
+    }
+
+    /// The size that a replica needs room for.
+    pub fn room_bytes(&self) -> i64 {
+        self.bytes().max(self.peak_bytes)
     }
 
     /// Whether a replica is on its way to another broker or disk.

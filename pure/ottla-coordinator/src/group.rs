@@ -9,6 +9,10 @@ pub mod records;
 
 pub mod command;
 
+pub mod event;
+
+pub mod history;
+
 pub mod hard;
 
 pub mod undo;

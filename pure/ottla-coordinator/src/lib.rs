@@ -34,6 +34,8 @@ pub mod txn;
 pub mod share_state;
 
 pub use group::command::{GroupClient, GroupReply, GroupToken, MemberHeartbeat, ShardCommand};
+pub use group::event::{MemberEvent, MemberEventKind};
+pub use group::history::RebalanceHistory;
 pub use group::shard::GroupShard;
 pub use group::soft::GroupSoftState;
 pub use group::streams::{StreamsCommand, StreamsHeartbeat, StreamsOptions, StreamsReply};

@@ -37,12 +37,14 @@ mod create_topic;
 mod elect_leaders;
 mod entropy;
 mod fencing;
+mod full_stop;
 mod heartbeat;
 mod internal_topics;
 mod later_logs;
 mod leaders;
 mod min_isr;
 mod most_data;
+mod move_throttle;
 mod partition_change;
 mod partitions;
 mod placer;
@@ -56,6 +58,7 @@ mod reported_logs;
 mod rivals;
 mod scram_users;
 mod sessions;
+mod slow_brokers;
 mod soft;
 mod tick;
 mod tokens;
@@ -285,7 +288,9 @@ impl Controller {
             ControllerCommand::AlterPartitionReassignments(request) => {
                 reassign::alter(image, soft, &request)
             }
-            ControllerCommand::ListPartitionReassignments(asked) => reassign::list(image, &asked),
+            ControllerCommand::ListPartitionReassignments(asked) => {
+                reassign::list(image, soft, &asked)
+            }
             ControllerCommand::Balance(changes) => balance::change(image, soft, changes),
             ControllerCommand::AssignReplicasToDirs(request) => {
                 assign_dirs::assign(image, soft, &request)

@@ -14,6 +14,8 @@ mod encoder;
 mod api_key;
 mod error_code;
 pub mod acl;
+#[doc(hidden)]
+pub mod placement;
 mod field_content;
 #[path = "generated/private_fields.rs"]
 #[rustfmt::skip]

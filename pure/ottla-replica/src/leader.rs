@@ -67,7 +67,7 @@ pub enum LeaderEvent<'a> {
     Brokers(&'a [IsrMember]),
     /// Time has passed.
     Tick,
-    /// A short time has passed while acknowledgements wait, or while [`Leader::has_probation`] holds.
+    /// A short time has passed while acknowledgements wait, or while [`Leader::has_returning_follower`] holds.
     Look(DelayLook<'a>),
 }
 
@@ -257,19 +257,12 @@ impl Leader {
 
     /// Raises the high watermark to the lowest durable position of all replicas that count.
     fn commit(&mut self, now_ms: i64, out: &mut Vec<LeaderAction>) {
-        let (log_end, lag_max_ms) = (self.log_end, self.settings.lag_max_ms);
-        let counts = |follower: &&FollowerProgress| {
-            // A follower that is about to join the ISR counts, too. Otherwise it would never catch up with a busy
-            // leader.
-            let joins = || {
-                follower.is_eligible
-                    && follower.end != UNKNOWN
-                    && follower.is_caught_up(log_end, now_ms, lag_max_ms)
-                    && self.may_return(follower)
-            };
-            self.isr.maximal_contains(follower.id) || joins()
+        let limit = |follower: &FollowerProgress| {
+            let counts =
+                self.isr.maximal_contains(follower.id) || self.is_joining(follower, now_ms);
+            if counts { Some(follower.end) } else { follower.commit_limit() }
         };
-        let others = self.followers.iter().filter(counts).map(|follower| follower.end).min();
+        let others = self.followers.iter().filter_map(limit).min();
         let own =
             if planted(Plant::PartitionCountsUnsynced) { self.log_end } else { self.durable_end };
         let lowest = others.unwrap_or(i64::MAX).min(own);
@@ -279,6 +272,19 @@ impl Leader {
             out.push(LeaderAction::RaiseHighWatermark(lowest));
         }
         assert!(self.high_watermark <= self.log_end, "the high watermark is not above the log end");
+    }
+
+    /// A follower that is about to join the ISR counts for the high watermark, too. Otherwise it would never catch up with a busy
+    /// leader. Kafka waits for any follower that was caught up within `replica.lag.time.max.ms`, which stops producers for as
+    /// long as its backlog takes. Here that holds only if the ISR needs the follower.
+    fn is_joining(&self, follower: &FollowerProgress, now_ms: i64) -> bool {
+        let was_caught_up = |within_ms| follower.is_caught_up(self.log_end, now_ms, within_ms);
+        if !follower.is_eligible || follower.end == UNKNOWN {
+            return false;
+        }
+        was_caught_up(self.settings.lag_max_ms)
+            && (!follower.is_held_back && was_caught_up(follower.awaited_lag_ms)
+                || self.needs_more_in_sync())
     }
 
     /// Applies the list of replicas. Replicas that stay keep their progress.

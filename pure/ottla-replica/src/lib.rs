@@ -21,6 +21,10 @@
 // Lowest layer first: a module uses only those above it.
 mod delay;
 
+mod slow_brokers;
+
+mod catch_up;
+
 mod progress;
 
 mod throttle;
@@ -35,4 +39,5 @@ pub use follower::{FetchPoint, Follower, LogBounds};
 pub use isr::{Isr, IsrMember};
 pub use leader::{Leader, PartitionState};
 pub use progress::Lag;
+pub use slow_brokers::{BrokerSpeed, SlowBrokers};
 pub use throttle::Throttle;

@@ -1,6 +1,7 @@
 //! Progress of one follower, as its leader knows it.
 
-use crate::delay::{Probation, Stalls};
+use crate::catch_up::CatchUp;
+use crate::delay::Stalls;
 
 /// Broker epoch of requests that have none.
 pub(crate) const NO_BROKER_EPOCH: i64 = -1;
@@ -44,7 +45,18 @@ pub(crate) struct FollowerProgress {
     pub(crate) stalls: Stalls,
     /// At the last look it was in the ISR, and had held up acknowledgements for too long.
     pub(crate) is_late: bool,
-    pub(crate) probation: Probation,
+    /// Its current stall began while it was in the ISR.
+    pub(crate) has_stalled_in_sync: bool,
+    /// It is outside the ISR, and returns only if the ISR needs it.
+    pub(crate) is_held_back: bool,
+    /// Outside the ISR, commits wait for it only if it has been caught up within this time.
+    pub(crate) awaited_lag_ms: i64,
+    /// With its last fetch it has reached the leader's log end of the fetch before.
+    pub(crate) keeps_up: bool,
+    /// Only while it is outside the ISR.
+    pub(crate) catch_up: Option<Box<CatchUp>>,
+    /// Producers had to be slowed for it since its broker became slow.
+    pub(crate) has_slowed_producers: bool,
     /// Time of its last fetch, and the leader's log end at that time.
     fetched_ms: i64,
     leader_end_at_fetch: i64,
@@ -67,7 +79,12 @@ impl FollowerProgress {
             is_inactive: false,
             stalls: Stalls::default(),
             is_late: false,
-            probation: Probation::default(),
+            has_stalled_in_sync: false,
+            is_held_back: false,
+            awaited_lag_ms: i64::MAX,
+            keeps_up: false,
+            catch_up: None,
+            has_slowed_producers: false,
             fetched_ms: i64::MIN / 2,
             leader_end_at_fetch: i64::MAX,
         }
@@ -81,9 +98,16 @@ impl FollowerProgress {
         } else if end >= self.leader_end_at_fetch {
             self.caught_up_ms = self.caught_up_ms.max(self.fetched_ms);
         }
+        self.keeps_up = end >= leader_end.min(self.leader_end_at_fetch);
         self.is_late &= end == self.end;
         (self.end, self.whole_from) = (end, whole_from);
         (self.leader_end_at_fetch, self.fetched_ms) = (leader_end, now_ms);
+    }
+
+    /// The offset up to which records may be committed while producers are slowed for this follower.
+    pub(crate) fn commit_limit(&self) -> Option<i64> {
+        let limit = self.catch_up.as_ref()?.commit_limit()?;
+        self.is_eligible.then_some(limit.max(self.end))
     }
 
     pub(crate) fn lag(&self, now_ms: i64) -> Lag {

@@ -180,6 +180,7 @@ impl<E: Env> Broker<E> {
         tasks.tasks.push(env.spawn_lasting("limits", apply_limits(Arc::clone(&listening))));
         tasks.tasks.extend(start_coordinators(&node));
         tasks.drivers.extend(node.coordinators.markers.start());
+        tasks.drivers.extend(node.coordinators.rebalances.start());
         Ok(Broker { node, listening, phase, controller_phase, bound, tasks, schemas: None })
     }
 

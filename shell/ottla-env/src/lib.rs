@@ -46,7 +46,7 @@ pub use buffer::{AlignedBuffer, BufferWriter, SharedBuffer};
 pub use disk::{Advice, Disk, Entry, File, FileKind, LockError, Metadata, OpenOptions, OtherUsers};
 pub use distribution::{BucketCounts, Distribution};
 pub use failure::{Panicked, contained};
-pub use net::{Listener, Stream};
+pub use net::{Disconnector, Listener, Stream};
 pub use task::{Stopped, Task};
 pub use time::MonoTime;
 pub use usage::ProcessUsage;

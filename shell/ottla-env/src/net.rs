@@ -24,6 +24,9 @@ pub trait Listener: Send + Sync + 'static {
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }
 
+/// Ends a connection. See [`Stream::disconnector`].
+pub type Disconnector = Box<dyn FnOnce() + Send>;
+
 /// A TCP connection. Nagle's algorithm is off.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin + 'static {
     /// The half that reads.
@@ -75,6 +78,11 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin + 'static {
     /// Those of setsockopt(2).
     fn set_receive_low_watermark(&self, _bytes: usize) -> io::Result<()> {
         Ok(())
+    }
+    /// A handle with which another task can end this connection, also while the stream's own task is stuck in a system call.
+    /// It does nothing after the stream was split or dropped. `None` if the stream cannot offer that.
+    fn disconnector(&mut self) -> Option<Disconnector> {
+        None
     }
     /// Waits until reading may succeed.
     ///

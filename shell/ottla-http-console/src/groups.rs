@@ -3,17 +3,21 @@
 use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_broker::callers::HttpCaller;
 use ottla_client::Admin;
 use ottla_client::admin::{GroupCourse, GroupOverview, GroupTrends};
 use ottla_console::name::ShownName;
 use ottla_console::pages::groups::{
-    GroupLine, GroupPage, GroupPartitionLine, GroupTopicLine, GroupTotals, GroupsPage, MemberLine,
+    GroupEventLine, GroupLine, GroupPage, GroupPartitionLine, GroupTopicLine, GroupTotals,
+    GroupsPage, MemberLine,
 };
 use ottla_console::plot::Sparkline;
 use ottla_console::shown::counted;
 use ottla_console::table::{TablePage, TableQuery};
+use ottla_env::Env;
+use ottla_env::os::OsEnv;
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http::route::{HttpRoute, RouteRight};
@@ -31,6 +35,7 @@ mod queue;
 const NAMED_TOPICS_MAX: usize = 3;
 /// Rows of a group's tables that have no pages.
 const ROWS_MAX: usize = 200;
+const EVENTS_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(super) fn routes(watches: &Arc<ConsoleWatches>) -> Vec<HttpRoute> {
     let [of_list, of_one, of_reset, of_delete] = [(); 4].map(|()| Arc::clone(watches));
@@ -230,7 +235,12 @@ async fn one(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<Gr
         true => Some(queue::totals(&call, &admin, group).await?),
         false => None,
     };
+    let events = events(&call, &admin, group).await.unwrap_or_else(|| {
+        gaps.push("The coordinator has not reported the rebalances.".to_owned());
+        Vec::new()
+    });
     Ok(GroupPage {
+        events,
         line: visible.line(),
         coordinator: group.listing.coordinator,
         assignor: ShownName::of(&group.assignor),
@@ -242,6 +252,25 @@ async fn one(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<Gr
         may_reset: frame::may_change(&call, Read, Group, &id) && !group.is("share"),
         may_delete: frame::may_change(&call, Delete, Group, &id),
     })
+}
+
+async fn events(
+    call: &HttpCall,
+    admin: &Admin<OsEnv>,
+    group: &GroupOverview,
+) -> Option<Vec<GroupEventLine>> {
+    let asking = admin.group_events(&group.listing.group);
+    let events = call.env.timeout(EVENTS_WAIT_MAX, asking).await.ok()?.ok()?;
+    let now_ms = call.env.wall_ms();
+    let lines = events.into_iter().rev().map(|event| GroupEventLine {
+        age_ms: Some(now_ms.saturating_sub(event.time_ms).max(0)).into(),
+        reason: ShownName::of(&event.reason),
+        member_id: ShownName::of(&event.member_id),
+        client_id: ShownName::of(&event.client_id),
+        host: ShownName::of(&event.host),
+        fix: (!event.fix.is_empty()).then_some(event.fix),
+    });
+    Some(lines.collect())
 }
 
 fn topics(group: &GroupOverview) -> Vec<GroupTopicLine> {

@@ -279,6 +279,11 @@ impl<E: Env> DataDir<E> {
         self.inner.registry.count()
     }
 
+    /// Number of the topic's partitions.
+    pub(crate) fn count_of_topic(&self, topic_id: Uuid) -> usize {
+        self.inner.registry.count_of_topic(topic_id)
+    }
+
     /// All partitions without copies, in the order of their creation.
     pub fn partitions(&self) -> Vec<Arc<PartitionLog<E>>> {
         let mut all = self.inner.registry.all();
@@ -380,9 +385,20 @@ impl<E: Env> DataDir<E> {
         self.inner.volume.env.disk().space(self.path())
     }
 
+    /// The bytes by which the write-ahead log may still grow. Clients cannot use them.
+    pub fn wal_growth_bytes(&self) -> u64 {
+        let volume = &self.inner.volume;
+        volume.options.wal_cap_bytes.saturating_sub(volume.wal.file_bytes())
+    }
+
     /// Number of writes of the write-ahead log since the start, and their total time.
     pub fn writes(&self) -> (u64, Duration) {
         self.inner.volume.wal.writes()
+    }
+
+    /// Each of the last two of them has taken at least this long.
+    pub fn recent_write_time(&self) -> Duration {
+        self.inner.volume.wal.recent_write_time()
     }
 
     /// The same writes by their time in microseconds, and by their size in bytes.

@@ -372,8 +372,8 @@ impl<E: Env> DataDirs<E> {
         self.at(log.dir_index()).delete_log(log, RemovalReason::Moved)
     }
 
-    /// Creates a partition in its preferred directory, otherwise in the one with the fewest partitions. If it exists,
-    /// sets its configuration.
+    /// Creates a partition in its preferred directory, otherwise in the one with the fewest partitions of its topic, and
+    /// then of all topics. If it exists, sets its configuration.
     ///
     /// # Errors
     /// Those of [`DataDir::create_partition`].
@@ -402,7 +402,10 @@ impl<E: Env> DataDirs<E> {
         let preferred = preferred.remove(&(id.topic.clone(), id.partition));
         let preferred =
             preferred.and_then(|directory| works().find(|dir| dir.directory_id() == directory));
-        let emptiest = preferred.or_else(|| works().min_by_key(|dir| dir.partitions_count()));
+        let load = |dir: &&DataDir<E>| {
+            (dir.takes_no_records(), dir.count_of_topic(id.topic_id), dir.partitions_count())
+        };
+        let emptiest = preferred.or_else(|| works().min_by_key(load));
         match emptiest {
             Some(dir) => dir.create_partition(id, config),
             None => Err(LogError::Refused {

@@ -79,6 +79,10 @@ impl<E: Env> LogRegistry<E> {
         self.inner.read().by_number.len()
     }
 
+    pub(crate) fn count_of_topic(&self, topic_id: Uuid) -> usize {
+        self.inner.read().by_id.get(&topic_id).map_or(0, |partitions| partitions.len())
+    }
+
     /// All partitions, by number.
     pub(crate) fn all(&self) -> Vec<Arc<PartitionLog<E>>> {
         self.inner.read().by_number.values().cloned().collect()

@@ -26,6 +26,7 @@ const USAGE: &str =
               tier: one of these or operator, with tiered topics and an object store that fails;
               operator: clusters whose operator replaces, restores and mixes up disks, and moves replicas;
               balance: clusters with the balancer on, in which a broker joins, one dies and a disk fills;
+              unequal: the same with unequal disks and links, retention, bursts, and racks that are set one by one;
               quorum, partition, controller: state machines alone; broker: one broker with power cuts;
               log, log-life: the log alone; group-life: one shard of consumer groups alone
   --nodes N   number of nodes for swarm, transactions, consumers, compaction, queues, operator and tier (1)
@@ -199,6 +200,7 @@ fn height(word: &str) -> Result<Height, String> {
         "partition" => Ok(Height::Partition),
         "controller" => Ok(Height::Controller),
         "balance" => Ok(Height::Balance),
+        "unequal" => Ok(Height::Unequal),
         "swarm" => Ok(Height::Swarm(1)),
         "transactions" => Ok(Height::Transactions(1)),
         "consumers" => Ok(Height::Consumers(1)),
@@ -207,8 +209,8 @@ fn height(word: &str) -> Result<Height, String> {
         "operator" => Ok(Height::Operator(1)),
         "tier" => Ok(Height::Tier(1)),
         _ => Err(format!(
-            "--height is swarm, transactions, consumers, compaction, queues, operator, tier, balance, quorum, \
-             partition, controller, broker, log, log-life or group-life, not {word}"
+            "--height is swarm, transactions, consumers, compaction, queues, operator, tier, balance, unequal, \
+             quorum, partition, controller, broker, log, log-life or group-life, not {word}"
         )),
     }
 }

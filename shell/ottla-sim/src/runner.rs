@@ -44,6 +44,8 @@ pub enum Height {
     Tier(u8),
     /// A cluster with the balancer on, in which a broker joins, one dies and a disk fills.
     Balance,
+    /// A cluster with the balancer on, whose brokers have unequal disks and links.
+    Unequal,
 }
 
 impl Height {
@@ -57,6 +59,7 @@ impl Height {
             Height::Partition => "partition".to_owned(),
             Height::Controller => "controller".to_owned(),
             Height::Balance => "balance".to_owned(),
+            Height::Unequal => "unequal".to_owned(),
             Height::Swarm(nodes) => format!("swarm --nodes {nodes}"),
             Height::Transactions(nodes) => format!("transactions --nodes {nodes}"),
             Height::Compaction(nodes) => format!("compaction --nodes {nodes}"),
@@ -140,6 +143,7 @@ fn run_one(seed: u64, plan: &RunPlan) -> ScenarioReport {
         Height::Partition => from_partition(partition::run(seed)),
         Height::Controller => from_controller(controller::run(seed)),
         Height::Balance => balance::run(seed, plan.flush),
+        Height::Unequal => balance::run_unequal(seed, plan.flush),
         Height::Swarm(nodes) => swarm(nodes, Focus::Records),
         Height::Transactions(nodes) => swarm(nodes, Focus::Transactions),
         Height::Consumers(nodes) => swarm(nodes, Focus::Consumers),

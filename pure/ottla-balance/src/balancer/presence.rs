@@ -53,6 +53,7 @@ impl BrokerPresence {
         let missing = holders.iter().filter(|id| !view.brokers[id].is_up).count();
         // So many brokers rarely die at once. More likely the network is split, and the rest could not hold everything.
         let is_outage = missing * 3 > up + missing;
+        let in_lost_rack = brokers_of_lost_racks(view);
         let mut waits = Vec::new();
         for (id, broker) in &mut view.brokers {
             let Some(spell) = self.0.get(id).filter(|_| broker.future == BrokerFuture::Stays)
@@ -62,6 +63,9 @@ impl BrokerPresence {
             let lasted_ms = now_ms - spell.since_ms;
             let cause = match spell.epoch {
                 None if !holders.contains(id) => continue,
+                None if in_lost_rack.contains(id) => {
+                    "is down, and no replicas are replaced while all brokers of its rack are"
+                }
                 None if lasted_ms >= pace.absent_ms && !is_outage => {
                     broker.future = BrokerFuture::Absent;
                     continue;
@@ -80,6 +84,19 @@ impl BrokerPresence {
         }
         (waits.is_empty(), sentences(waits))
     }
+}
+
+/// The brokers of the racks in which none is up. Such a zone usually returns, and copies would put two replicas into one of the
+/// others. A rack of one broker cannot be told from the death of that broker.
+fn brokers_of_lost_racks(view: &BalanceView) -> BTreeSet<i32> {
+    let mut racks: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    for (id, broker) in &view.brokers {
+        if let Some(rack) = &broker.rack {
+            racks.entry(rack).or_default().push(*id);
+        }
+    }
+    let is_lost = |ids: &Vec<i32>| ids.len() > 1 && ids.iter().all(|id| !view.brokers[id].is_up);
+    racks.into_values().filter(is_lost).flatten().collect()
 }
 
 /// One sentence for each cause.

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use ottla_balance::{
-    BalancePace, BalanceRound, BalanceView, Balancer, LedTopic, LoadNotes, MoveReason,
-    PartitionView, ProposedMove,
+    BalanceHistory, BalancePace, BalanceRound, BalanceView, Balancer, LedTopic, LoadNotes,
+    MoveReason, PartitionView, PlanGoals, ProposedMove, plan,
 };
 use ottla_random::SplitMix;
 
@@ -186,4 +186,31 @@ fn traffic_moves_leaders_once_it_has_lasted() {
         line.pass(1).first().is_some_and(|one| one.reason == MoveReason::Traffic { broker: 0 })
     });
     assert_eq!(first, Some(16), "five intervals after the start, and ten more");
+}
+
+#[test]
+fn the_outage_of_one_zone_in_three_starts_no_copying() {
+    let mut view = cluster(&[0, 1, 2, 0, 1, 2]);
+    add_even(&mut view, "t", 6, 3, &[MIB; 12]);
+    settle(&mut view, usize::MAX);
+    let mut line = Timeline::new(view);
+    stop(&mut line.view, 2);
+    stop(&mut line.view, 5);
+    assert_eq!(line.pass(100), []);
+    line.start(2);
+    assert_eq!(line.pass(1)[0].reason, MoveReason::Absent { broker: 5 });
+}
+
+/// Goal: the command, which sees the sizes of one moment, does not undo what the balancer has left as it is.
+#[test]
+fn a_plan_with_the_balancers_history_is_the_balancers_plan() {
+    let mut line = Timeline::balanced(5);
+    assert_eq!(line.pass(10), []);
+    for partition in line.view.topics.values_mut().flatten().filter(|one| ids(one).contains(&0)) {
+        partition.replicas.iter_mut().for_each(|replica| replica.bytes /= 2);
+    }
+    let mut view = line.view.clone();
+    assert_ne!(plan(&view, &PlanGoals::default()).moves, []);
+    BalanceHistory::among(&[line.round().history.field()]).unwrap().apply(&mut view);
+    assert_eq!(plan(&view, &PlanGoals::default()).moves, []);
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_balance::{
     BalanceView, BrokerFuture, BrokerLoad, LedTopic, LoadNotes, MoveReason, PartitionView,
-    PlanGoals, plan, traffic_between,
+    PlanGoals, ReplicaView, plan, traffic_between,
 };
 use ottla_protocol::messages::DescribeLogDirsResponse;
 use ottla_protocol::messages::describe_log_dirs_response::{
@@ -255,6 +255,7 @@ fn a_report_gives_sizes_disks_damage_and_traffic() {
         clock_ms,
         damaged: vec![("t".into(), 0)],
         led: BTreeMap::from([("t".into(), LedTopic { bytes, ends: (0..).zip(ends).collect() })]),
+        wal_growth_bytes: BTreeMap::from([("/a".into(), 7)]),
     };
     let mut answer = DescribeLogDirsResponse {
         results: vec![dir("/a", false), dir("/b", true)],
@@ -271,7 +272,82 @@ fn a_report_gives_sizes_disks_damage_and_traffic() {
     let one = &view.topics["t"][0].replicas[0];
     assert_eq!((one.bytes, one.disk, one.next_disk, one.is_damaged), (30, Some(0), Some(1), true));
     assert_eq!(view.brokers[&0].disks[0].other_bytes, 10);
+    assert_eq!(view.brokers[&0].disks[0].reserved_bytes, 7);
     assert_eq!(view.topics["t"].iter().map(|one| one.traffic).collect::<Vec<_>>(), [300, 100]);
     answer.error_code = 31;
     assert_eq!(BrokerLoad::of(answer).unwrap_err(), "CLUSTER_AUTHORIZATION_FAILED");
+}
+
+#[test]
+fn an_absent_broker_is_replaced_only_as_far_as_there_is_room() {
+    let mut view = cluster(&[0; 4]);
+    add_even(&mut view, "t", 4, 3, &[60 * MIB; 16]);
+    (0..4).for_each(|id| set_disks(&mut view, id, &[1_000]));
+    stop(&mut view, 3);
+    broker(&mut view, 3).future = BrokerFuture::Absent;
+    settle(&mut view, 2);
+    assert_eq!(bytes(&view), [780 * MIB, 780 * MIB, 780 * MIB, 540 * MIB]);
+    let hindrances = plan(&view, &PlanGoals::default()).hindrances;
+    assert_eq!(hindrances.iter().filter(|one| one.text.contains("room")).count(), 9);
+}
+
+#[test]
+fn a_small_disk_gets_only_what_fits_at_its_peak() {
+    let mut view = cluster(&[0; 3]);
+    add_even(&mut view, "t", 2, 1, &[50 * MIB; 30]);
+    view.topics.values_mut().flatten().for_each(|one| one.peak_bytes = 100 * MIB);
+    set_disks(&mut view, 2, &[600]);
+    settle(&mut view, 2);
+    assert_eq!(bytes(&view)[2], 4 * 50 * MIB);
+}
+
+#[test]
+fn replicas_on_a_failed_disk_do_not_fill_the_good_one() {
+    let mut view = cluster(&[0; 3]);
+    add_even(&mut view, "t", 2, 2, &[50 * MIB; 20]);
+    set_disks(&mut view, 0, &[1_000]);
+    for partition in &mut view.topics.get_mut("t").unwrap()[10..] {
+        let replica = &mut partition.replicas[0];
+        *replica = ReplicaView { broker: replica.broker, ..ReplicaView::default() };
+    }
+    let plan = plan(&view, &PlanGoals { spreads: false, ..PlanGoals::default() });
+    assert_eq!((plan.moves, plan.hindrances), (vec![], vec![]));
+}
+
+#[test]
+fn racks_that_are_set_one_by_one_move_nothing_before_the_last() {
+    let mut view = cluster(&[0; 5]);
+    view.brokers.values_mut().for_each(|broker| broker.rack = None);
+    add_even(&mut view, "t", 5, 2, &[0; 20]);
+    settle(&mut view, usize::MAX);
+    for (id, rack) in (0..).zip(["a", "a", "b", "b", "c"]) {
+        assert_eq!(settle(&mut view, usize::MAX), [], "before broker {id}");
+        broker(&mut view, id).rack = Some(rack.into());
+    }
+    assert_eq!(settle(&mut view, usize::MAX)[0].reason, MoveReason::Racks);
+}
+
+#[test]
+fn each_topic_is_spread_over_a_new_disk() {
+    let mut view = cluster(&[0]);
+    add_even(&mut view, "a", 1, 1, &[10 * MIB; 6]);
+    add_even(&mut view, "b", 1, 1, &[MIB; 4]);
+    set_disks(&mut view, 0, &[1_000, 1_000]);
+    let moves = settle(&mut view, 1);
+    assert!(moves.iter().all(|one| one.reason == MoveReason::Directories));
+    assert_eq!(
+        Vec::from_iter(moves.iter().map(|one| one.topic.as_str())),
+        ["a", "a", "a", "b", "b"]
+    );
+}
+
+#[test]
+fn a_slow_broker_gets_only_replicas_that_have_no_other_place() {
+    let mut view = cluster(&[0; 3]);
+    add_even(&mut view, "t", 2, 2, &[MIB; 6]);
+    settle(&mut view.clone(), usize::MAX).first().expect("a quick broker gets its share");
+    broker(&mut view, 2).is_slow = true;
+    assert_eq!(copies(&settle(&mut view, usize::MAX)), 0);
+    broker(&mut view, 1).future = BrokerFuture::Leaves;
+    assert_eq!(copies(&settle(&mut view, usize::MAX)), 6);
 }

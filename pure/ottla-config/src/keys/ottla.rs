@@ -81,7 +81,8 @@ keys! {
         /// Longest time for one disk operation before this node stops.
         disk_timeout_ms: i64 = "30000", at_least(1), "ottla.disk.timeout.ms", ReadOnly, Medium;
         /// Longest time for which a follower may hold up acknowledgements that enough other replicas have. It then leaves the
-        /// ISR until it has kept up for a while. A leader whose disk is that slow hands over. 0 turns both off.
+        /// ISR until it has caught up, and producers are slowed if it needs that. A follower that stalls again and again is slow, and
+        /// gets more time. A leader whose disk is that slow hands over. 0 turns all of this off.
         replica_delay_max_ms: i32 = "300", at_least(0), "ottla.replica.delay.max.ms", ClusterWide, Medium;
         /// With `on`, the active controller moves replicas and leaders by itself: away from absent brokers and full disks,
         /// and until brokers have equal shares. With `advise` it only plans, and the console shows the moves.
@@ -91,6 +92,10 @@ keys! {
             ClusterWide, Low;
         /// Time for which a broker may be down before the balancer makes its replicas anew on other brokers.
         balance_absent_ms: i64 = "1800000", at_least(0), "ottla.balance.absent.ms", ClusterWide, Medium;
+        /// Most bytes per second that each broker sends, fetches and copies between its disks for replicas that move.
+        /// `ottla cluster rebalance --throttle` sets it for the cluster, and the controller removes it there after ten seconds
+        /// without a reassignment.
+        move_throttled_rate: i64 = "9223372036854775807", at_least(1), "ottla.move.throttled.rate", ClusterWide, Low;
         /// File to which this node appends its audit log: logins, denials and changes, as lines of JSON.
         audit_file: Option<String> = null, Check::NonEmpty, "ottla.audit.file", ReadOnly, Medium;
         /// Topic to which this node writes its audit log. The node creates it if needed.

@@ -62,11 +62,31 @@ pub struct GroupPage {
     pub by_topic: Vec<GroupTopicLine>,
     /// The first few hundred.
     pub member_list: Vec<MemberLine>,
+    /// The last rebalances and refused joins, the newest first.
+    pub events: Vec<GroupEventLine>,
     pub table: TablePage<GroupPartitionLine>,
     #[serde(skip)]
     pub may_reset: bool,
     #[serde(skip)]
     pub may_delete: bool,
+}
+
+impl GroupPage {
+    /// The newest event that has a fix.
+    fn trouble(&self) -> Option<&GroupEventLine> {
+        self.events.iter().find(|event| event.fix.is_some())
+    }
+}
+
+#[derive(Serialize)]
+pub struct GroupEventLine {
+    /// The time since the event.
+    pub age_ms: ShownSpan,
+    pub reason: ShownName,
+    pub member_id: ShownName,
+    pub client_id: ShownName,
+    pub host: ShownName,
+    pub fix: Option<String>,
 }
 
 /// The records of a share group by their state, as far as the leaders report them.

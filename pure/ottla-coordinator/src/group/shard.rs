@@ -1,7 +1,6 @@
 //! One partition of `__consumer_offsets` as a machine. `handle` makes decisions, and only `replay` changes the
 //! replicated state. Neither waits.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use ottla_metadata::image::MetadataImage;
@@ -19,6 +18,7 @@ use crate::group::classic::sync;
 use crate::group::classic::{ClassicGroup, GroupState};
 use crate::group::command::{GroupReply, GroupToken, MemberHeartbeat, ShardCommand};
 use crate::group::consumer::{self, Advance, GroupDraft, classic_requests};
+use crate::group::event::MemberEvent;
 use crate::group::hard::{Hard, StoredGroup};
 use crate::group::metadata::GroupMetadata;
 use crate::group::offsets;
@@ -356,7 +356,7 @@ impl GroupShard {
             group.extend_session(step, member_id);
         }
         if must_rebalance || member_ids.len() > self.settings.max_size {
-            group.prepare_rebalance(step);
+            group.rebalance_for_assignment(step);
         }
     }
 }
@@ -366,7 +366,7 @@ impl CoordinatorMachine for GroupShard {
     type Soft = GroupSoftState;
     type Command = ShardCommand;
     type Reply = GroupReply;
-    type Effect = Infallible;
+    type Effect = MemberEvent;
     type Undo = GroupUndo;
     type RecordError = GroupRecordError;
 

@@ -1,6 +1,9 @@
 //! Context of the transitions during one command.
 
-use crate::group::command::{GroupReply, GroupToken};
+use ottla_protocol::Str;
+
+use crate::group::command::{GroupClient, GroupReply, GroupToken};
+use crate::group::event::{MemberEvent, MemberEventKind};
 use crate::group::undo::GroupDecision;
 use crate::machine::Completion;
 use crate::now::Now;
@@ -24,6 +27,25 @@ impl GroupStep<'_> {
     /// If state in memory depends on the record, `LiveGroups::save` must have saved it before it changed.
     pub(crate) fn append(&mut self, record: CoordinatorRecord) {
         self.decision.records.push(record);
+    }
+
+    /// Tells why a group rebalances, or why a client cannot join it.
+    pub(crate) fn report(
+        &mut self,
+        group: &Str,
+        member_id: &Str,
+        client: &GroupClient,
+        kind: MemberEventKind,
+    ) {
+        self.decision.effects.push(MemberEvent {
+            group: group.detach(),
+            member_id: member_id.detach(),
+            client: GroupClient {
+                client_id: client.client_id.detach(),
+                client_host: client.client_host.detach(),
+            },
+            kind,
+        });
     }
 
     pub(crate) fn schedule(&mut self, timer: Timer, after_ms: i32) {

@@ -1,18 +1,17 @@
 //! Takes back a command whose records could not be appended. The state in memory is then the one before the command:
 //! that of its group, of all other groups, and of all timers.
 
-use std::convert::Infallible;
-
 use ottla_protocol::Str;
 
 use crate::group::command::{GroupReply, GroupToken, MemberHeartbeat};
+use crate::group::event::MemberEvent;
 use crate::group::share::SavedJobs;
 use crate::group::soft::SavedGroups;
 use crate::machine::Decision;
 use crate::timers::{Timer, TimerChanges};
 
-/// A shard's decision. Its replies are its only effects.
-pub type GroupDecision = Decision<GroupReply, Infallible, GroupUndo>;
+/// A shard's decision. Its effects only tell why groups rebalance.
+pub type GroupDecision = Decision<GroupReply, MemberEvent, GroupUndo>;
 
 /// The parts of the state in memory that a command has changed, as they were before it.
 #[derive(Debug, Default)]

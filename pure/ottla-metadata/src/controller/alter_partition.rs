@@ -6,7 +6,7 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::alter_partition_request::PartitionData as AskedPartition;
 use ottla_protocol::messages::alter_partition_response::{PartitionData, TopicData};
 use ottla_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
-use ottla_protocol::private_fields::LeadershipOffer;
+use ottla_protocol::private_fields::{LeadershipOffer, SlowBroker};
 
 use super::heartbeat;
 use super::leaders::{Leaders, TopicRules};
@@ -32,7 +32,7 @@ struct ProposedMember {
 
 pub(super) fn alter(
     image: &MetadataImage,
-    soft: &ControllerSoftState,
+    soft: &mut ControllerSoftState,
     request: &AlterPartitionRequest,
     version: i16,
 ) -> ControllerDecision {
@@ -41,6 +41,9 @@ pub(super) fn alter(
         let response =
             AlterPartitionResponse { error_code: refusal.code.code(), ..Default::default() };
         return ControllerDecision::answer(ControllerReply::AlterPartition(response));
+    }
+    if SlowBroker::among(&request.unknown_tagged_fields).is_some() {
+        soft.slow.note_hand_over(leader, request.broker_epoch);
     }
     let mut records = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());

@@ -1,4 +1,4 @@
-//! Fences and unfences brokers. A fenced broker leads no partition and is in no ISR. Also handles a
+//! Fences and unfences brokers. A fenced broker leads no partition and is in no ISR, except as `full_stop` says. Also handles a
 //! controlled shutdown and lost log directories.
 
 use ottla_protocol::Uuid;
@@ -42,7 +42,9 @@ pub(super) fn fence(
     broker: &BrokerRegistration,
     records: &mut Vec<MetadataRecord>,
 ) {
-    leave(image, soft, broker.id, records);
+    let movement =
+        Movement { is_orderly: broker.in_controlled_shutdown, ..Movement::leaves(broker.id) };
+    leave(image, soft, broker.id, movement, records);
     records.push(fence_record(broker).into());
 }
 
@@ -54,7 +56,7 @@ pub(super) fn fence_for_stop(
     broker: &BrokerRegistration,
     records: &mut Vec<MetadataRecord>,
 ) {
-    leave(image, soft, broker.id, records);
+    leave(image, soft, broker.id, Movement::stops(broker.id), records);
     let mut record = fence_record(broker);
     if !broker.in_controlled_shutdown {
         record.in_controlled_shutdown = IN_CONTROLLED_SHUTDOWN;
@@ -71,6 +73,7 @@ pub(super) fn unfence(
 ) {
     records.push(unfence_record(broker.id, broker.epoch).into());
     soft.unfinished.leaderless = true;
+    soft.unfinished.check_retained(&image.brokers);
     let leaderless = image.topics.without_leader();
     let movement = Movement::comes(broker.id);
     let _progress = updates::change_partitions(image, soft, movement, leaderless, records);
@@ -89,7 +92,7 @@ pub(super) fn begin_shutdown(
         });
         records.push(stopping.into());
     }
-    leave(image, soft, broker.id, records);
+    leave(image, soft, broker.id, Movement::stops(broker.id), records);
 }
 
 /// Removes the broker from its ISRs, as far as the batch has space. Later ticks handle the rest.
@@ -97,13 +100,13 @@ fn leave(
     image: &MetadataImage,
     soft: &mut ControllerSoftState,
     id: i32,
+    movement: Movement,
     records: &mut Vec<MetadataRecord>,
 ) {
     soft.unfinished.note(id);
     let in_sync = image.topics.in_sync_of(id);
     // Leaves space for the record that fences the broker or starts its shutdown.
     let records_max = RECORDS_MAX - 1;
-    let movement = Movement::leaves(id);
     let _progress =
         updates::change_partitions_within(image, soft, movement, in_sync, records, records_max);
 }

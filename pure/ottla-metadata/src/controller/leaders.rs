@@ -7,6 +7,7 @@ use ottla_protocol::Uuid;
 
 use super::ControllerSoftState;
 use super::reported_logs::{CrashWait, ReplicaReport, ReportedLogs};
+use super::slow_brokers::SlowBrokerReports;
 use crate::image::{MetadataImage, PartitionId, PartitionRegistration, TopicImage, directory};
 
 /// Settings and features that affect the partitions of a topic.
@@ -79,13 +80,14 @@ impl<'a> RulesByTopic<'a> {
 pub(super) struct Leaders<'a> {
     image: &'a MetadataImage,
     logs: &'a ReportedLogs,
+    slow: &'a SlowBrokerReports,
     without: Option<i32>,
     with: Option<i32>,
 }
 
 impl<'a> Leaders<'a> {
     pub(super) fn of(image: &'a MetadataImage, soft: &'a ControllerSoftState) -> Self {
-        Self { image, logs: &soft.logs, without: None, with: None }
+        Self { image, logs: &soft.logs, slow: &soft.slow, without: None, with: None }
     }
 
     /// A broker that is active in the image, but not after this command.
@@ -106,6 +108,10 @@ impl<'a> Leaders<'a> {
             return false;
         };
         self.without != Some(id) && is_active && broker.has_online_dir(directory)
+    }
+
+    pub(super) fn is_slow(&self, id: i32) -> bool {
+        self.slow.is_slow(&self.image.brokers, id)
     }
 
     /// The broker's only directory, if its replica is registered in a lost one. The disk was replaced, so

@@ -21,7 +21,7 @@ use crate::image::{
 pub(super) enum ElectionKind {
     /// The first replica if it is in sync, otherwise as [`Self::Online`].
     Preferred,
-    /// The current leader if it may continue, otherwise the first replica in sync. If no replica is known to have
+    /// The current leader if it may continue, otherwise the first replica in sync, a slow one last. If no replica is known to have
     /// all committed records, the one with the most data, once all are available.
     Online,
     /// Like [`Self::Online`]. If no replica is in sync, the available one with the most data, which loses the
@@ -281,7 +281,8 @@ impl<'a> PartitionChange<'a> {
         let first =
             self.replicas.first().copied().filter(|_| self.election == ElectionKind::Preferred);
         let candidates = self.successor.or(first).into_iter().chain([self.partition.leader]);
-        let mut candidates = candidates.chain(self.replicas.iter().copied());
+        let quick = self.replicas.iter().copied().filter(|id| !leaders.is_slow(*id));
+        let mut candidates = candidates.chain(quick).chain(self.replicas.iter().copied());
         if let Some(leader) = candidates.find(|id| is_valid(*id)) {
             // A broker that restarts leaves the ISR of a partition that keeps its leader, and catches up before it is back.
             if self.partition.has_leader() && !self.isr.is_empty() {

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_protocol::placement::rack_numbers;
+
 use super::entropy::Entropy;
 use crate::image::BrokerRegistration;
 
@@ -75,14 +77,15 @@ impl Placer {
         let is_stopping =
             |broker: &BrokerRegistration| broker.in_controlled_shutdown && !broker.fenced;
         let staying = open.iter().filter(|broker| !is_stopping(broker)).count();
-        let mut racks: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
+        let names = Vec::from_iter(open.iter().map(|broker| broker.rack.as_deref()));
+        let mut racks: BTreeMap<usize, Rack> = BTreeMap::new();
         let (mut count, mut active) = (0, 0);
-        for broker in open {
+        for (broker, rack) in open.into_iter().zip(rack_numbers(&names)) {
             if is_stopping(broker) && factor <= staying {
                 continue;
             }
             count += 1;
-            let rack = racks.entry(broker.rack.as_deref()).or_default();
+            let rack = racks.entry(rack).or_default();
             if broker.is_active() {
                 rack.active.brokers.push(broker.id);
                 active += 1;

@@ -15,6 +15,7 @@ use ottla_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, PartitionChangeRecord,
 };
+use ottla_protocol::private_fields::SlowBroker;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::leaders::{Leaders, TopicRules};
@@ -165,8 +166,7 @@ fn cancel<'a>(
 
 /// Rejects a change of the replication factor, if the request asked for that (KIP-860).
 fn keeps_factor(partition: &PartitionRegistration, target: &[i32]) -> Result<(), Refusal> {
-    let stays = |id: &&i32| !partition.removing_replicas.contains(id);
-    let before = partition.replicas.iter().filter(stays).count();
+    let before = partition.replication_factor();
     if before == target.len() {
         return Ok(());
     }
@@ -176,6 +176,7 @@ fn keeps_factor(partition: &PartitionRegistration, target: &[i32]) -> Result<(),
 
 pub(super) fn list(
     image: &MetadataImage,
+    soft: &ControllerSoftState,
     request: &ListPartitionReassignmentsRequest,
 ) -> ControllerDecision {
     let topics = match &request.topics {
@@ -193,8 +194,11 @@ pub(super) fn list(
             .filter_map(|asked| ongoing(image.topics.get(&asked.name)?, &asked.partition_indexes))
             .collect(),
     };
-    let response =
+    let mut response =
         ListPartitionReassignmentsResponse { error_message: None, topics, ..Default::default() };
+    if SlowBroker::is_asked(&request.unknown_tagged_fields) {
+        response.unknown_tagged_fields.push(SlowBroker::field(&soft.slow.all(&image.brokers)));
+    }
     ControllerDecision::answer(ControllerReply::ListPartitionReassignments(response))
 }
 

@@ -50,7 +50,8 @@ pub(super) fn register(
         // Without eligible replicas and without reports, only the ISR remembers which replica had the most.
         let is_comparable = sends_reports || image.features.has_eligible_leader_replicas();
         let may_lack_records = !is_clean && is_comparable;
-        let progress = leave_old_isrs(image, soft, id, may_lack_records, unfence, &mut records);
+        let restart = RestartKind { is_clean: is_clean && detects, may_lack_records };
+        let progress = leave_old_isrs(image, soft, id, restart, unfence, &mut records);
         if progress == UpdateProgress::More {
             return reject_until_removed(existing, records);
         }
@@ -207,13 +208,19 @@ fn supports(name: &str, finalized: i16, min: i16, max: i16) -> Result<(), Refusa
     Err(Refusal::new(ErrorCode::UnsupportedVersion, message))
 }
 
+struct RestartKind {
+    /// The broker has proven that it has all of its records.
+    is_clean: bool,
+    may_lack_records: bool,
+}
+
 /// Removes a restarted broker from its ISRs. If it may have lost records that it acknowledged, it leaves them
 /// also as their last member, and is not an eligible leader replica either.
 fn leave_old_isrs(
     image: &MetadataImage,
     soft: &ControllerSoftState,
     id: i32,
-    may_lack_records: bool,
+    RestartKind { is_clean, may_lack_records }: RestartKind,
     is_own: bool,
     records: &mut Vec<MetadataRecord>,
 ) -> UpdateProgress {
@@ -230,7 +237,11 @@ fn leave_old_isrs(
     };
     let in_sync = &mut image.topics.in_sync_of(id).filter(shared);
     if !may_lack_records || planted(Plant::EligibleAfterUncleanStop) {
-        return update(Movement::leaves(id), in_sync);
+        let is_orderly = image.brokers.get(id).is_some_and(|broker| broker.in_controlled_shutdown);
+        return update(
+            Movement { is_orderly: is_orderly && is_clean, ..Movement::leaves(id) },
+            in_sync,
+        );
     }
     let movement = Movement::unclean_shutdown(id);
     let progress = update(movement, in_sync);

@@ -7,8 +7,10 @@ use ottla_config::BrokerConfig;
 use ottla_protocol::Str;
 
 use super::entropy::Entropy;
+use super::move_throttle;
 use super::reported_logs::ReportedLogs;
 use super::sessions::BrokerSessions;
+use super::slow_brokers::SlowBrokerReports;
 use super::tick::Clocks;
 use super::unfinished::UnfinishedWork;
 use crate::image::MetadataImage;
@@ -35,6 +37,7 @@ pub struct ControllerSoftState {
     pub(super) entropy: Entropy,
     pub(super) sessions: BrokerSessions,
     pub(super) logs: ReportedLogs,
+    pub(super) slow: SlowBrokerReports,
     pub(super) unfinished: UnfinishedWork,
     /// `None` before the first command.
     pub(super) clocks: Option<Clocks>,
@@ -57,6 +60,7 @@ impl ControllerSoftState {
             entropy: Entropy::new(seed),
             sessions: BrokerSessions::default(),
             logs: ReportedLogs::default(),
+            slow: SlowBrokerReports::default(),
             unfinished: UnfinishedWork::unknown(),
             clocks: None,
             renewal: None,
@@ -68,8 +72,10 @@ impl ControllerSoftState {
     pub(super) fn follow(&mut self, image: &MetadataImage, now_ms: i64) {
         self.sessions.follow(&image.brokers, now_ms);
         self.unfinished.mark_all(&image.brokers);
-        let fresh = Clocks { preferred_ms: now_ms, unclean_ms: now_ms, written_ms: now_ms };
-        self.clocks.get_or_insert(fresh);
+        let clocks = self.clocks.get_or_insert(Clocks::new(now_ms));
+        if !move_throttle::is_idle(image) {
+            clocks.throttle_used_ms = now_ms;
+        }
     }
 
     pub(super) fn session_timeout_ms(&self) -> i64 {

@@ -9,7 +9,7 @@ use ottla_protocol::messages::NoOpRecord;
 use super::leaders::{Leaders, RulesByTopic};
 use super::partition_change::{ElectionKind, PartitionChange};
 use super::updates::{self, Movement};
-use super::{ControllerDecision, ControllerReply, ControllerSoftState, fencing};
+use super::{ControllerDecision, ControllerReply, ControllerSoftState, fencing, move_throttle};
 use crate::image::{MetadataImage, PartitionId};
 use crate::record::MetadataRecord;
 
@@ -26,6 +26,19 @@ pub(super) struct Clocks {
     pub(super) unclean_ms: i64,
     /// Time of the last written records.
     pub(super) written_ms: i64,
+    /// The last time at which the throttle for moves was in use, or not set.
+    pub(super) throttle_used_ms: i64,
+}
+
+impl Clocks {
+    pub(super) fn new(now_ms: i64) -> Clocks {
+        Clocks {
+            preferred_ms: now_ms,
+            unclean_ms: now_ms,
+            written_ms: now_ms,
+            throttle_used_ms: now_ms,
+        }
+    }
 }
 
 /// Intervals of periodic work. `None` if there is nothing to do.
@@ -33,6 +46,7 @@ struct Intervals {
     preferred_ms: Option<i64>,
     unclean_ms: Option<i64>,
     idle_ms: Option<i64>,
+    throttle_ms: Option<i64>,
 }
 
 impl Intervals {
@@ -51,6 +65,7 @@ impl Intervals {
             preferred_ms: balances.then_some(preferred),
             unclean_ms: has_leaderless.then_some(config.unclean_leader_election_interval_ms),
             idle_ms: (idle > 0 && has_readers).then_some(idle),
+            throttle_ms: move_throttle::is_idle(image).then_some(move_throttle::IDLE_MAX_MS),
         }
     }
 }
@@ -66,6 +81,7 @@ pub(super) fn deadline_ms(image: &MetadataImage, soft: &ControllerSoftState) -> 
         due(clocks.preferred_ms, intervals.preferred_ms),
         due(clocks.unclean_ms, intervals.unclean_ms),
         due(clocks.written_ms, intervals.idle_ms),
+        due(clocks.throttle_used_ms, intervals.throttle_ms),
     ];
     deadlines.into_iter().flatten().min()
 }
@@ -83,6 +99,7 @@ pub(super) fn tick(
         elect_missing_leaders,
         elect_preferred,
         elect_uncleanly,
+        end_move_throttle,
         write_no_op,
     ];
     for step in steps {
@@ -118,7 +135,7 @@ fn remove_inactive(
     while let Some(id) = soft.unfinished.inactive() {
         if image.brokers.get(id).is_some_and(|broker| !broker.is_active()) {
             let in_sync = image.topics.in_sync_of(id);
-            let movement = Movement::leaves(id);
+            let movement = Movement::stops(id);
             let _progress = updates::change_partitions(image, soft, movement, in_sync, records);
             if !records.is_empty() {
                 return;
@@ -204,8 +221,26 @@ fn elect(
         if election == ElectionKind::Unclean && !rules.unclean_elections {
             continue;
         }
+        // A slow broker would hand the partition over again.
+        let is_slow = |id: &i32| leaders.is_slow(*id);
+        let is_for_slow = partition.replicas.first().is_some_and(is_slow);
+        if election == ElectionKind::Preferred && is_for_slow && !is_slow(&partition.leader) {
+            continue;
+        }
         let change = PartitionChange::new(partition, id, rules).election(election).build(&leaders);
         records.extend(change.map(MetadataRecord::from));
+    }
+}
+
+fn end_move_throttle(
+    image: &MetadataImage,
+    soft: &mut ControllerSoftState,
+    now_ms: i64,
+    records: &mut Vec<MetadataRecord>,
+) {
+    let interval = Intervals::of(image, soft).throttle_ms;
+    if is_due(soft.clocks.map(|clocks| clocks.throttle_used_ms), interval, now_ms) {
+        records.push(move_throttle::removal());
     }
 }
 

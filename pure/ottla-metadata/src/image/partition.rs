@@ -112,6 +112,12 @@ impl PartitionRegistration {
         !self.removing_replicas.is_empty() || !self.adding_replicas.is_empty()
     }
 
+    /// The number of replicas once a reassignment has ended.
+    pub fn replication_factor(&self) -> usize {
+        ottla_protocol::placement::intended_replicas(&self.replicas, &self.removing_replicas)
+            .count()
+    }
+
     /// Log directory of the broker's replica. `None` if it has no replica.
     pub fn directory(&self, broker: i32) -> Option<Uuid> {
         let at = self.replicas.iter().position(|id| *id == broker)?;

@@ -354,6 +354,70 @@ impl FieldContent for LeadershipOffer {
     }
 }
 
+/// A broker that stalls again and again (ADR 57). A heartbeat has those that its sender has found slow. The controller answers
+/// with those that any unfenced broker reports. In AlterPartition, a leader that hands over for its slow disk names itself.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SlowBroker {
+    pub node_id: i32,
+    pub has_slow_disk: bool,
+}
+
+impl SlowBroker {
+    pub const TAG: u32 = 20313;
+
+    #[inline]
+    pub fn question() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_asked(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+
+    #[inline]
+    pub fn field(entries: &[Self]) -> RawTaggedField {
+        content::field(Self::TAG, entries)
+    }
+
+    #[inline]
+    pub fn among(fields: &[RawTaggedField]) -> Option<Vec<Self>> {
+        FieldContent::take(&mut content::find(fields, Self::TAG)?)
+    }
+}
+
+impl FieldContent for SlowBroker {
+    fn put(&self, out: &mut Encoder) {
+        self.node_id.put(out);
+        self.has_slow_disk.put(out);
+    }
+
+    fn take(rest: &mut &[u8]) -> Option<Self> {
+        Some(Self {
+            node_id: FieldContent::take(rest)?,
+            has_slow_disk: FieldContent::take(rest)?,
+        })
+    }
+}
+
+/// Each of the follower's last writes has taken half of `ottla.replica.delay.max.ms` or longer (ADR 57).
+#[derive(Debug)]
+pub enum SlowFollowerDisk {}
+
+impl SlowFollowerDisk {
+    pub const TAG: u32 = 10007;
+
+    #[inline]
+    pub fn field() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_among(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+}
+
 /// A gap in the leader's log. A follower stops before it, and deletes nothing because of it (ADR 25).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LeaderGap {
@@ -747,6 +811,70 @@ impl FieldContent for QueueCounts {
     }
 }
 
+/// The last causes of a group's rebalances, and the joins that its coordinator has refused. The oldest comes first.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct GroupEvent {
+    /// In milliseconds since 1970.
+    pub time_ms: i64,
+    /// One word for programs, such as `session_timeout`.
+    pub kind: String,
+    /// Empty if no member has caused the event.
+    pub member_id: String,
+    pub client_id: String,
+    pub host: String,
+    pub reason: String,
+    /// Empty if the event is an ordinary one.
+    pub fix: String,
+}
+
+impl GroupEvent {
+    pub const TAG: u32 = 10002;
+
+    #[inline]
+    pub fn question() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_asked(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+
+    #[inline]
+    pub fn field(entries: &[Self]) -> RawTaggedField {
+        content::field(Self::TAG, entries)
+    }
+
+    #[inline]
+    pub fn among(fields: &[RawTaggedField]) -> Option<Vec<Self>> {
+        FieldContent::take(&mut content::find(fields, Self::TAG)?)
+    }
+}
+
+impl FieldContent for GroupEvent {
+    fn put(&self, out: &mut Encoder) {
+        self.time_ms.put(out);
+        self.kind.put(out);
+        self.member_id.put(out);
+        self.client_id.put(out);
+        self.host.put(out);
+        self.reason.put(out);
+        self.fix.put(out);
+    }
+
+    fn take(rest: &mut &[u8]) -> Option<Self> {
+        Some(Self {
+            time_ms: FieldContent::take(rest)?,
+            kind: FieldContent::take(rest)?,
+            member_id: FieldContent::take(rest)?,
+            client_id: FieldContent::take(rest)?,
+            host: FieldContent::take(rest)?,
+            reason: FieldContent::take(rest)?,
+            fix: FieldContent::take(rest)?,
+        })
+    }
+}
+
 /// One problem of a node, for `ottla cluster health`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeFinding {
@@ -1073,6 +1201,67 @@ pub enum BalanceJson {}
 
 impl BalanceJson {
     pub const TAG: u32 = 10200;
+
+    #[inline]
+    pub fn question() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_asked(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+
+    #[inline]
+    pub fn field(json: Vec<u8>) -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: json.into() }
+    }
+
+    #[inline]
+    pub fn among(fields: &[RawTaggedField]) -> Option<&[u8]> {
+        content::find(fields, Self::TAG)
+    }
+}
+
+/// The first replicas that the balancer cannot replace, for `ottla cluster health`. Only a balancer that is on names any.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BalancerFinding {
+    /// The cause and its fix.
+    pub problem: String,
+    /// The partition and its broker.
+    pub place: String,
+}
+
+impl BalancerFinding {
+    pub const TAG: u32 = 10202;
+
+    #[inline]
+    pub fn question() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_asked(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+
+    #[inline]
+    pub fn field(entries: &[Self]) -> RawTaggedField {
+        content::lines_field(Self::TAG, entries.iter().map(|one| [one.problem.as_str(), one.place.as_str()]))
+    }
+
+    #[inline]
+    pub fn among(fields: &[RawTaggedField]) -> Option<Vec<Self>> {
+        Some(content::take_lines(content::find(fields, Self::TAG)?).into_iter().map(|[problem, place]| Self { problem, place }).collect())
+    }
+}
+
+/// The figures that the balancer has collected over time: `BalanceHistory` in `pure/ottla-balance/src/history.rs` (ADR 49).
+#[derive(Debug)]
+pub enum BalanceHistoryJson {}
+
+impl BalanceHistoryJson {
+    pub const TAG: u32 = 10201;
 
     #[inline]
     pub fn question() -> RawTaggedField {

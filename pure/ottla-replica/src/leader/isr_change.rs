@@ -100,7 +100,8 @@ impl Leader {
                 if self.isr.committed.contains(&follower.id) && !isr.contains(&follower.id) {
                     (follower.is_eligible, follower.is_removed) = (false, true);
                 } else if !self.isr.committed.contains(&follower.id) && isr.contains(&follower.id) {
-                    follower.probation.end();
+                    follower.is_held_back = false;
+                    follower.catch_up = None;
                 }
             }
             self.isr.committed = ReplicaIds::from_slice(isr);

@@ -9,12 +9,14 @@
 use smallvec::SmallVec;
 
 use super::{Leader, LeaderAction};
+use crate::catch_up::CatchUpCheck;
 use crate::delay::Stalls;
 use crate::isr::ReplicaIds;
 use crate::progress::{FollowerProgress, UNKNOWN};
+use crate::slow_brokers::{BrokerSpeed, SlowBrokers};
 
 /// One look at the replicas of a partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DelayLook<'a> {
     /// The planned time since the last look.
     pub pause_ms: i32,
@@ -24,6 +26,11 @@ pub struct DelayLook<'a> {
     pub is_awaited: bool,
     /// The brokers that have stored records of any partition since the last look.
     pub advancing: &'a [i32],
+    /// See [`SlowBrokers::speeds`].
+    pub speeds: &'a [(i32, BrokerSpeed)],
+    /// The partition is being reassigned, or has a replication throttle. A follower outside the ISR may then lag on purpose, so
+    /// it does not count as slow, and producers do not wait for it.
+    pub is_lag_expected: bool,
 }
 
 /// The leader's own stalls, and the positions at the last look.
@@ -47,24 +54,36 @@ impl Leader {
         self.followers.iter().filter(has_advanced).map(|one| one.id)
     }
 
+    /// Reports the stalls that have ended since the last look. Call it for all partitions before the next one.
+    pub fn report_stalls(&self, now_ms: i64, look: &DelayLook<'_>, brokers: &mut SlowBrokers) {
+        for follower in &self.followers {
+            // A follower that copies a backlog makes large fetches. They take long, although its broker is not slow.
+            let is_loaded = follower.keeps_up || follower.commit_limit().is_some();
+            let counts = follower.has_stalled_in_sync || is_loaded && !look.is_lag_expected;
+            let stalls = &follower.stalls;
+            if counts && stalls.has_advanced(follower.end.max(0)) && stalls.is_late(look.limit_ms) {
+                brokers.note_stall(follower.id, stalls.current_ms(), now_ms);
+            }
+        }
+    }
+
     /// Whether a follower's return needs looks, even if no acknowledgement waits.
-    pub fn has_probation(&self) -> bool {
-        self.followers.iter().any(|one| {
-            one.probation.is_running() && one.is_eligible && !self.isr.committed.contains(&one.id)
-        })
+    pub fn has_returning_follower(&self) -> bool {
+        self.followers.iter().any(|one| one.is_eligible && !self.isr.committed.contains(&one.id))
     }
 
     pub(super) fn look(&mut self, now_ms: i64, look: &DelayLook<'_>, out: &mut Vec<LeaderAction>) {
-        let had_probation = self.has_probation();
         if look.limit_ms == 0 {
-            self.followers.iter_mut().for_each(|one| one.probation.end());
+            for follower in &mut self.followers {
+                follower.is_held_back = false;
+                follower.awaited_lag_ms = i64::MAX;
+                follower.catch_up = None;
+            }
         } else {
             self.note_followers(look);
-            self.remove_late(now_ms, out);
+            self.check_catching_up(now_ms, look);
+            self.remove_late(out);
             self.hand_over_if_slow(look, out);
-        }
-        if !had_probation {
-            return;
         }
         // The follower of an idle partition may not fetch again.
         let outside = self.followers.iter().filter(|one| !self.isr.committed.contains(&one.id));
@@ -73,9 +92,13 @@ impl Leader {
         }
     }
 
-    /// Whether a follower outside the ISR may count again. A probation does not hold while the ISR needs the follower.
+    /// Whether a follower outside the ISR may count again. None is held back while the ISR needs it.
     pub(super) fn may_return(&self, follower: &FollowerProgress) -> bool {
-        !follower.probation.is_running() || self.punctual().len() < self.in_sync_needed()
+        !follower.is_held_back || self.needs_more_in_sync()
+    }
+
+    pub(super) fn needs_more_in_sync(&self) -> bool {
+        self.punctual().len() < self.in_sync_needed()
     }
 
     fn in_sync_needed(&self) -> usize {
@@ -106,25 +129,50 @@ impl Leader {
                 true => pause_ms,
                 false => 0,
             };
+            follower.has_stalled_in_sync &= !follower.stalls.has_advanced(follower.end.max(0));
+            follower.has_stalled_in_sync |= is_member && behind_ms > 0;
             follower.stalls.note(follower.end.max(0), behind_ms, look.limit_ms);
-            follower.is_late = is_member && follower.stalls.is_late(look.limit_ms);
-            if !is_member && follower.is_eligible && follower.end != UNKNOWN {
-                follower.probation.note(follower.end, majority_end, pause_ms, look.limit_ms);
-                if follower.stalls.is_late(look.limit_ms) {
-                    follower.probation.restart();
-                }
-            }
+            let policy = StallPolicy::of(follower, look);
+            let is_stalled = match policy.stall_max_ms {
+                Some(stall_max_ms) => follower.stalls.current_ms() >= stall_max_ms,
+                None => follower.stalls.is_late(look.limit_ms),
+            };
+            follower.is_late = is_member && is_stalled;
+            follower.is_held_back = policy.stays_out || is_stalled && is_behind;
+            follower.awaited_lag_ms = policy.stall_max_ms.unwrap_or(look.limit_ms).into();
         }
     }
 
-    fn remove_late(&mut self, now_ms: i64, out: &mut Vec<LeaderAction>) {
+    fn check_catching_up(&mut self, now_ms: i64, look: &DelayLook<'_>) {
+        for follower in &mut self.followers {
+            let is_outside = !self.isr.maximal_contains(follower.id);
+            let is_fetching = follower.is_eligible && follower.end != UNKNOWN;
+            if !is_outside || !is_fetching || look.is_lag_expected {
+                follower.catch_up = None;
+                continue;
+            }
+            follower.catch_up.get_or_insert_default().check(&CatchUpCheck {
+                now_ms,
+                elapsed_ms: look.pause_ms.into(),
+                delay_max_ms: look.limit_ms.into(),
+                follower_end: follower.end,
+                keeps_up: follower.keeps_up,
+                replicated_end: self.replicated_end,
+                leader_end: self.durable_end,
+                is_awaited: look.is_awaited,
+            });
+            follower.has_slowed_producers |= follower.commit_limit().is_some();
+        }
+    }
+
+    fn remove_late(&mut self, out: &mut Vec<LeaderAction>) {
         let kept = self.punctual();
         let may_shrink = (self.in_sync_needed()..self.isr.committed.len()).contains(&kept.len());
         if !may_shrink || self.isr.is_pending() {
             return;
         }
         for follower in self.followers.iter_mut().filter(|one| one.is_late) {
-            follower.probation.begin(now_ms);
+            follower.is_held_back = true;
         }
         self.propose(&kept, None, out);
     }
@@ -146,6 +194,33 @@ impl Leader {
         let successor = self.in_isr().min_by_key(|one| std::cmp::Reverse(one.end));
         if let Some(successor) = successor.map(|one| one.id) {
             self.propose(&self.isr.committed.clone(), Some(successor), out);
+        }
+    }
+}
+
+/// The consequences of a broker's speed for one of its replicas.
+struct StallPolicy {
+    /// Replaces `ottla.replica.delay.max.ms`.
+    stall_max_ms: Option<i32>,
+    /// The follower does not join the ISR.
+    stays_out: bool,
+}
+
+impl StallPolicy {
+    /// A slow broker stays in sync, with one exception. A slow disk delays even the smallest write, so each producer would wait
+    /// for it. While such a follower keeps up from outside the ISR, it has each record a moment later, and can join at once if
+    /// the ISR needs it. If it falls behind, the copy matters more than the latency.
+    fn of(follower: &mut FollowerProgress, look: &DelayLook<'_>) -> StallPolicy {
+        let speed = look.speeds.iter().find(|(id, _)| *id == follower.id).map(|(_, speed)| *speed);
+        follower.has_slowed_producers &= speed.is_some();
+        match speed {
+            None => StallPolicy { stall_max_ms: None, stays_out: false },
+            Some(BrokerSpeed::Slow { stall_max_ms, has_slow_disk })
+                if !has_slow_disk || follower.has_slowed_producers =>
+            {
+                StallPolicy { stall_max_ms: Some(stall_max_ms), stays_out: false }
+            }
+            Some(_) => StallPolicy { stall_max_ms: None, stays_out: true },
         }
     }
 }

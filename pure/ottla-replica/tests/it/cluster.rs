@@ -198,7 +198,8 @@ impl Cluster {
 
     /// With this limit, a follower that has not advanced between two looks is late.
     fn look(&mut self, id: usize, is_awaited: bool) {
-        let look = leader::DelayLook { pause_ms: 1000, limit_ms: 1000, is_awaited, advancing: &[] };
+        let look =
+            leader::DelayLook { pause_ms: 1000, limit_ms: 1000, is_awaited, ..Default::default() };
         self.lead(id, |node, now_ms, out| {
             let Role::Leader(leader) = &mut node.role else { return };
             (0..2).for_each(|_| leader.handle(now_ms, leader::LeaderEvent::Look(look), out));
@@ -326,7 +327,7 @@ impl Cluster {
                     self.learn(id);
                 }
                 match &self.nodes[id].role {
-                    Role::Leader(leader) if leader.has_probation() => self.look(id, false),
+                    Role::Leader(leader) if leader.has_returning_follower() => self.look(id, false),
                     _ => self.tick(id),
                 }
                 self.sync(id);

@@ -73,6 +73,10 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
         "dead letters cannot be written, and their share groups will stall",
         &mut node.queues.letter_faults().into_iter(),
     );
+    add(
+        &format!("{NOTE_PREFIX}groups keep rebalancing: `ottla group describe` says why"),
+        &mut node.coordinators.rebalances.restless_groups().into_iter(),
+    );
     for (problem, places) in node.queues.problems() {
         add(problem, &mut places.into_iter());
     }

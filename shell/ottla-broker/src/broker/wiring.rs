@@ -73,8 +73,13 @@ pub(super) async fn create_parts<E: Env>(
         Arc::clone(&metadata),
         Arc::clone(&controller),
     );
-    let lifecycle =
-        LifecycleDriver::new(&handles, bound, Arc::clone(&metadata), Arc::clone(&channel));
+    let lifecycle = LifecycleDriver::new(
+        &handles,
+        bound,
+        Arc::clone(&metadata),
+        Arc::clone(&channel),
+        Arc::clone(partitions.node_wide()),
+    );
     let producer_ids = ProducerIds::new(Arc::clone(&channel), Arc::clone(&lifecycle));
     let coordinators = Coordinators::new(&handles, &partitions, &metadata, &channel);
     let queues = QueueDriver::new(&handles, &partitions, &metadata, &channel, &coordinators);

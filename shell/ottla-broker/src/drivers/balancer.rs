@@ -57,6 +57,7 @@ impl<E: Env> BalancerDriver<E> {
         loop {
             let is_active = active.borrow_and_update().is_some();
             *self.controller.balance_report.lock() = BalanceReport::default();
+            *self.controller.balance_history.lock() = None;
             tokio::select! {
                 biased;
                 changed = active.changed() => if changed.is_err() { return },
@@ -118,6 +119,7 @@ impl<E: Env> BalancerDriver<E> {
             return Some(Duration::MAX);
         }
         let (loads, failures) = self.loads().await;
+        let slow = self.controller.slow_brokers().await;
         // Taken after the reports, so that it has every move that they may show.
         let (image, config) = (self.metadata.image(), self.config.get());
         self.observe(balancer, &image);
@@ -129,7 +131,7 @@ impl<E: Env> BalancerDriver<E> {
         let (mut lent, planned, now_ms) =
             (std::mem::take(balancer), Arc::clone(&image), self.now_ms());
         let planning = self.env.run_blocking(move || {
-            let view = view::of(&planned, &config, &loads);
+            let view = view::of(&planned, &config, &loads, &slow);
             let notes = loads.into_iter().map(|(id, load)| (id, load.notes)).collect();
             let round = lent.round(now_ms, pace, view, notes);
             (lent, round)
@@ -138,6 +140,7 @@ impl<E: Env> BalancerDriver<E> {
         *balancer = returned;
         round.report.waits.extend(failures);
         self.publish(round.report, pace);
+        *self.controller.balance_history.lock() = Some(Arc::new(round.history));
         let begun = self.carry_out(&image, round.begin, &round.cancel).await;
         let pause = match (begun.is_empty(), round.is_busy) {
             (false, _) => BEGUN_PAUSE,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_balance::BalanceReport;
+use ottla_balance::{BalanceHistory, BalanceReport};
 use ottla_env::{Env, Task};
 use ottla_metadata::controller::{ControllerCommand, ControllerReply, Refusal};
 use ottla_plant::{Plant, planted};
@@ -94,6 +94,8 @@ pub(crate) struct ControllerDriver<E: Env> {
     connected: Mutex<BTreeMap<i32, i64>>,
     /// The result of the balancer's last round.
     pub(super) balance_report: Mutex<BalanceReport>,
+    /// `None` before the balancer's first round.
+    pub(super) balance_history: Mutex<Option<Arc<BalanceHistory>>>,
 }
 
 /// A command for the machine.
@@ -134,6 +136,7 @@ impl<E: Env> ControllerDriver<E> {
             active,
             connected,
             balance_report: Mutex::default(),
+            balance_history: Mutex::default(),
         })
     }
 

@@ -137,8 +137,8 @@ pub(crate) struct CoordinatorDriver<E: Env, K: CoordinatedTopic> {
     /// For warnings about the topic: it cannot be created, or has a harmful setting.
     topic_warning: WarningPause,
     /// Takes the work that follows a commit. The queue needs no limit of its own: a loaded shard has at most one effect
-    /// under way for each transactional id, because the id takes no other change until its markers are written. A limit
-    /// could only drop markers, or block the shard whose progress empties the queue.
+    /// under way for each transactional id, because the id takes no other change until its markers are written. The events
+    /// of groups are taken without a wait. A limit could only drop markers, or block the shard whose progress empties the queue.
     effects: mpsc::UnboundedSender<EffectOf<E, K>>,
     pub(super) stopped: watch::Sender<bool>,
 }

@@ -6,7 +6,7 @@ use ottla_env::Env;
 
 use super::NodeHandles;
 use super::channel::ControllerChannel;
-use super::groups::GroupCoordinator;
+use super::groups::{GroupCoordinator, RebalanceLog};
 use super::metadata::MetadataDriver;
 use super::peers::BrokerConnections;
 use super::share_groups::ShareGroupDriver;
@@ -24,6 +24,7 @@ const SHARE_LANES: i64 = 64;
 /// The coordinators of a node. They do nothing before they are started.
 pub(crate) struct Coordinators<E: Env> {
     pub(crate) groups: Arc<GroupCoordinator<E>>,
+    pub(crate) rebalances: Arc<RebalanceLog<E>>,
     pub(crate) transactions: Arc<TransactionCoordinator<E>>,
     /// Ends transactions in partitions.
     pub(crate) markers: Arc<MarkerDriver<E>>,
@@ -47,8 +48,7 @@ impl<E: Env> Coordinators<E> {
         let NodeHandles { env, identity, config, .. } = handles;
         // Each user has its own connections, so that none waits for the others.
         let peers = || BrokerConnections::new(env.clone(), config.clone(), Arc::clone(metadata));
-        // Groups have no effects.
-        let (groups, _no_effects) = GroupCoordinator::new(
+        let (groups, member_events) = GroupCoordinator::new(
             handles,
             Arc::clone(registry),
             Arc::clone(metadata),
@@ -90,6 +90,7 @@ impl<E: Env> Coordinators<E> {
         let share_groups = ShareGroupDriver::new(Arc::clone(&groups), Arc::clone(&share_state));
         Coordinators {
             groups,
+            rebalances: RebalanceLog::new(env.clone(), member_events),
             transactions,
             markers,
             membership,

@@ -19,7 +19,7 @@ use crate::identity::ConfigCell;
 use crate::log::DataDirs;
 use crate::meters::NodeMeters;
 use crate::partition::registry::{Assigned, HostedPartition, PartitionRegistry};
-use crate::partition::replica_context::{PartitionKey, ReplicaContext};
+use crate::partition::replica_context::{PartitionKey, ReplicaContext, ReplicationThrottle};
 
 mod session;
 
@@ -241,10 +241,32 @@ impl<E: Env> Fetchers<E> {
     /// Milliseconds until a throttled partition may be fetched. `None` if it is not throttled, or if this replica is
     /// in sync: the throttle is for catching up only (KIP-73).
     fn throttled_for(&self, partition: &HostedPartition<E>) -> Option<i64> {
-        if !partition.fetches_throttled() || self.is_in_sync(partition) {
+        let mut throttles = Self::throttles_of(partition).peekable();
+        if throttles.peek().is_none() || self.is_in_sync(partition) {
             return None;
         }
-        self.node_wide.fetching_closed_for()
+        throttles.filter_map(|kind| self.node_wide.throttled_for(kind)).max()
+    }
+
+    /// Counts fetched bytes. Kafka's throttle also counts those of an in-sync replica, and that for moves does not.
+    fn count_throttled(&self, partition: &HostedPartition<E>, bytes: usize) {
+        for kind in Self::throttles_of(partition) {
+            if kind == ReplicationThrottle::Follower || !self.is_in_sync(partition) {
+                self.node_wide.count_throttled(kind, bytes);
+            }
+        }
+    }
+
+    fn throttles_of(partition: &HostedPartition<E>) -> impl Iterator<Item = ReplicationThrottle> {
+        let listed = partition.fetches_throttled().then_some(ReplicationThrottle::Follower);
+        let moving = partition.is_reassigning().then_some(ReplicationThrottle::MoveFollower);
+        listed.into_iter().chain(moving)
+    }
+
+    /// Whether each of the last writes to a disk would have counted as a stall at the leader.
+    fn has_slow_disk(&self, delay_max_ms: i32) -> bool {
+        let stall = Duration::from_millis(u64::from(delay_max_ms.unsigned_abs()) / 2);
+        !stall.is_zero() && self.data_dirs.iter().any(|dir| dir.recent_write_time() >= stall)
     }
 
     /// Whether the metadata has this node's replica in the ISR.

@@ -19,6 +19,10 @@ mod settings;
 
 mod deleted_topics;
 
+mod rebalances;
+
+pub(crate) use rebalances::RebalanceLog;
+
 /// The group coordinator of this node.
 pub(crate) type GroupCoordinator<E> = CoordinatorDriver<E, Groups>;
 

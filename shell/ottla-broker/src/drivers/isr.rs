@@ -14,7 +14,7 @@ use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionDa
 use ottla_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, alter_partition_response,
 };
-use ottla_protocol::private_fields::LeadershipOffer;
+use ottla_protocol::private_fields::{LeadershipOffer, SlowBroker};
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_replica::leader::{AlterOutcome, Altered, Proposal};
 
@@ -148,15 +148,19 @@ impl<E: Env> IsrDriver<E> {
         }
     }
 
-    async fn send(&self, proposals: &BTreeMap<PartitionKey, Proposal>, changes: &mut IsrChanges) {
+    fn request(&self, proposals: &BTreeMap<PartitionKey, Proposal>) -> AlterPartitionRequest {
         let me = self.registry.node_wide().me();
-        // Take the old state now: the new image may arrive before the controller's answer.
-        let isr_before = self.isr_before(proposals);
         let mut request = AlterPartitionRequest {
             broker_id: me.id,
             broker_epoch: me.broker_epoch,
             ..AlterPartitionRequest::default()
         };
+        if proposals.values().any(|proposal| proposal.successor.is_some()) {
+            let node_wide = self.registry.node_wide();
+            node_wide.slow_brokers.lock().note_hand_over(me.id, node_wide.now_ms());
+            let own = SlowBroker { node_id: me.id, has_slow_disk: true };
+            request.unknown_tagged_fields.push(SlowBroker::field(&[own]));
+        }
         for ((topic_id, index), proposal) in proposals {
             let partition = partition_request(*index, proposal);
             match request.topics.last_mut().filter(|topic| topic.topic_id == *topic_id) {
@@ -167,7 +171,13 @@ impl<E: Env> IsrDriver<E> {
                 }
             }
         }
-        let answered = (self.ask)(request).await;
+        request
+    }
+
+    async fn send(&self, proposals: &BTreeMap<PartitionKey, Proposal>, changes: &mut IsrChanges) {
+        // Take the old state now: the new image may arrive before the controller's answer.
+        let isr_before = self.isr_before(proposals);
+        let answered = (self.ask)(self.request(proposals)).await;
         let follows_silence = answered.as_ref().is_ok_and(|answered| answered.follows_silence);
         let response = match answered.map(|answered| answered.response) {
             Ok(response) if response.error_code == 0 => Some(response),

@@ -17,7 +17,9 @@ use super::channel::ControllerChannel;
 use super::metadata::{MetadataDriver, MetadataError};
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::{DataDirs, RunStage};
+use crate::partition::replica_context::ReplicaContext;
 
+mod clients;
 mod closure;
 mod controllers;
 mod endpoints;
@@ -29,6 +31,8 @@ mod quorum_watch;
 mod registration;
 mod slow_disks;
 mod successor;
+
+use clients::ClientConnections;
 
 /// The broker epoch before the registration.
 const NO_EPOCH: i64 = -1;
@@ -99,6 +103,8 @@ pub(crate) struct LifecycleDriver<E: Env> {
     answered_at: parking_lot::Mutex<Option<MonoTime>>,
     /// A disk call hangs, and this broker has asked to be fenced.
     has_hung_disk: AtomicBool,
+    pub(crate) clients: ClientConnections,
+    replicas: Arc<ReplicaContext<E>>,
     report_round: parking_lot::Mutex<log_reports::ReportRound>,
 }
 
@@ -109,6 +115,7 @@ impl<E: Env> LifecycleDriver<E> {
         bound: &[(String, SocketAddr)],
         metadata: Arc<MetadataDriver<E>>,
         channel: Arc<ControllerChannel<E>>,
+        replicas: Arc<ReplicaContext<E>>,
     ) -> Arc<Self> {
         let NodeHandles { env, identity: node, config, data_dirs, .. } = handles.clone();
         Arc::new(Self {
@@ -127,6 +134,8 @@ impl<E: Env> LifecycleDriver<E> {
             heartbeat_answers: watch::Sender::new(()),
             answered_at: parking_lot::Mutex::default(),
             has_hung_disk: AtomicBool::new(false),
+            clients: ClientConnections::default(),
+            replicas,
             report_round: parking_lot::Mutex::default(),
         })
     }

@@ -171,7 +171,9 @@ impl<E: Env> MoveDriver<E> {
         if !progress.hold_still(&original.log) || now_ms < progress.resumes_ms {
             return false;
         }
-        let rate = self.config.get().replication.replica_alter_log_dirs_io_max_bytes_per_second;
+        let config = self.config.get();
+        let rate = config.replication.replica_alter_log_dirs_io_max_bytes_per_second;
+        let rate = rate.min(config.ottla.move_throttled_rate);
         if throttle.wait_ms(rate, now_ms).is_some() {
             return false;
         }

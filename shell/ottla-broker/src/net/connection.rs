@@ -64,7 +64,7 @@ pub(crate) enum ConnectionEnd {
     Idle,
     /// A partly received request held memory for [`STALL_MAX`] while other connections waited for memory.
     Stalled,
-    /// The node stops.
+    /// The node stops, or is fenced for a disk that hangs.
     Stopping,
     /// The listener wants a login, and the client sent another request first.
     NotLoggedIn(ApiKey),
@@ -245,6 +245,9 @@ impl<E: Env> ClientConnection<E> {
         let mut request =
             dispatch::request::<E>(bytes, &mut self.context).map_err(ConnectionEnd::Refused)?;
         request.own_buffer = own_buffer;
+        if self.node.lifecycle.clients.refuses(request.row.key) && !self.context.is_controller {
+            return Err(ConnectionEnd::Stopping);
+        }
         let served = match self.node.metadata.has_quotas() && !self.context.is_controller {
             true => Box::pin(self.serve_limited(request, length)).await,
             false => self.route(request, None).await,

@@ -295,7 +295,10 @@ fn start<E: Env>(
     session: Option<Box<TlsSession>>,
     slot: Option<PendingLogin>,
 ) {
-    let AcceptedClient { stream, context, wants_login, permit } = client;
+    let AcceptedClient { mut stream, context, wants_login, permit } = client;
+    let disconnector = if context.is_controller { None } else { stream.disconnector() };
+    let number =
+        disconnector.map(|disconnector| listening.node.lifecycle.clients.add(disconnector));
     let (peer, local) = (context.peer, context.local);
     let meter = listening.node.meters.new_connection(&context.listener);
     let socket = Socket::new(
@@ -313,6 +316,9 @@ fn start<E: Env>(
     let listening_of_task = Arc::clone(listening);
     listening.node.env.spawn("connection", async move {
         let end = connection.run(slot).await;
+        if let Some(number) = number {
+            listening_of_task.node.lifecycle.clients.remove(number);
+        }
         if let ConnectionEnd::Frame(FrameError::Foreign(hello)) = end {
             let now = listening_of_task.node.env.now();
             listening_of_task.wrong_hellos.tell(hello, peer.ip(), local.port(), now);

@@ -3,6 +3,7 @@
 //! The metadata determines the role, which [`HostedPartition::lead`] and [`HostedPartition::follow`] set. Requests
 //! call [`HostedPartition::check_leader`], and wait with [`HostedPartition::committed`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -163,18 +164,33 @@ impl<E: Env> HostedPartition<E> {
         }
     }
 
+    /// Adds the followers that have advanced since the last look, and reports the stalls that have ended.
+    pub(crate) fn prepare_look(&self, look: DelayLook<'_>, advancing: &mut BTreeSet<i32>) {
+        let node_wide = &self.replica.node_wide;
+        let look = DelayLook { is_lag_expected: self.is_lag_expected(), ..look };
+        self.with_leader(|leader| {
+            advancing.extend(leader.advancing());
+            leader.report_stalls(node_wide.now_ms(), &look, &mut node_wide.slow_brokers.lock());
+        });
+    }
+
+    fn is_lag_expected(&self) -> bool {
+        self.is_reassigning() || self.sends_throttled() || self.fetches_throttled()
+    }
+
     /// Lets the leader judge the delays of its replicas, and asks for another look if it needs one.
     pub(crate) fn look(&self, look: DelayLook<'_>) {
         // First, so that a wait that begins during this look asks for the next one.
         self.replica.is_watched.store(false, Ordering::SeqCst);
         let is_awaited = self.replica.commits.is_awaited();
+        let look = DelayLook { is_awaited, is_lag_expected: self.is_lag_expected(), ..look };
         let mut is_changing = false;
         self.as_leader(|leader| {
-            if leader.has_probation() {
+            if leader.has_returning_follower() {
                 leader.note_deleted(self.log.deleted_to());
             }
-            self.step(leader, leader::LeaderEvent::Look(DelayLook { is_awaited, ..look }));
-            if is_awaited || leader.has_probation() {
+            self.step(leader, leader::LeaderEvent::Look(look));
+            if is_awaited || leader.has_returning_follower() {
                 self.replica.watch();
             }
             is_changing = leader.isr().is_pending();
@@ -296,6 +312,14 @@ impl<E: Env> HostedPartition<E> {
         self.replica.throttle(&settings.throttled_leaders, &settings.throttled_followers);
     }
 
+    pub(super) fn note_reassigning(&self, is_reassigning: bool) {
+        self.replica.is_reassigning.store(is_reassigning, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_reassigning(&self) -> bool {
+        self.replica.is_reassigning.load(Ordering::Relaxed)
+    }
+
     /// Whether records for followers that lag behind are throttled (KIP-73).
     pub(crate) fn sends_throttled(&self) -> bool {
         self.replica.sends_throttled()
@@ -344,7 +368,7 @@ impl<E: Env> HostedPartition<E> {
     pub(crate) fn fetched(&self, fetch: FollowerFetch) {
         self.as_leader(|leader| {
             self.step(leader, leader::LeaderEvent::Fetched(fetch));
-            if leader.has_probation() {
+            if leader.has_returning_follower() {
                 self.replica.watch();
             }
         });

@@ -235,6 +235,7 @@ impl<E: Env> PartitionRegistry<E> {
     ) -> Result<Assigned<E>, LogError> {
         partition.log.note_may_lead(state.may_lead(self.node_wide.node_id()));
         partition.replica.whole_copy.note_in_sync(state.isr.contains(&self.node_wide.node_id()));
+        partition.note_reassigning(state.is_reassigning());
         if state.leader != self.node_wide.node_id() {
             partition.follow(state.leader, state.leader_epoch)?;
             return Ok(Assigned::Follows(Arc::clone(partition), state.leader));

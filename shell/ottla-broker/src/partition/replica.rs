@@ -79,6 +79,7 @@ pub(crate) struct Replica<E: Env> {
     /// Whether this replica is throttled as a leader, and as a follower (KIP-73).
     sends_throttled: AtomicBool,
     fetches_throttled: AtomicBool,
+    pub(super) is_reassigning: AtomicBool,
     /// Whether the next look includes this leader.
     pub(super) is_watched: AtomicBool,
     pub(super) whole_copy: WholeCopy,
@@ -99,6 +100,7 @@ impl<E: Env> Replica<E> {
             has_enough: AtomicBool::new(true),
             sends_throttled: AtomicBool::new(false),
             fetches_throttled: AtomicBool::new(false),
+            is_reassigning: AtomicBool::new(false),
             is_watched: AtomicBool::new(false),
             whole_copy: WholeCopy::default(),
             role: Mutex::new(ReplicaRole::Nothing),

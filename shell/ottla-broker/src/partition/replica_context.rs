@@ -7,8 +7,9 @@ use std::sync::{Arc, OnceLock};
 
 use ottla_env::Env;
 use ottla_protocol::Uuid;
+use ottla_protocol::private_fields::SlowBroker;
 use ottla_replica::leader::{LeaderSettings, Proposal};
-use ottla_replica::{IsrMember, Throttle};
+use ottla_replica::{BrokerSpeed, IsrMember, SlowBrokers, Throttle};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -17,6 +18,17 @@ use crate::tier::NodeTier;
 
 /// A partition: the topic's id and the partition's index.
 pub(crate) type PartitionKey = (Uuid, i32);
+
+/// A limit for replicas that are out of sync.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReplicationThrottle {
+    /// Kafka's throttles, for the replicas that a topic's settings list (KIP-73).
+    Leader,
+    Follower,
+    /// `ottla.move.throttled.rate`, for partitions that are being reassigned.
+    MoveLeader,
+    MoveFollower,
+}
 
 /// State that all replicas of this node share.
 pub(crate) struct ReplicaContext<E: Env> {
@@ -30,12 +42,16 @@ pub(crate) struct ReplicaContext<E: Env> {
     /// Leaders whose replicas the ISR driver must look at, because an acknowledgement waits.
     watched: Mutex<Vec<PartitionKey>>,
     watch_wanted: Notify,
+    pub(crate) slow_brokers: Mutex<SlowBrokers>,
     /// Replicas for which the metadata names another data directory, with their real one.
     misplaced: Mutex<BTreeMap<PartitionKey, Uuid>>,
     misplacement_noted: Notify,
-    /// The throttles for records sent to followers, and for fetched ones.
+    /// Kafka's throttles for records sent to followers, and for fetched ones.
     sending: Mutex<Throttle>,
     fetching: Mutex<Throttle>,
+    /// The same for partitions that are being reassigned.
+    sending_moves: Mutex<Throttle>,
+    fetching_moves: Mutex<Throttle>,
     /// Empty on a node without a store.
     pub(crate) tier: OnceLock<Arc<NodeTier<E>>>,
     /// Deleted topics that may have objects in the tier, and no mark there yet.
@@ -53,10 +69,13 @@ impl<E: Env> ReplicaContext<E> {
             proposed: Notify::new(),
             watched: Mutex::default(),
             watch_wanted: Notify::new(),
+            slow_brokers: Mutex::default(),
             misplaced: Mutex::default(),
             misplacement_noted: Notify::new(),
             sending: Mutex::default(),
             fetching: Mutex::default(),
+            sending_moves: Mutex::default(),
+            fetching_moves: Mutex::default(),
             tier: OnceLock::new(),
             deleted_topics: Mutex::default(),
         }
@@ -129,26 +148,42 @@ impl<E: Env> ReplicaContext<E> {
         self.watch_wanted.notified().await;
     }
 
-    /// Milliseconds until throttled followers may get more records (KIP-73).
-    pub(crate) fn sending_closed_for(&self) -> Option<i64> {
-        let rate = self.config.get().replication.leader_replication_throttled_rate;
-        self.sending.lock().wait_ms(rate, self.now_ms())
+    /// The brokers that this node has found slow, for the controller.
+    pub(crate) fn slow_brokers_report(&self) -> Vec<SlowBroker> {
+        let limit_ms = self.config.get().ottla.replica_delay_max_ms;
+        let speeds = self.slow_brokers.lock().speeds(self.now_ms(), limit_ms);
+        let slow = speeds.into_iter().filter_map(|(node_id, speed)| match speed {
+            BrokerSpeed::Slow { has_slow_disk, .. } => Some(SlowBroker { node_id, has_slow_disk }),
+            BrokerSpeed::OnProbation => None,
+        });
+        slow.collect()
     }
 
-    /// Counts bytes sent to a throttled follower.
-    pub(crate) fn sends(&self, bytes: usize) {
-        self.sending.lock().pass(bytes);
+    /// Milliseconds until more records may pass a throttle.
+    pub(crate) fn throttled_for(&self, kind: ReplicationThrottle) -> Option<i64> {
+        let config = self.config.get();
+        let rate = match kind {
+            ReplicationThrottle::Leader => config.replication.leader_replication_throttled_rate,
+            ReplicationThrottle::Follower => config.replication.follower_replication_throttled_rate,
+            ReplicationThrottle::MoveLeader | ReplicationThrottle::MoveFollower => {
+                config.ottla.move_throttled_rate
+            }
+        };
+        self.throttle(kind).lock().wait_ms(rate, self.now_ms())
     }
 
-    /// Milliseconds until throttled replicas may fetch again (KIP-73).
-    pub(crate) fn fetching_closed_for(&self) -> Option<i64> {
-        let rate = self.config.get().replication.follower_replication_throttled_rate;
-        self.fetching.lock().wait_ms(rate, self.now_ms())
+    /// Counts the bytes that have passed a throttle.
+    pub(crate) fn count_throttled(&self, kind: ReplicationThrottle, bytes: usize) {
+        self.throttle(kind).lock().pass(bytes);
     }
 
-    /// Counts bytes fetched for a throttled replica.
-    pub(crate) fn fetches(&self, bytes: usize) {
-        self.fetching.lock().pass(bytes);
+    fn throttle(&self, kind: ReplicationThrottle) -> &Mutex<Throttle> {
+        match kind {
+            ReplicationThrottle::Leader => &self.sending,
+            ReplicationThrottle::Follower => &self.fetching,
+            ReplicationThrottle::MoveLeader => &self.sending_moves,
+            ReplicationThrottle::MoveFollower => &self.fetching_moves,
+        }
     }
 
     /// Notes that the metadata has a wrong data directory for a replica. `directory` is the real one.

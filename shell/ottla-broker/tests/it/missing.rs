@@ -93,7 +93,7 @@ async fn remove(sim: &Sim, cluster: &mut Cluster<'_>, at: usize, base_offsets: &
 /// Waits until a node has no loss on record.
 async fn until_whole(sim: &Sim, cluster: &Cluster<'_>, at: usize) {
     let deadline = sim.now() + Duration::from_secs(60);
-    while sim.disk(&name(at)).try_exists(Path::new("/data/ottla.losses")).unwrap() {
+    while !on_record(sim, at).is_empty() {
         assert!(sim.now() < deadline, "the loss does not end");
         sim.sleep(Duration::from_millis(200)).await;
     }
@@ -110,7 +110,12 @@ fn a_follower_fetches_missing_segments_anew() {
             let at = (cluster.leader().await + 1) % NODES;
             remove(&sim, &mut cluster, at, removed).await;
             until_whole(&sim, &cluster, at).await;
-            assert_eq!(served(&sim, &cluster, at).await, [0, 1, 2, 3], "without {removed:?}");
+            // A middle segment counts as damaged, and the follower repairs it while it is in sync.
+            let deadline = sim.now() + Duration::from_secs(60);
+            while served(&sim, &cluster, at).await != [0, 1, 2, 3] {
+                assert!(sim.now() < deadline, "without {removed:?}");
+                sim.sleep(Duration::from_millis(200)).await;
+            }
             cluster.reassign(&[at]).await;
             cluster.partition(|now| now.replica_nodes.len() == 1).await;
             for offset in 0..RECORDS {

@@ -161,6 +161,8 @@ fn a_slow_consumer_is_told_from_a_slow_link_and_from_an_idle_one() {
         let far = Client::new(world.sim.node("far"), world.client().options().clone());
         world.sim.set_link_delay("n1", "far", Some((SLOW, SLOW)));
         assert_longest(&watch(world, read(far, 4 << 20, Duration::ZERO)).await.fetch, "socket", 1);
+        // Its last answer may still be on its way.
+        world.sim.reset_connections("n1", "far");
         let pausing = read(world.client(), 1000, Duration::from_millis(500));
         assert_longest(&watch(world, pausing).await.fetch, "consumer", 1);
     });

@@ -16,7 +16,9 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::file::OsFile;
-use crate::net::{Listener, Stream};
+use crate::net::{Disconnector, Listener, Stream};
+
+mod disconnect;
 
 /// Connections the kernel queues until they are accepted.
 pub const LISTEN_BACKLOG: i32 = 4096;
@@ -121,7 +123,7 @@ impl Listener for OsListener {
         }
         let (stream, peer) = accepted?;
         stream.set_nodelay(true)?;
-        Ok((OsStream(stream), peer))
+        Ok((OsStream::new(stream), peer))
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -130,13 +132,21 @@ impl Listener for OsListener {
 }
 
 /// A TCP connection.
-pub struct OsStream(TcpStream);
+pub struct OsStream {
+    /// It must be dropped before the socket closes, so it comes first.
+    shared: Option<disconnect::SharedDescriptor>,
+    socket: TcpStream,
+}
 
 impl OsStream {
+    fn new(socket: TcpStream) -> OsStream {
+        OsStream { shared: None, socket }
+    }
+
     pub(super) async fn connect(address: SocketAddr) -> io::Result<OsStream> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        Ok(OsStream(stream))
+        Ok(OsStream::new(stream))
     }
 
     /// The two ends of a connection that no other process can reach. They have no addresses.
@@ -147,7 +157,7 @@ impl OsStream {
         // Reads, writes and sendfile are the same calls for a Unix socket, so one type serves both.
         let end = |socket: std::os::unix::net::UnixStream| {
             socket.set_nonblocking(true)?;
-            TcpStream::from_std(std::os::fd::OwnedFd::from(socket).into()).map(OsStream)
+            TcpStream::from_std(std::os::fd::OwnedFd::from(socket).into()).map(OsStream::new)
         };
         let (one, other) = std::os::unix::net::UnixStream::pair()?;
         Ok((end(one)?, end(other)?))
@@ -160,48 +170,55 @@ impl Stream for OsStream {
     type File = OsFile;
 
     fn split(self) -> (OsReader, OsWriter) {
-        self.0.into_split()
+        drop(self.shared);
+        self.socket.into_split()
     }
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.0.local_addr()
+        self.socket.local_addr()
     }
     fn peer_addr(&self) -> io::Result<SocketAddr> {
-        self.0.peer_addr()
+        self.socket.peer_addr()
     }
     fn try_read(&self, buf: &mut [u8]) -> io::Result<usize> {
-        self.0.try_read(buf)
+        self.socket.try_read(buf)
     }
     fn try_write_vectored(&self, bufs: &[io::IoSlice<'_>]) -> io::Result<usize> {
-        self.0.try_write_vectored(bufs)
+        self.socket.try_write_vectored(bufs)
     }
     fn try_write_vectored_more(&self, bufs: &[io::IoSlice<'_>]) -> io::Result<usize> {
         #[cfg(target_os = "linux")]
         if !super::portable::is_on() {
             use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
             let flags = SendFlags::MORE | SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
-            return self.0.try_io(Interest::WRITABLE, || {
+            return self.socket.try_io(Interest::WRITABLE, || {
                 let mut control = SendAncillaryBuffer::default();
-                Ok(sendmsg(&self.0, bufs, &mut control, flags)?)
+                Ok(sendmsg(&self.socket, bufs, &mut control, flags)?)
             });
         }
-        self.0.try_write_vectored(bufs)
+        self.socket.try_write_vectored(bufs)
     }
     fn try_send_file(&self, file: &OsFile, position: u64, len: usize) -> io::Result<usize> {
-        self.0.try_io(Interest::WRITABLE, || file.send_to(&self.0, position, len))
+        self.socket.try_io(Interest::WRITABLE, || file.send_to(&self.socket, position, len))
     }
     #[cfg(target_os = "linux")]
     fn set_receive_low_watermark(&self, bytes: usize) -> io::Result<()> {
-        low_watermark::set(&self.0, bytes).or_else(|error| match Errno::from_io_error(&error) {
-            // A system without this option keeps the watermark at one byte, which only costs more wakes.
-            Some(Errno::NOPROTOOPT | Errno::OPNOTSUPP) => Ok(()),
-            _ => Err(error),
+        low_watermark::set(&self.socket, bytes).or_else(|error| {
+            match Errno::from_io_error(&error) {
+                // A system without this option keeps the watermark at one byte, which only costs more wakes.
+                Some(Errno::NOPROTOOPT | Errno::OPNOTSUPP) => Ok(()),
+                _ => Err(error),
+            }
         })
     }
+    fn disconnector(&mut self) -> Option<Disconnector> {
+        let new = || disconnect::SharedDescriptor::new(&self.socket);
+        Some(self.shared.get_or_insert_with(new).disconnector())
+    }
     async fn readable(&self) -> io::Result<()> {
-        self.0.readable().await
+        self.socket.readable().await
     }
     async fn writable(&self) -> io::Result<()> {
-        self.0.writable().await
+        self.socket.writable().await
     }
 }
 
@@ -251,7 +268,7 @@ mod poll {
             cx: &mut Context<'_>,
             buf: &mut ReadBuf<'_>,
         ) -> Poll<io::Result<()>> {
-            Pin::new(&mut self.0).poll_read(cx, buf)
+            Pin::new(&mut self.socket).poll_read(cx, buf)
         }
     }
 
@@ -261,23 +278,23 @@ mod poll {
             cx: &mut Context<'_>,
             bytes: &[u8],
         ) -> Poll<io::Result<usize>> {
-            Pin::new(&mut self.0).poll_write(cx, bytes)
+            Pin::new(&mut self.socket).poll_write(cx, bytes)
         }
         fn poll_write_vectored(
             mut self: Pin<&mut Self>,
             cx: &mut Context<'_>,
             slices: &[io::IoSlice<'_>],
         ) -> Poll<io::Result<usize>> {
-            Pin::new(&mut self.0).poll_write_vectored(cx, slices)
+            Pin::new(&mut self.socket).poll_write_vectored(cx, slices)
         }
         fn is_write_vectored(&self) -> bool {
             true
         }
         fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-            Pin::new(&mut self.0).poll_flush(cx)
+            Pin::new(&mut self.socket).poll_flush(cx)
         }
         fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-            Pin::new(&mut self.0).poll_shutdown(cx)
+            Pin::new(&mut self.socket).poll_shutdown(cx)
         }
     }
 }

@@ -14,7 +14,7 @@ use super::core::{SimCore, SimWorld};
 use super::disk::SimFile;
 use super::network::{Arrival, MachineId, PipeId, Readiness};
 use crate::disk::File;
-use crate::net::{Listener, Stream};
+use crate::net::{Disconnector, Listener, Stream};
 
 /// Most bytes of a file that are sent in one call.
 const FILE_STEP: usize = 64 << 10;
@@ -125,6 +125,11 @@ impl Stream for SimStream {
         let mut bytes = vec![0; len.min(FILE_STEP)];
         let count = file.read_at(&mut bytes, position)?;
         if count == 0 { Ok(0) } else { self.try_write_vectored(&[IoSlice::new(&bytes[..count])]) }
+    }
+    fn disconnector(&mut self) -> Option<Disconnector> {
+        let core = Arc::clone(&self.reader.core);
+        let pipe = self.reader.pipe;
+        Some(Box::new(move || core.lock().network.reset(pipe)))
     }
     async fn readable(&self) -> io::Result<()> {
         poll_fn(|cx| {

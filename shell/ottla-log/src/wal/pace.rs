@@ -21,6 +21,9 @@ pub(crate) struct Pace {
     waited_nanos: AtomicU64,
     /// Moving average of the time that one write takes.
     average_nanos: AtomicU64,
+    /// The time of the last step with its segments, and the shorter time of the last two.
+    last_nanos: AtomicU64,
+    recent_nanos: AtomicU64,
     pub(super) micros: Distribution,
     pub(super) bytes: Distribution,
 }
@@ -40,6 +43,14 @@ impl Pace {
         self.average_nanos.store(average, Ordering::Relaxed);
     }
 
+    /// Notes the time from the beginning of a step until its entries were durable.
+    pub(super) fn note_step(&self, time: Duration) {
+        let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+        let before = self.last_nanos.load(Ordering::Relaxed);
+        self.last_nanos.store(nanos, Ordering::Relaxed);
+        self.recent_nanos.store(before.min(nanos), Ordering::Relaxed);
+    }
+
     /// Entries were staged while a step wrote to segments for so long. On average they have waited half of that.
     pub(super) fn note_wait(&self, step: Duration) {
         let nanos = u64::try_from(step.as_nanos() / 2).unwrap_or(u64::MAX);
@@ -55,6 +66,11 @@ impl Pace {
     /// Whether the disk is quick enough for network workers to write themselves.
     pub(super) fn is_quick(&self) -> bool {
         self.average_nanos.load(Ordering::Relaxed) <= INLINE_NANOS_MAX
+    }
+
+    /// Each of the last two steps has taken at least this long.
+    pub(super) fn recent(&self) -> Duration {
+        Duration::from_nanos(self.recent_nanos.load(Ordering::Relaxed))
     }
 
     /// The usual time of a write.

@@ -69,8 +69,10 @@ impl<E: Env> Wal<E> {
                 continue;
             }
             self.linger().await;
+            let began = self.env.now();
             self.env.disk_pause().await;
             let outcome = self.write_step(&mut self.files.lock());
+            self.pace.note_step(self.env.now().since(began));
             if let WriteOutcome::Later(wait) = outcome {
                 if closing {
                     // The flusher has retried for as long as a stop may take. The next start replays the log.
@@ -129,10 +131,12 @@ impl<E: Env> Wal<E> {
         }
         // Wakes the writer's thread even if this task is dropped during the pause.
         let _writer = WakeIfBehind(self);
+        let began = self.env.now();
         self.env.disk_pause().await;
         if let Some(mut files) = self.files.try_lock() {
             // `write_step` handles its errors itself.
             let _outcome = self.write_step(&mut files);
+            self.pace.note_step(self.env.now().since(began));
         }
     }
 
@@ -219,6 +223,10 @@ impl<E: Env> Wal<E> {
     /// Number of writes since the start, and their total time.
     pub(crate) fn writes(&self) -> (u64, Duration) {
         self.pace.sums()
+    }
+
+    pub(crate) fn recent_write_time(&self) -> Duration {
+        self.pace.recent()
     }
 
     /// Number of writes since the start, and the total time that their entries have waited for the disk.

@@ -4,6 +4,7 @@
 
 mod machines;
 mod records;
+mod unequal;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ use crate::log;
 use crate::node::{CLIENT, Flush};
 use machines::{BROKERS, BalanceMachines, INTERVAL, name};
 use records::TOPICS;
+pub use unequal::run as run_unequal;
 
 /// Limits for a whole run, which only an endless loop or wait reaches.
 const TIME_LIMIT: Duration = Duration::from_secs(900);
@@ -105,7 +107,7 @@ impl BalanceRun<'_> {
         let brokers =
             async || self.admin.describe_cluster().await.map_or(0, |all| all.brokers.len());
         while brokers().await + 1 < BROKERS as usize {
-            self.check_nodes().await?;
+            check_nodes(self.sim, &self.running).await?;
             self.sim.sleep(INTERVAL).await;
         }
         for (topic, partitions, factor) in TOPICS {
@@ -239,7 +241,7 @@ impl BalanceRun<'_> {
             |one: &Partition| one.replicas.iter().any(|id| id % 2 != one.replicas[0] % 2);
         self.is_whole(layout, report)
             && report.hindrances.is_empty()
-            && match self.machines.has_racks {
+            && match self.machines.has_racks() {
                 true => layout.values().flatten().all(spans_racks),
                 false => layout.values().all(is_even),
             }
@@ -253,8 +255,13 @@ impl BalanceRun<'_> {
     ) -> Result<TopicLayout, String> {
         let (began, mut last) = (self.sim.now(), None);
         while self.sim.now().since(began) < WAIT_LIMIT {
-            self.check_nodes().await?;
-            if let Some((layout, report)) = self.look().await {
+            check_nodes(self.sim, &self.running).await?;
+            let is_known = |layout: &TopicLayout, &(topic, count, _): &(&str, i32, i16)| {
+                layout.get(topic).map(Vec::len) == Some(count as usize)
+            };
+            if let Some((layout, report)) = look(self.admin.client()).await
+                && TOPICS.iter().all(|topic| is_known(&layout, topic))
+            {
                 for (topic, _, factor) in TOPICS {
                     if let Some(one) =
                         layout[topic].iter().find(|one| one.replicas.len() < factor as usize)
@@ -271,33 +278,25 @@ impl BalanceRun<'_> {
         }
         Err(format!("liveness: not within {WAIT_LIMIT:?}: {state}; last seen {last:?}"))
     }
+}
 
-    async fn check_nodes(&self) -> Result<(), String> {
-        for id in &self.running {
-            let env = self.sim.node(&name(*id));
-            if env.is_node_failed() {
-                return Err(format!("node {id} has failed: {}", env.node_failed().await));
-            }
+async fn check_nodes(sim: &Sim, running: &[i32]) -> Result<(), String> {
+    for id in running {
+        let env = sim.node(&name(*id));
+        if env.is_node_failed() {
+            return Err(format!("node {id} has failed: {}", env.node_failed().await));
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// `None` if the cluster does not answer.
-    async fn look(&self) -> Option<(TopicLayout, BalanceReport)> {
-        let client = self.admin.client();
-        let topics = client.metadata(None).await.ok()?;
-        let layout =
-            topics.topics.values().map(|one| (one.name.to_string(), one.partitions.clone()));
-        let layout: TopicLayout = layout.collect();
-        let unknown_tagged_fields = vec![BalanceReport::question()];
-        let request =
-            ListPartitionReassignmentsRequest { unknown_tagged_fields, ..Default::default() };
-        let answer =
-            client.call(Target::Any, Lane::default(), &request, Duration::ZERO).await.ok()?;
-        let report = BalanceReport::among(&answer.unknown_tagged_fields)?;
-        let is_known = |(topic, count, _): &(&str, i32, i16)| {
-            layout.get(*topic).map(Vec::len) == Some(*count as usize)
-        };
-        TOPICS.iter().all(is_known).then_some((layout, report))
-    }
+/// `None` if the cluster does not answer.
+async fn look(client: &Client<SimEnv>) -> Option<(TopicLayout, BalanceReport)> {
+    let topics = client.metadata(None).await.ok()?;
+    let layout = topics.topics.values().map(|one| (one.name.to_string(), one.partitions.clone()));
+    let layout: TopicLayout = layout.collect();
+    let unknown_tagged_fields = vec![BalanceReport::question()];
+    let request = ListPartitionReassignmentsRequest { unknown_tagged_fields, ..Default::default() };
+    let answer = client.call(Target::Any, Lane::default(), &request, Duration::ZERO).await.ok()?;
+    Some((layout, BalanceReport::among(&answer.unknown_tagged_fields)?))
 }

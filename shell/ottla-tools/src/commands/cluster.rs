@@ -18,6 +18,7 @@ mod carry_out;
 mod moves;
 mod start;
 mod status;
+mod throttle;
 mod why_slow;
 
 /// `ottla cluster ...`

@@ -15,13 +15,15 @@ use super::{ClusterFlags, CommandResult, Failure, Format, queue, table};
 use crate::exit::Exit;
 use crate::output;
 
+mod events;
+
 /// `ottla group ...`
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
     /// List groups with their lag.
     #[command(alias = "ls")]
     List(ListGroups),
-    /// Show the members, offsets and lag of groups.
+    /// Show the members, offsets, lag and last rebalances of groups.
     Describe(DescribeGroup),
     /// Move a group's committed offsets; the group must have no members.
     Seek(Seek),
@@ -194,9 +196,14 @@ async fn describe_consumers(
             "warning: the lag leaves out {unknown} partitions whose end is unknown"
         ));
     }
-    let texts = all().map(|((kind, one), rows)| described_text(kind, one, rows));
-    let objects = all().map(|((kind, one), rows)| described_json(kind, one, rows));
-    Ok(texts.zip(objects).collect())
+    let mut described = Vec::with_capacity(groups.len());
+    for ((kind, one), rows) in all() {
+        let events = admin.group_events(&one.group).await?;
+        let mut object = described_json(kind, one, rows);
+        object["events"] = events::json(&events);
+        described.push((described_text(kind, one, rows) + &events::text(&events), object));
+    }
+    Ok(described)
 }
 
 fn described_text(kind: &str, described: &GroupDescription, rows: &[PartitionLag]) -> String {

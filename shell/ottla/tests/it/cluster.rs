@@ -249,7 +249,7 @@ fn a_node_that_lists_no_voter_does_not_start_alone() {
     refused("c/node-2", "node.id=2");
 }
 
-/// Goal: the next command finishes the moves of an interrupted one, and removes its limit. Method: SIGINT during a copy
+/// Goal: the next command finishes the moves of an interrupted one, and removes only its own limit. Method: SIGINT during a copy
 /// that would take hours.
 #[test]
 fn an_interrupted_decommission_is_finished_by_the_next_one() {
@@ -264,6 +264,8 @@ fn an_interrupted_decommission_is_finished_by_the_next_one() {
         std::io::Write::write_all(&mut child.stdin.take().unwrap(), lines.as_bytes()).unwrap();
         assert!(child.wait().unwrap().success());
     }
+    let standing = "follower.replication.throttled.rate";
+    cluster.out(&["config", "set", &format!("{standing}=50000000")]);
     let mut slow = ottla(&folder);
     slow.args(["cluster", "decommission", "3", "--throttle", "100", "-b", &cluster.bootstrap]);
     let mut slow = slow.stderr(Stdio::piped()).spawn().unwrap();
@@ -272,13 +274,14 @@ fn an_interrupted_decommission_is_finished_by_the_next_one() {
     assert_eq!(line, "copied 0 of 1 replicas\n");
     signal("INT", &slow.id().to_string());
     within(slow.id(), WAIT_MAX, || slow.wait().unwrap());
-    assert!(cluster.out(&["topic", "describe", "t"]).contains("throttled"));
+    assert!(cluster.out(&["config", "get"]).contains("ottla.move.throttled.rate"));
 
     let ended = cluster.run(&["cluster", "decommission", "3", "--throttle", "1000000000"]);
     assert!(ended.err.contains("0 replicas of earlier moves are left to copy"), "{ended:?}");
     // The list of voters in the settings still names the node.
     assert!(ended.err.contains("holds no replicas, but is still a voter"), "{ended:?}");
-    assert!(!cluster.out(&["topic", "describe", "t"]).contains("throttled"));
+    let settings = cluster.out(&["config", "get"]);
+    assert!(settings.contains(standing) && !settings.contains("ottla.move"), "{settings}");
     assert_eq!(cluster.stop(), Some(0));
 }
 

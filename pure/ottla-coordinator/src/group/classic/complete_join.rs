@@ -9,6 +9,7 @@ use super::group::ClassicGroup;
 use super::state::GroupState;
 use super::subscription::subscribed_topics;
 use crate::group::command::GroupReply;
+use crate::group::event::MemberEventKind;
 use crate::group::records;
 use crate::group::step::GroupStep;
 use crate::timers::Timer;
@@ -21,6 +22,8 @@ impl ClassicGroup {
         let gone = absent.filter(|m| m.instance_id.is_none());
         let gone: Vec<Str> = gone.map(|m| m.member_id.clone()).collect();
         for member_id in gone {
+            let timeout_ms = self.members[&member_id].rebalance_timeout_ms;
+            self.report(step, &member_id, MemberEventKind::RebalanceTimeout { timeout_ms });
             self.remove(&member_id);
             step.timers.cancel(&self.heartbeat_timer(&member_id));
         }

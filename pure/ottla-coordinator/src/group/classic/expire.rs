@@ -7,6 +7,7 @@ use super::group::ClassicGroup;
 use super::join;
 use super::state::GroupState;
 use super::sync;
+use crate::group::event::MemberEventKind;
 use crate::group::step::GroupStep;
 use crate::timers::Timer;
 
@@ -24,6 +25,8 @@ impl ClassicGroup {
         if member.has_satisfied_heartbeat() || planted(Plant::DeadMemberStays) {
             return;
         }
+        let timeout_ms = Some(member.session_timeout_ms);
+        self.report(step, member_id, MemberEventKind::SessionTimeout { timeout_ms });
         self.drop_member(step, member_id);
         match self.state {
             GroupState::Stable | GroupState::CompletingRebalance => self.prepare_rebalance(step),
@@ -42,6 +45,7 @@ impl ClassicGroup {
             return;
         }
         for member_id in std::mem::take(&mut self.pending_sync) {
+            self.report(step, &member_id, MemberEventKind::SyncTimeout);
             self.drop_member(step, &member_id);
         }
         self.prepare_rebalance(step);

@@ -9,6 +9,7 @@ use super::member::{self, ClassicMember, same_protocols};
 use super::state::GroupState;
 use crate::group::command::{GroupClient, GroupReply, GroupToken};
 use crate::group::consumer::{GroupDraft, classic_requests};
+use crate::group::event::{MemberEventKind, client_reason};
 use crate::group::hard::{Hard, StoredGroup};
 use crate::group::records;
 use crate::group::soft::LiveGroups;
@@ -61,6 +62,10 @@ impl Join {
     }
 
     fn fail(&self, step: &mut GroupStep, member_id: &Str, error: ErrorCode) {
+        if error != ErrorCode::MemberIdRequired {
+            let kind = MemberEventKind::JoinRefused { error };
+            step.report(&self.request.group_id, member_id, &self.client, kind);
+        }
         step.complete(self.token, failed(member_id.clone(), error));
     }
 
@@ -231,7 +236,15 @@ impl ClassicGroup {
             GroupState::Stable if unchanged && !self.is_leader(member_id) => {
                 self.answer_current(step, join);
             }
-            _ => {
+            state => {
+                // During a rebalance all members join again, and none of them is its cause.
+                if state != GroupState::PreparingRebalance {
+                    let kind = match client_reason(join.request.reason.as_ref()) {
+                        None if !unchanged => MemberEventKind::SubscriptionChanged,
+                        reason => MemberEventKind::Rejoined { reason },
+                    };
+                    self.report(step, member_id, kind);
+                }
                 self.hold_join(step, &member_id.clone(), join.update());
                 self.rebalance_or_complete_join(step);
             }
@@ -275,6 +288,7 @@ impl ClassicGroup {
             waiting_sync: None,
             is_new: true,
         });
+        self.report(step, &member_id, MemberEventKind::Joined);
         // A new member cannot send heartbeats before it knows its id, and a waiting request does not show whether its
         // client still runs. So the wait has a limit.
         let timer = Timer::Heartbeat { group: self.group_id.clone(), member: member_id };

@@ -6,6 +6,7 @@ use ottla_protocol::{ErrorCode, Str};
 use super::group::ClassicGroup;
 use super::join;
 use super::state::GroupState;
+use crate::group::event::{MemberEventKind, client_reason};
 use crate::group::step::GroupStep;
 
 impl ClassicGroup {
@@ -45,6 +46,8 @@ impl ClassicGroup {
         if !self.pending_members.contains(&member_id) {
             self.validate_member(&member_id, instance_id)?;
         }
+        let reason = client_reason(identity.reason.as_ref());
+        self.report(step, &member_id, MemberEventKind::Left { reason });
         self.drop_member(step, &member_id);
         Ok(())
     }

@@ -1,13 +1,32 @@
 //! Starts rebalances, and ends the join phase as soon as all members have joined.
 
-use ottla_protocol::ErrorCode;
+use ottla_protocol::{ErrorCode, Str};
 
 use super::group::ClassicGroup;
 use super::state::GroupState;
+use crate::group::command::GroupClient;
+use crate::group::event::MemberEventKind;
 use crate::group::step::GroupStep;
 use crate::timers::Timer;
 
 impl ClassicGroup {
+    /// Reports an event of a member. Pending members take no part in the assignment, and have none.
+    pub(super) fn report(&self, step: &mut GroupStep, member_id: &Str, kind: MemberEventKind) {
+        let Some(member) = self.members.get(member_id) else { return };
+        let client = GroupClient {
+            client_id: member.client_id.clone(),
+            client_host: member.client_host.clone(),
+        };
+        step.report(&self.group_id, member_id, &client, kind);
+    }
+
+    /// Starts a rebalance that no member has caused.
+    pub(crate) fn rebalance_for_assignment(&mut self, step: &mut GroupStep) {
+        let kind = MemberEventKind::AssignmentLost;
+        step.report(&self.group_id, &Str::default(), &GroupClient::default(), kind);
+        self.prepare_rebalance(step);
+    }
+
     /// Starts a rebalance. If the join phase is already in progress, ends it if all members have joined.
     pub(super) fn rebalance_or_complete_join(&mut self, step: &mut GroupStep) {
         if self.state == GroupState::PreparingRebalance {

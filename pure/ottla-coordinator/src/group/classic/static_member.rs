@@ -9,6 +9,7 @@ use super::join::{self, Join};
 use super::state::GroupState;
 use super::subscription::subscribed_topics;
 use crate::group::command::GroupReply;
+use crate::group::event::MemberEventKind;
 use crate::group::hard::Hard;
 use crate::group::records;
 use crate::group::step::GroupStep;
@@ -36,7 +37,10 @@ impl ClassicGroup {
             }
             // In CompletingRebalance the leader may have the former id already, and would assign partitions to a member
             // that does not exist.
-            GroupState::Stable | GroupState::CompletingRebalance => self.prepare_rebalance(step),
+            GroupState::Stable | GroupState::CompletingRebalance => {
+                self.report(step, &new_id, MemberEventKind::Restarted);
+                self.prepare_rebalance(step);
+            }
             GroupState::PreparingRebalance | GroupState::Empty => self.try_complete_join(step),
         }
     }

@@ -88,7 +88,7 @@ impl ClassicGroup {
     /// The leader's assignment could not be stored. As in Kafka, all members join again.
     pub(crate) fn lose_assignment(&mut self, step: &mut GroupStep, error: ErrorCode) {
         self.fail_waiting_syncs(step, error);
-        self.prepare_rebalance(step);
+        self.rebalance_for_assignment(step);
     }
 
     fn answer_waiting_syncs(&mut self, step: &mut GroupStep) {

@@ -9,6 +9,7 @@ use super::draft::{GroupDraft, GroupRefusal, limit_revocation};
 use super::member::ConsumerMember;
 use super::reconcile::Reconciliation;
 use crate::assignor::TopicPartitions;
+use crate::group::event::MemberEventKind;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
 
@@ -57,7 +58,16 @@ impl GroupDraft {
             groups.forget_topic_check(&self.group_id);
         }
         if names_due || has_changed || has_new_matches {
+            let epoch = self.group.epoch;
             self.advance_epoch(image, has_changed || has_new_matches);
+            let kind = match update.before {
+                None => MemberEventKind::Joined,
+                Some(_) if has_changed => MemberEventKind::SubscriptionChanged,
+                Some(_) => MemberEventKind::TopicsChanged,
+            };
+            if self.group.epoch != epoch {
+                step.report(&self.group_id, &update.member.member_id, &update.member.client, kind);
+            }
         }
         if update.advance == Advance::Group || update.before.is_none() {
             self.assign_if_due(image, step.settings, step.now, interval_ms);

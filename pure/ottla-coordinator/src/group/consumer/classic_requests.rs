@@ -20,6 +20,7 @@ use super::migrate;
 use crate::group::classic::join::{Join, MEMBER_ID_REQUIRED_VERSION};
 use crate::group::classic::{Protocol, protocols};
 use crate::group::command::GroupClient;
+use crate::group::event::{MemberEventKind, client_reason};
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
 use crate::timers::MemberWait;
@@ -219,6 +220,8 @@ pub(crate) fn leave(
         let member_id = holder.map_or(&identity.member_id, |holder| &holder.member_id);
         let member =
             draft.existing_member(member_id, instance_id).map_err(|refusal| refusal.code)?;
+        let kind = MemberEventKind::Left { reason: client_reason(identity.reason.as_ref()) };
+        step.report(&draft.group_id, &member.member_id, &member.client, kind);
         leaving.insert(member.member_id.clone());
         Ok(())
     });

@@ -16,6 +16,7 @@ use super::migrate;
 use super::validate::{check_epoch, check_request};
 use crate::assignor::TopicPartitions;
 use crate::group::command::{GroupClient, MemberHeartbeat};
+use crate::group::event::MemberEventKind;
 use crate::group::hard::Hard;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
@@ -34,6 +35,13 @@ pub(crate) fn heartbeat(
         -1 | AWAY_EPOCH => leave::leave(groups, hard, step, image, &beat.request),
         _ => stay(groups, hard, step, image, beat, advance),
     });
+    if let Err(refusal) = &handled
+        && beat.request.member_epoch == 0
+    {
+        let ConsumerGroupHeartbeatRequest { group_id, member_id, .. } = &beat.request;
+        let kind = MemberEventKind::JoinRefused { error: refusal.code };
+        step.report(group_id, member_id, &beat.client, kind);
+    }
     handled.unwrap_or_else(|refusal| ConsumerGroupHeartbeatResponse {
         error_code: refusal.code.code(),
         error_message: Some(Str::from(refusal.message)),

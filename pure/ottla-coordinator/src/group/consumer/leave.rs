@@ -9,6 +9,7 @@ use super::draft::{GroupDraft, GroupRefusal, forget_timers, limit_revocation};
 use super::member::{AWAY_EPOCH, ConsumerMember, MemberState, OwnedPartitions};
 use super::migrate;
 use super::records::ConsumerChange;
+use crate::group::event::MemberEventKind;
 use crate::group::hard::Hard;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
@@ -34,6 +35,8 @@ pub(super) fn leave(
         limit_revocation(step, &request.group_id, &away);
         draft.finish(groups, step);
     } else {
+        let kind = MemberEventKind::Left { reason: None };
+        step.report(&request.group_id, &member.member_id, &member.client, kind);
         draft.fence(groups, step, image, std::slice::from_ref(&member.member_id));
     }
     Ok(ConsumerGroupHeartbeatResponse {
@@ -56,6 +59,17 @@ pub(crate) fn timeout(
     if wait == MemberWait::Revocation && member.state != MemberState::UnrevokedPartitions {
         return;
     }
+    let kind = match wait {
+        MemberWait::Session => {
+            let timeout_ms = member.classic.as_ref().map(|classic| classic.session_timeout_ms);
+            MemberEventKind::SessionTimeout { timeout_ms }
+        }
+        MemberWait::Revocation | MemberWait::Join => {
+            MemberEventKind::RebalanceTimeout { timeout_ms: member.rebalance_timeout_ms }
+        }
+        MemberWait::Sync => MemberEventKind::SyncTimeout,
+    };
+    step.report(group_id, member_id, &member.client, kind);
     let image = groups.image.clone();
     draft.fence(groups, step, &image, std::slice::from_ref(member_id));
 }

@@ -28,8 +28,15 @@ struct Partition {
     /// Each stored ISR, with its time.
     changes: Vec<(i64, Vec<i32>)>,
     successors: Vec<(i64, i32)>,
-    /// The longest time from an append to its commit. One record is appended each millisecond.
+    /// The longest time from an append to its commit.
     longest_ms: i64,
+    /// The time of each record's append. One is appended each millisecond, unless too many wait for their commit.
+    appended_ms: Vec<i64>,
+    in_flight_max: i64,
+    brokers: SlowBrokers,
+    /// The follower that reports a slow disk.
+    slow_disk: Option<i32>,
+    is_lag_expected: bool,
 }
 
 impl Partition {
@@ -56,6 +63,11 @@ impl Partition {
             changes: Vec::new(),
             successors: Vec::new(),
             longest_ms: 0,
+            appended_ms: Vec::new(),
+            in_flight_max: i64::MAX,
+            brokers: SlowBrokers::default(),
+            slow_disk: None,
+            is_lag_expected: false,
         };
         partition.run(1000);
         partition
@@ -69,26 +81,53 @@ impl Partition {
     fn run(&mut self, for_ms: i64) -> &mut Partition {
         for _ in 0..for_ms {
             self.now_ms += 1;
+            if self.log_end() - self.leader.high_watermark() < self.in_flight_max {
+                self.appended_ms.push(self.now_ms);
+            }
             for at in 0..self.writers.len() {
                 self.write(at);
             }
             if self.now_ms % PAUSE_MS == 0 {
-                let advancing: Vec<i32> = self.leader.advancing().collect();
-                let look = DelayLook {
-                    pause_ms: PAUSE_MS as i32,
-                    limit_ms: self.limit_ms,
-                    is_awaited: self.is_awaited,
-                    advancing: &advancing,
-                };
-                self.handle(LeaderEvent::Look(look));
+                self.look();
             }
-            self.longest_ms = self.longest_ms.max(self.now_ms - self.leader.high_watermark());
+            let oldest_ms = self.appended_ms.get(self.leader.high_watermark() as usize);
+            self.longest_ms = self.longest_ms.max(oldest_ms.map_or(0, |at| self.now_ms - at));
         }
         self
     }
 
+    fn log_end(&self) -> i64 {
+        self.appended_ms.len() as i64
+    }
+
+    fn look(&mut self) {
+        let advancing: Vec<i32> = self.leader.advancing().collect();
+        let look = DelayLook {
+            pause_ms: PAUSE_MS as i32,
+            limit_ms: self.limit_ms,
+            is_awaited: self.is_awaited,
+            advancing: &advancing,
+            speeds: &[],
+            is_lag_expected: self.is_lag_expected,
+        };
+        self.leader.report_stalls(self.now_ms, &look, &mut self.brokers);
+        if let Some(id) = self.slow_disk {
+            self.brokers.note_slow_disk(id, self.now_ms);
+        }
+        let speeds = self.brokers.speeds(self.now_ms, self.limit_ms);
+        self.handle(LeaderEvent::Look(DelayLook { speeds: &speeds, ..look }));
+    }
+
+    /// Follower 3 stores `batch` records in `write_ms`, and producers wait once `in_flight_max` records are uncommitted.
+    fn with_bottleneck(batch: i64, write_ms: i64, in_flight_max: i64) -> Partition {
+        let mut partition = Partition { in_flight_max, ..Partition::new(3, 2) };
+        partition.writers[2].batch = batch;
+        partition.writes_take(3, write_ms);
+        partition
+    }
+
     fn write(&mut self, at: usize) {
-        let log_end = self.now_ms;
+        let log_end = self.log_end();
         let writer = &mut self.writers[at];
         if self.now_ms < writer.began_ms + writer.write_ms {
             return;
@@ -141,16 +180,84 @@ impl Partition {
 fn a_frozen_follower_leaves_soon_and_returns_after_it_has_kept_up() {
     let mut partition = Partition::new(3, 2);
     partition.writes_take(3, FROZEN).run(5000).writes_take(3, 2).run(5000);
-    assert_eq!(partition.changes, [(1300, vec![1, 2]), (8001, vec![1, 2, 3])]);
+    assert_eq!(partition.changes, [(1300, vec![1, 2]), (8025, vec![1, 2, 3])]);
     assert!(partition.longest_ms < 350, "{}", partition.longest_ms);
 }
 
 #[test]
-fn a_follower_with_a_slow_disk_leaves_once_and_stays_out() {
-    let mut partition = Partition::new(3, 2);
-    partition.writes_take(2, 200).run(120_000);
+fn a_follower_with_a_slow_disk_stays_out_while_it_keeps_up() {
+    let mut partition = Partition { slow_disk: Some(2), ..Partition::new(3, 2) };
+    partition.writes_take(2, 200).run(600_000);
     assert_eq!(partition.sets(), [[1, 3]]);
     assert!(partition.longest_ms < 450, "{}", partition.longest_ms);
+    partition.slow_disk = None;
+    partition.writes_take(2, 2).run(6000);
+    assert_eq!(partition.sets(), [&[1, 3][..], &[1, 3, 2]]);
+}
+
+#[test]
+fn a_steadily_slow_follower_leaves_once_and_then_stays_in_sync() {
+    for write_ms in [160, 200, 450, 1000, 3000] {
+        let mut partition = Partition::new(3, 2);
+        partition.writes_take(3, write_ms).run(600_000);
+        assert_eq!(partition.sets(), [&[1, 2][..], &[1, 2, 3]], "{write_ms}");
+        assert!(partition.changes[1].0 < 30_000, "{write_ms}: {:?}", partition.changes);
+    }
+}
+
+#[test]
+fn a_slow_follower_that_freezes_leaves_too() {
+    let mut partition = Partition::new(3, 2);
+    partition.writes_take(3, 200).run(20_000).writes_take(3, FROZEN).run(1000);
+    assert_eq!(partition.leader.isr().committed(), [1, 2]);
+}
+
+/// Goal: the follower sets the producers' pace, so it catches up only if they are slowed again.
+#[test]
+fn the_slowest_follower_returns_after_a_pause_under_full_load() {
+    for (batch, write_ms, pause_ms) in [(5, 10, 1000), (2, 10, 1000), (50, 100, 8000)] {
+        for slow_disk in [None, Some(3)] {
+            let mut partition = Partition::with_bottleneck(batch, write_ms, 50);
+            partition.slow_disk = slow_disk;
+            assert_eq!(partition.run(5000).changes, []);
+            partition.writes_take(3, FROZEN).run(pause_ms).writes_take(3, write_ms).run(30_000);
+            assert_eq!(partition.sets(), [&[1, 2][..], &[1, 2, 3]], "{batch} in {write_ms} ms");
+            assert!(partition.longest_ms < 1200, "{batch}: {}", partition.longest_ms);
+        }
+    }
+}
+
+#[test]
+fn a_follower_with_a_slow_disk_returns_if_it_cannot_keep_up() {
+    let mut partition = Partition::with_bottleneck(100, 200, 100);
+    partition.slow_disk = Some(3);
+    partition.run(600_000);
+    assert_eq!(partition.sets(), [&[1, 2][..], &[1, 2, 3]]);
+}
+
+#[test]
+fn producers_do_not_wait_for_a_follower_that_freezes_while_it_catches_up() {
+    let mut partition = Partition::with_bottleneck(5, 10, 50);
+    partition.writes_take(3, FROZEN).run(3000).writes_take(3, 10).run(3000);
+    let before = partition.leader.high_watermark();
+    partition.writes_take(3, FROZEN).run(2000);
+    assert!(partition.leader.high_watermark() - before > 1600);
+}
+
+#[test]
+fn the_leader_gives_up_if_producers_do_not_slow_down() {
+    let mut partition = Partition::with_bottleneck(1, 10, i64::MAX);
+    partition.writes_take(3, FROZEN).run(1000).writes_take(3, 10).run(60_000);
+    assert!(partition.log_end() - partition.leader.high_watermark() < 10);
+    assert!(partition.longest_ms < 21_000, "{}", partition.longest_ms);
+}
+
+#[test]
+fn producers_do_not_wait_for_a_throttled_follower() {
+    let mut partition = Partition::with_bottleneck(5, 10, 50);
+    partition.is_lag_expected = true;
+    partition.writes_take(3, FROZEN).run(1000).writes_take(3, 10).run(60_000);
+    assert!(partition.leader.high_watermark() > 60_000);
 }
 
 #[test]
@@ -221,13 +328,14 @@ fn nobody_leaves_if_no_acknowledgement_waits_or_the_key_is_off() {
 }
 
 #[test]
-fn each_repeated_hiccup_doubles_the_time_outside() {
+fn each_rare_hiccup_is_hidden() {
     let mut partition = Partition::new(3, 2);
     for _ in 0..6 {
         partition.writes_take(3, FROZEN).run(1000).writes_take(3, 2).run(40_000);
     }
     let outside_s = partition.changes.chunks(2).map(|pair| (pair[1].0 - pair[0].0) / 1000);
-    assert_eq!(outside_s.collect::<Vec<_>>(), [2, 4, 8, 16, 32, 32]);
+    assert_eq!(outside_s.collect::<Vec<_>>(), [2; 6]);
+    assert!(partition.longest_ms < 350, "{}", partition.longest_ms);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! v0-5.
 //!
 //! A request with the tagged field of `QueueCounts` asks for something else: the counts of the partitions that this node
-//! leads for these share groups.
+//! leads for these share groups. One with that of `GroupEvent` also gets the recent rebalances of each group, of any type.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use ottla_coordinator::{GroupReply, ShardCommand};
 use ottla_env::Env;
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
+use ottla_protocol::private_fields::GroupEvent;
 use ottla_protocol::{ErrorCode, Str};
 use ottla_queue::QueueCounts;
 
@@ -34,6 +35,7 @@ pub(crate) async fn handle<E: Env>(
     }
     let mut groups = Vec::with_capacity(request.groups.len());
     let mut names = RepeatedNames::default();
+    let wants_events = GroupEvent::is_asked(&request.unknown_tagged_fields);
     for group in request.groups {
         if let Err(error) = names.admit(&group) {
             let error_code = error.code();
@@ -43,6 +45,10 @@ pub(crate) async fn handle<E: Env>(
         let mut described = describe(node, context.version, group).await;
         if request.include_authorized_operations && described.error_code == ErrorCode::None.code() {
             described.authorized_operations = operations::GROUP;
+        }
+        if wants_events {
+            let events = node.coordinators.rebalances.events(&described.group_id);
+            described.unknown_tagged_fields.push(GroupEvent::field(&events));
         }
         groups.push(described);
     }

@@ -46,6 +46,7 @@ mod measure;
 mod pass;
 mod quota;
 mod request;
+mod throttle;
 mod tiered;
 
 use pass::{FetchPass, FetchTerms};
@@ -68,6 +69,10 @@ pub(crate) async fn serve<E: Env>(
     let now = node.env.now();
     let access = RequestAccess::of(node, context, ApiKey::Fetch);
     let mut reader = FetchTerms::of(&request, context.version, &node.config.get(), access);
+    if let Some(follower) = reader.follower_with_slow_disk(&request) {
+        let node_wide = node.partitions.node_wide();
+        node_wide.slow_brokers.lock().note_slow_disk(follower, node_wide.now_ms());
+    }
     if let Some(throttle) = &mut throttle {
         quota::limit(throttle, &mut reader);
     }

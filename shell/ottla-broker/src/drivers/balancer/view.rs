@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ottla_balance::{BalanceView, BrokerFuture, BrokerLoad, BrokerView, PartitionView};
 use ottla_config::BrokerConfig;
 use ottla_metadata::image::{MetadataImage, TopicImage};
+use ottla_protocol::private_fields::SlowBroker;
 
 /// A partition of up to this size is copied so fast that its producers only retry for a moment.
 const BRIEF_COPY_BYTES: i64 = 64 << 20;
@@ -13,12 +14,15 @@ pub(super) fn of(
     image: &MetadataImage,
     config: &BrokerConfig,
     loads: &BTreeMap<i32, BrokerLoad>,
+    slow: &[SlowBroker],
 ) -> BalanceView {
     let brokers = image.brokers.iter().map(|broker| {
         let future =
             if image.is_closed(broker) { BrokerFuture::Leaves } else { BrokerFuture::Stays };
         let is_up = broker.is_active() && loads.contains_key(&broker.id);
-        (broker.id, BrokerView { rack: broker.rack.clone(), is_up, future, disks: Vec::new() })
+        let is_slow = slow.iter().any(|one| one.node_id == broker.id);
+        let rack = broker.rack.clone();
+        (broker.id, BrokerView { rack, is_up, is_slow, future, disks: Vec::new() })
     });
     let topics = image.topics.iter().map(|topic| (topic.name.clone(), partitions(topic)));
     let mut view = BalanceView { brokers: brokers.collect(), topics: topics.collect() };

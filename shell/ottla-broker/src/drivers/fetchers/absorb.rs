@@ -54,10 +54,8 @@ pub(super) async fn absorb<E: Env>(
             fetchers.meters.replicated_in.add(bytes);
             let gaps = gap_field::read(&answer.unknown_tagged_fields);
             let mut found = found(answer, &frame);
-            if let PartitionFetchResponse::Records { records, .. } = &found
-                && due.partition.fetches_throttled()
-            {
-                fetchers.node_wide.fetches(records.len());
+            if let PartitionFetchResponse::Records { records, .. } = &found {
+                fetchers.count_throttled(&due.partition, records.len());
             }
             if !gaps.is_empty() {
                 face_gaps(fetchers, line, due, &mut found, &gaps).await;

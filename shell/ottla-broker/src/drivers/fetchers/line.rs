@@ -12,6 +12,7 @@ use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use ottla_protocol::messages::{
     FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse,
 };
+use ottla_protocol::private_fields::SlowFollowerDisk;
 use ottla_replica::FetchPoint;
 
 use super::Fetchers;
@@ -83,7 +84,8 @@ impl<E: Env> LeaderConnection<E> {
     ) -> Result<ReceivedFetch, Error> {
         let connection = self.connected(fetchers, leader).await?;
         let version = connection.version_of::<FetchRequest>()?;
-        let settings = &fetchers.config.get().replication;
+        let config = fetchers.config.get();
+        let settings = &config.replication;
         let me = fetchers.node_wide.me();
         let wait_ms = plan.next_ms.map(|next_ms| next_ms - fetchers.node_wide.now_ms());
         let mut request = FetchRequest {
@@ -93,6 +95,9 @@ impl<E: Env> LeaderConnection<E> {
             ..FetchRequest::default()
         };
         if version >= WITH_REPLICA_STATE {
+            if fetchers.has_slow_disk(config.ottla.replica_delay_max_ms) {
+                request.unknown_tagged_fields.push(SlowFollowerDisk::field());
+            }
             request.replica_id = NO_REPLICA;
             request.replica_state = ReplicaState {
                 replica_id: me.id,

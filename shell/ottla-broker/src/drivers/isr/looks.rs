@@ -11,7 +11,7 @@ use super::IsrDriver;
 
 /// Looks within `ottla.replica.delay.max.ms`.
 const LOOKS: i32 = 12;
-/// Also the pause while the key is off. A look then only ends probations.
+/// Also the pause while the key is off. A look then only lets followers return.
 const PAUSE_MAX_MS: i32 = 1000;
 
 impl<E: Env> IsrDriver<E> {
@@ -28,12 +28,14 @@ impl<E: Env> IsrDriver<E> {
             self.env.sleep(Duration::from_millis(pause_ms.unsigned_abs().into())).await;
             let watched = node_wide.take_watched().into_iter();
             let watched: Vec<_> = watched.filter_map(|key| self.partition(key)).collect();
+            let look = DelayLook { pause_ms, limit_ms, ..DelayLook::default() };
             let mut advancing = BTreeSet::new();
             for partition in &watched {
-                partition.with_leader(|leader| advancing.extend(leader.advancing()));
+                partition.prepare_look(look, &mut advancing);
             }
             let advancing: Vec<i32> = advancing.into_iter().collect();
-            let look = DelayLook { pause_ms, limit_ms, is_awaited: false, advancing: &advancing };
+            let speeds = node_wide.slow_brokers.lock().speeds(node_wide.now_ms(), limit_ms);
+            let look = DelayLook { advancing: &advancing, speeds: &speeds, ..look };
             watched.iter().for_each(|partition| partition.look(look));
         }
     }

@@ -9,7 +9,7 @@ use ottla_env::Env;
 use ottla_metadata::image::{BrokerRegistration, MetadataImage};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
-
+use ottla_protocol::private_fields::SlowBroker;
 use tokio::sync::watch;
 
 use super::registration;
@@ -59,19 +59,30 @@ impl<E: Env> LifecycleDriver<E> {
 
     /// Sends one heartbeat. `None` if the controller did not answer in time.
     async fn send_heartbeat(&self, want_shut_down: bool) -> Option<BrokerHeartbeatResponse> {
+        let has_hung_disk = !want_shut_down && self.wants_fence_for_hung_disk();
+        if !has_hung_disk {
+            self.clients.set_refusing(false);
+        }
+        let mut unknown_tagged_fields = self.next_reports();
+        let slow = self.replicas.slow_brokers_report();
+        if !slow.is_empty() {
+            unknown_tagged_fields.push(SlowBroker::field(&slow));
+        }
         let request = BrokerHeartbeatRequest {
             broker_id: self.node.node_id,
             broker_epoch: self.broker_epoch(),
             current_metadata_offset: self.metadata.applied() - 1,
-            want_fence: !want_shut_down
-                && (self.wants_fence_for_hung_disk() || self.wants_fence_for_full_disk()),
+            want_fence: has_hung_disk || !want_shut_down && self.wants_fence_for_full_disk(),
             want_shut_down,
             offline_log_dirs: self.data_dirs.offline(),
             cordoned_log_dirs: self.cordoned_log_dirs(),
-            unknown_tagged_fields: self.next_reports(),
+            unknown_tagged_fields,
         };
         let answer = self.channel.call(request, self.answer_max()).await.ok()?;
         *self.answered_at.lock() = Some(self.env.now());
+        if has_hung_disk && answer.error_code == 0 && answer.is_fenced {
+            self.clients.set_refusing(true);
+        }
         Some(answer)
     }
 

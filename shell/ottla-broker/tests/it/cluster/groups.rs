@@ -1,10 +1,14 @@
 //! Consumer groups in a cluster: their coordinator is found when it can serve them, and another one takes over if it
 //! dies.
 
+use ottla_client::{Admin, ClientOptions};
+use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest};
+use ottla_protocol::messages::{
+    FindCoordinatorRequest, JoinGroupRequest, OffsetCommitRequest, OffsetFetchRequest,
+};
 
 use super::*;
 use crate::metadata::set;
@@ -206,5 +210,40 @@ fn a_coordinator_without_a_leader_is_not_waited_for() {
         let began = cluster.client.now();
         assert_eq!(find(cluster, asked).await, Err(ErrorCode::CoordinatorNotAvailable));
         assert!(cluster.client.now() - began < Duration::from_millis(500));
+    });
+}
+
+/// Goal: a member that outlasts its session again and again is named with its reason, and so is a refused join.
+#[test]
+fn a_group_says_why_it_rebalances() {
+    Cluster::new(590, &["broker,controller"]).run(async |cluster| {
+        let node = cluster.start_with(&[FEW]).await.remove(0);
+        until_found(cluster, &node).await;
+        for session_timeout_ms in [6_000, 6_000, 6_000, 1] {
+            let protocol = JoinGroupRequestProtocol { name: "range".into(), ..Default::default() };
+            let request = JoinGroupRequest {
+                group_id: GROUP.into(),
+                session_timeout_ms,
+                rebalance_timeout_ms: 60_000,
+                protocol_type: "test".into(),
+                protocols: vec![protocol],
+                ..Default::default()
+            };
+            cluster.connect(&node).await.call(3, &request).await;
+            cluster.client.sleep(Duration::from_secs(10)).await;
+        }
+        let options = ClientOptions::new(&node.address.to_string());
+        let admin = Admin::new(ottla_client::Client::new(cluster.client.clone(), options));
+        let events = admin.group_events(&GROUP.into()).await.unwrap();
+        let kinds = Vec::from_iter(events.iter().map(|event| event.kind.as_str()));
+        assert_eq!(
+            kinds,
+            [&["joined", "session_timeout"].repeat(3)[..], &["join_refused"]].concat()
+        );
+        assert_eq!(events[1].member_id, events[0].member_id);
+        assert_eq!(events[1].host, cluster.client.ip().to_string());
+        assert!(events[1].reason.contains("6000 ms") && events[1].fix.contains("heartbeat()"));
+        let notes = admin.cluster_status().await.unwrap().notes();
+        assert_eq!(notes, ["groups keep rebalancing: `ottla group describe` says why (1:readers)"]);
     });
 }

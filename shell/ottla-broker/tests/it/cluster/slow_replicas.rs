@@ -6,7 +6,7 @@ use ottla_protocol::messages::metadata_response::MetadataResponsePartition;
 use ottla_protocol::records::BatchOptions;
 
 use super::*;
-use crate::world::batch;
+use crate::world::{batch, produce_request};
 
 const SLOW: Duration = Duration::from_millis(200);
 const QUICK: Duration = Duration::from_millis(1);
@@ -85,6 +85,18 @@ impl Written<'_> {
         (longest, 0)
     }
 
+    /// The problems and the notes of `ottla cluster health`.
+    async fn problems(&self) -> Vec<String> {
+        let options =
+            ottla_client::ClientOptions::new(&self.nodes[self.leader].address.to_string());
+        let admin = ottla_client::Admin::new(ottla_client::Client::new(
+            self.cluster.client.clone(),
+            options,
+        ));
+        let status = admin.cluster_status().await.unwrap();
+        status.problems().into_iter().map(|one| one.problem).chain(status.notes()).collect()
+    }
+
     async fn state(&self) -> MetadataResponsePartition {
         let mut client = self.cluster.connect(&self.nodes[self.leader]).await;
         metadata(&mut client, &["t"]).await.topics.remove(0).partitions.remove(0)
@@ -152,7 +164,8 @@ fn with_the_key_off_the_producer_waits_for_a_frozen_follower() {
 #[test]
 fn a_leader_with_a_slow_disk_hands_over() {
     Cluster::combined(562).run(async |cluster| {
-        let written = Written::start(cluster, &[]).await;
+        let settings = [("leader.imbalance.check.interval.seconds", "1")];
+        let written = Written::start(cluster, &settings).await;
         let slow = written.leader;
         Hiccup::SlowDisk.set(cluster, slow, true);
         assert_eq!(written.write_for(FAULT * 4).await.1, ErrorCode::NotLeaderOrFollower.code());
@@ -161,6 +174,47 @@ fn a_leader_with_a_slow_disk_hands_over() {
         assert_ne!(leader, slow);
         let written = Written { leader, ..written };
         assert!(written.write_for(FAULT).await.0 < Duration::from_millis(500));
-        assert!(written.write_for(FAULT).await.0 < SLOW / 4);
+        let (longest, error) = written.write_for(FAULT * 4).await;
+        assert!(error == 0 && longest < SLOW / 4, "{longest:?}, {error}");
+        assert!(
+            written.problems().await.iter().any(|one| one.contains("too slow to stay in sync"))
+        );
+    });
+}
+
+#[test]
+fn a_follower_behind_a_slow_link_gets_back_in_sync_and_stays() {
+    Cluster::combined(563).run(async |cluster| {
+        let written = Written::start(cluster, &[]).await;
+        let [leader, slow] = [written.leader, written.other].map(|at| &cluster.seats[at]);
+        cluster.sim.set_link_delay(leader.name, slow.name, Some((2 * SLOW, 2 * SLOW)));
+        written.write_for(FAULT * 2).await;
+        for _ in 0..10 {
+            assert_eq!(written.write_for(FAULT).await.1, 0);
+            assert_eq!(written.state().await.isr_nodes.len(), 3);
+        }
+        let problems = written.problems().await;
+        assert!(matches!(&problems[..], [note] if note.starts_with(&format!("node {} is slow", slow.id))), "{problems:?}");
+    });
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_disconnects_its_producers_when_another_leads() {
+    Cluster::combined(564).run(async |cluster| {
+        let written = Written::start(cluster, &[]).await;
+        let old = &written.nodes[written.leader];
+        let disk = cluster.sim.disk(cluster.seats[written.leader].name);
+        let mut client = cluster.connect(old).await;
+        let mut request = produce_request("t", batch(BatchOptions::default(), &["a"]));
+        request.timeout_ms = 60_000;
+        disk.hang();
+        let began = cluster.client.now();
+        assert!(client.try_call(9, &request).await.is_none());
+        assert!(cluster.client.now() - began < Duration::from_secs(13));
+        let leaders = MetadataRequest::default();
+        assert!(cluster.connect(old).await.try_call(12, &leaders).await.is_none());
+        disk.go_on();
+        cluster.client.sleep(FAULT * 2).await;
+        assert_eq!(written.state().await.isr_nodes.len(), 3);
     });
 }

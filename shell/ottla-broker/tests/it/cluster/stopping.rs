@@ -99,3 +99,35 @@ fn a_broker_that_is_out_of_sync_says_so() {
         assert_eq!(nodes[0].broker.monitor().check_synced(), Ok(()));
     });
 }
+
+/// Goal: with `min.insync.replicas=1`, the first two nodes of an orderly stop serve all records without the last one.
+#[test]
+fn two_of_three_nodes_elect_leaders_after_a_full_stop() {
+    for seed in 0..6 {
+        Cluster::combined(730 + seed).run(async |cluster| {
+            let nodes = cluster.start().await;
+            let mut client = cluster.connect(&nodes[0]).await;
+            assert_eq!(create(&mut client, "t", 3, 3).await.topics[0].error_code, 0);
+            cluster.client.sleep(Duration::from_secs(1)).await;
+            let mut nodes = Vec::from_iter(nodes.into_iter().enumerate());
+            nodes.rotate_left(seed as usize % 3);
+            let order = Vec::from_iter(nodes.iter().map(|(at, _)| *at));
+            for (at, node) in nodes {
+                node.broker.shutdown().await;
+                cluster.kill(at);
+                cluster.client.sleep(Duration::from_secs(seed / 3 * 20)).await;
+            }
+            order[..2].iter().for_each(|at| cluster.revive(*at));
+            let mut restarted = Vec::new();
+            for starting in [order[0], order[1]].map(|at| cluster.begin(at, &[])) {
+                restarted.push(starting.await.unwrap().unwrap());
+            }
+            cluster.client.sleep(Duration::from_secs(15)).await;
+            let mut client = cluster.connect(&restarted[0]).await;
+            for partition in metadata(&mut client, &["t"]).await.topics.remove(0).partitions {
+                assert!(partition.leader_id > 0, "seed {seed}: {partition:?}");
+                assert!(!partition.isr_nodes.contains(&cluster.seats[order[2]].id));
+            }
+        });
+    }
+}

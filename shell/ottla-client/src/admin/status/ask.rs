@@ -9,9 +9,10 @@ use std::time::Duration;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
+use ottla_protocol::private_fields::{BalancerFinding, SlowBroker};
 use tokio::sync::mpsc;
 
-use super::questions::{self, LogDirStatus};
+use super::questions::{self, ControllerReport, LogDirStatus};
 use crate::admin::{BrokerListing, Quorum, QuorumReplica, Reassignment};
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -60,6 +61,8 @@ pub(super) struct ClusterAnswers {
     pub(super) topics: Cluster,
     pub(super) quorum: Option<Quorum>,
     pub(super) moving: BTreeMap<TopicPartition, Reassignment>,
+    pub(super) slow: Vec<SlowBroker>,
+    pub(super) balancer_findings: Vec<BalancerFinding>,
     /// Of the nodes that are only controllers.
     pub(super) controller_builds: BTreeMap<i32, NodeBuild>,
     /// `min.insync.replicas` of topics with missing replicas.
@@ -73,7 +76,7 @@ enum NodeReport {
     Quorum(Arc<str>, Quorum),
     /// The user may not describe the cluster. Every verdict on it would be wrong.
     Denied(Error),
-    Moving(BTreeMap<TopicPartition, Reassignment>),
+    Controller(ControllerReport),
     ControllerBuilds(BTreeMap<i32, NodeBuild>),
 }
 
@@ -122,7 +125,11 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
                 answers.quorum.get_or_insert(quorum);
             }
             NodeReport::Denied(error) => return Err(error),
-            NodeReport::Moving(moving) => answers.moving = moving,
+            NodeReport::Controller(report) => {
+                answers.moving = report.moving;
+                answers.slow = report.slow;
+                answers.balancer_findings = report.balancer_findings;
+            }
             NodeReport::ControllerBuilds(builds) => answers.controller_builds.extend(builds),
         }
     }
@@ -253,7 +260,10 @@ async fn report_cluster<E: Env>(round: Arc<AskRound<E>>, connection: Connection<
             let topics = questions::topics(&connection).await.ok();
             send(topics.map(|topics| NodeReport::Topics(Arc::clone(&address), topics))).await;
         },
-        async { send(questions::moving(&connection).await.ok().map(NodeReport::Moving)).await },
+        async {
+            send(questions::controller_report(&connection).await.ok().map(NodeReport::Controller))
+                .await
+        },
         async {
             let denied = Some(ottla_protocol::ErrorCode::ClusterAuthorizationFailed);
             let quorum = questions::quorum(&connection).await;

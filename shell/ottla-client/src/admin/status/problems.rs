@@ -11,6 +11,7 @@ use crate::admin::health;
 const METADATA_LAG_MAX: i64 = 1_000;
 /// A live voter fetches twice a second. One that is gone falls behind by only two records a second.
 const METADATA_AGE_MAX_MS: i64 = 5_000;
+const NAMED_REPLICAS_MAX: usize = 5;
 
 /// One kind of problem, and the nodes, partitions or directories that have it.
 #[derive(Debug, PartialEq, Eq)]
@@ -62,6 +63,10 @@ fn problems(view: &ClusterStatus) -> Vec<ClusterProblem> {
         (lost_disks.as_str(), partitions.on_lost_disks.clone()),
         ("partitions are led by a node that does not answer", partitions.leader_away.clone()),
         ("partitions are under-replicated", partitions.under_replicated.clone()),
+        (
+            "nodes run, but are too slow to stay in sync: check their disks and links",
+            slow_and_out_of_sync(view),
+        ),
         ("the metadata quorum has no leader that answers", no_quorum),
         (
             "nodes are down",
@@ -93,6 +98,23 @@ fn problems(view: &ClusterStatus) -> Vec<ClusterProblem> {
     all.chain(found).filter(|problem| !problem.places.is_empty()).collect()
 }
 
+/// "3 (its disk)" or "3", for each slow broker that answers.
+fn slow_brokers(view: &ClusterStatus) -> impl Iterator<Item = (i32, String)> {
+    view.nodes.iter().filter_map(|node| {
+        let broker = node.broker.as_ref()?;
+        let cause = if broker.has_slow_disk { " (its disk)" } else { "" };
+        let is_slow = broker.is_slow && broker.contact == NodeContact::Answers;
+        is_slow.then(|| (node.id, format!("{}{cause}", node.id)))
+    })
+}
+
+fn slow_and_out_of_sync(view: &ClusterStatus) -> Vec<String> {
+    let is_missed = |id: &i32| {
+        view.ailing.iter().any(|(_, one)| one.replicas.contains(id) && !one.isr.contains(id))
+    };
+    slow_brokers(view).filter(|(id, _)| is_missed(id)).map(|(_, name)| name).collect()
+}
+
 /// The problems that the nodes have found themselves, such as missing records.
 fn findings(view: &ClusterStatus) -> impl Iterator<Item = ClusterProblem> {
     let mut kinds: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -100,6 +122,20 @@ fn findings(view: &ClusterStatus) -> impl Iterator<Item = ClusterProblem> {
         for finding in node.broker.iter().flat_map(|broker| &broker.findings) {
             let place = format!("{}:{}", node.id, finding.place);
             kinds.entry(finding.problem.clone()).or_default().push(place);
+        }
+    }
+    // Such a broker is down or decommissioned, which is reported by itself.
+    for finding in &view.balancer_findings {
+        let problem = format!(
+            "{}the balancer cannot move replicas: {}",
+            health::NOTE_PREFIX,
+            finding.problem
+        );
+        let places = kinds.entry(problem).or_default();
+        if places.len() < NAMED_REPLICAS_MAX {
+            places.push(finding.place.clone());
+        } else if places.len() == NAMED_REPLICAS_MAX {
+            places.push("and more".to_owned());
         }
     }
     kinds.into_iter().map(|(problem, places)| ClusterProblem { problem, places })
@@ -141,6 +177,11 @@ fn notes(view: &ClusterStatus) -> Vec<String> {
     if moving > 0 {
         let partitions = if moving == 1 { "1 partition" } else { &format!("{moving} partitions") };
         notes.push(format!("replicas of {partitions} are being moved, as requested"));
+    }
+    for (_, name) in slow_brokers(view) {
+        notes.push(format!(
+            "node {name} is slow, so it gets no leaderships; `ottla cluster why-slow` shows how long producers wait for it"
+        ));
     }
     for node in view.nodes.iter().filter(|node| node.state() == "leaving") {
         notes.push(format!(

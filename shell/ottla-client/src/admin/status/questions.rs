@@ -11,7 +11,7 @@ use ottla_protocol::messages::{
     DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
     ListPartitionReassignmentsRequest, MetadataRequest,
 };
-use ottla_protocol::private_fields::{BuildName, ControllerBuild};
+use ottla_protocol::private_fields::{BalancerFinding, BuildName, ControllerBuild, SlowBroker};
 
 use super::scrub::ScrubStatus;
 use crate::admin::cordon::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
@@ -66,10 +66,20 @@ pub(super) async fn quorum(peer: &Connection<impl Env>) -> Result<Quorum> {
     Quorum::from_response(peer.call(&Quorum::request(), Duration::ZERO).await?)
 }
 
-pub(super) async fn moving(
-    peer: &Connection<impl Env>,
-) -> Result<BTreeMap<TopicPartition, Reassignment>> {
-    let request = ListPartitionReassignmentsRequest { topics: None, ..Default::default() };
+/// The things that only the active controller knows.
+#[derive(Debug, Default)]
+pub(super) struct ControllerReport {
+    pub(super) moving: BTreeMap<TopicPartition, Reassignment>,
+    pub(super) slow: Vec<SlowBroker>,
+    pub(super) balancer_findings: Vec<BalancerFinding>,
+}
+
+pub(super) async fn controller_report(peer: &Connection<impl Env>) -> Result<ControllerReport> {
+    let request = ListPartitionReassignmentsRequest {
+        topics: None,
+        unknown_tagged_fields: vec![BalancerFinding::question(), SlowBroker::question()],
+        ..Default::default()
+    };
     let answer = peer.call(&request, Duration::ZERO).await?;
     Error::check(answer.error_code, || "list moves of replicas".to_owned(), None)?;
     let mut moving = BTreeMap::new();
@@ -80,7 +90,12 @@ pub(super) async fn moving(
             moving.insert(key, Reassignment { replicas: partition.replicas, adding, removing });
         }
     }
-    Ok(moving)
+    let fields = &answer.unknown_tagged_fields;
+    Ok(ControllerReport {
+        moving,
+        slow: SlowBroker::among(fields).unwrap_or_default(),
+        balancer_findings: BalancerFinding::among(fields).unwrap_or_default(),
+    })
 }
 
 /// The log directories, without the partitions in them, and the problems that the node itself has found.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
+use ottla_protocol::private_fields::{BalancerFinding, SlowBroker};
 
 use super::ask::{ClusterAnswers, NodeAnswers, NodeContact};
 use super::questions::LogDirStatus;
@@ -49,6 +50,10 @@ pub struct BrokerStatus {
     pub contact: NodeContact,
     /// The broker was decommissioned and takes no new replicas.
     pub is_closed: bool,
+    /// The broker stalls again and again, so it gets no leaderships.
+    pub is_slow: bool,
+    /// It is slow, and each write to its disk takes long.
+    pub has_slow_disk: bool,
     pub log_dirs: Vec<LogDirStatus>,
     pub findings: Vec<NodeFinding>,
 }
@@ -83,13 +88,15 @@ pub struct ClusterStatus {
     /// The partitions that lack a leader or a replica in sync, in order.
     pub ailing: Vec<(Str, Partition)>,
     pub moves: BTreeMap<TopicPartition, Reassignment>,
+    pub(super) balancer_findings: Vec<BalancerFinding>,
 }
 
 /// Combines the answers of all nodes.
 pub(super) fn view(answers: ClusterAnswers) -> ClusterStatus {
     let mut nodes: BTreeMap<i32, NodeStatus> = BTreeMap::new();
     for broker in &answers.brokers {
-        nodes.insert(broker.id, of_broker(broker, answers.nodes.get(&broker.id)));
+        let slow = answers.slow.iter().find(|slow| slow.node_id == broker.id);
+        nodes.insert(broker.id, of_broker(broker, answers.nodes.get(&broker.id), slow));
     }
     if let Some(quorum) = &answers.quorum {
         add_quorum(&mut nodes, quorum);
@@ -137,6 +144,7 @@ pub(super) fn view(answers: ClusterAnswers) -> ClusterStatus {
         partitions,
         ailing,
         moves: answers.moving,
+        balancer_findings: answers.balancer_findings,
     }
 }
 
@@ -151,13 +159,19 @@ fn away(nodes: &BTreeMap<i32, NodeStatus>) -> BTreeSet<i32> {
     brokers().filter(|(_, broker)| !answers(broker)).map(|(id, _)| id).collect()
 }
 
-fn of_broker(broker: &BrokerListing, own: Option<&NodeAnswers>) -> NodeStatus {
+fn of_broker(
+    broker: &BrokerListing,
+    own: Option<&NodeAnswers>,
+    slow: Option<&SlowBroker>,
+) -> NodeStatus {
     let own = own.cloned().unwrap_or_default();
     let status = BrokerStatus {
         is_unfenced: !broker.fenced,
         // No answer came in time.
         contact: own.contact.unwrap_or(NodeContact::Silent),
         is_closed: own.is_closed,
+        is_slow: slow.is_some(),
+        has_slow_disk: slow.is_some_and(|slow| slow.has_slow_disk),
         log_dirs: own.log_dirs,
         findings: own.findings,
     };
@@ -177,6 +191,8 @@ fn unregistered() -> BrokerStatus {
         is_unfenced: false,
         contact: NodeContact::Gone,
         is_closed: false,
+        is_slow: false,
+        has_slow_disk: false,
         log_dirs: Vec::new(),
         findings: Vec::new(),
     }

@@ -19,7 +19,8 @@ pub(super) struct BalanceMachines<'a> {
     sim: &'a Sim,
     flush: Flush,
     has_own_controller: bool,
-    pub(super) has_racks: bool,
+    /// The brokers up to this id have a rack at their next start.
+    pub(super) racks_up_to: i32,
     has_two_dirs: bool,
 }
 
@@ -27,11 +28,17 @@ impl<'a> BalanceMachines<'a> {
     pub(super) fn new(sim: &'a Sim, flush: Flush, random: &mut Random) -> BalanceMachines<'a> {
         let [has_own_controller, has_racks, has_two_dirs] =
             [50, 30, 30].map(|odds| random.chance(odds));
-        BalanceMachines { sim, flush, has_own_controller, has_racks, has_two_dirs }
+        let racks_up_to = if has_racks { BROKERS } else { 0 };
+        BalanceMachines { sim, flush, has_own_controller, racks_up_to, has_two_dirs }
+    }
+
+    pub(super) fn has_racks(&self) -> bool {
+        self.racks_up_to == BROKERS
     }
 
     pub(super) fn choice(&self) -> String {
-        let Self { has_own_controller, has_racks, has_two_dirs, .. } = self;
+        let Self { has_own_controller, has_two_dirs, .. } = self;
+        let has_racks = self.has_racks();
         format!(
             "own controller: {has_own_controller}, racks: {has_racks}, two directories: {has_two_dirs}"
         )
@@ -76,13 +83,16 @@ impl<'a> BalanceMachines<'a> {
             ("log.dirs", dirs.to_owned()),
             ("min.insync.replicas", "2".to_owned()),
             ("ottla.flush", self.flush.name().to_owned()),
+            ("log.retention.check.interval.ms", "1000".to_owned()),
+            ("log.segment.delete.delay.ms", "0".to_owned()),
             ("ottla.balance", "on".to_owned()),
             ("ottla.balance.interval.ms", INTERVAL.as_millis().to_string()),
             ("ottla.balance.absent.ms", ABSENT.as_millis().to_string()),
         ];
         if id != CONTROLLER {
             settings.push(("advertised.listeners", format!("PLAINTEXT://{}:{PORT}", ip(id))));
-            settings.extend(self.has_racks.then(|| ("broker.rack", format!("r{}", id % 2))));
+            settings
+                .extend((id <= self.racks_up_to).then(|| ("broker.rack", format!("r{}", id % 2))));
         }
         Layers::new(settings.into_iter().map(|(key, value)| Setting::flag(key, value)))
     }

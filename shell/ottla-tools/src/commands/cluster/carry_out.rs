@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_balance::ProposedMove;
-use ottla_client::admin::{ConfigChange, Reassignment, Resource, ThrottledMoves};
+use ottla_client::admin::Reassignment;
 use ottla_client::{Admin, Lane, Target, TopicPartition};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
@@ -15,25 +15,18 @@ use ottla_protocol::messages::alter_replica_log_dirs_request::{
 use ottla_protocol::{ErrorCode, Str};
 
 use super::plan::{self, MovePlanner, MoveProposal};
+use super::throttle::MoveThrottle;
 use super::{CommandResult, Failure};
 use crate::output;
 
 /// Pause between two looks at the moves in progress.
 const LOOK_PAUSE: Duration = Duration::from_millis(500);
-const DISK_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// Limit of changes of leaders in a round. A request may have 10,000 changes.
 const REORDERS_MAX: usize = 5_000;
 
-/// The limit of the command, and the moves that it has been set for.
-struct MoveThrottle {
-    rate: Option<u64>,
-    topics: BTreeSet<Str>,
-    has_disks: bool,
-}
-
 /// Returns the number of copied replicas.
 ///
-/// An interrupted command leaves its moves and its limit behind. The next one waits for those moves if it has a limit for
+/// An interrupted command leaves its moves running, and its limit holds until they end. The next one waits for those moves if it has a limit for
 /// them, or if they empty the leaving node.
 pub(super) async fn carry_out(
     planner: &mut MovePlanner<'_>,
@@ -41,14 +34,14 @@ pub(super) async fn carry_out(
     at_once: usize,
 ) -> CommandResult<usize> {
     let (admin, leaving) = (planner.admin, planner.leaving);
-    let mut throttle = MoveThrottle { rate, topics: BTreeSet::new(), has_disks: false };
+    let mut throttle = MoveThrottle::new(admin, rate).await?;
     let moving = admin.list_reassignments().await?.into_iter().filter(|(_, moving)| {
         rate.is_some() || leaving.is_some_and(|id| moving.removing.contains(&id))
     });
     let begun: Vec<TopicPartition> = moving.map(|(partition, _)| partition).collect();
     let moved = async {
         if !begun.is_empty() {
-            throttle.cover(admin, begun.iter().map(|one| &one.topic), false).await?;
+            throttle.cover(admin, begun.iter().map(|one| &one.topic)).await?;
             until_earlier_done(admin, &begun).await?;
         }
         move_all(planner, &mut throttle, at_once).await
@@ -88,13 +81,11 @@ async fn move_all(
         }
         let total = copied + moves.iter().map(ProposedMove::copies).sum::<usize>();
         let topics = moves.iter().filter(|one| one.copies() > 0).map(|one| &one.topic);
-        throttle
-            .cover(admin, topics, round.iter().any(|one| changes_disks(one).count() > 0))
-            .await?;
+        throttle.cover(admin, topics).await?;
         begin(admin, &round).await?;
         round.iter().for_each(|one| planner.goals.note_begun(one));
         let begun: Vec<TopicPartition> = round.iter().map(|one| partition_of(one)).collect();
-        until_on_disks(admin, &round).await?;
+        until_on_disks(admin, &round, throttle).await?;
         until_done(admin, &begun, |left| {
             let done = copied + copies.saturating_sub(left);
             output::complain(&format!("copied {done} of {total} replicas"));
@@ -123,39 +114,6 @@ fn partition_of(proposed: &ProposedMove) -> TopicPartition {
 /// The brokers on which the replica moves to another disk, each with its directory.
 fn changes_disks(proposed: &ProposedMove) -> impl Iterator<Item = &(i32, Str)> {
     proposed.directories.iter().filter(|(broker, _)| proposed.from.contains(broker))
-}
-
-impl MoveThrottle {
-    /// Extends the limit to the moves of these topics, and to those between disks.
-    async fn cover(
-        &mut self,
-        admin: &Admin<OsEnv>,
-        topics: impl Iterator<Item = &Str>,
-        has_disks: bool,
-    ) -> CommandResult<()> {
-        let Some(rate) = self.rate else { return Ok(()) };
-        let new: Vec<Str> =
-            topics.filter(|topic| self.topics.insert((*topic).clone())).cloned().collect();
-        if !new.is_empty() {
-            admin.throttle_moves(&ThrottledMoves::of_topics(new), Some(rate)).await?;
-        }
-        if has_disks && !std::mem::replace(&mut self.has_disks, true) {
-            let change = ConfigChange::Set(DISK_RATE.into(), rate.to_string().into());
-            admin.alter_configs(&Resource::Broker(None), &[change], false).await?;
-        }
-        Ok(())
-    }
-
-    async fn remove(self, admin: &Admin<OsEnv>) -> CommandResult<()> {
-        if self.rate.is_some() {
-            admin.throttle_moves(&ThrottledMoves::of_topics(self.topics), None).await?;
-        }
-        if self.has_disks {
-            let change = ConfigChange::Delete(DISK_RATE.into());
-            admin.alter_configs(&Resource::Broker(None), &[change], false).await?;
-        }
-        Ok(())
-    }
 }
 
 async fn begin(admin: &Admin<OsEnv>, round: &[&ProposedMove]) -> CommandResult<()> {
@@ -202,10 +160,16 @@ async fn name_directory(
 }
 
 /// Waits for the moves between the disks of a broker.
-async fn until_on_disks(admin: &Admin<OsEnv>, round: &[&ProposedMove]) -> CommandResult<()> {
+async fn until_on_disks(
+    admin: &Admin<OsEnv>,
+    round: &[&ProposedMove],
+    throttle: &mut MoveThrottle,
+) -> CommandResult<()> {
     for proposed in round {
         for (broker, path) in changes_disks(proposed) {
             while !is_on_disk(admin, proposed, *broker, path).await? {
+                // The controller knows nothing of these moves, and ends the throttle.
+                throttle.cover(admin, std::iter::empty()).await?;
                 admin.client().env().sleep(LOOK_PAUSE).await;
             }
         }

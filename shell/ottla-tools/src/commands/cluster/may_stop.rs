@@ -47,7 +47,15 @@ pub(super) async fn may_stop(admin: &Admin<OsEnv>, flags: &MayStop) -> CommandRe
     }
     let listed: Vec<_> =
         harms.iter().map(|(harm, places)| json!({ "reason": harm, "of": places })).collect();
-    let json = json!({ "node": id, "may_stop": harms.is_empty(), "reasons": listed });
+    let is_slow = |node: &&NodeStatus| node.broker.as_ref().is_some_and(|broker| broker.is_slow);
+    let slow = status.nodes.iter().filter(is_slow).map(|node| node.id);
+    let slow: Vec<i32> = slow.filter(|other| *other != id).collect();
+    for other in &slow {
+        output::complain(&format!(
+            "warning: node {other} runs, but is slow. Without node {id}, producers may have to wait for it; see `ottla cluster health`"
+        ));
+    }
+    let json = json!({ "node": id, "may_stop": harms.is_empty(), "reasons": listed, "slow": slow });
     output::print(&match flags.output {
         Format::Text if harms.is_empty() => format!("node {id} may stop\n"),
         Format::Text => {

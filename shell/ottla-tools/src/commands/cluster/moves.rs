@@ -38,7 +38,7 @@ struct MoveOptions {
     /// Only show the moves, each with its reason.
     #[arg(long)]
     dry_run: bool,
-    /// Limit for copying replicas, in bytes per second: each broker sends and fetches at most this much.
+    /// Limit for copying replicas, in bytes per second: each broker sends and fetches at most this much. It ends with the moves.
     #[arg(long, value_name = "BYTES", value_parser = crate::units::bytes)]
     throttle: Option<u64>,
     /// Replicas that are copied at the same time.
@@ -58,7 +58,7 @@ pub(super) async fn rebalance(admin: &Admin<OsEnv>, flags: &Rebalance) -> Comman
     admin.elect_leaders(Election::Preferred, None).await?;
     if planner.is_partial {
         return Err(Failure::Other(format!(
-            "the cluster is balanced only in part ({copied} replicas copied): a broker is down, a replica is out of sync or damaged \
+            "the cluster is balanced only in part ({copied} replicas copied): a broker is down or slow, a replica is out of sync or damaged \
              (see `ottla cluster health`), or a move is hindered as named above. Run this again when that is mended"
         )));
     }

@@ -5,15 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_balance::{
-    BalanceView, BrokerFuture, BrokerLoad, BrokerView, Hindrance, PartitionView, PlanGoals,
-    ProposedMove, TrafficByPartition, traffic_between,
+    BalanceHistory, BalanceView, BrokerFuture, BrokerLoad, BrokerView, Hindrance, PartitionView,
+    PlanGoals, ProposedMove, TrafficByPartition, traffic_between,
 };
 use ottla_client::admin::{NodeContact, Reassignment};
 use ottla_client::cluster::Cluster;
-use ottla_client::{Admin, Lane, Target, TopicPartition};
+use ottla_client::{Admin, Error, Lane, Target, TopicPartition};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
-use ottla_protocol::messages::DescribeLogDirsRequest;
+use ottla_protocol::messages::{DescribeLogDirsRequest, ListPartitionReassignmentsRequest};
+use ottla_protocol::private_fields::SlowBroker;
 use serde_json::{Value, json};
 
 use super::{CommandResult, Failure, table};
@@ -35,6 +36,8 @@ pub(super) struct MovePlanner<'a> {
     pub(super) goals: PlanGoals,
     /// Measured once, so that all plans have the same aim.
     traffic: TrafficByPartition,
+    /// The figures of the controller's balancer, unless it is off or has not planned yet. They replace the measured ones.
+    history: Option<BalanceHistory>,
     /// The brokers that were named as silent.
     named: BTreeSet<i32>,
     /// The last plan has left out a broker or a partition, or a move is hindered.
@@ -58,6 +61,7 @@ impl<'a> MovePlanner<'a> {
             leaving: None,
             goals,
             traffic: BTreeMap::new(),
+            history: None,
             named,
             is_partial: false,
         };
@@ -77,8 +81,15 @@ impl<'a> MovePlanner<'a> {
     /// Plans the moves that empty a node, and give the others equal shares.
     pub(super) fn for_leaving(admin: &'a Admin<OsEnv>, id: i32) -> MovePlanner<'a> {
         let goals = PlanGoals { relieves_disks: false, ..PlanGoals::default() };
-        let (traffic, named) = Default::default();
-        MovePlanner { admin, leaving: Some(id), goals, traffic, named, is_partial: false }
+        MovePlanner {
+            admin,
+            leaving: Some(id),
+            goals,
+            traffic: BTreeMap::new(),
+            history: None,
+            named: BTreeSet::new(),
+            is_partial: false,
+        }
     }
 
     pub(super) async fn propose(&mut self) -> CommandResult<MoveProposal> {
@@ -89,6 +100,7 @@ impl<'a> MovePlanner<'a> {
         let mut view = BalanceView { brokers, ..self.partitions().await? };
         loads.iter().for_each(|(id, load)| view.add_load(*id, load));
         view.add_traffic(&self.traffic);
+        self.add_controllers_figures(&mut view).await?;
         let plan = ottla_balance::plan(&view, &self.goals);
         self.goals.relieved.extend(plan.relieved);
         // A full disk that no move can relieve is a warning: the plan has left nothing out.
@@ -96,6 +108,28 @@ impl<'a> MovePlanner<'a> {
         self.is_partial = is_hindered || has_left_out(&view);
         let under_way = under_way(&view, self.leaving);
         Ok(MoveProposal { moves: plan.moves, hindrances: plan.hindrances, under_way })
+    }
+
+    async fn add_controllers_figures(&mut self, view: &mut BalanceView) -> CommandResult<()> {
+        let history_question = self.history.is_none().then(BalanceHistory::question);
+        let questions = history_question.into_iter().chain([SlowBroker::question()]);
+        let request = ListPartitionReassignmentsRequest {
+            topics: Some(Vec::new()),
+            unknown_tagged_fields: questions.collect(),
+            ..Default::default()
+        };
+        let asked = self.admin.client().retry(Target::Any, &request, |answer| {
+            Error::check(answer.error_code, || "ask the balancer".to_owned(), None)
+        });
+        let fields = asked.await?.unknown_tagged_fields;
+        self.history = self.history.take().or_else(|| BalanceHistory::among(&fields));
+        if let Some(history) = &self.history {
+            history.apply(view);
+        }
+        for slow in SlowBroker::among(&fields).unwrap_or_default() {
+            view.brokers.entry(slow.node_id).and_modify(|broker| broker.is_slow = true);
+        }
+        Ok(())
     }
 
     /// The registered brokers. Those that answer and are unfenced are up.
@@ -110,7 +144,7 @@ impl<'a> MovePlanner<'a> {
             }
             let future = if broker.is_closed { BrokerFuture::Leaves } else { BrokerFuture::Stays };
             let (rack, is_up) = (node.rack.map(Into::into), answers && broker.is_unfenced);
-            brokers.insert(node.id, BrokerView { rack, is_up, future, disks: Vec::new() });
+            brokers.insert(node.id, BrokerView { rack, is_up, future, ..BrokerView::default() });
         }
         if let Some(id) = self.leaving {
             brokers.entry(id).or_default().future = BrokerFuture::Leaves;
@@ -192,9 +226,11 @@ fn view_of(topics: &Cluster, moving: &BTreeMap<TopicPartition, Reassignment>) ->
     BalanceView { topics: topics.collect(), ..BalanceView::default() }
 }
 
-/// A plan leaves out the brokers that are down, and the partitions with a replica that is out of sync or damaged.
+/// A plan leaves out the brokers that are down or slow, and the partitions with a replica that is out of sync or damaged.
 fn has_left_out(view: &BalanceView) -> bool {
-    let is_down = |broker: &BrokerView| !broker.is_up && broker.future == BrokerFuture::Stays;
+    let is_down = |broker: &BrokerView| {
+        (!broker.is_up || broker.is_slow) && broker.future == BrokerFuture::Stays
+    };
     let mut replicas = view.topics.values().flatten().flat_map(|partition| &partition.replicas);
     view.brokers.values().any(is_down) || replicas.any(|one| !one.is_in_sync || one.is_damaged)
 }

@@ -22,5 +22,11 @@ pub(super) fn of<E: Env>(node: &Node<E>, here: &[Arc<HostedTopic<E>>]) -> LoadNo
             led.map(|one| (one.index(), one.log.offsets().log_end)).collect();
         (!ends.is_empty()).then(|| (topic.name.to_string(), LedTopic { bytes, ends }))
     });
-    LoadNotes { clock_ms: node.env.now().as_millis(), damaged, led: led.collect() }
+    let growth = dirs.iter().map(|dir| (dir.path().display().to_string(), dir.wal_growth_bytes()));
+    LoadNotes {
+        clock_ms: node.env.now().as_millis(),
+        damaged,
+        led: led.collect(),
+        wal_growth_bytes: growth.collect(),
+    }
 }

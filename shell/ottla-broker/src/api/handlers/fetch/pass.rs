@@ -7,10 +7,11 @@ use ottla_config::{BrokerConfig, ReplicaSelector};
 use ottla_env::{Env, File};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::FetchRequest;
-use ottla_protocol::private_fields::TakesUncommitted;
+use ottla_protocol::private_fields::{SlowFollowerDisk, TakesUncommitted};
 use ottla_protocol::{ErrorCode, Str};
 use ottla_replica::leader::FollowerFetch;
 
+use super::throttle;
 use super::tiered::{TierPass, TierReads};
 use super::{FileOf, leaders, request, sent_offsets};
 use crate::api::access::RequestAccess;
@@ -85,11 +86,26 @@ impl FetchTerms {
         }
     }
 
+    /// The follower, if it reports a slow disk and has the rights of a broker.
+    pub(super) fn follower_with_slow_disk(&self, request: &FetchRequest) -> Option<i32> {
+        let is_reported = SlowFollowerDisk::is_among(&request.unknown_tagged_fields)
+            && self.access.as_ref().is_none_or(|access| access.check_cluster().is_ok());
+        if is_reported { self.follower() } else { None }
+    }
+
     /// The records that the client may see.
     pub(super) fn sight(&self) -> Sight {
         match self.client {
             FetchingClient::Follower { .. } => Sight::All,
             FetchingClient::Consumer { .. } => Sight::Committed,
+        }
+    }
+
+    /// The id of the broker, if the client is a follower.
+    pub(super) fn follower(&self) -> Option<i32> {
+        match self.client {
+            FetchingClient::Follower { id, .. } => Some(id),
+            FetchingClient::Consumer { .. } => None,
         }
     }
 
@@ -248,8 +264,8 @@ async fn read_one<E: Env>(
     };
     match outcome {
         Ok(partition) => {
-            if fetched.bytes > 0 && reader.sight() == Sight::All && partition.sends_throttled() {
-                node.partitions.node_wide().sends(fetched.bytes);
+            if let Some(follower) = reader.follower().filter(|_| fetched.bytes > 0) {
+                throttle::count(node, &partition, follower, fetched.bytes);
             }
             fetched
         }
@@ -398,7 +414,7 @@ fn look<E: Env>(
         // This fetch may have moved the high watermark.
         offsets = partition.log.offsets();
         note_offsets(fetched, offsets);
-        fetched.throttled_for = throttled_for(node, &partition, id);
+        fetched.throttled_for = throttle::wait_ms(node, &partition, id);
         if fetched.throttled_for.is_some() {
             return Ok(None);
         }
@@ -480,22 +496,6 @@ fn divergence<E: Env>(
     }
     let diverges = epoch < interest.last_fetched_epoch || end_offset < interest.fetch_offset;
     Ok(diverges.then_some(DivergingEpoch { epoch, end_offset }))
-}
-
-/// Milliseconds until a throttled follower may get records (KIP-73). In-sync replicas are not throttled.
-fn throttled_for<E: Env>(
-    node: &Node<E>,
-    partition: &HostedPartition<E>,
-    follower: i32,
-) -> Option<i64> {
-    if !partition.sends_throttled() {
-        return None;
-    }
-    let in_sync = partition.with_leader(|leader| leader.isr().committed().contains(&follower));
-    if in_sync.unwrap_or(true) {
-        return None;
-    }
-    node.partitions.node_wide().sending_closed_for()
 }
 
 /// A follower in the consumer's rack that has the record at `offset`, if this node leads and is in another rack

@@ -59,6 +59,8 @@ fn answers() -> ClusterAnswers {
         topics: Cluster { topics: BTreeMap::from([(name.clone(), topic)]), ..Cluster::default() },
         quorum: Some(quorum),
         moving: BTreeMap::new(),
+        slow: Vec::new(),
+        balancer_findings: Vec::new(),
         controller_builds: BTreeMap::new(),
         min_insync: BTreeMap::from([(name, 2)]),
     }

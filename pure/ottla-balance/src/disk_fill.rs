@@ -1,0 +1,103 @@
+//! The fill of one disk in a plan, and the one test of room that every goal uses.
+
+use ottla_protocol::Str;
+
+use crate::view::DiskView;
+
+/// Shares of a disk, in thousandths. A disk above `FULL` is relieved down to `RELIEVED`.
+pub(crate) const FULL: i64 = 800;
+pub(crate) const RELIEVED: i64 = 700;
+/// Equal shares fill a disk up to here. The distance to `FULL` keeps them from starting a relief.
+const SPREAD_MAX: i64 = 760;
+/// A disk that other files have filled takes copies while it keeps this much free, and twice the bytes of its replicas.
+const SHARED_FREE_BYTES_MIN: i64 = 1 << 30;
+
+#[derive(Default)]
+pub(crate) struct DiskFill {
+    pub(crate) path: Str,
+    /// 0 if it is unknown.
+    total: i64,
+    /// Bytes that belong to no replica.
+    pub(crate) other: i64,
+    reserved: i64,
+    /// Bytes after all moves, with the present sizes.
+    pub(crate) used: i64,
+    /// Bytes of the replicas after all moves, with their peak sizes.
+    replicas_peak: i64,
+    /// Bytes of replicas that move away. Their space is not free yet.
+    pub(crate) departing: i64,
+    pub(crate) is_relieved: bool,
+    is_exhausted: bool,
+}
+
+impl DiskFill {
+    pub(crate) fn new(disk: &DiskView, other: i64, is_relieved: bool) -> DiskFill {
+        DiskFill {
+            path: disk.path.clone(),
+            total: disk.total_bytes,
+            other,
+            reserved: disk.reserved_bytes,
+            used: other,
+            replicas_peak: 0,
+            departing: 0,
+            is_relieved,
+            is_exhausted: disk.is_exhausted,
+        }
+    }
+
+    /// Adds a replica, or removes it with negative sizes.
+    pub(crate) fn add(&mut self, bytes: i64, peak_bytes: i64) {
+        self.used += bytes;
+        self.replicas_peak += peak_bytes;
+    }
+
+    /// The used thousandths with `more` bytes, rounded up. 0 for a disk of unknown size.
+    pub(crate) fn share(&self, more: i64) -> i64 {
+        self.share_of(self.used + more)
+    }
+
+    /// The same when all replicas and the write-ahead log have their peak sizes.
+    pub(crate) fn peak_share(&self, more: i64) -> i64 {
+        self.share_of(self.other + self.reserved + self.replicas_peak + more)
+    }
+
+    /// Whether the disk can take a copy whose peak size is `peak_bytes`.
+    ///
+    /// A missing replica leaves a partition writable, but a full disk stops all of its partitions. So no goal, however urgent,
+    /// takes the last fifth of a disk. Sizes count with their peaks, because retention lets them fall and rise again. Replicas
+    /// that move away count until they are gone.
+    fn has_room(&self, peak_bytes: i64) -> bool {
+        let more = peak_bytes + self.departing;
+        !self.is_exhausted && (self.peak_share(more) <= FULL || self.leaves_ample_space(more))
+    }
+
+    /// The share up to which the goals for equal shares fill this disk. It may become as full as the one that gives, or brokers on
+    /// well-filled disks, or on one shared disk, could not be balanced at all.
+    pub(crate) fn spread_limit(&self, giver: &DiskFill) -> i64 {
+        let as_full = (giver.peak_share(0) + 10).max(RELIEVED);
+        match self.is_relieved {
+            true => RELIEVED,
+            false if self.leaves_ample_space(0) => as_full,
+            false => as_full.min(SPREAD_MAX),
+        }
+    }
+
+    /// Whether it has room for a copy, and stays within `share_max` with it.
+    pub(crate) fn takes(&self, peak_bytes: i64, share_max: i64) -> bool {
+        self.has_room(peak_bytes) && self.peak_share(peak_bytes) <= share_max
+    }
+
+    /// Whether the replicas take little of the disk, as on a developer's machine. Its share then says nothing about their room.
+    fn leaves_ample_space(&self, more: i64) -> bool {
+        let replicas = self.replicas_peak + more;
+        self.total - self.other - self.reserved - replicas
+            >= SHARED_FREE_BYTES_MIN.max(2 * replicas)
+    }
+
+    fn share_of(&self, bytes: i64) -> i64 {
+        if self.total == 0 {
+            return 0;
+        }
+        (bytes as f64 * 1e3 / self.total as f64).ceil() as i64
+    }
+}

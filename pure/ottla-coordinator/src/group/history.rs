@@ -1,0 +1,173 @@
+//! The recent rebalances of each group, for `ottla group describe`, the console and `ottla cluster health`. A broker keeps them in
+//! memory, so they begin anew when another broker becomes the coordinator.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use ottla_protocol::Str;
+use ottla_protocol::private_fields::GroupEvent;
+
+use crate::group::event::{MemberEvent, MemberEventKind};
+use crate::now::Now;
+
+const EVENTS_MAX: usize = 20;
+/// Beyond this number, the group with the oldest last event is forgotten.
+const GROUPS_MAX: usize = 1_000;
+/// Names and reasons come from clients, and are cut to this length.
+const TEXT_BYTES_MAX: usize = 200;
+/// A group keeps rebalancing if it has lost members to timeouts so often within [`RECENT_MS`], or has had a rebalance in so many
+/// of its minutes. Timeouts within [`BURST_MS`] count once, because one process may have several members.
+const TIMEOUTS_MIN: usize = 3;
+const MINUTES_MIN: usize = 6;
+const RECENT_MS: i64 = 600_000;
+const BURST_MS: i64 = 2_000;
+/// It has come to rest after this time without an event.
+const REST_MS: i64 = 180_000;
+
+#[derive(Debug, Default)]
+pub struct RebalanceHistory {
+    groups: BTreeMap<Str, GroupHistory>,
+    /// The groups by the time of their last event.
+    by_age: BTreeSet<(i64, Str)>,
+}
+
+#[derive(Debug, Default)]
+struct GroupHistory {
+    /// The oldest comes first.
+    events: VecDeque<GroupEvent>,
+    last_ms: i64,
+    timeouts_ms: VecDeque<i64>,
+    /// The first rebalance of each minute that has had one.
+    minutes_ms: VecDeque<i64>,
+}
+
+impl RebalanceHistory {
+    /// Returns the event as it is shown.
+    pub fn add(&mut self, now: Now, event: &MemberEvent) -> GroupEvent {
+        let shown = GroupEvent {
+            time_ms: now.wall_ms,
+            kind: event.kind.name().to_owned(),
+            member_id: shortened(&event.member_id),
+            client_id: shortened(&event.client.client_id),
+            host: shortened(event.client.client_host.trim_start_matches('/')),
+            reason: shortened(&event.kind.to_string()),
+            fix: event.kind.fix().unwrap_or_default().to_owned(),
+        };
+        let group = self.groups.entry(event.group.clone()).or_default();
+        self.by_age.remove(&(group.last_ms, event.group.clone()));
+        self.by_age.insert((now.mono_ms, event.group.clone()));
+        group.add(now.mono_ms, &event.kind, shown.clone());
+        if self.groups.len() > GROUPS_MAX
+            && let Some((_, oldest)) = self.by_age.pop_first()
+        {
+            self.groups.remove(&oldest);
+        }
+        shown
+    }
+
+    pub fn events(&self, group: &str) -> Vec<GroupEvent> {
+        self.groups.get(group).map_or_else(Vec::new, |group| Vec::from(group.events.clone()))
+    }
+
+    /// The groups that keep rebalancing.
+    pub fn restless_groups(&self, now_ms: i64) -> impl Iterator<Item = &Str> {
+        self.groups.iter().filter(move |(_, group)| group.is_restless(now_ms)).map(|(id, _)| id)
+    }
+}
+
+impl GroupHistory {
+    fn add(&mut self, now_ms: i64, kind: &MemberEventKind, shown: GroupEvent) {
+        self.last_ms = now_ms;
+        // A client that is refused retries at once, and must not push the rebalances out.
+        let is_repeated = self.events.back().is_some_and(|last| {
+            last.reason == shown.reason
+                && last.client_id == shown.client_id
+                && last.host == shown.host
+        });
+        let is_refusal = matches!(kind, MemberEventKind::JoinRefused { .. });
+        if is_refusal && is_repeated {
+            self.events.pop_back();
+        }
+        if self.events.len() == EVENTS_MAX {
+            self.events.pop_front();
+        }
+        self.events.push_back(shown);
+        if !is_refusal {
+            count(&mut self.minutes_ms, now_ms, 60_000, MINUTES_MIN);
+            if kind.fix().is_some() {
+                count(&mut self.timeouts_ms, now_ms, BURST_MS, TIMEOUTS_MIN);
+            }
+        }
+    }
+
+    fn is_restless(&self, now_ms: i64) -> bool {
+        let recent = |times_ms: &VecDeque<i64>| {
+            times_ms.iter().filter(|at_ms| now_ms - **at_ms <= RECENT_MS).count()
+        };
+        now_ms - self.last_ms < REST_MS
+            && (recent(&self.timeouts_ms) >= TIMEOUTS_MIN
+                || recent(&self.minutes_ms) >= MINUTES_MIN)
+    }
+}
+
+/// Keeps the last `kept` times that lie at least `gap_ms` apart.
+fn count(times_ms: &mut VecDeque<i64>, now_ms: i64, gap_ms: i64, kept: usize) {
+    if times_ms.back().is_none_or(|last_ms| now_ms - last_ms >= gap_ms) {
+        times_ms.push_back(now_ms);
+    }
+    if times_ms.len() > kept {
+        times_ms.pop_front();
+    }
+}
+
+fn shortened(text: &str) -> String {
+    text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::ErrorCode;
+
+    use super::*;
+
+    fn add(history: &mut RebalanceHistory, group: &str, second: i64, kind: MemberEventKind) {
+        let event = MemberEvent {
+            group: Str::copy_from(group),
+            member_id: "m".into(),
+            client: Default::default(),
+            kind,
+        };
+        history.add(Now { mono_ms: second * 1000, wall_ms: 0 }, &event);
+    }
+
+    #[test]
+    fn timeouts_and_endless_joins_are_restless_and_a_deployment_is_not() {
+        let mut history = RebalanceHistory::default();
+        let timeout = MemberEventKind::SessionTimeout { timeout_ms: Some(6000) };
+        for second in 400..450 {
+            add(&mut history, "deployed", second, MemberEventKind::Joined);
+            add(&mut history, "crashed", 400, timeout.clone());
+        }
+        for round in 0..7 {
+            add(&mut history, "cron", round * 70, MemberEventKind::Joined);
+            add(&mut history, "slow", 380 + round * 10, timeout.clone());
+        }
+        assert_eq!(Vec::from_iter(history.restless_groups(450_000)), ["cron", "slow"]);
+        assert_eq!(history.restless_groups(630_000).count(), 0);
+    }
+
+    #[test]
+    fn refusals_and_many_groups_take_bounded_memory() {
+        let mut history = RebalanceHistory::default();
+        add(&mut history, "g", 0, MemberEventKind::Joined);
+        for second in 0..100 {
+            let error = ErrorCode::InconsistentGroupProtocol;
+            add(&mut history, "g", second, MemberEventKind::JoinRefused { error });
+        }
+        let kinds = Vec::from_iter(history.events("g").into_iter().map(|event| event.kind));
+        assert_eq!(kinds, ["joined", "join_refused"]);
+        for group in 0..GROUPS_MAX {
+            add(&mut history, &group.to_string(), 100, MemberEventKind::Joined);
+        }
+        assert_eq!((history.groups.len(), history.events("g").len()), (GROUPS_MAX, 0));
+    }
+}

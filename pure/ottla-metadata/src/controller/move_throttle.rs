@@ -1,0 +1,27 @@
+//! Ends the throttle of `ottla cluster rebalance` and `decommission` with their moves. The command removes it too, unless it
+//! is interrupted.
+
+use ottla_protocol::Str;
+use ottla_protocol::messages::ConfigRecord;
+
+use crate::image::{MetadataImage, ResourceType};
+use crate::record::MetadataRecord;
+
+const KEY: &str = "ottla.move.throttled.rate";
+/// The throttle ends after this time without a reassignment. The command sets it before its moves begin.
+pub(super) const IDLE_MAX_MS: i64 = 10_000;
+
+/// Whether the throttle is set, and no partition is being reassigned.
+pub(super) fn is_idle(image: &MetadataImage) -> bool {
+    image.configs.all_brokers().contains_key(KEY) && image.topics.reassigning().next().is_none()
+}
+
+pub(super) fn removal() -> MetadataRecord {
+    let record = ConfigRecord {
+        resource_type: ResourceType::Broker.code(),
+        name: Str::from_static(KEY),
+        value: None,
+        ..Default::default()
+    };
+    record.into()
+}

@@ -1,0 +1,174 @@
+//! Slows producers down while a follower outside the ISR would otherwise not catch up.
+//!
+//! Producers with acks=all wait for the slowest member of the ISR. Once that member has left, they speed up, and it never
+//! gets back: one pause would cost the partition a copy for as long as the load lasts. So the leader lets the high watermark
+//! rise more slowly than the follower advances, until the follower has reached it.
+//!
+//! This only delays commits, so it cannot lose a record. It ends when the follower stalls, or when producers do not slow
+//! down and their records would wait for too long.
+
+/// The follower's rate is measured over at least this time.
+const WINDOW_MS: i64 = 1_000;
+/// The follower should catch up within this time.
+const GOAL_MS: i64 = 10_000;
+/// The share of the follower's rate, in thousandths, that reduces its backlog. Producers get the rest.
+const SHARE_MIN: i64 = 125;
+const SHARE_MAX: i64 = 750;
+/// A backlog that takes longer than this to copy gets the least share, because producers would be slowed for too long.
+const LARGE_BACKLOG_MS: i64 = 60_000;
+/// Producers do not wait for a follower whose fetches are further apart than this.
+const FETCH_INTERVAL_MAX_MS: i64 = 5_000;
+/// If a record waits for this long, the leader gives up for [`GIVE_UP_MS`].
+const COMMIT_DELAY_MAX_MS: i64 = 10_000;
+const GIVE_UP_MS: i64 = 300_000;
+
+/// The catching up of one follower.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct CatchUp {
+    /// The follower's log end offset at the last check.
+    seen_end: Option<i64>,
+    /// The time since it last advanced, and the time that it took for that.
+    idle_ms: i64,
+    fetch_interval_ms: i64,
+    window: Option<RateWindow>,
+    limit: Option<CommitLimit>,
+    given_up_until_ms: Option<i64>,
+}
+
+/// The state of the partition at one check.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CatchUpCheck {
+    pub(crate) now_ms: i64,
+    /// The planned time since the last check.
+    pub(crate) elapsed_ms: i64,
+    /// `ottla.replica.delay.max.ms`
+    pub(crate) delay_max_ms: i64,
+    pub(crate) follower_end: i64,
+    /// With its last fetch, the follower has stored all records that the leader had at the fetch before.
+    pub(crate) keeps_up: bool,
+    /// The follower joins the ISR when it reaches this offset.
+    pub(crate) replicated_end: i64,
+    pub(crate) leader_end: i64,
+    /// A producer waits for a commit.
+    pub(crate) is_awaited: bool,
+}
+
+/// The beginning of a measurement.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct RateWindow {
+    follower_end: i64,
+    backlog: i64,
+    elapsed_ms: i64,
+    was_awaited: bool,
+}
+
+/// The offset up to which records may be committed. Amounts are in thousandths of a record.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct CommitLimit {
+    base_offset: i64,
+    share: i64,
+    /// The producers' part of the follower's progress.
+    earned: i64,
+    /// It is released evenly until the follower's next fetch, so that producers do not move in jerks.
+    released: i64,
+    released_per_second: i64,
+    /// The records below this offset have waited for `oldest_wait_ms`.
+    oldest_end: i64,
+    oldest_wait_ms: i64,
+}
+
+impl CatchUp {
+    /// The offset up to which records may be committed. `None` while producers are not slowed.
+    pub(crate) fn commit_limit(&self) -> Option<i64> {
+        self.limit.as_ref().map(|limit| limit.base_offset.saturating_add(limit.released / 1000))
+    }
+
+    pub(crate) fn check(&mut self, check: &CatchUpCheck) {
+        let before = self.seen_end.replace(check.follower_end).unwrap_or(check.follower_end);
+        let advance = check.follower_end - before;
+        self.idle_ms += check.elapsed_ms;
+        if let Some(window) = &mut self.window {
+            window.elapsed_ms += check.elapsed_ms;
+            window.was_awaited |= check.is_awaited;
+        }
+        if advance > 0 {
+            self.fetch_interval_ms = std::mem::take(&mut self.idle_ms).max(1);
+            self.measure(check);
+        }
+        let patience_ms = (2 * self.fetch_interval_ms).max(check.delay_max_ms);
+        if self.idle_ms >= patience_ms.min(FETCH_INTERVAL_MAX_MS) {
+            self.limit = None;
+        }
+        let Some(limit) = &mut self.limit else { return };
+        if advance > 0 {
+            limit.earn(advance, self.fetch_interval_ms);
+        }
+        limit.release(check);
+        if limit.oldest_wait_ms >= COMMIT_DELAY_MAX_MS {
+            self.limit = None;
+            self.given_up_until_ms = Some(check.now_ms.saturating_add(GIVE_UP_MS));
+        }
+    }
+
+    /// Ends a measurement that is long enough, and begins to slow producers if the backlog has not shrunk as it should.
+    fn measure(&mut self, check: &CatchUpCheck) {
+        if self.window.as_ref().is_some_and(|window| window.elapsed_ms < WINDOW_MS) {
+            return;
+        }
+        let backlog = check.replicated_end - check.follower_end;
+        let follower_end = check.follower_end;
+        let next = RateWindow { follower_end, backlog, elapsed_ms: 0, was_awaited: false };
+        let Some(window) = self.window.replace(next) else { return };
+        let advance = follower_end - window.follower_end;
+        let has_given_up = self.given_up_until_ms.is_some_and(|until| check.now_ms < until);
+        let is_too_slow = self.fetch_interval_ms >= FETCH_INTERVAL_MAX_MS;
+        let is_behind = backlog > 0 && !check.keeps_up;
+        if advance <= 0 || !is_behind || !window.was_awaited || has_given_up || is_too_slow {
+            return;
+        }
+        let copy_ms = backlog.saturating_mul(window.elapsed_ms) / advance;
+        let share = match copy_ms > LARGE_BACKLOG_MS {
+            true => SHARE_MIN,
+            false => (copy_ms * 1000 / GOAL_MS).clamp(SHARE_MIN, SHARE_MAX),
+        };
+        let present_share = (window.backlog - backlog).saturating_mul(1000) / advance;
+        match &mut self.limit {
+            Some(limit) => limit.share = limit.share.max(share),
+            None if present_share < share => {
+                self.limit = Some(CommitLimit::new(check.replicated_end, share));
+            }
+            None => {}
+        }
+    }
+}
+
+impl CommitLimit {
+    fn new(base_offset: i64, share: i64) -> CommitLimit {
+        CommitLimit {
+            base_offset,
+            share,
+            earned: 0,
+            released: 0,
+            released_per_second: 0,
+            oldest_end: base_offset,
+            oldest_wait_ms: 0,
+        }
+    }
+
+    fn earn(&mut self, advance: i64, fetch_interval_ms: i64) {
+        self.earned = self.earned.saturating_add(advance.saturating_mul(1000 - self.share));
+        let unreleased = self.earned - self.released;
+        self.released_per_second = unreleased.saturating_mul(1000) / fetch_interval_ms;
+    }
+
+    fn release(&mut self, check: &CatchUpCheck) {
+        let more = self.released_per_second.saturating_mul(check.elapsed_ms) / 1000;
+        self.released = self.released.saturating_add(more.max(1)).min(self.earned);
+        if check.replicated_end >= self.oldest_end {
+            self.oldest_end = check.leader_end;
+            self.oldest_wait_ms = 0;
+        } else {
+            self.oldest_wait_ms += check.elapsed_ms;
+        }
+    }
+}

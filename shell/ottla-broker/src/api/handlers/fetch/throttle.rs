@@ -1,0 +1,45 @@
+//! The replication throttles of a leader. In-sync replicas are never throttled.
+
+use ottla_env::Env;
+
+use crate::node::Node;
+use crate::partition::registry::HostedPartition;
+use crate::partition::replica_context::ReplicationThrottle;
+
+/// Milliseconds until a throttled follower may get records.
+pub(super) fn wait_ms<E: Env>(
+    node: &Node<E>,
+    partition: &HostedPartition<E>,
+    follower: i32,
+) -> Option<i64> {
+    let is_listed = partition.sends_throttled();
+    let is_moving = partition.is_reassigning();
+    if !is_listed && !is_moving || is_in_sync(partition, follower) {
+        return None;
+    }
+    let wait_ms = |kind| node.partitions.node_wide().throttled_for(kind);
+    let listed_ms = if is_listed { wait_ms(ReplicationThrottle::Leader) } else { None };
+    let moving_ms = if is_moving { wait_ms(ReplicationThrottle::MoveLeader) } else { None };
+    listed_ms.max(moving_ms)
+}
+
+/// Counts the bytes of an answer. Kafka's throttle also counts those for in-sync replicas (KIP-73). That for moves does not, so
+/// a move needs only the rate of its own partition.
+pub(super) fn count<E: Env>(
+    node: &Node<E>,
+    partition: &HostedPartition<E>,
+    follower: i32,
+    bytes: usize,
+) {
+    let node_wide = node.partitions.node_wide();
+    if partition.sends_throttled() {
+        node_wide.count_throttled(ReplicationThrottle::Leader, bytes);
+    }
+    if partition.is_reassigning() && !is_in_sync(partition, follower) {
+        node_wide.count_throttled(ReplicationThrottle::MoveLeader, bytes);
+    }
+}
+
+fn is_in_sync<E: Env>(partition: &HostedPartition<E>, follower: i32) -> bool {
+    partition.with_leader(|leader| leader.isr().committed().contains(&follower)).unwrap_or(true)
+}

@@ -1,0 +1,34 @@
+//! Lets another thread shut a socket down, without a second file descriptor for each connection.
+
+#![allow(unsafe_code)]
+
+use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use crate::net::Disconnector;
+
+/// The number of an open socket. The owner must drop this before it closes the socket.
+pub(super) struct SharedDescriptor(Arc<Mutex<Option<RawFd>>>);
+
+impl SharedDescriptor {
+    pub(super) fn new(socket: &impl AsRawFd) -> SharedDescriptor {
+        SharedDescriptor(Arc::new(Mutex::new(Some(socket.as_raw_fd()))))
+    }
+
+    pub(super) fn disconnector(&self) -> Disconnector {
+        let shared = Arc::clone(&self.0);
+        Box::new(move || {
+            let descriptor = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            let Some(number) = *descriptor else { return };
+            // SAFETY: the socket is open while its number is here, and the lock keeps the number here.
+            let socket = unsafe { BorrowedFd::borrow_raw(number) };
+            let _already_closed = rustix::net::shutdown(socket, rustix::net::Shutdown::Both);
+        })
+    }
+}
+
+impl Drop for SharedDescriptor {
+    fn drop(&mut self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+}
