@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use crate::source::Source;
 
+/// Released programs use both types of this name in `ottla-protocol`.
+const RELEASED_TWICE: &str = "Record";
+
 pub(super) fn check(rust: &[Source]) -> Vec<String> {
     let mut defined: BTreeMap<(&str, &str), Vec<String>> = BTreeMap::new();
     let is_test = |file: &Source| file.is_test() || file.path.contains("/examples/");
@@ -19,7 +22,7 @@ pub(super) fn check(rust: &[Source]) -> Vec<String> {
             }
         }
     }
-    defined.retain(|_, places| places.len() > 1);
+    defined.retain(|(_, name), places| places.len() > 1 && *name != RELEASED_TWICE);
     let message = |((_, name), places): ((&str, &str), Vec<String>)| {
         format!("{}: `{name}` is a type already, at {}", places[1], places[0])
     };

@@ -12,5 +12,5 @@ fn a_cluster_heals_and_balances_itself() {
 
 #[test]
 fn a_cluster_of_unequal_brokers_stays_writable_and_comes_to_rest() {
-    assert!(keeps_its_promises(Height::Unequal, 0, 1).acknowledged > 100);
+    assert!(keeps_its_promises(Height::Unequal, 4, 1).acknowledged > 100);
 }
