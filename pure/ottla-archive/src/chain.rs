@@ -29,6 +29,19 @@ pub struct TopicChain {
     pub has_grown: bool,
     pub has_transactions: bool,
     pub partitions: Vec<PartitionChain>,
+    /// The sizes of the last packs, as far back as they are small. The oldest comes first.
+    pub small_packs: Vec<u64>,
+    /// The defaults of the source that decide which records the topic keeps. A point of release 0.4.0 has none.
+    pub inherited: Vec<InheritedSetting>,
+}
+
+/// A setting that a topic has from its broker.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InheritedSetting {
+    pub key: Str,
+    pub value: Str,
+    /// It comes from the configuration of one node, which no restore brings back.
+    pub is_of_node: bool,
 }
 
 /// `stored_from <= start <= end`.
@@ -138,7 +151,61 @@ impl TopicChain {
         self.bytes = self.bytes.saturating_sub(pack.bytes);
         self.packs[0].start += 1;
         self.packs.retain(|range| !range.is_empty());
+        if self.numbers().take(self.small_packs.len()).count() < self.small_packs.len() {
+            self.small_packs.remove(0);
+        }
         true
+    }
+
+    /// The numbers of the last packs, if one pack of at most `bytes_max` should replace them.
+    ///
+    /// Each point adds a pack to a topic with new records, so without merges the requests of a restore grow with the age
+    /// of the backup. A merge writes its bytes again. So it takes only packs whose sum is four times the largest of them,
+    /// and a byte is written a few times before its pack is not small any more.
+    pub fn packs_to_merge(&self, bytes_max: u64) -> Vec<u64> {
+        let mut total = 0;
+        let mut largest = 0;
+        let mut chosen = 0;
+        for (count, size) in (1..).zip(self.small_packs.iter().rev()) {
+            total += size;
+            largest = largest.max(*size);
+            if count >= MERGED_PACKS_MIN && largest * MERGE_GROWTH <= total && total <= bytes_max {
+                chosen = count;
+            }
+        }
+        let mut numbers =
+            Vec::from_iter(self.packs.iter().rev().flat_map(|run| run.clone().rev()).take(chosen));
+        numbers.reverse();
+        numbers
+    }
+
+    /// Replaces the last packs by one with the same batches. Returns its number and its bytes, or `None` if these are
+    /// not the last packs. Earlier points keep theirs.
+    pub fn merge(
+        &mut self,
+        packs: &[(PackIndex, Vec<Bytes>)],
+        now_ms: i64,
+    ) -> Option<(u64, Bytes)> {
+        let is_linked = packs.windows(2).all(|pair| pair[1].0.follows == Some(pair[0].0.print));
+        if !is_linked || Some(packs.last()?.0.print) != self.tip {
+            return None;
+        }
+        // A pack that continues none would look like a new copy of the topic to a writer that finds it after a kill.
+        let follows = packs.first()?.0.follows.or(Some(0));
+        let (bytes, print) = OpenPack::merged(packs).seal(self.id, follows, now_ms);
+        for (index, _) in packs {
+            self.packs.last_mut()?.end -= 1;
+            self.packs.retain(|range| !range.is_empty());
+            self.small_packs.pop();
+            self.bytes = self.bytes.saturating_sub(index.bytes);
+        }
+        let number = self.next_pack;
+        self.add_pack(number, print, bytes.len() as u64);
+        Some((number, bytes))
+    }
+
+    pub fn has_pack(&self, number: u64) -> bool {
+        self.packs.iter().any(|range| range.contains(&number))
     }
 
     /// Whether a whole copy should replace the chain, because it holds much that the topic has removed. One partition
@@ -159,6 +226,12 @@ impl TopicChain {
         }
         (self.next_pack, self.tip, self.bytes) = (number + 1, Some(print), self.bytes + bytes);
         self.written_bytes += bytes;
+        self.small_packs.push(bytes);
+        if bytes >= SMALL_PACK_BYTES {
+            self.small_packs.clear();
+        } else if self.small_packs.len() > SMALL_PACKS_MAX {
+            self.small_packs.remove(0);
+        }
     }
 }
 
@@ -252,3 +325,7 @@ impl PartitionChain {
 }
 
 const DAY_MS: i64 = 24 * 3_600_000;
+const SMALL_PACK_BYTES: u64 = 1 << 20;
+const SMALL_PACKS_MAX: usize = 64;
+const MERGED_PACKS_MIN: usize = 8;
+const MERGE_GROWTH: u64 = 4;

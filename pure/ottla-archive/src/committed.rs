@@ -37,6 +37,13 @@ impl TransactionOutcomes {
         Ok(())
     }
 
+    /// Notes that offsets from `offset` on are lost. They may have held the marker of any open transaction, which must
+    /// not take the outcome of its producer's next one. So it counts as aborted.
+    pub fn lose(&mut self, offset: i64) {
+        let open = std::mem::take(&mut self.open);
+        self.aborted.extend(open.into_iter().map(|(producer, first)| (producer, first, offset)));
+    }
+
     /// The committed records of a batch from the offset `start` on. An open transaction counts as aborted.
     ///
     /// # Errors

@@ -3,6 +3,30 @@
 use crate::names::parse_pack;
 use crate::point::{BackupPoint, PointHead};
 
+/// A writer's wish for the age at which points expire.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum RetentionWish {
+    /// The retention of the backup stays.
+    #[default]
+    Unchanged,
+    /// A longer retention of the backup stays.
+    AtLeast(i64),
+    Exactly(i64),
+}
+
+/// The retention for the next point, in milliseconds. `history_ms` is the time from the oldest point to the newest.
+///
+/// All writers of a URL share its points. If each applied its own default, one run by hand would delete the history that
+/// the nodes keep. So each point carries the retention, and only an explicit wish shortens it. A point of release 0.4.0
+/// carries none, and then the history is the least that its writers have kept.
+pub fn retention_ms(wish: RetentionWish, stored_ms: Option<i64>, history_ms: i64) -> i64 {
+    match wish {
+        RetentionWish::Unchanged => stored_ms.unwrap_or(history_ms.max(USUAL_KEEP_MS)),
+        RetentionWish::AtLeast(ms) => ms.max(stored_ms.unwrap_or(history_ms)),
+        RetentionWish::Exactly(ms) => ms,
+    }
+}
+
 /// Whether a point is too old to keep. The newest never is.
 pub fn is_expired(point: &PointHead, newest: &PointHead, keep_ms: i64) -> bool {
     point.number < newest.number && newest.time_ms.saturating_sub(point.time_ms) > keep_ms
@@ -23,7 +47,8 @@ pub fn is_unused(
 ) -> bool {
     let Some((topic_id, number)) = parse_pack(name) else { return false };
     if let Some(topic) = oldest.topic_by_id(topic_id) {
-        return number < topic.first_pack();
+        // A merge leaves packs between those of the chain.
+        return number < topic.first_pack() || number < topic.next_pack && !topic.has_pack(number);
     }
     // The topic was deleted before that point, or made after it.
     let was_deleted = gone.is_some_and(|gone| gone.topic_by_id(topic_id).is_some())
@@ -31,6 +56,7 @@ pub fn is_unused(
     was_deleted && newest.topic_by_id(topic_id).is_none()
 }
 
+const USUAL_KEEP_MS: i64 = 7 * 24 * 3_600_000;
 const SWEEPS_IN_A_LIFE: i64 = 24;
 /// The store's clock and the writer's agree within this time.
 const CLOCKS_APART_MS: i64 = 24 * 3_600_000;

@@ -2,17 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use ottla_protocol::messages::{
-    LegacyOffsetCommitKey, OffsetCommitKey, OffsetCommitValue, ShareSnapshotKey,
-    ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue,
-};
+use ottla_protocol::messages::{LegacyOffsetCommitKey, OffsetCommitKey, OffsetCommitValue};
 use ottla_protocol::records::Record;
 use ottla_protocol::records::coordinator_record::{decode_key, decode_value, key_type};
-use ottla_protocol::{DecodeError, Record as _, Str, Uuid};
+use ottla_protocol::{DecodeError, Record as _, Str};
 
-/// The next offset of each group, by its name and the partition.
+/// The next offset of each group and its metadata, by its name and the partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct GroupPositions(pub BTreeMap<(Str, i32), i64>);
+pub struct GroupPositions(pub BTreeMap<(Str, i32), (i64, Str)>);
 
 impl GroupPositions {
     /// Applies a committed record of `__consumer_offsets`.
@@ -31,39 +28,13 @@ impl GroupPositions {
         };
         if of == *topic {
             let value = record.value.map(decode_value::<OffsetCommitValue>).transpose()?;
-            self.set(&group, partition, value.map(|value| value.offset));
+            let key = (group.detach(), partition);
+            match value.filter(|value| value.offset >= 0) {
+                Some(value) => self.0.insert(key, (value.offset, value.metadata.detach())),
+                None => self.0.remove(&key),
+            };
         }
         Ok(())
-    }
-
-    /// Applies a record of `__share_group_state`.
-    ///
-    /// # Errors
-    /// If it cannot be read.
-    pub fn apply_share(&mut self, topic_id: Uuid, record: Record) -> Result<(), DecodeError> {
-        let key = record.key.unwrap_or_default();
-        if key_type(&key)? == ShareSnapshotKey::KEY {
-            let key: ShareSnapshotKey = decode_key(key)?;
-            if key.topic_id == topic_id {
-                let value = record.value.map(decode_value::<ShareSnapshotValue>).transpose()?;
-                self.set(&key.group_id, key.partition, value.map(|value| value.start_offset));
-            }
-        } else if let Some(value) = record.value {
-            let key: ShareUpdateKey = decode_key(key)?;
-            let start = decode_value::<ShareUpdateValue>(value)?.start_offset;
-            if key.topic_id == topic_id && start >= 0 {
-                self.set(&key.group_id, key.partition, Some(start));
-            }
-        }
-        Ok(())
-    }
-
-    fn set(&mut self, group: &Str, partition: i32, offset: Option<i64>) {
-        let key = (group.detach(), partition);
-        match offset.filter(|offset| *offset >= 0) {
-            Some(offset) => self.0.insert(key, offset),
-            None => self.0.remove(&key),
-        };
     }
 }
 

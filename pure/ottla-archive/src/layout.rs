@@ -15,6 +15,8 @@ use ottla_protocol::messages::{
 use ottla_protocol::records::crc32c;
 use ottla_protocol::{Str, Uuid};
 
+use crate::chain::InheritedSetting;
+use crate::names::is_coordinators;
 use crate::point::BackupPoint;
 
 /// The key that keeps old records from being deleted at the first start.
@@ -84,6 +86,15 @@ impl<'a> RestoredLayout<'a> {
                 _ => records.push(record),
             }
         }
+        records.extend(self.pinned_settings().map(|(topic, setting)| {
+            MetadataRecord::from(ConfigRecord {
+                resource_type: ResourceType::Topic.code(),
+                resource_name: topic.clone(),
+                name: setting.key.clone(),
+                value: Some(setting.value.clone()),
+                ..Default::default()
+            })
+        }));
         let next_producer_id = next_producer_id.saturating_add(PRODUCER_IDS_SKIPPED);
         let ids = ProducerIdsRecord {
             broker_id: -1,
@@ -99,6 +110,15 @@ impl<'a> RestoredLayout<'a> {
         };
         records.extend([ids.into(), paused.into()]);
         records
+    }
+
+    /// The defaults that topics had from the configuration of a node. They become the topics' own: a restored node with
+    /// another configuration would delete records that the source has kept.
+    pub fn pinned_settings(&self) -> impl Iterator<Item = (&Str, &InheritedSetting)> {
+        let topics = self.point.topics.iter().filter(|topic| !is_coordinators(&topic.name));
+        topics.flat_map(|topic| {
+            topic.inherited.iter().filter(|one| one.is_of_node).map(|one| (&topic.name, one))
+        })
     }
 
     /// The dynamic settings of single nodes. They have addresses and paths of the source, and are not restored.
@@ -136,19 +156,19 @@ impl<'a> RestoredLayout<'a> {
     }
 }
 
-/// The settings of one topic, without those that name nodes.
-pub fn topic_settings(point: &BackupPoint, topic: &str) -> Vec<(Str, Str)> {
-    let of_topic = |record: &MetadataRecord| match record {
+/// The own settings of one topic or group, without those that name nodes.
+pub fn own_settings(point: &BackupPoint, kind: ResourceType, name: &str) -> Vec<(Str, Str)> {
+    let of_resource = |record: &MetadataRecord| match record {
         MetadataRecord::Config(one)
-            if one.resource_type == ResourceType::Topic.code()
-                && one.resource_name == *topic
+            if one.resource_type == kind.code()
+                && one.resource_name == *name
                 && !names_nodes(one) =>
         {
             Some((one.name.clone(), one.value.clone()?))
         }
         _ => None,
     };
-    point.settings.iter().filter_map(of_topic).collect()
+    point.settings.iter().filter_map(of_resource).collect()
 }
 
 fn is_of_one_node(setting: &ConfigRecord) -> bool {

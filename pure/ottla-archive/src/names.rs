@@ -10,6 +10,11 @@ pub const SHARE_TOPIC: &str = "__share_group_state";
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 pub const SCHEMAS_TOPIC: &str = "_schemas";
 
+/// Whether a topic holds the state of coordinators.
+pub fn is_coordinators(topic: &str) -> bool {
+    [OFFSETS_TOPIC, SHARE_TOPIC, TRANSACTIONS_TOPIC].contains(&topic)
+}
+
 pub fn point(number: u64) -> String {
     format!("{POINTS}/{number:012}")
 }

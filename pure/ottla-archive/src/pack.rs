@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_protocol::Uuid;
-use ottla_protocol::records::{BatchHeader, crc32c};
+use ottla_protocol::records::{BatchHeader, batches, crc32c};
 
 use crate::codec::{ArchiveDamage, FieldReader, FieldWriter, Readable, damage};
 use crate::footer::{ChunkEntry, ChunkFooter};
@@ -61,6 +61,27 @@ impl OpenPack {
         // The footer must not make a full buffer double.
         self.bytes.reserve(batches.len() + (self.spans.len() + 2) * SPAN_BYTES);
         self.bytes.extend_from_slice(batches);
+    }
+
+    /// The batches of several packs, with one chunk for each run of a partition's offsets.
+    pub(crate) fn merged(packs: &[(PackIndex, Vec<Bytes>)]) -> OpenPack {
+        let mut parts =
+            Vec::from_iter(packs.iter().flat_map(|(index, chunks)| index.spans.iter().zip(chunks)));
+        parts.sort_by_key(|(span, _)| span.partition);
+        let mut pack = OpenPack::default();
+        let continues = |one: &PackSpan, next: &PackSpan| {
+            one.partition == next.partition && one.offsets.end == next.offsets.start
+        };
+        for run in parts.chunk_by(|one, next| continues(one.0, next.0)) {
+            let mut span = run[run.len() - 1].0.clone();
+            span.offsets.start = run[0].0.offsets.start;
+            span.has_transactions = run.iter().any(|(span, _)| span.has_transactions);
+            let bytes =
+                Bytes::from(Vec::from_iter(run.iter().map(|(_, chunk)| &chunk[..])).concat());
+            let times = batches(&bytes).flatten().map(|(header, _)| header.max_timestamp);
+            pack.push(span, times.max().unwrap_or(-1), &bytes);
+        }
+        pack
     }
 
     /// The object, and its print.

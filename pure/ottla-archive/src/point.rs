@@ -5,7 +5,7 @@ use ottla_metadata::MetadataRecord;
 use ottla_protocol::records::{Compression, compress, decompress};
 use ottla_protocol::{Str, Uuid};
 
-use crate::chain::{PartitionChain, TopicChain};
+use crate::chain::{InheritedSetting, PartitionChain, TopicChain};
 use crate::codec::{ArchiveDamage, FieldReader, FieldWriter, Readable, check_format, damage};
 use crate::names::{SHARE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::pack::ClosingBatch;
@@ -20,6 +20,23 @@ pub struct BackupPoint {
     pub topics: Vec<TopicChain>,
     /// Features, settings, quotas, ACLs, users, tokens and the next producer id.
     pub settings: Vec<MetadataRecord>,
+    /// The ids of the brokers' data directories, if the source tells them.
+    pub directories: Vec<Uuid>,
+    /// The topics that earlier points have and this one lacks, in the order of their last points.
+    pub deleted: Vec<StoredTopic>,
+    /// `deleted` has each topic whose last point has at least this number. `None` in a point of release 0.4.0.
+    pub deleted_since: Option<u64>,
+}
+
+/// A topic, and the last point that has it. Topics of one name differ in their ids.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredTopic {
+    pub name: Str,
+    pub id: Uuid,
+    pub last_point: u64,
+    pub last_time_ms: i64,
+    /// The offsets between the log starts and the ends in that point.
+    pub offsets: u64,
 }
 
 /// The facts that a listing shows.
@@ -40,6 +57,8 @@ pub struct PointHead {
     pub has_whole_transactions: bool,
     /// The source has sent its own metadata. Apache Kafka keeps users and tokens to itself.
     pub has_all_settings: bool,
+    /// The age at which the points of this backup expire. `None` in a point of release 0.4.0.
+    pub keep_ms: Option<i64>,
 }
 
 impl BackupPoint {
@@ -49,6 +68,46 @@ impl BackupPoint {
 
     pub fn topic_by_id(&self, id: Uuid) -> Option<&TopicChain> {
         self.topics.binary_search_by_key(&id, |topic| topic.id).ok().map(|at| &self.topics[at])
+    }
+
+    /// One of its topics, as if no later point had it.
+    pub fn stored(&self, topic: &TopicChain) -> StoredTopic {
+        StoredTopic {
+            name: topic.name.clone(),
+            id: topic.id,
+            last_point: self.head.number,
+            last_time_ms: self.head.time_ms,
+            offsets: topic.partitions.iter().map(|one| one.end.abs_diff(one.start)).sum(),
+        }
+    }
+
+    /// Fills the list of deleted topics. With it a restore finds all topics of a name without reading each point.
+    pub fn note_deleted(&mut self, earlier: Option<&BackupPoint>) {
+        let Some(earlier) = earlier else {
+            self.deleted_since = Some(self.head.number);
+            return;
+        };
+        let keep_ms = self.head.keep_ms.unwrap_or(i64::MAX);
+        let all = earlier
+            .deleted
+            .iter()
+            .cloned()
+            .chain(earlier.topics.iter().map(|one| earlier.stored(one)));
+        let mut deleted = Vec::from_iter(all.filter(|one| {
+            self.topic_by_id(one.id).is_none()
+                && self.head.time_ms.saturating_sub(one.last_time_ms) <= keep_ms
+        }));
+        let forgotten = deleted.drain(..deleted.len().saturating_sub(DELETED_TOPICS_MAX));
+        let since = earlier.deleted_since.unwrap_or(earlier.head.number);
+        self.deleted_since = Some(forgotten.map(|one| one.last_point + 1).fold(since, u64::max));
+        self.deleted = deleted;
+    }
+
+    /// Whether each topic was copied whole again since `earlier`.
+    pub fn is_full_since(&self, earlier: &BackupPoint) -> bool {
+        self.topics.iter().all(|topic| {
+            earlier.topic_by_id(topic.id).is_none_or(|old| old.based_ms != topic.based_ms)
+        })
     }
 
     /// The partitions with offsets that neither this point nor `earlier` has, and their number. Topics whose readers
@@ -79,6 +138,7 @@ impl BackupPoint {
         let settings: Result<Vec<_>, _> =
             self.settings.iter().map(MetadataRecord::encode).collect();
         body.list(&settings.map_err(|error| damage(error.to_string()))?, |out, one| out.bytes(one));
+        self.put_additions(&mut body);
         let mut out = FieldWriter(FORMAT.to_vec());
         out.bytes(&self.head.encode());
         out.bytes(&compress(Compression::Zstd, None, &body.0)?);
@@ -95,7 +155,59 @@ impl BackupPoint {
         let mut body = FieldReader(decompress(Compression::Zstd, &input.bytes()?, BODY_BYTES_MAX)?);
         let topics = body.list(read_topic)?;
         let settings = body.list(|input| record(input.bytes()?))?;
-        Ok(BackupPoint { head, topics, settings })
+        let mut point = BackupPoint { head, topics, settings, ..BackupPoint::default() };
+        if !body.0.is_empty() {
+            point.read_additions(&mut body)?;
+        }
+        Ok(point)
+    }
+
+    /// Release 0.4.0 does not read these fields, so its nodes can go on with the backup during an upgrade.
+    fn put_additions(&self, out: &mut FieldWriter) {
+        for topic in &self.topics {
+            out.list(&topic.small_packs, |out, size| out.numbers(&[size.cast_signed()]));
+            out.list(&topic.inherited, |out, one| {
+                out.bytes(one.key.as_bytes());
+                out.bytes(one.value.as_bytes());
+                out.numbers(&[one.is_of_node.into()]);
+            });
+        }
+        out.list(&self.directories, |out, id| out.id(*id));
+        out.list(&self.deleted, |out, one| {
+            out.bytes(one.name.as_bytes());
+            out.id(one.id);
+            out.numbers(&[
+                one.last_point.cast_signed(),
+                one.last_time_ms,
+                one.offsets.cast_signed(),
+            ]);
+        });
+        out.numbers(&[self.deleted_since.map_or(-1, u64::cast_signed)]);
+    }
+
+    fn read_additions(&mut self, input: &mut FieldReader) -> Readable<()> {
+        for topic in &mut self.topics {
+            topic.small_packs = input.list(FieldReader::number)?;
+            topic.inherited = input.list(|input| {
+                Ok(InheritedSetting {
+                    key: input.text()?,
+                    value: input.text()?,
+                    is_of_node: input.flag()?,
+                })
+            })?;
+        }
+        self.directories = input.list(FieldReader::id)?;
+        self.deleted = input.list(|input| {
+            Ok(StoredTopic {
+                name: input.text()?,
+                id: input.id()?,
+                last_point: input.number()?,
+                last_time_ms: input.number()?,
+                offsets: input.number()?,
+            })
+        })?;
+        self.deleted_since = u64::try_from(input.number::<i64>()?).ok();
+        Ok(())
     }
 }
 
@@ -117,6 +229,7 @@ impl PointHead {
             has_whole_transactions: input.flag()?,
             has_all_settings: input.flag()?,
             cluster_id: input.text()?,
+            keep_ms: if input.0.is_empty() { None } else { Some(input.number()?) },
         })
     }
 
@@ -128,6 +241,7 @@ impl PointHead {
         );
         out.numbers(&[self.has_whole_transactions.into(), self.has_all_settings.into()]);
         out.bytes(self.cluster_id.as_bytes());
+        out.numbers(self.keep_ms.as_slice());
         out.checksum();
         out.0
     }
@@ -195,9 +309,11 @@ fn read_topic(input: &mut FieldReader) -> Readable<TopicChain> {
         has_grown: input.flag()?,
         has_transactions: input.flag()?,
         partitions: input.list(partition)?,
+        ..TopicChain::default()
     })
 }
 
 const FORMAT: &[u8; 6] = b"OTBP\0\x01";
 /// Enough for ten million partitions.
 const BODY_BYTES_MAX: usize = 1 << 30;
+const DELETED_TOPICS_MAX: usize = 10_000;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_protocol::records::{BatchOptions, batches, control};
+use ottla_protocol::records::{BatchBuilder, BatchOptions, batches, control};
 
 use crate::chain::PartitionChain;
 use crate::codec::{ArchiveDamage, FieldReader, FieldWriter, check_format, damage};
@@ -69,6 +69,40 @@ impl SegmentPlan {
             }
         }
         Ok(writes)
+    }
+
+    /// The offset after the last batch.
+    pub fn next_offset(&self) -> i64 {
+        self.next
+    }
+
+    /// Fills offsets whose batches are lost with an empty batch, as the cleaner leaves one. They may have held the marker
+    /// of any open transaction, which must not take the outcome of its producer's next one. So it is aborted there.
+    pub fn fill(
+        &mut self,
+        lost: std::ops::Range<i64>,
+        start: i64,
+        time_ms: i64,
+    ) -> Vec<SegmentWrite> {
+        let mut writes = Vec::new();
+        let mut base_offset = lost.start.max(self.next);
+        let usual = BatchOptions { leader_epoch: self.leader_epoch, ..BatchOptions::default() };
+        while base_offset < lost.end {
+            let options = BatchOptions { base_offset, ..usual };
+            let (end, bytes) = if let Some((producer_id, producer_epoch)) = self.open.pop_first() {
+                let options = BatchOptions { producer_id, producer_epoch, ..options };
+                let marker = control::end_transaction(options, time_ms, false, 0);
+                (base_offset + 1, marker.expect("a marker has no text that could be too long"))
+            } else {
+                let end = lost.end.min(base_offset.saturating_add(i32::MAX.into()));
+                let mut builder = BatchBuilder::new(options);
+                builder.keep_last_offset(end - 1);
+                (end, builder.build())
+            };
+            writes.push(self.append(start, base_offset..end, bytes));
+            base_offset = end;
+        }
+        writes
     }
 
     /// Aborts the open transactions, whose producers write to another cluster. Returns the log end offset too.

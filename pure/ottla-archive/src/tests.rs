@@ -6,7 +6,7 @@ use ottla_protocol::messages::{ConfigRecord, TransactionLogKey, TransactionLogVa
 use ottla_protocol::records::coordinator_record::{encode_key, encode_value};
 use ottla_protocol::records::{BatchBuilder, BatchOptions, batches};
 
-use crate::chain::{ChainBreak, PartitionChain, TopicChain};
+use crate::chain::{ChainBreak, InheritedSetting, PartitionChain, TopicChain};
 use crate::decisions::DecisionLog;
 use crate::pack::{OpenPack, PackIndex};
 use crate::point::{BackupPoint, PointHead};
@@ -16,6 +16,7 @@ use crate::{expiry, names};
 const DAY_MS: i64 = 24 * 3_600_000;
 const ID: Uuid = Uuid::from_u128(7);
 const POINT: &[u8] = include_bytes!("../tests/stored/point-1");
+const POINT_OF_0_5: &[u8] = include_bytes!("../tests/stored/point-1-of-0.5.0");
 const PACK: &[u8] = include_bytes!("../tests/stored/pack-1");
 
 /// A batch of two records.
@@ -46,6 +47,7 @@ fn sample() -> (BackupPoint, Bytes) {
     let mut chain = empty_chain();
     let pack = grow(&mut chain, 1);
     chain.partitions[1].replicas = vec![2, 1];
+    chain.small_packs.clear();
     let head = PointHead {
         number: 9,
         time_ms: 1_800_000_000_000,
@@ -56,6 +58,7 @@ fn sample() -> (BackupPoint, Bytes) {
         missed: 4,
         has_whole_transactions: true,
         has_all_settings: false,
+        keep_ms: None,
     };
     let setting = ConfigRecord {
         resource_type: 2,
@@ -64,7 +67,15 @@ fn sample() -> (BackupPoint, Bytes) {
         value: Some("v".into()),
         ..Default::default()
     };
-    (BackupPoint { head, topics: vec![chain], settings: vec![setting.into()] }, pack)
+    (
+        BackupPoint {
+            head,
+            topics: vec![chain],
+            settings: vec![setting.into()],
+            ..BackupPoint::default()
+        },
+        pack,
+    )
 }
 
 #[test]
@@ -76,6 +87,69 @@ fn version_one_of_both_formats_stays_readable() {
     let (index, chunks) = PackIndex::open(&PACK.into()).unwrap();
     assert_eq!((Some(index.print), index.spans[0].offsets.clone()), (point.topics[0].tip, 0..2));
     assert_eq!(chunks, [batch(0, "a")]);
+}
+
+#[test]
+fn the_fields_that_release_0_5_adds_stay_readable() {
+    let (earlier, _) = sample();
+    let mut point = earlier.clone();
+    point.head.number += 1;
+    point.head.keep_ms = Some(DAY_MS);
+    point.topics[0].id = Uuid::from_u128(8);
+    point.topics[0].small_packs = vec![210];
+    point.topics[0].inherited = vec![InheritedSetting {
+        key: "cleanup.policy".into(),
+        value: "compact".into(),
+        is_of_node: true,
+    }];
+    point.directories = vec![Uuid::from_u128(9)];
+    point.note_deleted(Some(&earlier));
+    assert_eq!(point.deleted, [earlier.stored(&earlier.topics[0])]);
+    assert_eq!(BackupPoint::decode(&point.encode().unwrap()), Ok(point.clone()));
+    assert_eq!(BackupPoint::decode(&POINT_OF_0_5.into()), Ok(point));
+}
+
+#[test]
+fn merges_keep_a_chain_short_and_write_each_byte_a_few_times() {
+    let mut chain = empty_chain();
+    let mut store = Vec::new();
+    let mut copied = 0;
+    for point in 0..3_000 {
+        store.push(grow(&mut chain, point % 2));
+        copied += store[store.len() - 1].len() as u64;
+        let numbers = chain.packs_to_merge(8 << 20);
+        let packs =
+            Vec::from_iter(numbers.iter().map(|at| PackIndex::open(&store[*at as usize]).unwrap()));
+        store.extend(chain.merge(&packs, 0).map(|(_, bytes)| bytes));
+        assert!(chain.numbers().count() <= 24, "{:?}", chain.small_packs);
+    }
+    assert!(chain.written_bytes < 5 * copied, "{} of {copied}", chain.written_bytes);
+    let mut ends = [0, 0];
+    for number in chain.numbers() {
+        let (index, chunks) = PackIndex::open(&store[number as usize]).unwrap();
+        for (span, chunk) in index.spans.iter().zip(chunks) {
+            let expected = span.offsets.clone().step_by(2).map(|offset| batch(offset, "a"));
+            assert_eq!(chunk, Vec::from_iter(expected).concat());
+            assert_eq!(
+                std::mem::replace(&mut ends[span.partition], span.offsets.end),
+                span.offsets.start
+            );
+        }
+    }
+    assert_eq!(ends, [3_000, 3_000]);
+}
+
+#[test]
+fn a_point_of_release_0_4_keeps_at_least_the_history_that_it_has() {
+    use expiry::RetentionWish::{AtLeast, Exactly, Unchanged};
+    let days = |wish, history| expiry::retention_ms(wish, None, history * DAY_MS) / DAY_MS;
+    let kept = [
+        days(Unchanged, 1),
+        days(Unchanged, 30),
+        days(AtLeast(DAY_MS), 30),
+        days(Exactly(DAY_MS), 30),
+    ];
+    assert_eq!(kept, [7, 30, 30, 1]);
 }
 
 #[test]

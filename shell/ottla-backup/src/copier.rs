@@ -1,10 +1,10 @@
 //! Fetches batches into packs, and uploads the packs. Its memory is the answers of one round, the open packs, and the
 //! uploads that are under way.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use futures_util::future::join_all;
-use ottla_archive::chain::{ChainBreak, TopicChain};
+use ottla_archive::chain::{ChainBreak, InheritedSetting, TopicChain};
 use ottla_archive::names;
 use ottla_archive::pack::OpenPack;
 use ottla_client::{Client, Result};
@@ -24,22 +24,25 @@ pub(crate) struct PackCopier<E: Env> {
     progress: BackupProgress,
     pub(crate) topics: BTreeMap<Uuid, TopicCopy>,
     /// The largest pack: one is sealed at half of this, and an answer adds at most as much.
-    pack_bytes: usize,
+    pub(crate) pack_bytes: usize,
     open_bytes: usize,
     uploads: VecDeque<Transfer<()>>,
     /// Describes the first hole since the last point that no cleaner explains.
     pub(crate) hole: Option<String>,
+    /// The topics whose copy has begun anew in the middle of this point.
+    pub(crate) restarted: BTreeSet<Uuid>,
 }
 
 pub(crate) struct TopicCopy {
     pub(crate) chain: TopicChain,
     open: OpenPack,
     /// The store has no pack from the chain's next number on.
-    is_listed: bool,
+    pub(crate) is_listed: bool,
     /// The leader epoch in which each partition was compared with its copy, since the last point.
     pub(crate) compared: BTreeMap<usize, i32>,
     pub(crate) is_compacted: bool,
-    /// From this time on the cleaner may remove a tombstone whose key is in the copy.
+    pub(crate) inherited: Vec<InheritedSetting>,
+    /// From this time on, a hole in new offsets may have been a tombstone whose key is in the copy.
     pub(crate) tombstones_until_ms: Option<i64>,
     /// The time at which a killed writer began the chain, until a point has it.
     pub(crate) resumed_from_ms: Option<i64>,
@@ -53,6 +56,15 @@ pub(crate) enum CopyGoal {
     Cut,
 }
 
+/// The effect of a leader's answer on the copy of a partition.
+#[derive(Debug, PartialEq, Eq)]
+enum TakenAnswer {
+    Nothing,
+    Progress,
+    /// The topic must be copied whole again, for this reason.
+    Restart(String),
+}
+
 impl TopicCopy {
     pub(crate) fn new(chain: TopicChain) -> TopicCopy {
         let (open, compared) = Default::default();
@@ -62,6 +74,7 @@ impl TopicCopy {
             is_listed: false,
             compared,
             is_compacted: false,
+            inherited: Vec::new(),
             tombstones_until_ms: None,
             resumed_from_ms: None,
         }
@@ -93,6 +106,7 @@ impl<E: Env> PackCopier<E> {
             open_bytes: 0,
             uploads,
             hole: None,
+            restarted: BTreeSet::new(),
         }
     }
 
@@ -137,6 +151,7 @@ impl<E: Env> PackCopier<E> {
         );
         let mut queues =
             Vec::from_iter(source::by_leader(&behind).into_values().map(VecDeque::from));
+        let mut restarts = BTreeMap::new();
         while let Some(first) = queues.first().and_then(VecDeque::front).cloned() {
             let (bytes, mut calls) = (self.pack_bytes / 2 / queues.len(), Vec::new());
             for queue in &mut queues {
@@ -148,14 +163,25 @@ impl<E: Env> PackCopier<E> {
             for (queue, answers) in queues.iter_mut().zip(answers) {
                 let mut unfinished = Vec::new();
                 for (place, answer) in answers? {
+                    // This answer does not continue a chain that has just begun anew.
+                    if restarts.contains_key(&place.topic_id) {
+                        continue;
+                    }
                     let goal = goals[&place.key()];
-                    let taken = match self.take(&place, answer, (goal, kind)) {
-                        // A chain may have begun anew, and the other answers do not continue that one.
-                        Err(error @ BackupError::Unsettled(_)) => return Err(error),
-                        taken => taken,
-                    };
-                    has_moved |= taken == Ok(true);
-                    outcome = outcome.and(taken.map(drop));
+                    match self.take(&place, answer, (goal, kind)) {
+                        Ok(TakenAnswer::Restart(reason)) => {
+                            let topic = self
+                                .topics
+                                .get_mut(&place.topic_id)
+                                .expect("every place has its chain");
+                            topic.begin_anew(self.vault.env.wall_ms(), &reason);
+                            self.restarted.insert(place.topic_id);
+                            restarts.insert(place.topic_id, reason);
+                            has_moved = true;
+                        }
+                        Ok(taken) => has_moved |= taken == TakenAnswer::Progress,
+                        Err(error) => outcome = outcome.and(Err(error)),
+                    }
                     self.seal_full(place.topic_id).await?;
                     unfinished.extend((self.end_of(&place) < goal).then_some(place));
                 }
@@ -165,9 +191,16 @@ impl<E: Env> PackCopier<E> {
             if !has_moved {
                 return Err(source::silence(&first, self.end_of(&first)));
             }
+            for queue in queues.iter_mut().filter(|_| !restarts.is_empty()) {
+                queue.retain(|place| !restarts.contains_key(&place.topic_id));
+            }
             queues.retain(|queue| !queue.is_empty());
         }
-        Ok(self.progress.bytes() - before)
+        // All such topics begin anew in one turn, however many they are.
+        match restarts.pop_first() {
+            Some((_, reason)) => Err(BackupError::Unsettled(reason)),
+            None => Ok(self.progress.bytes() - before),
+        }
     }
 
     pub(crate) fn end_of(&self, place: &SourcePlace) -> i64 {
@@ -180,13 +213,12 @@ impl<E: Env> PackCopier<E> {
         topic.chain.partitions[place.index].fetch_offset(compares)
     }
 
-    /// Returns whether the answer has brought the copy further.
     fn take(
         &mut self,
         place: &SourcePlace,
         answer: Result<PartitionData>,
         (goal, kind): (i64, CopyGoal),
-    ) -> BackupResult<bool> {
+    ) -> BackupResult<TakenAnswer> {
         let (answer, now_ms) = (answer?, self.client.env().wall_ms());
         let records = answer.records.unwrap_or_default();
         let topic = self.topics.get_mut(&place.topic_id).expect("every place has its chain");
@@ -194,9 +226,7 @@ impl<E: Env> PackCopier<E> {
         let fresh = match partition.sift(place.index, &records, goal) {
             Ok(fresh) => fresh,
             Err(ChainBreak::Diverged) => {
-                let reason = format!("{place} was truncated");
-                topic.begin_anew(now_ms, &reason);
-                return Err(BackupError::Unsettled(reason));
+                return Ok(TakenAnswer::Restart(format!("{place} was truncated")));
             }
             Err(ChainBreak::Unreadable(error)) => {
                 let text = format!("cannot read {place} at offset {}: {error}", partition.end);
@@ -206,12 +236,13 @@ impl<E: Env> PackCopier<E> {
         let has_batch = batches(&records).next().is_some_and(|batch| batch.is_ok());
         let epoch = place.leader_epoch;
         let has_compared = has_batch && topic.compared.insert(place.index, epoch) != Some(epoch);
-        let Some(fresh) = fresh else { return Ok(has_compared) };
+        let Some(fresh) = fresh else {
+            return Ok(if has_compared { TakenAnswer::Progress } else { TakenAnswer::Nothing });
+        };
         if fresh.has_holes && topic.tombstones_until_ms.is_some_and(|until_ms| now_ms >= until_ms) {
             let reason =
                 format!("the cleaner may have removed tombstones of {place} since the last point");
-            topic.begin_anew(now_ms, &reason);
-            return Err(BackupError::Unsettled(reason));
+            return Ok(TakenAnswer::Restart(reason));
         }
         if fresh.has_holes && !topic.is_compacted && self.hole.is_none() {
             self.hole = Some(format!(
@@ -229,7 +260,7 @@ impl<E: Env> PackCopier<E> {
                 "the cleaner overtakes the backup of {place}"
             )));
         }
-        Ok(true)
+        Ok(TakenAnswer::Progress)
     }
 
     /// Seals a topic's pack if it is full, and the largest ones if all together take too much.

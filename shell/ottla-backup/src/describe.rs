@@ -2,39 +2,51 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_archive::chain::InheritedSetting;
 use ottla_archive::point::settings_in;
 use ottla_client::admin::{AclFilter, ConfigSource, Resource};
 use ottla_client::backup_call::BackupCall;
-use ottla_client::{Admin, Client, Error, Lane, Target};
+use ottla_client::copying::description::{DescribedSettings, FOLLOWED, TOPICS, describe};
+use ottla_client::{Admin, Client, Lane};
 use ottla_env::Env;
 use ottla_metadata::MetadataRecord;
 use ottla_metadata::image::ResourceType;
 use ottla_protocol::messages::client_quota_record::EntityData;
-use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
-use ottla_protocol::messages::{
-    AccessControlEntryRecord, ClientQuotaRecord, ConfigRecord, DescribeConfigsRequest,
-};
+use ottla_protocol::messages::{AccessControlEntryRecord, ClientQuotaRecord, ConfigRecord};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::error::{BackupError, BackupResult};
 use crate::source::{self, SourceLayout};
 
-/// The `delete.retention.ms` of each compacted topic.
-pub(crate) async fn compacted_topics<E: Env>(
+/// The settings that decide which records each topic keeps, by its name.
+pub(crate) async fn retentions<E: Env>(
     client: &Client<E>,
     layout: &SourceLayout,
-) -> BackupResult<BTreeMap<Str, i64>> {
-    let (policy, retention) = ("cleanup.policy", "delete.retention.ms");
-    let mut compacted = BTreeMap::new();
-    for topic in of_topics(client, layout, Some(vec![policy.into(), retention.into()])).await? {
-        let value = |key: &str| topic.configs.iter().find(|one| one.name == *key)?.value.clone();
-        if value(policy).is_some_and(|policy| policy.contains("compact")) {
-            let retention_ms = value(retention).and_then(|text| text.parse().ok()).unwrap_or(0);
-            compacted.insert(topic.resource_name.detach(), retention_ms);
-        }
-    }
-    Ok(compacted)
+) -> BackupResult<BTreeMap<Str, DescribedSettings>> {
+    // The size of a segment is the choice of each cluster.
+    let keys = Vec::from_iter(FOLLOWED.into_iter().filter(|key| !key.starts_with("segment.")));
+    of_topics(client, layout, Some(&keys)).await
+}
+
+/// Those of the settings that the topic has from its broker.
+pub(crate) fn inherited(settings: &DescribedSettings) -> Vec<InheritedSetting> {
+    let inherited = settings.values.iter().filter(|(key, _)| !settings.own.contains(*key));
+    let setting = |(key, value): (&String, &String)| InheritedSetting {
+        key: key.into(),
+        value: value.into(),
+        is_of_node: settings.of_node.contains(key),
+    };
+    inherited.map(setting).collect()
+}
+
+/// The ids of the brokers' data directories. Apache Kafka and release 0.4.0 tell none.
+pub(crate) async fn directories<E: Env>(
+    client: &Client<E>,
+    layout: &SourceLayout,
+) -> BackupResult<Vec<Uuid>> {
+    let Some(id) = layout.cluster.brokers.keys().next() else { return Ok(Vec::new()) };
+    let answer = source::call(client, (*id, Lane::default()), &BackupCall::Directories).await?;
+    Ok(answer.unwrap_or_default().as_chunks::<16>().0.iter().copied().map(Uuid).collect())
 }
 
 /// The records for a point, and whether they are all that the cluster has.
@@ -62,9 +74,6 @@ fn without_topics(
     let mut listed = BTreeSet::new();
     records.retain(|record| match record {
         MetadataRecord::Topic(topic) => !listed.insert((topic.name.clone(), topic.topic_id)),
-        MetadataRecord::Config(one) if one.resource_type == ResourceType::Topic.code() => {
-            !is_tiers(&one.name)
-        }
         _ => true,
     });
     let seen: BTreeSet<_> =
@@ -75,11 +84,6 @@ fn without_topics(
         ))),
         None => Ok(records),
     }
-}
-
-/// The backup has the records of the tier, and a restore makes them local.
-fn is_tiers(topic_key: &str) -> bool {
-    topic_key.starts_with("remote.") || topic_key.starts_with("local.retention.")
 }
 
 async fn described<E: Env>(
@@ -109,14 +113,11 @@ async fn described<E: Env>(
         })
     };
     let mut records = Vec::new();
-    for topic in of_topics(client, layout, None).await? {
-        let own = topic
-            .configs
-            .into_iter()
-            .filter(|one| one.config_source == OWN_SETTING && !is_tiers(&one.name));
-        records.extend(
-            own.map(|one| setting(ResourceType::Topic, &topic.resource_name, one.name, one.value)),
-        );
+    for (topic, settings) in of_topics(client, layout, None).await? {
+        let own = settings.values.iter().filter(|(key, _)| settings.own.contains(*key));
+        records.extend(own.map(|(key, value)| {
+            setting(ResourceType::Topic, &topic, key.into(), Some(value.into()))
+        }));
     }
     let shared = admin.describe_configs(&Resource::Broker(None)).await?.into_iter();
     let shared = shared
@@ -170,29 +171,9 @@ async fn acls<E: Env>(admin: &Admin<E>) -> BackupResult<Vec<MetadataRecord>> {
 async fn of_topics<E: Env>(
     client: &Client<E>,
     layout: &SourceLayout,
-    keys: Option<Vec<Str>>,
-) -> BackupResult<Vec<DescribeConfigsResult>> {
-    let resources =
-        Vec::from_iter(layout.cluster.topics.keys().map(|name| DescribeConfigsResource {
-            resource_type: ResourceType::Topic.code(),
-            resource_name: name.clone(),
-            configuration_keys: keys.clone(),
-            ..Default::default()
-        }));
-    let mut results = Vec::new();
-    for some in resources.chunks(TOPICS_AT_ONCE) {
-        let request = DescribeConfigsRequest { resources: some.to_vec(), ..Default::default() };
-        for one in
-            client.call(Target::Any, Lane::default(), &request, Default::default()).await?.results
-        {
-            let doing = || format!("read the settings of topic \"{}\"", one.resource_name);
-            Error::check(one.error_code, doing, one.error_message.as_deref())?;
-            results.push(one);
-        }
-    }
-    Ok(results)
+    keys: Option<&[&'static str]>,
+) -> BackupResult<BTreeMap<Str, DescribedSettings>> {
+    let names = Vec::from_iter(layout.cluster.topics.keys().cloned());
+    let described = describe(client, TOPICS, &names, keys).await?;
+    names.into_iter().zip(described).map(|(name, settings)| Ok((name, settings?))).collect()
 }
-
-const TOPICS_AT_ONCE: usize = 1_000;
-/// The source of a setting that a topic has itself.
-const OWN_SETTING: i8 = 1;

@@ -13,6 +13,7 @@ use ottla_archive::layout::RestoredLayout;
 use ottla_archive::point::{BackupPoint, PointHead};
 use ottla_archive::segments::{RestoreStand, SegmentPlan, SegmentWrite};
 use ottla_broker::storage::write_rebuilt_snapshot;
+use ottla_client::copying::description::{TIERED, is_tier_key};
 use ottla_config::{BrokerConfig, Layers, Setting};
 use ottla_env::{Disk, Env, File, LockError, OpenOptions};
 use ottla_log::data_dir::{read_identity, write_identity};
@@ -23,10 +24,12 @@ use ottla_log::kafka_dir::{
     REPLICATION_OFFSET_CHECKPOINT, dir_name, partition_metadata,
 };
 use ottla_log::segment::names::{self, SegmentFileKind};
+use ottla_metadata::MetadataRecord;
+use ottla_metadata::image::ResourceType;
 
 use crate::error::{BackupError, BackupResult};
 use crate::progress::BackupProgress;
-use crate::reader::ChainReader;
+use crate::reader::{ChainPiece, ChainReader, PackAccess};
 use crate::vault::{BackupVault, PointChoice};
 
 /// The nodes of the restored cluster.
@@ -38,6 +41,10 @@ pub struct RestoreNodes {
     pub directories: Vec<(i32, PathBuf)>,
     /// The restore syncs its files and notes its progress after so many bytes.
     pub step_bytes: u64,
+    /// A damaged pack costs its records, and does not end the restore.
+    pub skips_damage: bool,
+    /// Tiered topics become plain ones.
+    pub without_tier: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -46,6 +53,10 @@ pub struct RestoredCluster {
     pub cluster_id: String,
     /// The dynamic settings of single nodes, which are not restored.
     pub node_settings: Vec<String>,
+    /// Says how the restored cluster is unlike the source.
+    pub differences: Vec<String>,
+    /// The offsets that were in damaged packs.
+    pub losses: Vec<String>,
 }
 
 struct DirectoryRestore<'a, E: Env> {
@@ -56,6 +67,9 @@ struct DirectoryRestore<'a, E: Env> {
     /// The files that were written since the last step, and their bytes.
     unsynced: BTreeSet<PathBuf>,
     unsynced_bytes: u64,
+    /// From the first damaged pack on, no step is noted. A repeated restore must meet the damage again to report it.
+    has_met_damage: bool,
+    losses: Vec<String>,
 }
 
 /// Goes on with an unfinished restore, if the directories have one. It blocks on the disk.
@@ -75,11 +89,8 @@ pub async fn restore_directories<E: Env>(
     let begun = identity_text(disk, first)?
         .lines()
         .find_map(|line| line.strip_prefix("point=")?.parse().ok());
-    let point = vault.choose(begun.map_or(choice, PointChoice::Number), None).await?;
-    if begun.is_some()
-        && choice != PointChoice::Newest
-        && vault.choose(choice, None).await?.head != point.head
-    {
+    let mut point = vault.choose(begun.map_or(choice, PointChoice::Number)).await?;
+    if begun.is_some_and(|begun| !choice.agrees_with(begun)) {
         let text = format!(
             "{} has an unfinished restore of point {}; empty it first",
             first.display(),
@@ -87,6 +98,7 @@ pub async fn restore_directories<E: Env>(
         );
         return Err(BackupError::Refused(text));
     }
+    let tiering = tiering(&mut point, nodes.without_tier);
     let layout = RestoredLayout::new(&point, &nodes.brokers);
     let stand = read_stand(disk, first, begun.is_some())?;
     let mut restore = DirectoryRestore {
@@ -96,6 +108,8 @@ pub async fn restore_directories<E: Env>(
         stand,
         unsynced: BTreeSet::new(),
         unsynced_bytes: 0,
+        has_met_damage: false,
+        losses: Vec::new(),
     };
     let (unfinished, _locks) = restore.claim(&point, &layout)?;
     progress
@@ -105,6 +119,7 @@ pub async fn restore_directories<E: Env>(
     {
         restore.write_topic(chain, replicas, point.head.time_ms).await?;
     }
+    restore.has_met_damage = false;
     restore.step()?;
     // The first directory has the progress, so it is finished last.
     for (node, path) in unfinished.iter().rev() {
@@ -113,8 +128,70 @@ pub async fn restore_directories<E: Env>(
     }
     let removed = disk.remove_file(&first.join(PROGRESS)).and_then(|()| disk.sync_dir(first));
     removed.map_err(failed(first))?;
-    let (cluster_id, node_settings) = (layout.cluster_id.to_string(), layout.node_settings());
-    Ok(RestoredCluster { head: point.head.clone(), cluster_id, node_settings })
+    Ok(RestoredCluster {
+        head: point.head.clone(),
+        cluster_id: layout.cluster_id.to_string(),
+        node_settings: layout.node_settings(),
+        differences: differences(&point, &layout).into_iter().chain(tiering).collect(),
+        losses: restore.losses,
+    })
+}
+
+/// Says what becomes of the tiered topics, and removes their settings if they shall be plain.
+fn tiering(point: &mut BackupPoint, without_tier: bool) -> Option<String> {
+    let mut tiered = Vec::new();
+    point.settings.retain(|record| match record {
+        MetadataRecord::Config(one) if one.resource_type == ResourceType::Topic.code() => {
+            let is_on =
+                one.value.as_deref().is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+            tiered.extend((one.name == *TIERED && is_on).then(|| one.resource_name.to_string()));
+            !(without_tier && is_tier_key(&one.name))
+        }
+        _ => true,
+    });
+    let fate = match without_tier {
+        true => "are not tiered any more",
+        false => {
+            "are tiered, so the nodes need ottla.tier.url; their records are on the disks until it is set"
+        }
+    };
+    (!tiered.is_empty()).then(|| format!("these topics {fate}: {}", listed(&tiered)))
+}
+
+fn differences(point: &BackupPoint, layout: &RestoredLayout<'_>) -> Vec<String> {
+    let mut found = Vec::new();
+    let has_fewer = |(chain, replicas): &(&TopicChain, &Vec<Vec<i32>>)| {
+        chain.partitions.iter().zip(*replicas).any(|(old, new)| new.len() < old.replicas.len())
+    };
+    let fewer = point.topics.iter().zip(&layout.replicas).filter(has_fewer);
+    let fewer = Vec::from_iter(fewer.map(|(chain, _)| chain.name.to_string()));
+    if !fewer.is_empty() {
+        found.push(format!(
+            "these topics have fewer replicas than in the source: {}",
+            listed(&fewer)
+        ));
+    }
+    let pinned = layout.pinned_settings().map(|(_, one)| format!("{}={}", one.key, one.value));
+    let pinned = Vec::from_iter(BTreeSet::from_iter(pinned));
+    if !pinned.is_empty() {
+        found.push(format!(
+            "the topics have these defaults of the source's nodes as their own: {}",
+            listed(&pinned)
+        ));
+    }
+    if point.deleted_since.is_none() {
+        found.push("a point of release 0.4.0 lacks the tiering of topics and the defaults of the source's nodes".to_owned());
+    }
+    found
+}
+
+fn listed(names: &[String]) -> String {
+    match names.split_at_checked(NAMES_MAX) {
+        Some((first, rest)) if !rest.is_empty() => {
+            format!("{} and {} more", first.join(", "), rest.len())
+        }
+        _ => names.join(", "),
+    }
 }
 
 /// Directories that are not finished, with their nodes, and their locks.
@@ -195,15 +272,22 @@ impl<E: Env> DirectoryRestore<'_, E> {
             )?;
         }
         self.stand.plans.resize_with(chain.partitions.len(), SegmentPlan::default);
-        let mut reader = ChainReader::new(vault, chain, progress, self.stand.packs);
+        let access = PackAccess { vault, progress, skips_damage: self.nodes.skips_damage };
+        let mut reader = ChainReader::new(&access, chain);
+        reader.skip(self.stand.packs, self.stand.plans.iter().map(SegmentPlan::next_offset));
         while folders.iter().any(|here| !here.is_empty())
             && let Some(chunks) = reader.next().await?
         {
-            for (index, chunk) in chunks {
-                let placed = self.stand.plans[index].place(&chunk, chain.partitions[index].start);
-                let writes = placed.map_err(|why| {
-                    vault.damaged(&ottla_archive::names::packs_of(chain.id), &why)
-                })?;
+            self.has_met_damage |= reader.damage.is_some();
+            for (index, piece) in chunks {
+                let plan = &mut self.stand.plans[index];
+                let start = chain.partitions[index].start;
+                let writes = match piece {
+                    ChainPiece::Lost(offsets) => plan.fill(offsets, start, time_ms),
+                    ChainPiece::Batches(chunk) => plan.place(&chunk, start).map_err(|why| {
+                        vault.damaged(&ottla_archive::names::packs_of(chain.id), &why)
+                    })?,
+                };
                 self.write_segments(&folders[index], &writes)?;
             }
             self.stand.packs += 1;
@@ -211,6 +295,7 @@ impl<E: Env> DirectoryRestore<'_, E> {
                 self.step()?;
             }
         }
+        self.losses.extend(reader.losses());
         let (plans, mut ends) = (std::mem::take(&mut self.stand.plans), Vec::new());
         for ((plan, partition), folders) in plans.into_iter().zip(&chain.partitions).zip(&folders) {
             let (writes, end) = plan.finish(partition, time_ms);
@@ -266,6 +351,9 @@ impl<E: Env> DirectoryRestore<'_, E> {
             disk.sync_dir(folder).map_err(failed(folder))?;
         }
         self.unsynced_bytes = 0;
+        if self.has_met_damage {
+            return Ok(());
+        }
         let path = self.nodes.directories[0].1.join(PROGRESS);
         disk.replace_file(&path, &self.stand.encode()).map_err(failed(&path))
     }
@@ -374,6 +462,7 @@ fn failed(path: &Path) -> impl Fn(io::Error) -> BackupError {
 const UNFINISHED: &str = "unfinished (run `ottla backup restore` again)";
 const PROGRESS: &str = "restore.progress";
 const PROGRESS_BYTES_MAX: u64 = 1 << 30;
+const NAMES_MAX: usize = 20;
 const LOCK: &str = ".lock";
 const WRITEBACK_BYTES_MIN: usize = 256 << 10;
 const METADATA_FOLDER: &str = "__cluster_metadata-0";

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use ottla_archive::point::StoredTopic;
 use ottla_env::store::{StoreError, StoreFault};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +18,8 @@ pub enum BackupError {
     Unsettled(String),
     /// The backup has no such point or topic.
     NotFound(String),
+    /// The backup has these topics of one name.
+    Ambiguous(Vec<StoredTopic>),
     /// The text says what to do instead.
     Refused(String),
 }
@@ -45,6 +48,12 @@ impl fmt::Display for BackupError {
             BackupError::Store(doing, error) => write!(f, "cannot {doing}: {error}"),
             BackupError::Overtaken => f.write_str("another backup is writing to this URL"),
             BackupError::Unsettled(reason) => write!(f, "cannot take a point: {reason}"),
+            BackupError::Ambiguous(topics) => write!(
+                f,
+                "the backup has {} topics of this name, because it was deleted and created again; choose one with \
+                 --topic-id, --point or --at",
+                topics.len()
+            ),
             BackupError::Damaged(text)
             | BackupError::NotFound(text)
             | BackupError::Refused(text) => f.write_str(text),

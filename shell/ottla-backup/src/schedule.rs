@@ -5,15 +5,17 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_client::backup_call::{BackupCall, BackupReport};
+use ottla_client::backup_call::{BackupCall, BackupReport, BackupStatus};
 use ottla_client::{Client, Lane};
 use ottla_env::Env;
 use ottla_protocol::Str;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
-use crate::error::BackupResult;
-use crate::source;
-use crate::writer::{BackupWriter, CreatedPoint};
+use crate::error::{BackupError, BackupResult};
+use crate::progress::BackupProgress;
+use crate::writer::{BackupWriter, CreatedPoint, LOST_POINTS};
+use crate::{full_request, source};
 
 pub struct BackupSchedule<E: Env> {
     writer: BackupWriter<E>,
@@ -24,14 +26,41 @@ struct BackupReporter<E: Env> {
     client: Client<E>,
     /// The report without its age, and the time of the newest point.
     state: Mutex<(BackupReport, Option<i64>)>,
+    progress: BackupProgress,
+    /// The first broker's answer to the last report.
+    status: watch::Sender<BackupStatus>,
 }
 
 impl<E: Env> BackupSchedule<E> {
     pub fn new(writer: BackupWriter<E>) -> BackupSchedule<E> {
         let report = BackupReport { url: Str::copy_from(writer.vault.url()), ..Default::default() };
-        let reporter =
-            BackupReporter { client: writer.client.clone(), state: Mutex::new((report, None)) };
+        let reporter = BackupReporter {
+            client: writer.client.clone(),
+            state: Mutex::new((report, None)),
+            progress: writer.progress().clone(),
+            status: watch::Sender::default(),
+        };
         BackupSchedule { writer, reporter }
+    }
+
+    /// Lets the regular writer of the URL make the full point that this writer was to make. `None` if no point shall be
+    /// full, or if there is no such writer.
+    ///
+    /// # Errors
+    /// If that writer fails, or makes no progress.
+    pub async fn delegate_full_point(&mut self) -> BackupResult<Option<CreatedPoint>> {
+        if !self.writer.options.is_full {
+            return Ok(None);
+        }
+        let Some(head) = full_request::request(&self.writer).await? else { return Ok(None) };
+        self.writer.set_full(false);
+        let fault = (head.missed > 0).then(|| {
+            format!(
+                "no point has {} offsets: they were deleted first. Make points more often",
+                head.missed
+            )
+        });
+        Ok(Some(CreatedPoint { head, pause: Duration::ZERO, fault, has_lost_objects: false }))
     }
 
     /// Adds one point.
@@ -39,7 +68,16 @@ impl<E: Env> BackupSchedule<E> {
     /// # Errors
     /// See [`BackupWriter::create`].
     pub async fn once(&mut self) -> BackupResult<CreatedPoint> {
-        let created = self.writer.create().await?;
+        if let Some(created) = self.delegate_full_point().await? {
+            return Ok(created);
+        }
+        let created = match self.writer.create().await {
+            // A broker that has just started learns of the regular writer with its next report.
+            Err(BackupError::Overtaken) => {
+                self.delegate_full_point().await?.ok_or(BackupError::Overtaken)?
+            }
+            created => created?,
+        };
         self.reporter.state.lock().1 = Some(created.head.time_ms);
         self.reporter.send().await;
         Ok(created)
@@ -90,22 +128,53 @@ async fn make_points<E: Env>(
 ) -> Infallible {
     let env = reporter.client.env();
     let mut due = env.now();
-    if let Ok(Some(newest_ms)) = writer.newest_ms().await {
-        reporter.state.lock().1 = Some(newest_ms);
-        due = env.now() + every.saturating_sub(age(env, newest_ms));
-        reporter.send().await;
+    match writer.newest_ms().await {
+        Ok(Some(newest_ms)) => {
+            reporter.state.lock().1 = Some(newest_ms);
+            due = env.now() + every.saturating_sub(age(env, newest_ms));
+            reporter.send().await;
+        }
+        Ok(None) if reporter.status.borrow().has_point => {
+            writer.loss = Some(LOST_POINTS.to_owned())
+        }
+        Ok(None) | Err(_) => {}
     }
+    let mut statuses = reporter.status.subscribe();
+    let mut last_full_point = 0;
+    // The next point does not bring lost ones back, so a person must get the time to see the loss.
+    let mut loss = None;
     loop {
-        env.sleep_until(due).await;
+        let is_requested =
+            |status: &BackupStatus| status.full_after.is_some_and(|after| after >= last_full_point);
+        let was_full = writer.options.is_full;
+        tokio::select! {
+            biased;
+            () = async { drop(statuses.wait_for(is_requested).await) }, if !was_full => writer.set_full(true),
+            () = env.sleep_until(due) => {}
+        }
         due = env.now() + every;
+        let is_full = writer.options.is_full;
         let fault = match writer.create().await {
             Ok(created) => {
                 reporter.state.lock().1 = Some(created.head.time_ms);
                 tell(&created);
-                created.fault
+                // The numbers begin anew in a store that was emptied.
+                if created.head.number <= last_full_point {
+                    last_full_point = 0;
+                }
+                if is_full {
+                    last_full_point = created.head.number;
+                    loss = None;
+                }
+                if created.has_lost_objects {
+                    loss = created.fault.clone().map(|text| (text, env.now() + LOSS_SHOWN_FOR));
+                }
+                loss = loss.filter(|(_, until)| env.now() < *until);
+                loss.as_ref().map(|(text, _)| text.clone()).or(created.fault)
             }
             Err(error) => {
                 due = env.now() + every.min(RETRY_AFTER);
+                reporter.state.lock().0.failures += 1;
                 Some(error.to_string())
             }
         };
@@ -134,7 +203,11 @@ impl<E: Env> BackupReporter<E> {
         let _or_the_known_brokers = env.timeout(REPORT_MAX, client.metadata(Some(&[]))).await;
         let report = {
             let (report, point_ms) = &*self.state.lock();
-            BackupReport { age: point_ms.map(|point_ms| age(env, point_ms)), ..report.clone() }
+            BackupReport {
+                age: point_ms.map(|point_ms| age(env, point_ms)),
+                copied_bytes: self.progress.bytes(),
+                ..report.clone()
+            }
         };
         let asking = BackupCall::Report(report.clone());
         let telling = BackupCall::Report(BackupReport { is_chosen: true, ..report });
@@ -142,7 +215,10 @@ impl<E: Env> BackupReporter<E> {
         for id in brokers.by_ref() {
             match env.timeout(REPORT_MAX, source::call(client, (id, REPORT_LANE), &asking)).await {
                 Ok(Ok(Some(answer))) if answer[..] == [0] => return false,
-                Ok(Ok(Some(_))) => break,
+                Ok(Ok(Some(answer))) => {
+                    self.status.send_replace(BackupStatus::decode(answer).unwrap_or_default());
+                    break;
+                }
                 _ => {}
             }
         }
@@ -163,3 +239,4 @@ const REPORT_LANE: Lane = Lane(4);
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 const REPORT_MAX: Duration = Duration::from_secs(2);
 const RETRY_AFTER: Duration = Duration::from_secs(30);
+const LOSS_SHOWN_FOR: Duration = Duration::from_secs(24 * 3600);

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use ottla_client::backup_call::BackupCall;
 use ottla_client::cluster::{Cluster, Topic};
+use ottla_client::copying::walk::fetch_unthrottled;
 use ottla_client::{Client, Error, Lane, Result, Target};
 use ottla_env::Env;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -183,7 +184,7 @@ async fn offsets_at<E: Env>(
     places.iter().map(found).collect()
 }
 
-/// Fetches from one leader without waiting, also open and aborted transactions. The answers are in the order of `from`.
+/// Fetches from one leader without waiting for new records, also open and aborted transactions. The answers are in the order of `from`.
 pub(crate) async fn fetch<E: Env>(
     client: &Client<E>,
     from: Vec<(SourcePlace, i64)>,
@@ -206,7 +207,7 @@ pub(crate) async fn fetch<E: Env>(
         request.topics.push(FetchTopic { topic, topic_id, partitions, ..Default::default() });
     }
     let to = (Target::Broker(first.leader), FETCH_LANE);
-    let response = client.call_on_slow_link(to, true, |_| request).await?;
+    let response = fetch_unthrottled(client, to, true, &request).await?;
     Error::check(response.error_code, || "fetch".to_owned(), None)?;
     let mut answers = BTreeMap::new();
     for topic in response.responses {
@@ -214,17 +215,11 @@ pub(crate) async fn fetch<E: Env>(
         let key = |index: i32| (topic.topic.clone(), topic.topic_id, index);
         answers.extend(topic.partitions.into_iter().map(|one| (key(one.partition_index), one)));
     }
-    let throttle = Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
-    if !throttle.is_zero() {
-        client.env().sleep(throttle).await;
-    }
     let answer = |(place, _): (SourcePlace, i64)| {
         let index = place.index as i32;
         let found = answers.remove(&(Str::default(), place.topic_id, index));
         let found = found.or_else(|| answers.remove(&(place.topic.clone(), Uuid::ZERO, index)));
-        // A broker that throttles this client answers without any partition.
-        let throttled = (!throttle.is_zero()).then_some(ErrorCode::ThrottlingQuotaExceeded.code());
-        let checked = place.check(found.as_ref().map(|one| one.error_code).or(throttled));
+        let checked = place.check(found.as_ref().map(|one| one.error_code));
         (place, checked.map(|()| found.unwrap_or_default()))
     };
     Ok(from.into_iter().map(answer).collect())

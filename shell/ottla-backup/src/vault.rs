@@ -69,12 +69,8 @@ impl<E: Env> BackupVault<E> {
         Ok(heads)
     }
 
-    /// The chosen point, or the last one before it that has the topic.
-    pub(crate) async fn choose(
-        &self,
-        choice: PointChoice,
-        topic: Option<&str>,
-    ) -> BackupResult<BackupPoint> {
+    /// Fails if the backup has no such point.
+    pub(crate) async fn choose(&self, choice: PointChoice) -> BackupResult<BackupPoint> {
         let mut numbers = self.all_points().await?;
         match choice {
             PointChoice::Newest => {}
@@ -83,26 +79,16 @@ impl<E: Env> BackupVault<E> {
             }
             PointChoice::Number(chosen) => numbers.retain(|number| *number == chosen),
         }
-        let lacks = if numbers.is_empty() { None } else { topic };
-        let mut count = 1;
-        while !numbers.is_empty() {
-            let latest = numbers.split_off(numbers.len().saturating_sub(count));
-            let reads = Vec::from_iter(latest.iter().rev().map(|number| self.point(*number)));
-            for point in join_all(reads).await {
-                if let Some(point) =
-                    point?.filter(|one| topic.is_none_or(|name| one.topic(name).is_some()))
-                {
-                    return Ok(point);
-                }
-            }
-            count = (count * 2).min(READS_AT_ONCE);
-        }
-        Err(BackupError::NotFound(match lacks {
-            Some(topic) => {
-                format!("no such point of {} has a topic {topic:?}; check its name", self.url())
-            }
-            None => format!("{} has no such point; see `ottla backup list`", self.url()),
-        }))
+        let point = match numbers.last() {
+            Some(number) => self.point(*number).await?,
+            None => None,
+        };
+        point.ok_or_else(|| {
+            BackupError::NotFound(format!(
+                "{} has no such point; see `ottla backup list`",
+                self.url()
+            ))
+        })
     }
 
     async fn count_up_to(&self, numbers: &[u64], time_ms: i64) -> BackupResult<usize> {
@@ -194,11 +180,20 @@ impl<E: Env> BackupVault<E> {
 
     /// Begins to read and check a pack.
     pub(crate) fn download(&self, topic_id: Uuid, number: u64) -> PackDownload {
-        let (vault, name) = (self.clone(), names::pack(topic_id, number));
-        self.apart(async move {
-            let whole = vault.need(&name, ObjectPart::Whole, PACK_BYTES_MAX).await?;
-            PackIndex::open(&whole).map_err(|why| vault.damaged(&name, &why))
-        })
+        let vault = self.clone();
+        self.apart(async move { vault.pack(topic_id, number, PACK_BYTES_MAX).await })
+    }
+
+    /// Reads and checks a pack of at most about so many bytes.
+    pub(crate) async fn pack(
+        &self,
+        topic_id: Uuid,
+        number: u64,
+        bytes: usize,
+    ) -> BackupResult<(PackIndex, Vec<Bytes>)> {
+        let name = names::pack(topic_id, number);
+        let whole = self.need(&name, ObjectPart::Whole, bytes).await?;
+        PackIndex::open(&whole).map_err(|why| self.damaged(&name, &why))
     }
 
     pub(crate) fn upload(&self, name: String, bytes: Bytes) -> Transfer<()> {
@@ -283,6 +278,14 @@ impl<E: Env> BackupVault<E> {
             }
             self.env.sleep(RETRY_PAUSE * tries).await;
         }
+    }
+}
+
+impl PointChoice {
+    /// The choice of a restore that has begun with a point. A time such as "an hour ago" means a later point at each run,
+    /// and two points must never be mixed. So only another number is a different choice.
+    pub(crate) fn agrees_with(self, begun: u64) -> bool {
+        !matches!(self, PointChoice::Number(number) if number != begun)
     }
 }
 

@@ -103,7 +103,9 @@ impl CheckedPacks {
                     progress.add(index.bytes, index.bytes);
                     self.prints.insert(number, index.print);
                 }
-                Err(BackupError::Damaged(fault)) => drop(self.faults.insert(number, fault)),
+                Err(BackupError::Damaged(fault)) => {
+                    self.faults.insert(number, format!("topic \"{}\": {fault}", chain.name));
+                }
                 Err(error) => return Err(error),
             }
             self.next = number + 1;

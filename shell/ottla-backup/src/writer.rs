@@ -6,9 +6,11 @@
 use std::time::Duration;
 
 use ottla_archive::chain::TopicChain;
-use ottla_archive::names::{self, OFFSETS_TOPIC, SHARE_TOPIC, TRANSACTIONS_TOPIC};
+use ottla_archive::expiry::RetentionWish;
+use ottla_archive::names::{self, TRANSACTIONS_TOPIC};
 use ottla_archive::point::{BackupPoint, PointHead};
 use ottla_client::Client;
+use ottla_client::copying::description::{DescribedSettings, LeavingReplicas};
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 
@@ -18,12 +20,12 @@ use crate::error::{BackupError, BackupResult};
 use crate::progress::BackupProgress;
 use crate::source::{self, EARLIEST, LATEST, SourceLayout, SourcePlace};
 use crate::vault::BackupVault;
-use crate::{describe, retire, roll_call};
+use crate::{describe, merge, retire, roll_call, succession};
 
 #[derive(Debug, Clone)]
 pub struct BackupOptions {
     /// The age at which points expire.
-    pub keep: Duration,
+    pub keep: RetentionWish,
     /// The memory for records on their way to the store.
     pub memory_bytes: usize,
     /// The first point copies every topic again, and so needs no earlier pack.
@@ -35,10 +37,14 @@ pub struct BackupOptions {
 pub struct BackupWriter<E: Env> {
     pub(crate) client: Client<E>,
     pub(crate) vault: BackupVault<E>,
-    options: BackupOptions,
+    pub(crate) options: BackupOptions,
     progress: BackupProgress,
     /// `None` after a failure.
     session: Option<WriterSession<E>>,
+    /// The highest number of a point that this writer has seen.
+    highest_number: u64,
+    /// Says that the store has lost objects, until a point has reported it.
+    pub(crate) loss: Option<String>,
 }
 
 #[derive(Debug, Clone)]
@@ -48,6 +54,8 @@ pub struct CreatedPoint {
     pub pause: Duration,
     /// The point is stored, but the backup has missed records, or could not delete old objects.
     pub fault: Option<String>,
+    /// The fault is that the store has lost or damaged objects of earlier points.
+    pub has_lost_objects: bool,
 }
 
 struct WriterSession<E: Env> {
@@ -58,18 +66,32 @@ struct WriterSession<E: Env> {
     finder: CutFinder,
     /// Points until the packs are listed again. So that listing costs one request a point, however large the backup is.
     points_to_roll_call: u32,
+    /// Says that the store has lost or damaged packs.
+    loss: Option<String>,
 }
 
 impl Default for BackupOptions {
     fn default() -> BackupOptions {
-        let (keep, patience) = (Duration::from_secs(7 * 24 * 3600), Duration::from_secs(30));
-        BackupOptions { keep, memory_bytes: 128 << 20, is_full: false, patience }
+        BackupOptions {
+            keep: RetentionWish::Unchanged,
+            memory_bytes: 128 << 20,
+            is_full: false,
+            patience: Duration::from_secs(30),
+        }
     }
 }
 
 impl<E: Env> BackupWriter<E> {
     pub fn new(client: Client<E>, vault: BackupVault<E>, options: BackupOptions) -> Self {
-        BackupWriter { client, vault, options, progress: BackupProgress::default(), session: None }
+        BackupWriter {
+            client,
+            vault,
+            options,
+            progress: BackupProgress::default(),
+            session: None,
+            highest_number: 0,
+            loss: None,
+        }
     }
 
     pub fn progress(&self) -> &BackupProgress {
@@ -85,6 +107,12 @@ impl<E: Env> BackupWriter<E> {
         Ok(self.session.insert(session).newest.as_ref().map(|point| point.head.time_ms))
     }
 
+    /// Lets the next point copy every topic again, or go on with the chains of the store.
+    pub(crate) fn set_full(&mut self, is_full: bool) {
+        self.options.is_full = is_full;
+        self.session = None;
+    }
+
     /// Adds a point, and deletes those that have expired.
     ///
     /// # Errors
@@ -94,11 +122,17 @@ impl<E: Env> BackupWriter<E> {
         loop {
             let mut session = self.session().await?;
             match self.add_point(&mut session).await {
-                Ok(created) => {
-                    (self.session, self.options.is_full) = (Some(session), false);
+                Ok(mut created) => {
+                    let loss = self.loss.take().or(session.loss.take());
+                    created.has_lost_objects = loss.is_some();
+                    created.fault = loss.or(created.fault);
+                    self.highest_number = created.head.number;
+                    self.session = Some(session);
+                    self.options.is_full = false;
                     return Ok(created);
                 }
                 Err(error) => {
+                    self.loss = self.loss.take().or(session.loss.take());
                     let _the_first_error_counts = session.copier.settle().await;
                     // The write of a killed process, or one that timed out, may arrive late.
                     overtaken += 1;
@@ -117,17 +151,13 @@ impl<E: Env> BackupWriter<E> {
             return Ok(session);
         }
         let numbers = self.vault.points_after(0).await?;
+        let last_number = numbers.last().copied().unwrap_or(0);
+        if std::mem::replace(&mut self.highest_number, last_number) > last_number {
+            self.loss = Some(LOST_POINTS.to_owned());
+        }
         let newest = self.newest_of(&numbers).await?;
         let cluster = self.client.metadata(Some(&[])).await?;
-        if let Some(other) = newest.as_ref().map(|point| &point.head.cluster_id)
-            && Some(other) != cluster.cluster_id.as_ref()
-        {
-            return Err(BackupError::Refused(format!(
-                "{} has the backup of cluster {other}, and this is cluster {}; give each cluster a URL of its own",
-                self.vault.url(),
-                cluster.cluster_id.as_deref().unwrap_or("without an id")
-            )));
-        }
+        succession::check_cluster(self.vault.url(), newest.as_ref(), &cluster, &[])?;
         match cut::hold(&self.client, &SourceLayout { cluster, places: Vec::new() }, Duration::ZERO)
             .await
         {
@@ -144,9 +174,15 @@ impl<E: Env> BackupWriter<E> {
             }
             copier.topics.insert(chain.id, TopicCopy::new(chain));
         }
-        let (finder, last_number) =
-            (CutFinder::after(newest.as_ref()), numbers.last().copied().unwrap_or(0));
-        Ok(WriterSession { newest, last_number, copier, finder, points_to_roll_call: 0 })
+        let finder = CutFinder::after(newest.as_ref());
+        Ok(WriterSession {
+            newest,
+            last_number,
+            copier,
+            finder,
+            points_to_roll_call: 0,
+            loss: None,
+        })
     }
 
     /// Whether the store has the points from `first` to `last`, and no later one. A store that has lost a point was emptied
@@ -157,7 +193,7 @@ impl<E: Env> BackupWriter<E> {
     }
 
     /// Only a full copy goes on behind a damaged point: that one may be of a later release.
-    async fn newest_of(&self, numbers: &[u64]) -> BackupResult<Option<BackupPoint>> {
+    pub(crate) async fn newest_of(&self, numbers: &[u64]) -> BackupResult<Option<BackupPoint>> {
         for number in numbers.iter().rev() {
             match self.vault.point(*number).await {
                 Err(BackupError::Damaged(_)) if self.options.is_full => {}
@@ -173,30 +209,13 @@ impl<E: Env> BackupWriter<E> {
     }
 
     async fn add_point(&self, session: &mut WriterSession<E>) -> BackupResult<CreatedPoint> {
-        let (env, lost) = (&self.vault.env, self.replace_lost_packs(session).await?);
-        let (mut moved, mut unsettled) = ((env.now(), self.progress.bytes()), 0);
-        let (point, pause) = loop {
-            let error = match self.take_point(session).await {
-                Ok(taken) => break taken,
-                Err(error) => error,
-            };
-            if self.progress.bytes() > moved.1 + MOVED_BYTES_MIN {
-                moved = (env.now(), self.progress.bytes());
-            }
-            unsettled += u32::from(matches!(error, BackupError::Unsettled(_)));
-            let may_pass = match &error {
-                BackupError::Cluster(cause) => {
-                    cause.is_retriable() || cause.code() == Some(ErrorCode::OffsetOutOfRange)
-                }
-                BackupError::Unsettled(_) => unsettled < UNSETTLED_MAX,
-                _ => false,
-            };
-            if !may_pass || env.now().since(moved.0) > self.options.patience {
-                return Err(error);
-            }
-            tracing::debug!(%error, "the backup repeats its point");
-            env.sleep(RETRY_PAUSE).await;
-        };
+        self.replace_lost_packs(session).await?;
+        let keep_ms =
+            succession::retention_ms(&self.vault, session.newest.as_ref(), self.options.keep)
+                .await?;
+        let (mut point, pause) = self.take_point_with_retries(session).await?;
+        point.head.keep_ms = Some(keep_ms);
+        point.note_deleted(session.newest.as_ref());
         let name = names::point(point.head.number);
         let bytes = point.encode().map_err(|why| self.vault.damaged(&name, &why))?;
         self.vault.create(&name, bytes).await?;
@@ -207,38 +226,74 @@ impl<E: Env> BackupWriter<E> {
         }
         let missed =
             session.newest.as_ref().map(|earlier| point.missed_since(earlier)).unwrap_or_default();
-        let keep_ms = i64::try_from(self.options.keep.as_millis()).unwrap_or(i64::MAX);
         let expired = retire::expire(&self.vault, &point, keep_ms).await;
-        let lack = lost.or(missed_text(&missed)).or(session.copier.hole.take());
+        let lack = missed_text(&missed).or(session.copier.hole.take());
         let fault = lack.or(expired.err().map(|error| error.to_string()));
         let head = point.head.clone();
         session.copier.topics.retain(|id, _| point.topic_by_id(*id).is_some());
         session.copier.topics.values_mut().for_each(|topic| topic.compared.clear());
         (session.last_number, session.newest) = (head.number, Some(point));
-        Ok(CreatedPoint { head, pause, fault })
+        Ok(CreatedPoint { head, pause, fault, has_lost_objects: false })
     }
 
-    /// Lets the next point copy the topics again that lack packs. Returns the text for the operator.
-    async fn replace_lost_packs(
+    /// Only attempts without progress count against the limits. An attempt that has copied much, or has found further
+    /// topics to copy whole, has brought the point nearer. The time of an attempt that works is no failure, however long a
+    /// quota makes it.
+    async fn take_point_with_retries(
         &self,
         session: &mut WriterSession<E>,
-    ) -> BackupResult<Option<String>> {
+    ) -> BackupResult<(BackupPoint, Duration)> {
+        let env = &self.vault.env;
+        session.copier.restarted.clear();
+        let mut bytes = self.progress.bytes();
+        let mut restarted = 0;
+        let mut failing_since = None;
+        let mut unsettled = 0;
+        loop {
+            let error = match self.take_point(session).await {
+                Ok(taken) => return Ok(taken),
+                Err(error) => error,
+            };
+            let has_restarted =
+                std::mem::replace(&mut restarted, session.copier.restarted.len()) < restarted;
+            if has_restarted || self.progress.bytes() > bytes + MOVED_BYTES_MIN {
+                bytes = self.progress.bytes();
+                failing_since = None;
+            }
+            unsettled += u32::from(matches!(error, BackupError::Unsettled(_)) && !has_restarted);
+            let may_pass = match &error {
+                BackupError::Cluster(cause) => {
+                    cause.is_retriable() || cause.code() == Some(ErrorCode::OffsetOutOfRange)
+                }
+                BackupError::Unsettled(_) => unsettled < UNSETTLED_MAX,
+                _ => false,
+            };
+            let since = *failing_since.get_or_insert(env.now());
+            if !may_pass || env.now().since(since) > self.options.patience {
+                return Err(error);
+            }
+            tracing::debug!(%error, "the backup repeats its point");
+            env.sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Lets the next point copy the topics again that lack packs.
+    async fn replace_lost_packs(&self, session: &mut WriterSession<E>) -> BackupResult {
         session.points_to_roll_call = session.points_to_roll_call.saturating_sub(1);
         let is_due = session.points_to_roll_call == 0 && !self.options.is_full;
-        let Some(newest) = session.newest.as_ref().filter(|_| is_due) else { return Ok(None) };
+        let Some(newest) = session.newest.as_ref().filter(|_| is_due) else { return Ok(()) };
         let (ids, requests) = roll_call::incomplete_topics(&self.vault, newest).await?;
         session.points_to_roll_call = requests;
-        let mut text = None;
         for id in ids {
             let Some(topic) = session.copier.topics.get_mut(&id) else { continue };
             topic.begin_anew(self.vault.env.wall_ms(), "the store has lost packs of it");
-            text.get_or_insert(format!(
+            session.loss.get_or_insert(format!(
                 "the store has lost packs of \"{}\", so earlier points may be broken. This one has a new copy. Look for a \
                  rule that deletes objects, and run `ottla backup verify`",
                 topic.chain.name
             ));
         }
-        Ok(text)
+        Ok(())
     }
 
     async fn take_point(
@@ -246,14 +301,21 @@ impl<E: Env> BackupWriter<E> {
         session: &mut WriterSession<E>,
     ) -> BackupResult<(BackupPoint, Duration)> {
         let mut rounds = 0;
-        let (layout, places) = loop {
+        let (layout, places, directories) = loop {
             let layout = SourceLayout::read(&self.client).await?;
+            let directories = describe::directories(&self.client, &layout).await?;
+            succession::check_cluster(
+                self.vault.url(),
+                session.newest.as_ref(),
+                &layout.cluster,
+                &directories,
+            )?;
             let places = layout.select(|topic| topic != TRANSACTIONS_TOPIC);
             rounds += 1;
             if self.catch_up(session, &layout, &places).await? < CAUGHT_UP_BYTES
                 || rounds == ROUNDS_MAX
             {
-                break (layout, places);
+                break (layout, places, directories);
             }
         };
         let cut = session.finder.find(&self.client, &layout).await?;
@@ -270,8 +332,9 @@ impl<E: Env> BackupWriter<E> {
         }
         session.copier.copy(&places, &cut.ends, CopyGoal::Cut).await?;
         session.copier.flush().await?;
+        merge::merge_small_packs(&self.vault, &mut session.copier, &mut session.loss).await?;
         let topics = self.finish_chains(session, &layout, &cut).await?;
-        let mut point = BackupPoint { head: PointHead::default(), topics, settings };
+        let mut point = BackupPoint { topics, settings, directories, ..BackupPoint::default() };
         point.head = PointHead {
             number: session.last_number + 1,
             time_ms: cut.time_ms,
@@ -291,7 +354,7 @@ impl<E: Env> BackupWriter<E> {
         places: &[SourcePlace],
     ) -> BackupResult<u64> {
         let WriterSession { copier, newest, .. } = session;
-        let compacted = describe::compacted_topics(&self.client, layout).await?;
+        let retentions = describe::retentions(&self.client, layout).await?;
         let starts = source::offsets(&self.client, places, EARLIEST).await?;
         let ends = source::offsets(&self.client, places, LATEST).await?;
         let now_ms = self.vault.env.wall_ms();
@@ -322,21 +385,13 @@ impl<E: Env> BackupWriter<E> {
             }
         }
         for topic in copier.topics.values_mut() {
-            let retention_ms = compacted.get(&topic.chain.name);
-            topic.is_compacted = retention_ms.is_some();
-            if topic.chain.is_outworn(topic.is_compacted, now_ms) {
-                topic.begin_anew(now_ms, "the topic has removed much of what the backup holds");
-            }
-            let is_continued = |point: &&BackupPoint| {
-                point
-                    .topic_by_id(topic.chain.id)
-                    .is_some_and(|old| old.based_ms == topic.chain.based_ms)
-            };
-            let copied_ms = newest.as_ref().filter(is_continued).map(|point| point.head.time_ms);
-            let copied_ms =
-                copied_ms.or(topic.resumed_from_ms).filter(|_| topic.chain.tip.is_some());
-            topic.tombstones_until_ms =
-                copied_ms.zip(retention_ms).map(|(at, ms)| at.saturating_add(*ms));
+            let usual = DescribedSettings::default();
+            review(
+                topic,
+                retentions.get(&topic.chain.name).unwrap_or(&usual),
+                newest.as_ref(),
+                now_ms,
+            );
         }
         copier.resume(&ends).await?;
         for ((id, index), start) in starts {
@@ -356,12 +411,16 @@ impl<E: Env> BackupWriter<E> {
         cut: &PointCut,
     ) -> BackupResult<Vec<TopicChain>> {
         let mut chains = Vec::new();
-        for topic in layout.cluster.topics.values() {
+        let topics = Vec::from_iter(layout.cluster.topics.values());
+        let leaving = LeavingReplicas::find(&self.client, &topics).await;
+        for topic in topics {
+            let mut staying = leaving.staying(topic);
             let copy = session.copier.topics.get_mut(&topic.id).expect("each topic has its chain");
             for (index, (own, known)) in
                 copy.chain.partitions.iter_mut().zip(&topic.partitions).enumerate()
             {
-                (own.leader_epoch, own.replicas) = (known.leader_epoch, known.replicas.clone());
+                own.leader_epoch = known.leader_epoch;
+                own.replicas = std::mem::take(&mut staying[index]);
                 // A restored cluster forgets all transactional ids, which fences the producers of the source.
                 if topic.name == *TRANSACTIONS_TOPIC {
                     let end = cut.ends[&(topic.id, index)];
@@ -383,17 +442,45 @@ impl<E: Env> BackupWriter<E> {
                     trimmed => trimmed?,
                 }
             }
-            chains.push(copy.chain.clone());
+            chains.push(TopicChain { inherited: copy.inherited.clone(), ..copy.chain.clone() });
         }
         chains.sort_unstable_by_key(|chain| chain.id);
         Ok(chains)
     }
 }
 
+/// Decides whether a chain goes on, and from when on a hole in its new offsets ends it.
+///
+/// The cleaner may remove a key and its tombstone between two points. The chain still has the key, and a restore would
+/// bring it back. `delete.retention.ms` does not rule that out, because it may have been lower for a while. So any hole
+/// behind the last point begins a new copy. Only a copy that a killed writer has begun trusts that setting: it meets the
+/// holes of earlier cleanings all the way, and could never go on otherwise.
+fn review(
+    topic: &mut TopicCopy,
+    settings: &DescribedSettings,
+    newest: Option<&BackupPoint>,
+    now_ms: i64,
+) {
+    topic.is_compacted = settings.has_policy("compact");
+    if topic.chain.is_outworn(topic.is_compacted, now_ms) {
+        topic.begin_anew(now_ms, "the topic has removed much of what the backup holds");
+    }
+    topic.inherited = describe::inherited(settings);
+    let earlier = newest.and_then(|point| point.topic_by_id(topic.chain.id));
+    let is_continued =
+        earlier.is_some_and(|old| old.based_ms == topic.chain.based_ms && old.tip.is_some());
+    let retention_ms =
+        settings.values.get("delete.retention.ms").and_then(|text| text.parse().ok());
+    let resumed_until_ms =
+        topic.resumed_from_ms.map(|at| at.saturating_add(retention_ms.unwrap_or(0)));
+    let until_ms = if is_continued { Some(i64::MIN) } else { resumed_until_ms };
+    topic.tombstones_until_ms =
+        until_ms.filter(|_| topic.is_compacted && topic.chain.tip.is_some());
+}
+
 /// A head with the counts and sizes of a point.
 fn totals(point: &BackupPoint, earlier: Option<&BackupPoint>) -> PointHead {
-    let is_users =
-        |one: &&TopicChain| ![OFFSETS_TOPIC, SHARE_TOPIC, TRANSACTIONS_TOPIC].contains(&&*one.name);
+    let is_users = |one: &&TopicChain| !names::is_coordinators(&one.name);
     let added = |chain: &TopicChain| {
         let before = earlier.and_then(|point| point.topic_by_id(chain.id));
         let before =
@@ -418,6 +505,8 @@ fn missed_text(missed: &[(String, u64)]) -> Option<String> {
     ))
 }
 
+pub(crate) const LOST_POINTS: &str = "the store has lost its newest points or all of them. Look for a rule or a person that \
+                                      deletes objects, or a folder that is not mounted, and run `ottla backup verify`";
 const OVERTAKEN_MAX: u32 = 4;
 const UNSETTLED_MAX: u32 = 20;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::admin::health::NOTE_PREFIX;
-use ottla_client::backup_call::{BACKUP_HOLD_MAX, BACKUP_NOTE, BackupReport};
+use ottla_client::backup_call::{BACKUP_HOLD_MAX, BACKUP_NOTE, BackupReport, BackupStatus};
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
@@ -38,6 +38,10 @@ struct KnownBackup {
     /// The age that the newest point had at a time.
     point: Option<(Duration, MonoTime)>,
     fault: Str,
+    copied_bytes: u64,
+    failures: u64,
+    /// The number above which a command wants a full point, and the time at which it last asked.
+    full_after: Option<(u64, MonoTime)>,
 }
 
 impl NodeBackups {
@@ -63,8 +67,8 @@ impl NodeBackups {
         let _either_way = env.timeout(time, decided).await;
     }
 
-    /// Returns false if another writer has the URL.
-    pub(crate) fn note(&self, report: BackupReport, now: MonoTime) -> bool {
+    /// Returns `None` if another writer has the URL.
+    pub(crate) fn note(&self, report: BackupReport, now: MonoTime) -> Option<BackupStatus> {
         let mut all = self.known.lock();
         if all.len() >= BACKUPS_MAX && !all.contains_key(&report.url) {
             let quietest = all.iter().min_by_key(|(_, known)| known.heard_at);
@@ -73,18 +77,29 @@ impl NodeBackups {
         }
         let known = all.entry(report.url).or_default();
         if report.writer != 0 {
-            let is_taken = known.writer != report.writer
-                && !known.every.is_zero()
-                && now.since(known.heard_at) < WRITER_LEASE;
-            if is_taken && !report.is_chosen {
-                return false;
+            if known.writer != report.writer && known.has_writer(now) && !report.is_chosen {
+                return None;
             }
-            (known.writer, known.heard_at) = (report.writer, now);
-            (known.every, known.fault) = (report.every, report.fault);
+            known.writer = report.writer;
+            known.heard_at = now;
+            known.every = report.every;
+            known.fault = report.fault;
+            known.copied_bytes = report.copied_bytes;
+            known.failures = report.failures;
         }
         let is_newer = |age: &Duration| known.age(now).is_none_or(|known| *age < known);
         known.point = report.age.filter(is_newer).map(|age| (age, now)).or(known.point);
-        true
+        Some(known.status(now))
+    }
+
+    /// Keeps a command's request for a full point until the writer's next report.
+    pub(crate) fn request_full_point(&self, url: &Str, after: u64, now: MonoTime) -> BackupStatus {
+        let mut all = self.known.lock();
+        let Some(known) = all.get_mut(url).filter(|known| known.has_writer(now)) else {
+            return BackupStatus::default();
+        };
+        known.full_after = known.status(now).full_after.max(Some(after)).map(|after| (after, now));
+        known.status(now)
     }
 
     /// The age of each backup's newest point.
@@ -116,6 +131,22 @@ impl NodeBackups {
 }
 
 impl KnownBackup {
+    fn has_writer(&self, now: MonoTime) -> bool {
+        !self.every.is_zero() && now.since(self.heard_at) < WRITER_LEASE
+    }
+
+    fn status(&self, now: MonoTime) -> BackupStatus {
+        let request = self.full_after.filter(|(_, asked_at)| now.since(*asked_at) < WRITER_LEASE);
+        BackupStatus {
+            has_writer: self.has_writer(now),
+            has_point: self.point.is_some(),
+            full_after: request.map(|(after, _)| after),
+            copied_bytes: self.copied_bytes,
+            failures: self.failures,
+            fault: self.fault.clone(),
+        }
+    }
+
     fn age(&self, now: MonoTime) -> Option<Duration> {
         self.point.map(|(age, at)| age.saturating_add(now.since(at)))
     }

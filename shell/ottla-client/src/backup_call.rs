@@ -20,8 +20,14 @@ pub enum BackupCall {
     Hold(Duration),
     /// Asks for the metadata records that describe no node and no partition. Each has its length (int32) in front.
     Settings,
-    /// Tells how a backup is doing. The answer is one byte: 1, or 0 if another writer has the URL.
+    /// Tells how a backup is doing. The answer is the byte 0 if another writer has the URL, and otherwise a
+    /// [`BackupStatus`]. Release 0.4.0 answers with the byte 1 instead.
     Report(BackupReport),
+    /// Asks for the ids of the data directories of all registered brokers. Each has 16 bytes.
+    Directories,
+    /// Asks the regular writer of a URL for a full point with a number above `after`. The request lapses unless it is
+    /// repeated. The answer is a [`BackupStatus`].
+    FullPoint { url: Str, after: u64 },
 }
 
 /// The state of a backup, for health checks and metrics.
@@ -38,6 +44,52 @@ pub struct BackupReport {
     pub age: Option<Duration>,
     /// The reason why the last attempt has failed, or empty.
     pub fault: Str,
+    /// The bytes that this writer has copied, and the number of its attempts that have failed.
+    pub copied_bytes: u64,
+    pub failures: u64,
+}
+
+/// A broker's knowledge of one backup.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BackupStatus {
+    /// A regular writer has reported a moment ago.
+    pub has_writer: bool,
+    /// A writer has reported a point since the broker's start.
+    pub has_point: bool,
+    /// A command waits for a full point with a number above this.
+    pub full_after: Option<u64>,
+    /// These three come from the writer's last report.
+    pub copied_bytes: u64,
+    pub failures: u64,
+    pub fault: Str,
+}
+
+impl BackupStatus {
+    pub fn encode(&self) -> Bytes {
+        let mut out = Encoder::new();
+        out.put_i8(1);
+        out.put_bool(self.has_writer);
+        out.put_bool(self.has_point);
+        out.put_i64(self.full_after.map_or(-1, u64::cast_signed));
+        out.put_i64(self.copied_bytes.cast_signed());
+        out.put_i64(self.failures.cast_signed());
+        put_text(&mut out, &self.fault);
+        out.into_bytes()
+    }
+
+    /// `None` for an answer of release 0.4.0.
+    pub fn decode(answer: Bytes) -> Option<BackupStatus> {
+        let mut input = Decoder::new(answer);
+        input.i8("is chosen").ok()?;
+        Some(BackupStatus {
+            has_writer: input.bool("has writer").ok()?,
+            has_point: input.bool("has point").ok()?,
+            full_after: u64::try_from(input.i64("full after").ok()?).ok(),
+            copied_bytes: input.i64("copied bytes").ok()?.cast_unsigned(),
+            failures: input.i64("failures").ok()?.cast_unsigned(),
+            fault: input.string("fault", false).ok()?.detach(),
+        })
+    }
 }
 
 impl BackupCall {
@@ -56,11 +108,16 @@ impl BackupCall {
                 out.put_bool(report.is_chosen);
                 out.put_i64(ms(&report.every));
                 out.put_i64(report.age.as_ref().map_or(-1, ms));
-                for text in [&report.url, &report.fault] {
-                    let text = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
-                    out.put_i16(text.len() as i16);
-                    out.put_slice(text.as_bytes());
-                }
+                put_text(&mut out, &report.url);
+                put_text(&mut out, &report.fault);
+                out.put_i64(report.copied_bytes.cast_signed());
+                out.put_i64(report.failures.cast_signed());
+            }
+            BackupCall::Directories => out.put_i8(3),
+            BackupCall::FullPoint { url, after } => {
+                out.put_i8(4);
+                put_text(&mut out, url);
+                out.put_i64(after.cast_signed());
             }
         }
         Self::answer_field(out.into_bytes())
@@ -94,10 +151,24 @@ impl BackupCall {
                 age: time(input)?,
                 url: input.string("url", false)?.detach(),
                 fault: input.string("fault", false)?.detach(),
+                // A writer of release 0.4.0 ends its report before these.
+                copied_bytes: input.i64("copied bytes").unwrap_or(0).cast_unsigned(),
+                failures: input.i64("failures").unwrap_or(0).cast_unsigned(),
             })),
+            3 => Some(BackupCall::Directories),
+            4 => Some(BackupCall::FullPoint {
+                url: input.string("url", false)?.detach(),
+                after: input.i64("after")?.cast_unsigned(),
+            }),
             _ => None,
         })
     }
+}
+
+fn put_text(out: &mut Encoder, text: &str) {
+    let text = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
+    out.put_i16(text.len() as i16);
+    out.put_slice(text.as_bytes());
 }
 
 const TEXT_BYTES_MAX: usize = 1_000;

@@ -36,6 +36,8 @@ pub mod share;
 pub mod admin;
 #[doc(hidden)]
 pub mod relay;
+#[doc(hidden)]
+pub mod copying;
 
 pub use admin::{Admin, NewTopic};
 pub use bearer::BearerLogin;

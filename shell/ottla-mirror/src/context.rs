@@ -1,10 +1,9 @@
 //! The parts that all tasks of a mirror share.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::AtomicI32;
 use std::time::Duration;
 
-use ottla_client::{Admin, Client, Error, Isolation, OffsetSpec, Result, TopicPartition};
+use ottla_client::{Client, Error, Result};
 use ottla_env::{Env, MonoTime, Task};
 use ottla_protocol::{ErrorCode, Str};
 use tokio::sync::Notify;
@@ -62,32 +61,6 @@ impl Drop for OwnedTask {
     fn drop(&mut self) {
         self.0.abort();
     }
-}
-
-/// Finds the same kind of offset in each partition.
-pub(crate) async fn offsets<E: Env>(
-    client: &Client<E>,
-    partitions: &[TopicPartition],
-    spec: OffsetSpec,
-    isolation: Isolation,
-) -> Result<BTreeMap<TopicPartition, i64>> {
-    let wanted: Vec<_> = partitions.iter().map(|one| (one.clone(), spec)).collect();
-    let found = Admin::new(client.clone()).list_offsets(&wanted, isolation).await?;
-    // The names in an answer would keep all of its bytes alive.
-    Ok(partitions.iter().filter_map(|one| Some((one.clone(), found.get(one)?.offset))).collect())
-}
-
-pub(crate) async fn offset<E: Env>(
-    client: &Client<E>,
-    of: &TopicPartition,
-    spec: OffsetSpec,
-    isolation: Isolation,
-) -> Result<i64> {
-    let found = offsets(client, std::slice::from_ref(of), spec, isolation).await?;
-    found
-        .into_values()
-        .next()
-        .ok_or_else(|| Error::answer(-1, format!("find an offset of {of}"), None))
 }
 
 /// A topic that the mirror may not see is an error, and not a missing one.

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::admin::{ConfigChange, Resource};
+use ottla_client::copying::description::{DescribedSettings, GROUPS, describe};
+use ottla_client::copying::queues::DEAD_LETTER_TOPIC;
 use ottla_client::offsets::Committed;
 use ottla_client::{Admin, Client, CoordinatorKind, Error, Lane, Result, Target, TopicPartition};
 use ottla_env::Env;
@@ -15,8 +17,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use crate::context::MirrorContext;
 use crate::error::{MirrorError, MirrorResult};
-use crate::retention::DescribedSettings;
-use crate::settings::{self, GROUPS};
+use crate::settings;
 use crate::share_starts::ShareStarts;
 
 /// A group of the source.
@@ -105,24 +106,23 @@ impl SourceGroup {
     }
 
     /// Moves a share group's offsets in the copied partitions to its first unfinished jobs. That costs more requests, so a
-    /// mirror does it only at its end. Returns a warning if finished jobs stand behind them.
+    /// mirror does it only at its end. Returns the finished jobs behind them too.
     pub(crate) async fn sharpen<E: Env>(
         &self,
         context: &MirrorContext<E>,
         offsets: &mut OffsetsOfGroup,
-    ) -> Result<Option<String>> {
+    ) -> Result<ShareStarts> {
         if !self.is_share {
-            return Ok(None);
+            return Ok(ShareStarts::default());
         }
         let copied = Vec::from_iter(
             offsets.keys().filter(|one| context.options.topics.has(&one.topic)).cloned(),
         );
-        let ShareStarts { starts, finished } =
-            ShareStarts::find(&context.source, &self.name, &copied).await?;
-        for (at, start) in starts {
-            offsets.entry(at).and_modify(|committed| committed.offset = start);
+        let found = ShareStarts::find(&context.source, &self.name, &copied).await?;
+        for (at, start) in &found.starts {
+            offsets.entry(at.clone()).and_modify(|committed| committed.offset = *start);
         }
-        Ok((finished > 0).then(|| format!("will run up to {finished} finished jobs again")))
+        Ok(found)
     }
 
     /// The settings that a share group lacks in the target, and a warning if something cannot arrive.
@@ -137,14 +137,18 @@ impl SourceGroup {
         let found = self.settings(&context.target).await.map_err(MirrorError::Target)?;
         wanted.values.retain(|key, _| wanted.own.contains(key));
         let is_on = |key: &str| wanted.values.get(key).is_some_and(|one| one == "true");
-        let has_bare_letters = wanted
-            .values
-            .get("errors.deadletterqueue.topic.name")
-            .is_some_and(|one| !one.is_empty())
-            && !is_on("errors.deadletterqueue.copy.record.enable");
+        let has_bare_letters =
+            wanted.values.get(DEAD_LETTER_TOPIC).is_some_and(|one| !one.is_empty())
+                && !is_on("errors.deadletterqueue.copy.record.enable");
         // Workers must not run the copies that a failure of the mirror has aborted.
         wanted.values.insert("share.isolation.level".to_owned(), "read_committed".to_owned());
-        if let Some(topic) = wanted.values.get_mut("errors.deadletterqueue.topic.name")
+        let lacking_topic = wanted
+            .values
+            .get(DEAD_LETTER_TOPIC)
+            .filter(|one| !one.is_empty() && !context.options.topics.has(one));
+        let lacking_topic = lacking_topic
+            .map(|topic| format!("has the dead-letter topic \"{topic}\", which is not copied"));
+        if let Some(topic) = wanted.values.get_mut(DEAD_LETTER_TOPIC)
             && context.options.topics.has(topic)
         {
             *topic = context.options.target_name(topic).to_string();
@@ -168,7 +172,7 @@ impl SourceGroup {
         }
         missing.splice(..0, additions);
         let warning = "has dead letters that name their records by the source's offsets; only the source can redrive them";
-        Ok((missing, has_bare_letters.then(|| warning.to_owned())))
+        Ok((missing, lacking_topic.or(has_bare_letters.then(|| warning.to_owned()))))
     }
 
     async fn takes<E: Env>(&self, target: &Client<E>, values: &[(String, String)]) -> Result<bool> {
@@ -187,7 +191,7 @@ impl SourceGroup {
 
     async fn settings<E: Env>(&self, client: &Client<E>) -> Result<DescribedSettings> {
         let names = std::slice::from_ref(&self.name);
-        let described = settings::describe(client, GROUPS, names, None).await?.pop();
+        let described = describe(client, GROUPS, names, None).await?.pop();
         Ok(described.transpose()?.unwrap_or_default())
     }
 

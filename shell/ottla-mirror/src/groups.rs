@@ -9,23 +9,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::admin::Resource;
+use ottla_client::copying::walk::{first_record, offset};
 use ottla_client::offsets::Committed;
 use ottla_client::{Isolation, OffsetSpec, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::{ErrorCode, Str};
 
-use crate::context::{MirrorContext, offset, pause_after};
+use crate::context::{MirrorContext, pause_after};
 use crate::error::MirrorError::{Incomplete, Source, Target};
 use crate::error::MirrorResult;
+use crate::finished_jobs;
 use crate::foreign::ForeignOffsets;
 use crate::group_offsets::{OffsetsOfGroup, SourceGroup};
 use crate::offset_map::ForgottenRuns;
+use crate::options::NameRefusal;
 use crate::progress::Obstacle;
 use crate::refine::refine;
 use crate::route::CopyRoute;
 use crate::settings;
+use crate::share_starts::ShareStarts;
 use crate::state_topic::{NOTES, StateEntry, StateTable};
-use crate::walk::first_record;
 
 /// Begins the warning for a group whose offset in the target is not the mirror's, and is behind unread records.
 pub(crate) const AHEAD: &str = "is ahead in the target";
@@ -37,6 +40,8 @@ pub(crate) struct GroupTranslator {
     settled: BTreeMap<Str, Vec<GroupPlace>>,
     /// Records of other writers at which a group waits.
     barriers: BTreeSet<(TopicPartition, i64)>,
+    /// The groups that a pattern matches, and that are left out all the same.
+    pub(crate) left_out: BTreeMap<Str, NameRefusal>,
 }
 
 /// A group's offset in one partition of the source, and all that the mirror knows about its copy.
@@ -98,7 +103,12 @@ impl GroupTranslator {
     }
 
     pub(crate) fn with_notes(notes: StateTable) -> GroupTranslator {
-        GroupTranslator { notes, settled: BTreeMap::new(), barriers: BTreeSet::new() }
+        GroupTranslator {
+            notes,
+            settled: BTreeMap::new(),
+            barriers: BTreeSet::new(),
+            left_out: BTreeMap::new(),
+        }
     }
 
     /// In the last round of a mirror, each group must arrive.
@@ -114,6 +124,7 @@ impl GroupTranslator {
             self.notes.catch_up(&context.target).await.map_err(Target)?;
         }
         let mut groups = SourceGroup::list(&context.source).await.map_err(Source)?;
+        self.note_left_out(context, &groups);
         groups.retain(|one| context.options.groups.has(&one.name));
         let names = BTreeSet::from_iter(groups.iter().map(|one| &one.name));
         self.settled.retain(|name, _| names.contains(name));
@@ -160,6 +171,20 @@ impl GroupTranslator {
         Ok(())
     }
 
+    /// Names the groups that a pattern matches, and that are left out for their underscore.
+    fn note_left_out<E: Env>(&mut self, context: &MirrorContext<E>, groups: &[SourceGroup]) {
+        let known = std::mem::take(&mut self.left_out);
+        for SourceGroup { name, .. } in groups {
+            let refusal = context.options.groups.refusal(name);
+            if let Some(refusal @ (NameRefusal::Underscore | NameRefusal::Internal)) = refusal {
+                if !known.contains_key(name) {
+                    tracing::warn!("the mirror leaves out group \"{name}\": {}", refusal.text());
+                }
+                self.left_out.insert(name.detach(), refusal);
+            }
+        }
+    }
+
     async fn translate<E: Env>(
         &mut self,
         context: &MirrorContext<E>,
@@ -167,9 +192,9 @@ impl GroupTranslator {
         is_last: bool,
     ) -> MirrorResult {
         let mut offsets = group.offsets(&context.source).await.map_err(Source)?;
-        let repeats = match is_last {
+        let jobs = match is_last {
             true => group.sharpen(context, &mut offsets).await.map_err(Source)?,
-            false => None,
+            false => ShareStarts::default(),
         };
         let places = places(context, &offsets);
         if places.is_empty() || self.settled.get(&group.name) == Some(&places) {
@@ -183,12 +208,12 @@ impl GroupTranslator {
         // Workers without their settings do less harm than workers without their offsets.
         let configured: MirrorResult<_> = configured.await;
         let mut moves = self.moves(context, group, &places).await?;
-        moves.warnings.extend(repeats);
         if !moves.offsets.is_empty() {
             group.set_offsets(&context.target, &moves.offsets).await.map_err(Target)?;
             let entries = self.entries(&group.name, &moves);
             self.notes.put(&context.target, &entries).await.map_err(Target)?;
         }
+        moves.warnings.extend(finished_jobs::copy(context, group, &jobs).await?);
         // Only a person knows whether the group has read those records in the target.
         if let Some(ahead) = moves.warnings.iter().find(|one| is_last && one.starts_with(AHEAD)) {
             return Err(Incomplete(format!("group \"{}\" {ahead}", group.name)));

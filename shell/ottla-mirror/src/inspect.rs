@@ -15,11 +15,12 @@ use crate::error::MirrorError::{Source, Target};
 use crate::error::{MirrorError, MirrorResult};
 use crate::group_offsets::SourceGroup;
 use crate::groups::{self, GroupTranslator};
-use crate::options::{MirrorOptions, SCHEMAS};
-use crate::report::MirrorVerdict::{Copy, Fault, LeftOut};
-use crate::report::{MirrorLine, MirrorReport, MirrorVerdict};
+use crate::options::{MirrorOptions, NameRefusal, SCHEMAS};
+use crate::report::MirrorVerdict::{Copy, Differs, Fault, LeftOut};
+use crate::report::{MirrorLine, MirrorReport, MirrorVerdict, counted};
 use crate::schemas::{self, SchemaCopier};
 use crate::settings;
+use crate::share_starts::ShareStarts;
 use crate::state_topic::{NOTES, StateTable, state_topic};
 
 mod records;
@@ -58,6 +59,7 @@ struct MirrorInspection<'a, E: Env> {
     copied: BTreeSet<Str>,
     /// `None` before the mirror's first run.
     state: Option<Str>,
+    copier: SchemaCopier,
 }
 
 async fn inspect<E: Env>(context: &MirrorContext<E>, verifies: bool) -> MirrorResult<MirrorReport> {
@@ -69,7 +71,18 @@ async fn inspect<E: Env>(context: &MirrorContext<E>, verifies: bool) -> MirrorRe
         notes.catch_up(&context.target).await.map_err(Target)?;
     }
     let (lines, copied) = (Vec::new(), BTreeSet::new());
-    let mut inspection = MirrorInspection { context, verifies, lines, copied, state };
+    let mut inspection = MirrorInspection {
+        context,
+        verifies,
+        lines,
+        copied,
+        state,
+        copier: SchemaCopier::default(),
+    };
+    if !context.options.without_schemas {
+        // The look at the schemas meets this failure again, and reports it.
+        let _reported_later = inspection.copier.read_source(&context.source).await;
+    }
     inspection.topics(&notes).await?;
     inspection.schemas().await?;
     inspection.groups(GroupTranslator::with_notes(notes)).await?;
@@ -122,7 +135,7 @@ impl<E: Env> MirrorInspection<'_, E> {
             self.add(LeftOut, all, "the schemas are turned off");
             return Ok(());
         }
-        let mut copier = SchemaCopier::default();
+        let mut copier = std::mem::take(&mut self.copier);
         let plan = match copier.plan_for(context, self.copied.clone()).await {
             Err(fault) if fault.cause().is_some_and(|error| !error.is_retriable()) => {
                 self.add(Fault, all, schemas::failure_text(&fault));
@@ -138,7 +151,9 @@ impl<E: Env> MirrorInspection<'_, E> {
                 (("schema", subject.as_str()), counted(*versions as u64, "version"));
             match lacking {
                 0 => self.add(MirrorVerdict::Ok, thing, versions),
-                _ if self.verifies => self.add(Fault, thing, "the target lacks a version"),
+                _ if self.verifies => {
+                    self.add(Fault, thing, "the target lacks a version, or has deleted it")
+                }
                 _ => self.add(Copy, thing, versions),
             }
         }
@@ -168,6 +183,11 @@ impl<E: Env> MirrorInspection<'_, E> {
             match context.options.groups.refusal(&group.name) {
                 Some(_) if context.options.groups.is_empty() => {
                     self.add(LeftOut, thing, "--group is not given")
+                }
+                Some(refusal @ (NameRefusal::Underscore | NameRefusal::Internal))
+                    if self.verifies =>
+                {
+                    self.add(Differs, thing, format!("it is left out: {}", refusal.text()))
                 }
                 Some(refusal) => self.add(LeftOut, thing, refusal.text()),
                 None => {
@@ -210,9 +230,8 @@ impl<E: Env> MirrorInspection<'_, E> {
         }
         let mut detail = format!("offsets in {}", counted(copied.len() as u64, "partition"));
         let mut exact = offsets.clone();
-        if let Some(warning) = group.sharpen(context, &mut exact).await.map_err(Source)? {
-            detail = format!("{detail}; it {warning}");
-        }
+        let jobs = group.sharpen(context, &mut exact).await.map_err(Source)?;
+        detail.extend(self.repeated_jobs(group, &jobs).await?);
         let (missing, warning) = group.missing_settings(context).await?;
         warning.into_iter().for_each(|warning| self.add(LeftOut, thing, format!("it {warning}")));
         if !self.verifies {
@@ -250,6 +269,34 @@ impl<E: Env> MirrorInspection<'_, E> {
             ),
         }
         Ok(())
+    }
+
+    /// The end of a group's line, if finished jobs may run again.
+    async fn repeated_jobs(
+        &self,
+        group: &SourceGroup,
+        jobs: &ShareStarts,
+    ) -> MirrorResult<Option<String>> {
+        let context = self.context;
+        let count = jobs.finished;
+        if count == 0 {
+            return Ok(None);
+        }
+        if !self.verifies {
+            let is_known = !jobs.ranges.is_empty();
+            let unless =
+                if is_known { ", unless the mirror has CLUSTER_ACTION in the target" } else { "" };
+            return Ok(Some(format!("; it will run up to {count} finished jobs again{unless}")));
+        }
+        let copies = jobs.starts.keys().map(|at| {
+            ottla_client::TopicPartition::new(context.options.target_name(&at.topic), at.partition)
+        });
+        let copies =
+            Vec::from_iter(copies.filter(|at| context.target.cluster().topic(&at.topic).is_some()));
+        let in_target =
+            ShareStarts::find(&context.target, &group.name, &copies).await.map_err(Target)?;
+        let left = count.saturating_sub(in_target.finished);
+        Ok((left > 0).then(|| format!("; it will run up to {left} finished jobs again")))
     }
 
     async fn access(&mut self) -> MirrorResult {
@@ -294,8 +341,4 @@ impl<E: Env> MirrorInspection<'_, E> {
 fn rule(acl: &AclBinding) -> String {
     let AclBinding { permission, operation, pattern_type, resource_type, name, host, .. } = acl;
     format!("{permission} {operation} from {host} on {pattern_type} {resource_type} {name}")
-}
-
-fn counted(count: u64, thing: &str) -> String {
-    format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
 }

@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::cluster::{Cluster, Topic};
+use ottla_client::copying::walk::offsets;
 use ottla_client::{Client, Isolation, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::Str;
 
-use crate::context::offsets;
 use crate::lease::ALIVE;
 use crate::options::MirrorOptions;
 use crate::state_topic::{NOTES, StateTable};

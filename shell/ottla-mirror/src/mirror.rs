@@ -4,22 +4,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::copying::walk::{MARKERS_MAX, offsets};
 use ottla_client::{Client, Error, Isolation, OffsetSpec};
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 use tokio::sync::{oneshot, watch};
 
-use crate::context::{MirrorContext, OwnedTask, offsets};
+use crate::context::{MirrorContext, OwnedTask};
 use crate::error::{MirrorError, MirrorResult};
 use crate::groups::{self, GroupTranslator};
 use crate::options::{MirrorOptions, NameRefusal};
 use crate::plan::RoutePlanner;
 use crate::progress::{MirrorProgress, MirrorSide, PartitionProgress};
+use crate::report::{MirrorLine, MirrorVerdict};
 use crate::session::MirrorInstance;
 use crate::state_topic::state_topic;
 use crate::survey::{self, SourceView};
-use crate::walk::MARKERS_MAX;
-use crate::{access, lease};
+use crate::{access, audit, lease};
 
 /// A running mirror. Dropping it ends it at once, as a kill would.
 pub struct Mirror {
@@ -223,17 +224,31 @@ async fn finish<E: Env>(context: &MirrorContext<E>) -> MirrorResult {
     let mut translator = GroupTranslator::new(&state_topic(&context.name()));
     let translated = translator.translate_all(context, true).await;
     access::copy(context).await;
-    let progress = context.progress.lock();
+    let (mut lines, unaudited) = match audit::audit(context).await {
+        Ok(lines) => (lines, None),
+        Err(fault) => (Vec::new(), Some(format!("the copies cannot be checked {fault}"))),
+    };
+    lines.extend(translator.left_out.iter().map(|(name, refusal)| MirrorLine {
+        verdict: MirrorVerdict::LeftOut,
+        kind: "group",
+        name: name.to_string(),
+        detail: refusal.text().to_owned(),
+    }));
+    let missing = lines.iter().filter(|line| line.verdict == MirrorVerdict::Fault);
+    let missing = Vec::from_iter(missing.map(|line| line.detail.clone()).chain(unaudited));
+    let mut progress = context.progress.lock();
+    progress.outcome.lines = lines;
     let lost = progress.totals.lost;
     let loss = (lost > 0)
         .then(|| format!("up to {lost} records were lost; the lines with LOST say which"));
     let obstacles = progress.obstacle_reasons().map(str::to_owned);
-    let mut faults = obstacles.chain(loss).chain(translated.err().map(|error| error.to_string()));
+    let untranslated = translated.err().map(|error| error.to_string());
+    let mut faults = obstacles.chain(loss).chain(untranslated).chain(missing);
     match (faults.next(), faults.count()) {
         (None, _) => Ok(()),
         (Some(fault), 0) => Err(MirrorError::Incomplete(fault)),
         (Some(fault), more) => {
-            Err(MirrorError::Incomplete(format!("{fault}; the log has {more} more")))
+            Err(MirrorError::Incomplete(format!("{fault}; the output has {more} more")))
         }
     }
 }

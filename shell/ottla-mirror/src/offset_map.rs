@@ -66,6 +66,18 @@ impl OffsetMap {
         Some(run.target.saturating_add(source.saturating_sub(run.source).min(run.count).max(0)))
     }
 
+    /// The target's offset of the first copy.
+    pub(crate) fn first_target(&self) -> Option<i64> {
+        self.0.first().map(|run| run.target)
+    }
+
+    /// Offsets of the source whose copies all lie below `target`.
+    pub(crate) fn copied_below(&self, target: i64) -> Range<i64> {
+        let last = self.0.iter().rfind(|run| run.target < target);
+        let end = |run: &OffsetRun| run.source.saturating_add(run.count.min(target - run.target));
+        self.0.first().zip(last).map_or(0..0, |(first, last)| first.source..end(last))
+    }
+
     /// The gap around `source`, if its translation may not be exact.
     pub(crate) fn forgotten_at(&self, source: i64) -> Option<ForgottenRuns> {
         let at = self.0.partition_point(|run| run.source <= source);

@@ -201,6 +201,13 @@ impl PositionBook {
         copy.map_or(-1, |copy| copy.saved.position.offset)
     }
 
+    /// The copies on a route. It is empty if the target's topic was created again.
+    pub(crate) fn map(&self, route: &CopyRoute) -> OffsetMap {
+        let copy = self.copies.get(&route.key());
+        let copy = copy.filter(|copy| copy.saved.target_id == route.target_id.to_string());
+        copy.map(|copy| copy.map.clone()).unwrap_or_default()
+    }
+
     /// Ends the doubt about a gap in the target. The next commit saves that.
     pub(crate) fn settle(&mut self, route: &Arc<CopyRoute>, gap: &Range<i64>, first: Option<i64>) {
         if let Some(copy) = self.copies.get_mut(&route.key()) {

@@ -11,6 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::foreign::ForeignOffsets;
 use crate::offset_map::OffsetMap;
+use crate::report::MirrorReport;
 use crate::route::CopyRoute;
 
 /// Shows how far a mirror has come. Cheap to clone.
@@ -53,6 +54,8 @@ pub(crate) struct ProgressState {
     pub(crate) lost_at: Option<MonoTime>,
     /// Why the mirror has ended, if nobody has stopped it.
     pub(crate) end_reason: Option<String>,
+    /// The last look of a mirror that was to catch up.
+    pub(crate) outcome: MirrorReport,
     /// The reason of each, and when it was last logged.
     obstacles: BTreeMap<Obstacle, (String, MonoTime)>,
     /// The same for the outage of each [`MirrorSide`].
@@ -130,6 +133,11 @@ impl MirrorProgress {
                 && state.outages[MirrorSide::Leaders as usize..].iter().all(Option::is_none),
             ..state.totals.clone()
         }
+    }
+
+    /// The topics in the target and their differences, once a mirror that was to catch up has ended.
+    pub fn outcome(&self) -> MirrorReport {
+        self.lock().outcome.clone()
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, ProgressState> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ottla_client::copying::walk::offsets;
 use ottla_client::{Admin, Error, Isolation, Lane, OffsetSpec, Result, Target};
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::ErrorCode;
@@ -13,7 +14,7 @@ use ottla_protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use tokio::sync::mpsc;
 
-use crate::context::{FETCH_BYTES_MIN, MirrorContext, offsets};
+use crate::context::{FETCH_BYTES_MIN, MirrorContext};
 use crate::progress::Obstacle;
 use crate::repack::{SourcePosition, repack};
 use crate::route::{CopyRoute, Parcel};

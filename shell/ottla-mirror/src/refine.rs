@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use ottla_client::copying::walk::{RecordWalk, digest};
 use ottla_client::{Client, Result, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::records::Record;
@@ -15,7 +16,6 @@ use crate::error::MirrorError::{Source, Target};
 use crate::error::MirrorResult;
 use crate::offset_map::ForgottenRuns;
 use crate::route::CopyRoute;
-use crate::walk::{RecordWalk, digest};
 
 /// The offset in the target for `at` in the source. `None` if the records do not tell.
 pub(crate) async fn refine<E: Env>(

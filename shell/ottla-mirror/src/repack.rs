@@ -2,14 +2,14 @@
 //!
 //! A batch is passed on as it is, unless a broker would reject or change it, or it is too small to deserve a request.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ottla_client::copying::committed::{AbortFilter, UNPACKED_BYTES_MAX, next_entry};
 use ottla_protocol::messages::fetch_response::PartitionData;
-use ottla_protocol::records::control::{ControlRecord, first_of};
 use ottla_protocol::records::{
-    BatchBuilder, BatchError, BatchHeader, BatchOptions, Compression, Record, TimestampType,
-    legacy, records,
+    BatchBuilder, BatchError, BatchHeader, BatchOptions, Compression, TimestampType, legacy,
+    records,
 };
 use serde::{Deserialize, Serialize};
 
@@ -91,77 +91,6 @@ pub(crate) fn repack(
     }
     packer.close();
     Ok((packer.done, packer.position))
-}
-
-/// The committed records from offset `from` on, with their own offsets, and the offset after them.
-pub(crate) fn committed_records(
-    fetched: &PartitionData,
-    from: i64,
-) -> Result<(Vec<Record>, i64), BatchError> {
-    let (mut aborts, mut found, mut next) = (AbortFilter::new(fetched), Vec::new(), from);
-    let mut rest = fetched.records.clone().unwrap_or_default();
-    while let Some(entry) = next_entry(&mut rest)? {
-        if legacy::is_legacy(&entry) {
-            for one in legacy::messages(&entry, UNPACKED_BYTES_MAX)? {
-                let legacy::LegacyMessage { offset, timestamp, key, value, .. } = one;
-                found.push(Record { offset, timestamp, key, value, headers: Vec::new() });
-                next = next.max(offset.saturating_add(1));
-            }
-            continue;
-        }
-        let header = BatchHeader::parse(&entry)?;
-        header.verify_crc(&entry)?;
-        if aborts.is_committed_data(&header, &entry)? {
-            for record in records(&header, &entry, UNPACKED_BYTES_MAX)? {
-                found.push(record?);
-            }
-        }
-        next = next.max(header.next_offset());
-    }
-    found.retain(|record| record.offset >= from);
-    Ok((found, next))
-}
-
-/// Splits off one batch or one old message. Brokers cut an answer at its size limit, so the last may be incomplete.
-fn next_entry(rest: &mut Bytes) -> Result<Option<Bytes>, BatchError> {
-    let Some([.., a, b, c, d]) = rest.first_chunk::<LENGTH_END>() else { return Ok(None) };
-    let length = i32::from_be_bytes([*a, *b, *c, *d]);
-    let size = usize::try_from(length).map_err(|_| BatchError::InvalidLength(length.into()))?;
-    Ok((LENGTH_END + size <= rest.len()).then(|| rest.split_to(LENGTH_END + size)))
-}
-
-/// Follows the aborted transactions through the batches of one answer.
-struct AbortFilter {
-    /// Aborted transactions that begin at a later offset: first offset and producer id.
-    aborted: VecDeque<(i64, i64)>,
-    /// The producers that have an aborted transaction at the position.
-    aborting: BTreeSet<i64>,
-}
-
-impl AbortFilter {
-    fn new(fetched: &PartitionData) -> AbortFilter {
-        let aborted = fetched.aborted_transactions.iter().flatten();
-        let mut aborted: Vec<_> = aborted.map(|one| (one.first_offset, one.producer_id)).collect();
-        aborted.sort_unstable();
-        AbortFilter { aborted: aborted.into(), aborting: BTreeSet::new() }
-    }
-
-    fn is_committed_data(
-        &mut self,
-        header: &BatchHeader,
-        batch: &Bytes,
-    ) -> Result<bool, BatchError> {
-        while self.aborted.front().is_some_and(|(first, _)| *first <= header.last_offset()) {
-            self.aborting.extend(self.aborted.pop_front().map(|(_, producer)| producer));
-        }
-        if !header.is_control() {
-            return Ok(!(header.is_transactional() && self.aborting.contains(&header.producer_id)));
-        }
-        if matches!(first_of(header, batch)?, Some(ControlRecord::Abort(_))) {
-            self.aborting.remove(&header.producer_id);
-        }
-        Ok(false)
-    }
 }
 
 struct BatchPacker {
@@ -301,8 +230,6 @@ impl BatchPacker {
     }
 }
 
-/// A batch begins with its offset and its length.
-const LENGTH_END: usize = 12;
 /// Smaller batches are joined: that costs less than a request for each.
 const PLAIN_BYTES_MIN: usize = 8 << 10;
 const PACKED_BYTES_MIN: usize = 512;
@@ -310,7 +237,6 @@ const BUILT_BYTES_MAX: usize = 256 << 10;
 /// Upper bounds for the numbers in a record, and for the length of a key or value.
 const RECORD_OVERHEAD: usize = 26;
 const FIELD_OVERHEAD: usize = 5;
-const UNPACKED_BYTES_MAX: usize = 512 << 20;
 /// A compacted batch may have a run for each record. Its first one and its last ones are kept.
 const BATCH_RUNS_MAX: usize = 32;
 

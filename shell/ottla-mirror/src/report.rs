@@ -1,4 +1,4 @@
-//! The result of a dry run or of `verify`.
+//! The result of a dry run, of `verify`, or of a mirror that was to catch up.
 
 use serde::Serialize;
 
@@ -27,6 +27,8 @@ pub enum MirrorVerdict {
     /// A mirror would copy it. Only a dry run says so.
     Copy,
     LeftOut,
+    /// The copy is complete, but unlike its original. This is no fault.
+    Differs,
     /// A mirror would fail, or the target differs.
     Fault,
 }
@@ -37,12 +39,17 @@ impl MirrorReport {
     }
 }
 
+pub(crate) fn counted(count: u64, thing: &str) -> String {
+    format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
+}
+
 impl MirrorVerdict {
     pub fn word(self) -> &'static str {
         match self {
             MirrorVerdict::Ok => "ok",
             MirrorVerdict::Copy => "copy",
             MirrorVerdict::LeftOut => "left out",
+            MirrorVerdict::Differs => "differs",
             MirrorVerdict::Fault => "FAULT",
         }
     }

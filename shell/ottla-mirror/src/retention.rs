@@ -1,18 +1,10 @@
 //! Decides which settings a topic in the target gets, so that it keeps what the source keeps.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use ottla_client::copying::description::{
+    BATCH_BYTES, DescribedSettings, FOLLOWED, MIN_IN_SYNC, POLICY, SettingValues, TIMESTAMP_TYPE,
+    is_tier_key,
+};
 use ottla_protocol::Str;
-
-/// The settings of a topic or a group.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct DescribedSettings {
-    pub(crate) values: SettingValues,
-    /// The keys that were set for it. The others have the broker's defaults.
-    pub(crate) own: BTreeSet<String>,
-}
-
-pub(crate) type SettingValues = BTreeMap<String, String>;
 
 /// The result of [`judge`].
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -99,32 +91,21 @@ pub(crate) fn for_new_topic(source: &DescribedSettings, replicas: i16) -> Vec<(S
         }
     };
     let copied = source.values.iter().filter(is_copied).map(|(key, one)| (key.into(), one.into()));
-    copied.chain(OWN_TIMES.map(|(key, value)| (key.into(), value.into()))).collect()
+    // These come last, because a target checks them against the retention. One without a tier leaves them out.
+    let is_tiering = |(key, _): &(&String, &String)| {
+        source.is_tiered() && source.own.contains(*key) && is_tier_key(key)
+    };
+    let tiering =
+        source.values.iter().filter(is_tiering).map(|(key, one)| (key.into(), one.into()));
+    copied.chain(OWN_TIMES.map(|(key, value)| (key.into(), value.into()))).chain(tiering).collect()
 }
 
 fn is_local(key: &str) -> bool {
     LOCAL.iter().any(|start| key.starts_with(start))
 }
 
-pub(crate) const POLICY: &str = "cleanup.policy";
-pub(crate) const BATCH_BYTES: &str = "max.message.bytes";
-const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 const CREATE_TIME: &str = "CreateTime";
-const MIN_IN_SYNC: &str = "min.insync.replicas";
 const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
-/// These decide which records a topic keeps, and how long. The policy comes first: the others depend on it.
-pub(crate) const FOLLOWED: [&str; 10] = [
-    POLICY,
-    RETENTION[0],
-    RETENTION[1],
-    "delete.retention.ms",
-    "min.compaction.lag.ms",
-    "max.compaction.lag.ms",
-    "segment.ms",
-    "segment.bytes",
-    BATCH_BYTES,
-    TIMESTAMP_TYPE,
-];
 /// The starts of keys that depend on a cluster's brokers or its storage, or that would refuse old records.
 const LOCAL: [&str; 10] = [
     "unclean.leader.election.",

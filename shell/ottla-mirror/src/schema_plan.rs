@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_client::copying::schemas::NamedSchema;
 use ottla_protocol::Str;
 use ottla_schema::CompatibilityLevel;
 use ottla_schema::registry::{
-    Registry, RegistryRecord, SoftDeleted, StoredSchema, Subject, SubjectVersion,
+    Registry, RegistryRecord, SchemaGuid, SoftDeleted, StoredSchema, Subject, SubjectVersion,
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -20,6 +21,24 @@ pub(crate) struct SchemaTable {
     registry: Registry,
     /// The last record of each key. Copies of them keep the fields that Ottla does not know.
     records: BTreeMap<SchemaRecordKey, RegistryRecord>,
+    /// The ids that versions have or had, in any context.
+    ids: BTreeSet<i32>,
+}
+
+/// The copies that need schemas.
+#[derive(Default)]
+pub(crate) struct SchemaUsers {
+    /// The source's topics that are copied.
+    pub(crate) topics: BTreeSet<Str>,
+    /// The schemas that their records name.
+    pub(crate) named: BTreeSet<NamedSchema>,
+    /// The copy has an end, so no mirror in the other direction undoes its changes.
+    pub(crate) is_migration: bool,
+}
+
+#[derive(Deserialize)]
+struct SchemaRecordValue {
+    id: i32,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -55,13 +74,17 @@ pub(crate) struct SchemaConflict {
 pub(crate) struct WantedVersion {
     original: SubjectVersion,
     subject: Subject,
+    /// Topics other than that of its subject need it.
     is_referred_to: bool,
+    /// The target must serve it again if it was soft-deleted there. Two mirrors in opposite directions both see a
+    /// subject, and one would revive what the other deletes. So a mirror without an end revives only those of its topics.
+    is_revived: bool,
 }
 
 impl Default for SchemaTable {
     fn default() -> SchemaTable {
         let registry = Registry::new(CompatibilityLevel::Backward);
-        SchemaTable { registry, records: BTreeMap::new() }
+        SchemaTable { registry, records: BTreeMap::new(), ids: BTreeSet::new() }
     }
 }
 
@@ -73,6 +96,9 @@ impl SchemaTable {
             return Ok(());
         };
         key.subject = key.subject.map(|name| Subject::new(&name).to_string());
+        if let Some(value) = record.value.as_deref().filter(|_| key.keytype == SCHEMA) {
+            self.ids.extend(serde_json::from_slice(value).map(|one: SchemaRecordValue| one.id));
+        }
         match record.value {
             Some(_) => self.records.insert(key, record),
             // Other registries write NOOPs without a value. Ottla's own has the ids of deleted schemas.
@@ -80,6 +106,21 @@ impl SchemaTable {
             None => self.records.remove(&key),
         };
         Ok(())
+    }
+
+    pub(crate) fn has(&self, named: NamedSchema) -> bool {
+        match named {
+            NamedSchema::Id(id) => self.ids.contains(&id),
+            NamedSchema::Guid(guid) => self.registry.with_guid(SchemaGuid(guid)).next().is_some(),
+        }
+    }
+
+    /// The versions that have this name. Each context has its own ids.
+    fn versions_named(&self, named: NamedSchema) -> Vec<SubjectVersion> {
+        match named {
+            NamedSchema::Guid(guid) => self.registry.with_guid(SchemaGuid(guid)).collect(),
+            NamedSchema::Id(id) => self.versions().filter(|one| one.id == id).collect(),
+        }
     }
 
     fn versions(&self) -> impl Iterator<Item = SubjectVersion> {
@@ -92,12 +133,13 @@ impl SchemaTable {
         self.records.get(&SchemaRecordKey { keytype, subject, version })
     }
 
-    /// The versions that the records of the `copied` topics may need, and the subjects that are left out.
+    /// The versions that the records of the copies may need, and the subjects that are left out.
     pub(crate) fn wanted(
         &self,
         options: &MirrorOptions,
-        copied: &BTreeSet<Str>,
+        users: &SchemaUsers,
     ) -> (Vec<WantedVersion>, Vec<Subject>) {
+        let copied = &users.topics;
         let all = self.versions().map(|one| ((one.subject.clone(), one.version), one));
         let all = BTreeMap::from_iter(all);
         let (mut wanted, mut left_out) = (BTreeMap::new(), BTreeSet::new());
@@ -109,6 +151,22 @@ impl SchemaTable {
             };
             wanted.insert((subject, original.version), original);
             unfollowed.push(original);
+        }
+        let placed = BTreeSet::from_iter(unfollowed.iter().map(|one| (&one.subject, one.version)));
+        for named in &users.named {
+            let versions = self.versions_named(*named);
+            if versions.iter().any(|one| placed.contains(&(&one.subject, one.version))) {
+                continue;
+            }
+            // One subject is enough to decode the records, and it keeps its name.
+            let first = versions.iter().min_by_key(|one| (one.subject.context(), one.is_deleted));
+            let key = first.map(|one| (one.subject.clone(), one.version));
+            if let Some((key, original)) = key.and_then(|key| all.get_key_value(&key)) {
+                left_out.remove(&key.0);
+                referred.insert(key.clone());
+                wanted.insert(key.clone(), original);
+                unfollowed.push(original);
+            }
         }
         // A reference is a part of its schema, so the referred version keeps its name.
         while let Some(one) = unfollowed.pop() {
@@ -124,6 +182,8 @@ impl SchemaTable {
         let version = |(key, original): ((Subject, i32), &SubjectVersion)| WantedVersion {
             original: original.clone(),
             is_referred_to: referred.contains(&key),
+            is_revived: users.is_migration
+                || topic_of(&original.subject).is_some_and(|one| copied.contains(one)),
             subject: key.0,
         };
         let mut wanted = Vec::from_iter(wanted.into_iter().map(version));
@@ -199,14 +259,19 @@ impl SchemaPlan {
 
     fn add_version(
         &mut self,
-        WantedVersion { original, subject, .. }: &WantedVersion,
+        WantedVersion { original, subject, is_revived, .. }: &WantedVersion,
         known: Option<&SubjectVersion>,
         (source, target): (&SchemaTable, &SchemaTable),
     ) {
         let (name, version) = (Value::from(subject.as_str()), original.version);
         let renamed = ("subject", name.clone());
         let is_first = !self.subjects.contains_key(subject);
-        if is_first && known.is_none() && target.record(CONFIG, subject.as_str(), 0).is_none() {
+        let revives =
+            *is_revived && !original.is_deleted && known.is_some_and(|one| one.is_deleted);
+        if is_first
+            && (known.is_none() || revives)
+            && target.record(CONFIG, subject.as_str(), 0).is_none()
+        {
             let key = format!(r#"{{"keytype":"{CONFIG}","subject":{name},"magic":0}}"#);
             let settings = source.record(CONFIG, original.subject.as_str(), 0);
             self.records.extend(settings.map(|one| edited(key.into(), one, [renamed.clone()])));
@@ -222,7 +287,7 @@ impl SchemaPlan {
                 self.records.extend(record.map(|one| edited(key.into(), one, [renamed, deleted])));
             }
             // A soft-deleted version still decodes its records.
-            Some(known) if original.is_deleted && !known.is_deleted => {
+            Some(known) if revives || original.is_deleted && !known.is_deleted => {
                 let record = target.record(SCHEMA, subject.as_str(), version);
                 self.records.extend(record.map(|one| edited(one.key.clone(), one, [deleted])));
             }

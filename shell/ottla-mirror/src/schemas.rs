@@ -3,32 +3,38 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bytes::Bytes;
+use ottla_client::copying::committed::UNPACKED_BYTES_MAX;
+use ottla_client::copying::description::{POLICY, TOPICS, describe};
+use ottla_client::copying::schemas::NamedSchema;
+use ottla_client::copying::walk::{RecordWalk, offset};
 use ottla_client::{Client, Error, Isolation, Lane, OffsetSpec, Result, Target, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::messages::MetadataRequest;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_protocol::records::{BatchError, BatchHeader, records};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 use ottla_registry::{RegistryOptions, SchemaRegistry, fenced_batch};
 use ottla_schema::registry::RegistryRecord;
 
-use crate::context::{MirrorContext, offset};
+use crate::context::MirrorContext;
 use crate::error::{MirrorError, MirrorResult};
 use crate::options::SCHEMAS;
 use crate::progress::Obstacle;
-use crate::retention::POLICY;
-use crate::schema_plan::{SchemaPlan, SchemaTable};
-use crate::settings::{self, TOPICS};
+use crate::schema_plan::{SchemaPlan, SchemaTable, SchemaUsers};
 use crate::state_topic::produce;
 use crate::topics;
-use crate::walk::RecordWalk;
 
 /// Keeps the target's schemas ahead of the copies that use them.
 #[derive(Default)]
 pub(crate) struct SchemaCopier {
     source: SchemaLog,
     target: SchemaLog,
-    /// The source's topics that are copied.
-    copied: BTreeSet<Str>,
+    users: SchemaUsers,
+    /// The source has subjects that are not copied. Only then do the records need a look.
+    leaves_subjects_out: bool,
+    /// The schemas that records of the open transaction seem to name.
+    seen: BTreeSet<NamedSchema>,
     /// The logs as they were at the last complete copy.
     settled: Option<[(Option<Uuid>, i64); 2]>,
     is_target_needed: bool,
@@ -78,11 +84,41 @@ impl SchemaCopier {
         if context.options.without_schemas {
             return Ok(());
         }
-        if std::mem::replace(&mut self.copied, copied) != self.copied {
+        if std::mem::replace(&mut self.users.topics, copied) != self.users.topics {
             self.settled = None;
         }
+        self.users.is_migration = context.options.until_caught_up;
         let copied = self.copy(context, Target::Any).await;
         self.note(context, copied)
+    }
+
+    /// Notes the schemas that the records of a batch name.
+    ///
+    /// A record that was passed on from another topic, as a dead letter is, names a schema of that topic. The target
+    /// must get that schema too, or the copy would decode with whatever has its id there.
+    pub(crate) fn look_at(&mut self, batch: &Bytes) -> std::result::Result<(), BatchError> {
+        if !self.leaves_subjects_out || self.holds == SchemaHolds::NotBegun {
+            return Ok(());
+        }
+        let header = BatchHeader::parse(batch)?;
+        let mut records = records(&header, batch, UNPACKED_BYTES_MAX)?;
+        while let Some(record) = records.next_ref() {
+            let record = record?;
+            self.seen.extend(NamedSchema::in_fields([record.key, record.value], record.headers()));
+        }
+        Ok(())
+    }
+
+    /// Notes a schema that a record names, if the source has it. Returns whether it is new.
+    pub(crate) fn note_named(&mut self, named: NamedSchema) -> bool {
+        !self.users.named.contains(&named)
+            && self.source.table.has(named)
+            && self.users.named.insert(named)
+    }
+
+    /// Reads the schemas of the source, so that [`Self::note_named`] knows them.
+    pub(crate) async fn read_source<E: Env>(&mut self, source: &Client<E>) -> Result<()> {
+        self.source.catch_up(source, Target::Any).await.map(drop)
     }
 
     /// Copies the schemas that are new since the review, so that no commit shows a record before its schema. Returns
@@ -95,14 +131,24 @@ impl SchemaCopier {
         if context.options.without_schemas || self.holds == SchemaHolds::NotBegun {
             return Ok(true);
         }
-        let (holds, seen) = (self.holds.clone(), self.source.place());
+        let holds = self.holds.clone();
+        let place = self.source.place();
+        let has_looked = self.leaves_subjects_out;
+        let seen = std::mem::take(&mut self.seen);
         let copied = match self.source.catch_up(&context.source, near).await {
-            Ok(_) if self.source.place() == seen => return Ok(true),
-            Ok(_) => self.copy(context, near).await,
+            Ok(_) => {
+                if seen.into_iter().filter(|named| self.note_named(*named)).count() > 0 {
+                    self.settled = None;
+                } else if self.source.place() == place {
+                    return Ok(true);
+                }
+                self.copy(context, near).await
+            }
             Err(error) => Err(MirrorError::Source(error)),
         };
         self.note(context, copied)?;
-        Ok(self.holds == holds)
+        // The next session looks at the records that may name the first subject that is left out.
+        Ok(self.holds == holds && (has_looked || !self.leaves_subjects_out))
     }
 
     fn note<E: Env>(&mut self, context: &MirrorContext<E>, copied: MirrorResult) -> MirrorResult {
@@ -129,13 +175,15 @@ impl SchemaCopier {
         context: &MirrorContext<E>,
         copied: BTreeSet<Str>,
     ) -> MirrorResult<SchemaPlan> {
-        self.copied = copied;
+        self.users.topics = copied;
+        self.users.is_migration = true;
         self.source.catch_up(&context.source, Target::Any).await.map_err(MirrorError::Source)?;
         self.plan(context).await.map_err(MirrorError::Target)
     }
 
     async fn plan<E: Env>(&mut self, context: &MirrorContext<E>) -> Result<SchemaPlan> {
-        let (wanted, left_out) = self.source.table.wanted(&context.options, &self.copied);
+        let (wanted, left_out) = self.source.table.wanted(&context.options, &self.users);
+        self.leaves_subjects_out |= !left_out.is_empty() || !self.users.named.is_empty();
         // A mirror without schemas needs no right on the target's.
         self.is_target_needed = !wanted.is_empty();
         if self.is_target_needed {
@@ -245,7 +293,7 @@ pub(crate) async fn check_writable<E: Env>(target: &Client<E>) -> Result<()> {
     if find(target, Target::Any).await?.is_none() {
         return Ok(());
     }
-    for settings in settings::describe(target, TOPICS, &[SCHEMAS.into()], Some(&[POLICY])).await? {
+    for settings in describe(target, TOPICS, &[SCHEMAS.into()], Some(&[POLICY])).await? {
         if settings?.values.get(POLICY).is_some_and(|policy| policy.contains("delete")) {
             let fault = format!("retention would delete the records of topic \"{SCHEMAS}\"");
             return Err(Error::Invalid(format!("{fault}; set its {POLICY} to compact")));

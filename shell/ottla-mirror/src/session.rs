@@ -7,15 +7,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_client::copying::walk::{first_record, offsets};
 use ottla_client::relay::{BatchRelay, RelayFailure};
 use ottla_client::{Error, Isolation, OffsetSpec, TopicPartition};
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::ErrorCode;
 use tokio::sync::{mpsc, watch};
 
-use crate::context::{
-    FETCH_BYTES_MAX, FETCH_BYTES_MIN, MirrorContext, OwnedTask, offsets, pause_after,
-};
+use crate::context::{FETCH_BYTES_MAX, FETCH_BYTES_MIN, MirrorContext, OwnedTask, pause_after};
 use crate::error::MirrorError::{Source, Target};
 use crate::error::{MirrorError, MirrorResult};
 use crate::lease;
@@ -28,7 +27,6 @@ use crate::route::{CopyRoute, Parcel, take_slice};
 use crate::state_topic::{NOTES, POSITIONS, StateTable, pack, state_topic, transactional_id};
 use crate::survey::SourceView;
 use crate::topics;
-use crate::walk::first_record;
 
 /// One run of a mirror. It outlasts its sessions.
 pub(crate) struct MirrorInstance<E: Env> {
@@ -255,6 +253,11 @@ impl<E: Env> MirrorSession<'_, E> {
         let mut batches = Vec::new();
         for Parcel { route, batches: own, .. } in &parcels {
             batches.extend(own.iter().map(|batch| (route.target.clone(), batch.bytes.clone())));
+        }
+        for (to, batch) in &batches {
+            let unreadable =
+                |error| Source(Error::Invalid(format!("cannot read a batch for {to}: {error}")));
+            self.instance.planner.schemas.look_at(batch).map_err(unreadable)?;
         }
         let bytes: u64 = batches.iter().map(|(_, bytes)| bytes.len() as u64).sum();
         let began = self.context.now();

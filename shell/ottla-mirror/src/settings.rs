@@ -1,24 +1,20 @@
 //! Reads the settings of topics on both sides, and changes those in the target as `retention` decides.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use ottla_client::admin::{ConfigChange, Resource};
 use ottla_client::cluster::Topic;
-use ottla_client::{Admin, Client, Error, Isolation, OffsetSpec, Result, Target, TopicPartition};
+use ottla_client::copying::description::{
+    BATCH_BYTES, DescribedSettings, FOLLOWED, POLICY, SettingValues, TOPICS, describe,
+};
+use ottla_client::copying::walk::offsets;
+use ottla_client::{Admin, Client, Isolation, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::Str;
-use ottla_protocol::messages::DescribeConfigsRequest;
-use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
 
-use crate::context::{MirrorContext, offsets};
+use crate::context::MirrorContext;
 use crate::error::MirrorError::{self, Source};
 use crate::error::MirrorResult;
 use crate::positions::PositionBook;
-use crate::retention::{
-    self, BATCH_BYTES, DescribedSettings, FOLLOWED, POLICY, SettingValues, SettingsVerdict,
-};
+use crate::retention::{self, SettingsVerdict};
 use crate::state_topic::{StateEntry, StateTable};
 
 /// How the settings of a copy compare with those of its source.
@@ -124,64 +120,4 @@ pub(crate) fn loss_text(copy: &Str, losses: &[String]) -> String {
     )
 }
 
-/// The settings of topics or groups, in the order of `names`. Without `keys` it reads all.
-pub(crate) async fn describe<E: Env>(
-    client: &Client<E>,
-    resource_type: i8,
-    names: &[Str],
-    keys: Option<&[&'static str]>,
-) -> Result<Vec<Result<DescribedSettings>>> {
-    let resource = |name: &Str| DescribeConfigsResource {
-        resource_type,
-        resource_name: name.clone(),
-        configuration_keys: keys.map(|keys| keys.iter().map(|key| (*key).into()).collect()),
-        ..Default::default()
-    };
-    let (mut all, mut waits) = (Vec::new(), 0);
-    for names in names.chunks(NAMES_MAX) {
-        let resources = names.iter().map(resource).collect();
-        let request = DescribeConfigsRequest { resources, ..Default::default() };
-        loop {
-            let results = client.retry(Target::Any, &request, |_| Ok(())).await?.results;
-            let by_name = BTreeMap::from_iter(results.iter().map(|one| (&one.resource_name, one)));
-            let found =
-                Vec::from_iter(names.iter().map(|one| read(one, by_name.get(one).copied())));
-            // This broker may not know a new topic yet.
-            if waits == WAITS_MAX
-                || !found.iter().any(|one| one.as_ref().is_err_and(Error::is_retriable))
-            {
-                all.extend(found);
-                break;
-            }
-            waits += 1;
-            client.env().sleep(WAIT).await;
-        }
-    }
-    Ok(all)
-}
-
-fn read(name: &Str, result: Option<&DescribeConfigsResult>) -> Result<DescribedSettings> {
-    let doing = || format!("read the settings of \"{name}\"");
-    let result = result.ok_or_else(|| Error::answer(-1, doing(), None))?;
-    Error::check(result.error_code, doing, result.error_message.as_deref())?;
-    let mut settings = DescribedSettings::default();
-    for entry in &result.configs {
-        if let Some(value) = &entry.value {
-            settings.values.insert(entry.name.to_string(), value.to_string());
-            let is_own = OWN_SOURCES.contains(&entry.config_source);
-            settings.own.extend(is_own.then(|| entry.name.to_string()));
-        }
-    }
-    Ok(settings)
-}
-
-/// Types of resources in DescribeConfigs.
-pub(crate) const TOPICS: i8 = 2;
-pub(crate) const GROUPS: i8 = 32;
-/// The sources of a value that was set for a topic, and for a group.
-const OWN_SOURCES: [i8; 2] = [1, 8];
 const SOURCE_ID: &str = "source.id";
-/// The answer for so many topics passes a slow link in time.
-const NAMES_MAX: usize = 40;
-const WAIT: Duration = Duration::from_millis(100);
-const WAITS_MAX: usize = 20;

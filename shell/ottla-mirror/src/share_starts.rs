@@ -4,25 +4,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use bytes::Bytes;
-use ottla_client::{Admin, Client, Isolation, OffsetSpec, Result, TopicPartition};
+use ottla_client::copying::queues::QueueStates;
+use ottla_client::copying::walk::{RecordWalk, offsets};
+use ottla_client::{Admin, Client, Error, Isolation, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
-use ottla_protocol::messages::{ShareSnapshotKey, ShareSnapshotValue, ShareUpdateValue};
-use ottla_protocol::{Decoder, Message, Str, Uuid};
-
-use crate::context::offsets;
-use crate::walk::RecordWalk;
+use ottla_protocol::{Str, Uuid};
 
 /// The progress of a share group in the source.
 #[derive(Default)]
 pub(crate) struct ShareStarts {
     pub(crate) starts: BTreeMap<TopicPartition, i64>,
-    /// The finished offsets behind the starts. A group of the target cannot be told of them.
+    /// The number of finished offsets behind the starts.
     pub(crate) finished: u64,
+    /// Those offsets, if the mirror may read the coordinators' topic.
+    pub(crate) ranges: BTreeMap<TopicPartition, Vec<Range<i64>>>,
 }
-
-/// Finished offsets by the id of the topic and the partition: the end of each range by its start.
-type FinishedRanges = BTreeMap<(Uuid, i32), BTreeMap<i64, i64>>;
 
 impl ShareStarts {
     pub(crate) async fn find<E: Env>(
@@ -50,15 +46,15 @@ impl ShareStarts {
             }
         }
         let keys = Vec::from_iter(doubtful.iter().map(|(at, id, ..)| (*id, at.partition)));
-        let ranges = match read_states(source, group, &keys).await {
+        let states = match read_states(source, group, &keys).await {
             // Few users may read that topic. The caller warns of the jobs that run again.
-            Err(error) if !error.is_retriable() => FinishedRanges::new(),
+            Err(error) if !error.is_retriable() => QueueStates::default(),
             read => read?,
         };
         for (at, id, start, finished) in doubtful {
-            let own = ranges.get(&(id, at.partition)).into_iter().flatten();
-            let first_open = own
-                .fold(start, |open, (from, to)| if *from <= open { open.max(*to) } else { open });
+            let own = states.0.get(&(group.clone(), id, at.partition));
+            let first_open = own.map_or(start, |own| own.first_unfinished(start));
+            found.ranges.extend(own.map(|own| (at.clone(), own.finished_from(first_open))));
             found.finished += (finished - (first_open - start)).max(0).unsigned_abs();
             found.starts.insert(at, first_open);
         }
@@ -71,10 +67,11 @@ async fn read_states<E: Env>(
     source: &Client<E>,
     group: &Str,
     keys: &[(Uuid, i32)],
-) -> Result<FinishedRanges> {
-    let (name, mut ranges) = (Str::from(STATES), FinishedRanges::new());
+) -> Result<QueueStates> {
+    let name = Str::from(STATES);
+    let mut states = QueueStates::default();
     if keys.is_empty() {
-        return Ok(ranges);
+        return Ok(states);
     }
     let cluster = source.topics(std::slice::from_ref(&name), false).await?;
     let count = cluster.topic(&name).map_or(1, |topic| topic.partitions.len().max(1));
@@ -92,49 +89,11 @@ async fn read_states<E: Env>(
     {
         let mut walk = RecordWalk::new(source, &shard, 0..end);
         while let Some(record) = walk.next().await? {
-            let Some((kind, key)) =
-                record.key.and_then(read_key).filter(|(_, key)| key.group_id == *group)
-            else {
-                continue;
-            };
-            let own = ranges.entry((key.topic_id, key.partition)).or_default();
-            let value = record.value.and_then(|value| read_value(kind, value));
-            if kind == SNAPSHOT || value.is_none() {
-                own.clear();
-            }
-            for range in value.into_iter().flatten() {
-                let end = own.entry(range.start).or_insert(range.end);
-                *end = range.end.max(*end);
-            }
+            let applied = states.apply(record, |of, _| of == group);
+            applied.map_err(|error| Error::Invalid(format!("cannot read {shard}: {error}")))?;
         }
     }
-    Ok(ranges)
-}
-
-/// Both kinds of keys have the same fields.
-fn read_key(bytes: Bytes) -> Option<(i16, ShareSnapshotKey)> {
-    let mut decoder = Decoder::new(bytes);
-    let kind = decoder.i16("type").ok().filter(|kind| [SNAPSHOT, UPDATE].contains(kind))?;
-    Some((kind, ShareSnapshotKey::decode(&mut decoder, 0).ok()?))
-}
-
-/// The finished offsets. `None` for a version that this release does not know.
-fn read_value(kind: i16, bytes: Bytes) -> Option<Vec<Range<i64>>> {
-    let mut decoder = Decoder::new(bytes);
-    decoder.i16("version").ok().filter(|version| *version == 0)?;
-    let batches: Vec<_> = if kind == SNAPSHOT {
-        let batches = ShareSnapshotValue::decode(&mut decoder, 0).ok()?.state_batches.into_iter();
-        batches.map(|one| (one.first_offset, one.last_offset, one.delivery_state)).collect()
-    } else {
-        let batches = ShareUpdateValue::decode(&mut decoder, 0).ok()?.state_batches.into_iter();
-        batches.map(|one| (one.first_offset, one.last_offset, one.delivery_state)).collect()
-    };
-    let finished = batches.into_iter().filter(|(.., state)| FINISHED.contains(state));
-    Some(finished.map(|(first, last, _)| first..last.saturating_add(1)).collect())
+    Ok(states)
 }
 
 const STATES: &str = "__share_group_state";
-const SNAPSHOT: i16 = 0;
-const UPDATE: i16 = 1;
-/// Acknowledged, and archived (KIP-932).
-const FINISHED: [i8; 2] = [2, 4];

@@ -8,16 +8,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_client::copying::committed::committed_records;
+use ottla_client::copying::walk::{fetch, leader, offset};
 use ottla_client::{Client, Error, Isolation, Lane, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::Str;
 use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::records::{BatchBuilder, BatchOptions, Compression};
-
-use crate::context::offset;
-use crate::repack::committed_records;
-use crate::walk::{fetch, leader};
 
 /// The start of every state topic's name.
 pub(crate) const STATE_PREFIX: &str = "__ottla_mirror_";

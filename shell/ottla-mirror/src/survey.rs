@@ -6,17 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::cluster::{Cluster, Topic};
+use ottla_client::copying::creation::find;
+use ottla_client::copying::walk::offsets;
 use ottla_client::{Error, Isolation, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::{ErrorCode, Str};
 use tokio::sync::watch;
 
-use crate::context::{MirrorContext, offsets, pause_after};
+use crate::context::{MirrorContext, pause_after};
 use crate::options::{MirrorOptions, NameRefusal, SCHEMAS};
 use crate::progress::MirrorSide;
 use crate::route::CopyRoute;
 use crate::state_topic::STATE_PREFIX;
-use crate::topics;
 
 /// The part of the source's metadata that matters to the mirror.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,7 +68,7 @@ impl SourceView {
             |topic: &&Topic| topic.name.starts_with(STATE_PREFIX) && topic.partitions.len() > 1;
         // A name in an answer would keep all of its bytes alive.
         let detached = |topic: &Topic| Topic { name: topic.name.detach(), ..topic.clone() };
-        let fault = |name: &Str| Some((name.detach(), topics::find(cluster, name).err()?));
+        let fault = |name: &Str| Some((name.detach(), find(cluster, name).err()?));
         let refusal = |name: &Str| {
             let refusal = options.topics.refusal(name).filter(|one| *one != NameRefusal::NoPattern);
             Some((name.detach(), refusal.filter(|_| *name != SCHEMAS)?))

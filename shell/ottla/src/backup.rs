@@ -2,13 +2,14 @@
 
 use std::convert::Infallible;
 use std::io::IsTerminal;
+use std::sync::Once;
 use std::time::Duration;
 
-use ottla_archive::layout::RETENTION_PAUSED;
-use ottla_archive::point::PointHead;
+use ottla_archive::expiry::RetentionWish;
+use ottla_archive::point::{PointHead, StoredTopic};
 use ottla_backup::{
     BackupError, BackupOptions, BackupProgress, BackupSchedule, BackupVault, BackupWriter,
-    CreatedPoint, RestoreTopic,
+    CreatedPoint,
 };
 use ottla_env::Env;
 use ottla_env::os::{self, OsEnv};
@@ -23,9 +24,10 @@ use time::format_description::well_known::Rfc3339;
 use crate::logging;
 
 mod flags;
+mod restore;
 
 pub(crate) use flags::BackupCommand;
-use flags::{CreateBackup, RestoreBackup};
+use flags::CreateBackup;
 
 type BackupOutcome<T = ()> = Result<T, (Exit, String)>;
 
@@ -33,11 +35,14 @@ pub(crate) fn run(command: &BackupCommand) -> Exit {
     logging::start();
     let work = async |env: OsEnv| match command {
         BackupCommand::Create(flags) => create(&env, flags).await,
-        BackupCommand::List { url, output } => list(&open(&env, url)?, *output).await,
+        BackupCommand::List { url, topic: None, output } => list(&open(&env, url)?, *output).await,
+        BackupCommand::List { url, topic: Some(topic), output } => {
+            list_topics(&open(&env, url)?, topic, *output).await
+        }
         BackupCommand::Verify { url } => verify(&env, &open(&env, url)?).await,
         BackupCommand::Restore(flags) => match &flags.topic {
-            Some(topic) => restore_topic(&env, flags, topic).await,
-            None => restore_cluster(&env, flags).await,
+            Some(topic) => restore::topic(&env, flags, topic).await,
+            None => restore::cluster(&env, flags).await,
         },
     };
     let (exit, reason) = match os::run(Some(2), work) {
@@ -56,8 +61,13 @@ fn open(env: &OsEnv, url: &str) -> BackupOutcome<BackupVault<OsEnv>> {
 
 async fn create(env: &OsEnv, flags: &CreateBackup) -> BackupOutcome {
     let vault = open(env, &flags.url)?;
-    let (keep, is_full, patience) = (flags.keep, flags.full, flags.cluster.timeout);
-    let options = BackupOptions { keep, is_full, patience, ..BackupOptions::default() };
+    let keep = flags.retention();
+    let options = BackupOptions {
+        keep,
+        is_full: flags.full,
+        patience: flags.cluster.timeout,
+        ..BackupOptions::default()
+    };
     let mut writer =
         BackupWriter::new(endpoint::connect(env, &flags.cluster).await?, vault, options);
     // Wrong keys and a wrong URL end also a backup that would repeat for ever.
@@ -67,7 +77,14 @@ async fn create(env: &OsEnv, flags: &CreateBackup) -> BackupOutcome {
     let Some(every) = flags.every else {
         let created = shown(env, &progress, schedule.once()).await?;
         tell(&created);
+        warn_of_retention(keep, &created.head);
         return created.fault.map_or(Ok(()), |fault| Err((Exit::Failed, fault)));
+    };
+    shown(env, &progress, schedule.delegate_full_point()).await?.iter().for_each(tell);
+    let first = Once::new();
+    let tell = |created: &CreatedPoint| {
+        tell(created);
+        first.call_once(|| warn_of_retention(keep, &created.head));
     };
     let mut signals = os::shutdown_signal()
         .map_err(|error| (Exit::Failed, format!("cannot listen for signals: {error}")))?;
@@ -99,6 +116,47 @@ fn tell(created: &CreatedPoint) {
     warn_of_limits(head);
 }
 
+fn warn_of_retention(wish: RetentionWish, head: &PointHead) {
+    let (RetentionWish::AtLeast(wished_ms) | RetentionWish::Exactly(wished_ms)) = wish else {
+        return;
+    };
+    if let Some(keep_ms) = head.keep_ms.filter(|keep_ms| *keep_ms != wished_ms) {
+        output::complain(&format!(
+            "warning: the backup keeps its points for {} s, and not for the time of --keep. A shorter time needs \
+             --shorten, and the regular writer that makes a full point uses its own",
+            keep_ms / 1000
+        ));
+    }
+}
+
+async fn list_topics(vault: &BackupVault<OsEnv>, name: &str, format: Format) -> BackupOutcome {
+    let topics = ottla_backup::topics_named(vault, name).await.map_err(ending)?;
+    if topics.is_empty() {
+        return Err((Exit::NotFound, format!("no point of {} has a topic {name:?}", vault.url())));
+    }
+    let objects = topics.iter().map(|one| {
+        serde_json::json!({
+            "topic": one.name.as_str(), "topic_id": one.id.to_string(), "last_point": one.last_point,
+            "time": utc(one.last_time_ms), "timestamp": one.last_time_ms, "offsets": one.offsets,
+        })
+    });
+    output::print(&match format {
+        Format::Text => topics.iter().map(|one| format!("{}\n", stored(one))).collect(),
+        Format::Json => format!("{:#}\n", serde_json::Value::from_iter(objects)),
+        Format::Jsonl => objects.map(|object| format!("{object}\n")).collect::<String>(),
+    });
+    Ok(())
+}
+
+fn stored(topic: &StoredTopic) -> String {
+    let StoredTopic { name, id, last_point, last_time_ms, offsets } = topic;
+    format!(
+        "{name} with id {id}: last in point {last_point} of {}, with {}",
+        utc(*last_time_ms),
+        counted(*offsets, "offset")
+    )
+}
+
 async fn list(vault: &BackupVault<OsEnv>, format: Format) -> BackupOutcome {
     let heads = vault.heads().await.map_err(ending)?;
     let mut rows = table::table(&["POINT", "TIME", "TOPICS", "SIZE", "ADDED", "NOTES"]);
@@ -124,6 +182,7 @@ async fn list(vault: &BackupVault<OsEnv>, format: Format) -> BackupOutcome {
             "cluster_id": head.cluster_id.as_str(), "topics": head.topics, "bytes": head.bytes,
             "added_bytes": head.added_bytes, "missed_offsets": head.missed,
             "whole_transactions": head.has_whole_transactions, "all_settings": head.has_all_settings,
+            "retention_ms": head.keep_ms,
         }));
     }
     output::print(&match format {
@@ -146,58 +205,6 @@ async fn verify(env: &OsEnv, vault: &BackupVault<OsEnv>) -> BackupOutcome {
     let count = counted(report.broken.len() as u64, "point");
     let advice = "`ottla backup create --full` makes one that needs no earlier pack";
     Err((Exit::Failed, format!("{count} from {first} to {last} cannot be restored; {advice}")))
-}
-
-async fn restore_cluster(env: &OsEnv, flags: &RestoreBackup) -> BackupOutcome {
-    let nodes = flags.nodes().map_err(|reason| (Exit::Usage, reason))?;
-    let (vault, progress) = (open(env, &flags.url)?, BackupProgress::default());
-    let restoring =
-        ottla_backup::restore_directories(&vault, flags.choice(env.wall_ms()), &nodes, &progress);
-    let restored = shown(env, &progress, restoring).await?;
-    let mut text =
-        format!("restored {} as cluster {}\n", named(&restored.head), restored.cluster_id);
-    for (node, path) in &nodes.directories {
-        text.push_str(&format!("  node.id={node}  {}\n", path.display()));
-    }
-    text.push_str(&format!(
-        "Retention is paused. To resume it: ottla config set {RETENTION_PAUSED}=false\n"
-    ));
-    output::print(&text);
-    if !restored.node_settings.is_empty() {
-        let settings = restored.node_settings.join(", ");
-        output::complain(&format!(
-            "warning: settings of single nodes are not restored: {settings}"
-        ));
-    }
-    warn_of_limits(&restored.head);
-    Ok(())
-}
-
-async fn restore_topic(env: &OsEnv, flags: &RestoreBackup, topic: &String) -> BackupOutcome {
-    let (vault, progress) = (open(env, &flags.url)?, BackupProgress::default());
-    let client = endpoint::connect(env, &flags.cluster).await?;
-    let name = flags.name.as_ref().unwrap_or(topic);
-    let (choice, with_groups) = (flags.choice(env.wall_ms()), !flags.no_groups);
-    let wanted = RestoreTopic { topic: topic.into(), name: name.into(), choice, with_groups };
-    let restoring = ottla_backup::restore_topic(&vault, &client, &wanted, &progress);
-    let restored = shown(env, &progress, restoring).await?;
-    let (records, groups) = (
-        counted(restored.records.cast_unsigned(), "record"),
-        counted(restored.groups as u64, "group"),
-    );
-    output::print(&format!(
-        "restored {name} from {}: {records}, {groups}\n",
-        named(&restored.head)
-    ));
-    let command = match restored.retention_ms.as_deref() {
-        Some("-1") => return Ok(()),
-        Some(ms) => format!("set retention.ms={ms}"),
-        None => "unset retention.ms".to_owned(),
-    };
-    output::print(&format!(
-        "Its retention is paused. To resume it: ottla config {command} --topic {name}\n"
-    ));
-    Ok(())
 }
 
 fn warn_of_limits(head: &PointHead) {
@@ -275,5 +282,9 @@ fn ending(error: BackupError) -> (Exit, String) {
         _ if error.store_fault() == Some(StoreFault::Denied) => Exit::Denied,
         _ => Exit::Failed,
     };
-    (exit, error.to_string())
+    let mut text = error.to_string();
+    if let BackupError::Ambiguous(topics) = &error {
+        text.extend(topics.iter().map(|one| format!("\n  {}", stored(one))));
+    }
+    (exit, text)
 }

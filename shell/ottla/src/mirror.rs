@@ -87,7 +87,8 @@ async fn copy(env: &OsEnv, flags: &MirrorFlags) -> Result<(), (Exit, String)> {
     }
     let all = progress.summary(env.now());
     output::print(&format!("copied {} records, {}\n", all.records, size(all.bytes)));
-    ended.map_err(ending)?;
+    let outcome = print(&progress.outcome(), Format::Text, "the copy is not complete");
+    ended.map_err(ending).and(outcome)?;
     match is_interrupted {
         true => Err((
             Exit::Interrupted,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_archive::expiry::RetentionWish;
 use ottla_backup::{BackupOptions, BackupSchedule, BackupVault, BackupWriter};
 use ottla_broker::Broker;
 use ottla_broker::callers::HttpCaller;
@@ -14,7 +15,7 @@ use ottla_store::StoreVariables;
 pub(crate) struct NodeBackup {
     vault: BackupVault<OsEnv>,
     every: Duration,
-    keep: Duration,
+    keep: RetentionWish,
     node_id: i32,
 }
 
@@ -38,7 +39,10 @@ impl NodeBackup {
         Ok(Some(NodeBackup {
             vault: BackupVault::new(env.clone(), store),
             every: time(keys.backup_interval_ms),
-            keep: time(keys.backup_retention_ms),
+            keep: match config.layers.is_set("ottla.backup.retention.ms") {
+                true => RetentionWish::Exactly(keys.backup_retention_ms),
+                false => RetentionWish::Unchanged,
+            },
             node_id: config.node_id,
         }))
     }

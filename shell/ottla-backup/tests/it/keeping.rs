@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_archive::expiry::RetentionWish;
 use ottla_backup::{BackupError, BackupOptions, BackupProgress, PointChoice, verify};
 use ottla_client::{ProducerRecord, TopicPartition};
 use ottla_env::sim::LossPlan;
@@ -9,7 +10,7 @@ use ottla_env::store::Store;
 
 use crate::site::{Site, options, record, run};
 
-async fn verified(site: &Site<'_>) -> (Vec<u64>, Vec<u64>) {
+pub(crate) async fn verified(site: &Site<'_>) -> (Vec<u64>, Vec<u64>) {
     let report = verify(&site.vault_on(&site.env), &BackupProgress::default()).await.unwrap();
     (report.whole, report.broken)
 }
@@ -17,7 +18,7 @@ async fn verified(site: &Site<'_>) -> (Vec<u64>, Vec<u64>) {
 #[test]
 fn old_points_expire_with_their_packs_and_the_newest_stays() {
     run(1, 1, async |site| {
-        let options = BackupOptions { keep: Duration::from_secs(25), ..options() };
+        let options = BackupOptions { keep: RetentionWish::Exactly(25_000), ..options() };
         site.create("t", 1, &[]).await;
         site.create("gone", 1, &[]).await;
         site.write("gone", 0..10).await;
@@ -116,7 +117,8 @@ fn a_running_writer_copies_everything_again_into_a_store_that_was_emptied() {
         let all = Vec::from_iter(site.store.objects().into_keys());
         site.store.delete(&all).await.unwrap();
         site.write("t", 40..80).await;
-        writer.create().await.unwrap();
+        let fault = writer.create().await.unwrap().fault.unwrap();
+        assert!(fault.starts_with("the store has lost its newest points"), "{fault}");
         assert_eq!(verified(site).await, (vec![1], vec![]));
         let copy = site.restored("r", 1, PointChoice::Newest).await;
         assert_eq!(copy.numbers("t").await, Vec::from_iter(0..80));

@@ -2,8 +2,11 @@
 
 #![allow(clippy::unwrap_used)] // Unwrapping fails the test.
 
+mod copies;
+mod identity;
 mod keeping;
 mod lessons;
+mod ordinary;
 mod site;
 mod transfers;
 mod writers;

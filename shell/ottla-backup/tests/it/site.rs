@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_archive::point::PointHead;
 use ottla_backup::{
-    BackupError, BackupOptions, BackupProgress, BackupVault, BackupWriter, PointChoice,
-    RestoreNodes, RestoreTopic, RestoredTopic,
+    BackupError, BackupOptions, BackupProgress, BackupSchedule, BackupVault, BackupWriter,
+    PointChoice, RestoreNodes, RestoreTopic, RestoredCluster, RestoredTopic,
 };
 use ottla_client::admin::{ConfigChange, Resource};
 use ottla_client::{
@@ -30,6 +30,8 @@ pub(crate) struct Site<'a> {
     /// The machine of the test's own clients.
     pub(crate) env: SimEnv,
     pub(crate) store: SimStore,
+    /// Further settings of each node.
+    pub(crate) settings: Vec<(&'static str, &'static str)>,
 }
 
 pub(crate) fn run(seed: u64, nodes: usize, scenario: impl AsyncFnOnce(&Site<'_>)) {
@@ -48,6 +50,19 @@ pub(crate) fn options() -> BackupOptions {
     BackupOptions { memory_bytes: 0, patience: Duration::from_secs(60), ..BackupOptions::default() }
 }
 
+pub(crate) fn wanted(topic: &'static str, name: &'static str) -> RestoreTopic {
+    RestoreTopic {
+        topic: topic.into(),
+        topic_id: None,
+        name: name.into(),
+        choice: PointChoice::Newest,
+        with_groups: true,
+        checks_schemas: true,
+        without_tier: false,
+        skips_damage: false,
+    }
+}
+
 pub(crate) fn record(topic: &'static str, number: i64) -> ProducerRecord {
     ProducerRecord::new(topic, vec![number as u8; 300]).with_key(number.to_string())
 }
@@ -59,7 +74,7 @@ pub(crate) fn number(record: &ConsumedRecord) -> i64 {
 impl<'a> Site<'a> {
     fn new(sim: &'a Sim, name: &str, nodes: usize, (env, store): (SimEnv, SimStore)) -> Site<'a> {
         let addresses = (0..nodes).map(|at| sim.node(&format!("{name}{at}")).ip()).collect();
-        Site { sim, name: name.to_owned(), addresses, env, store }
+        Site { sim, name: name.to_owned(), addresses, env, store, settings: Vec::new() }
     }
 
     /// The machines of another cluster with the same store.
@@ -103,7 +118,10 @@ impl<'a> Site<'a> {
             ("transaction.state.log.min.isr", "1".to_owned()),
             ("share.coordinator.state.topic.num.partitions", "1".to_owned()),
         ];
-        Layers::new(settings.map(|(key, value)| Setting::flag(key, value)))
+        let further = self.settings.iter().map(|(key, value)| Setting::flag(*key, *value));
+        Layers::new(
+            settings.map(|(key, value)| Setting::flag(key, value)).into_iter().chain(further),
+        )
     }
 
     fn begin(&self, at: usize, env: SimEnv) -> oneshot::Receiver<()> {
@@ -151,14 +169,25 @@ impl<'a> Site<'a> {
         choice: PointChoice,
         progress: &BackupProgress,
     ) -> Result<String, BackupError> {
+        Ok(self.restore_node_with(at, (choice, false), progress).await?.cluster_id)
+    }
+
+    pub(crate) async fn restore_node_with(
+        &self,
+        at: usize,
+        (choice, skips_damage): (PointChoice, bool),
+        progress: &BackupProgress,
+    ) -> Result<RestoredCluster, BackupError> {
         let brokers = (1..).take(self.addresses.len()).collect();
         let nodes = RestoreNodes {
             brokers,
             directories: vec![(at as i32 + 1, "/data".into())],
             step_bytes: 10_000,
+            skips_damage,
+            without_tier: false,
         };
         let vault = self.vault_on(&self.sim.node(&self.machine(at)));
-        Ok(ottla_backup::restore_directories(&vault, choice, &nodes, progress).await?.cluster_id)
+        ottla_backup::restore_directories(&vault, choice, &nodes, progress).await
     }
 
     /// A running cluster from a point. Each machine restores its own node, and then loses its power.
@@ -179,12 +208,17 @@ impl<'a> Site<'a> {
         name: &'static str,
         choice: PointChoice,
     ) -> Result<RestoredTopic, BackupError> {
-        let wanted =
-            RestoreTopic { topic: topic.into(), name: name.into(), choice, with_groups: true };
+        self.restore(&RestoreTopic { choice, ..wanted(topic, name) }).await
+    }
+
+    pub(crate) async fn restore(
+        &self,
+        wanted: &RestoreTopic,
+    ) -> Result<RestoredTopic, BackupError> {
         ottla_backup::restore_topic(
             &self.vault_on(&self.env),
             &self.client(),
-            &wanted,
+            wanted,
             &BackupProgress::default(),
         )
         .await
@@ -278,6 +312,20 @@ impl<'a> Site<'a> {
     pub(crate) async fn until_compacted(&self, topic: &'static str, count: usize) {
         while self.read(topic).await.len() != count {
             self.sim.sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    /// Runs a regular writer on a machine of its own.
+    pub(crate) fn start_schedule(&self, every: Duration) {
+        let env = self.sim.node("regular");
+        let mut schedule = BackupSchedule::new(self.writer_on(&env, options()));
+        drop(env.spawn("backup", async move { match schedule.run(every, 1, &|_| {}).await {} }));
+    }
+
+    pub(crate) async fn until_points(&self, count: usize) {
+        while self.store.objects().keys().filter(|name| name.starts_with("points/")).count() < count
+        {
+            self.sim.sleep(Duration::from_millis(100)).await;
         }
     }
 

@@ -73,7 +73,9 @@ fn a_restore_goes_on_after_a_power_cut_and_never_touches_other_files() {
         site.write("t", 600..610).await;
         site.back_up().await;
         let rest = BackupProgress::default();
-        copy.restore_node(0, PointChoice::Newest, &rest).await.unwrap();
+        let other = copy.restore_node(0, PointChoice::Number(2), &rest).await.unwrap_err();
+        assert!(other.to_string().contains("an unfinished restore of point 1"), "{other}");
+        copy.restore_node(0, PointChoice::At(site.env.wall_ms()), &rest).await.unwrap();
         assert!(rest.bytes() < head.bytes / 2);
         copy.start().await;
         assert_eq!(copy.read("t").await, records);
@@ -93,7 +95,13 @@ fn a_restore_refuses_a_name_that_a_node_reads_as_another_directory() {
         let (vault, progress) = (site.vault_on(&machine), BackupProgress::default());
         for name in ["/a,b", "/a "] {
             let directories = vec![(1, name.into())];
-            let nodes = RestoreNodes { brokers: [1].into(), directories, step_bytes: 10_000 };
+            let nodes = RestoreNodes {
+                brokers: [1].into(),
+                directories,
+                step_bytes: 10_000,
+                skips_damage: false,
+                without_tier: false,
+            };
             let restoring = restore_directories(&vault, PointChoice::Newest, &nodes, &progress);
             let refusal = restoring.await.unwrap_err();
             assert!(refusal.to_string().contains("no node can use the name"), "{refusal}");
@@ -122,7 +130,11 @@ fn a_killed_restore_of_a_topic_goes_on_unless_another_producer_has_written() {
                 let refusal = site.restore_topic("t", "u", PointChoice::Newest).await.unwrap_err();
                 return assert!(refusal.to_string().starts_with("another producer"), "{refusal}");
             }
-            site.restore_topic("t", "u", PointChoice::Newest).await.unwrap();
+            site.write("t", 600..610).await;
+            site.back_up().await;
+            let restored =
+                site.restore_topic("t", "u", PointChoice::At(site.env.wall_ms())).await.unwrap();
+            assert_eq!((restored.head.number, restored.faults), (1, vec![]));
             assert_eq!(site.numbers("u").await, Vec::from_iter(0..600));
             assert_eq!(site.setting("u", "cleanup.policy").await, "compact");
             assert_eq!(site.admin().list_groups().await.unwrap(), []);

@@ -37,8 +37,17 @@ pub(super) async fn answer<E: Env>(
             let encoded = node.env.run_blocking(move || settings(&image)).await;
             encoded.ok().flatten().ok_or(ErrorCode::UnknownServerError)?
         }
-        BackupCall::Report(report) => {
-            vec![u8::from(node.backups.note(report, node.env.now()))].into()
+        BackupCall::Report(report) => match node.backups.note(report, node.env.now()) {
+            Some(status) => status.encode(),
+            None => Bytes::from_static(&[0]),
+        },
+        BackupCall::Directories => {
+            let image = node.metadata.image();
+            let ids = image.brokers.iter().flat_map(|broker| &broker.log_dirs);
+            ids.flat_map(|id| id.0).collect()
+        }
+        BackupCall::FullPoint { url, after } => {
+            node.backups.request_full_point(&url, after, node.env.now()).encode()
         }
     };
     Ok(Some(BackupCall::answer_field(answer)))

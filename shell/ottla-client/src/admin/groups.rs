@@ -174,12 +174,24 @@ impl<E: Env> Admin<E> {
             let offset = Committed { offset: *offset, leader_epoch: -1, metadata: Str::default() };
             (partition.clone(), offset)
         });
-        let committed: BTreeMap<_, _> = committed.collect();
+        self.set_committed_offsets(group, &committed.collect()).await
+    }
+
+    /// Like [`Admin::set_group_offsets`], with the metadata of each offset.
+    ///
+    /// # Errors
+    /// Those of [`Admin::set_group_offsets`].
+    #[doc(hidden)]
+    pub async fn set_committed_offsets(
+        &self,
+        group: &Str,
+        committed: &BTreeMap<TopicPartition, Committed>,
+    ) -> Result<()> {
         let no_member = Committer::default();
         let mut backoff = self.client.backoff();
         loop {
             let lane = Lane::default();
-            match offsets::commit(&self.client, group, lane, &no_member, &committed).await {
+            match offsets::commit(&self.client, group, lane, &no_member, committed).await {
                 Ok(()) => return Ok(()),
                 Err(Error::Answer { code: ErrorCode::UnknownMemberId, doing, .. }) => {
                     let code = ErrorCode::NonEmptyGroup;

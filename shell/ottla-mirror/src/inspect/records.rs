@@ -1,29 +1,24 @@
 //! The records' part of `verify`. It works while a mirror runs: that must bring all that the source had at the start.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::TopicPartition;
 use ottla_client::cluster::Topic;
+use ottla_client::copying::comparison::{PartitionComparison, UnreadableSide, shape_differences};
+use ottla_client::copying::description::DescribedSettings;
+use ottla_client::copying::walk::{RecordWalk, first_record};
 use ottla_env::Env;
 
-use super::topics::logs;
 use super::{MirrorInspection, counted};
-use crate::compare::{self, ComparedOffsets};
+use crate::audit::{PartitionLogs, describe_pairs, logs};
 use crate::error::MirrorError::{Source, Target};
 use crate::error::MirrorResult;
 use crate::lease::ALIVE;
 use crate::positions::PositionBook;
 use crate::report::MirrorVerdict;
-use crate::retention::POLICY;
 use crate::route::CopyRoute;
-use crate::settings::{self, TOPICS};
 use crate::state_topic::{NOTES, StateTable};
-use crate::walk::first_record;
-
-type PartitionLogs = BTreeMap<TopicPartition, Range<i64>>;
 
 impl<E: Env> MirrorInspection<'_, E> {
     pub(super) async fn records(&mut self, pairs: &[(&Topic, Topic)]) -> MirrorResult {
@@ -40,35 +35,16 @@ impl<E: Env> MirrorInspection<'_, E> {
         let in_source = logs(&context.source, &sources).await.map_err(Source)?;
         let shown = routes.iter().flatten().map(|route| (Arc::clone(route), book.open(route).1));
         context.progress.lock().follow(shown.collect(), Vec::new(), context.now());
-        let names = Vec::from_iter(sources.iter().map(|one| one.name.clone()));
-        let described = settings::describe(&context.source, TOPICS, &names, Some(&[POLICY])).await;
-        let topics = pairs.iter().zip(&routes).zip(described.map_err(Source)?);
-        for (((original, copy), routes), settings) in topics {
+        let both = Vec::from_iter(sources.iter().copied().zip(copies.iter().copied()));
+        let topics = pairs.iter().zip(&routes).zip(describe_pairs(context, &both).await?);
+        for (((original, copy), routes), sides) in topics {
             let thing = ("topic", original.name.as_str());
-            let Some(settings) = self.checked(thing, settings.map_err(Source))? else { continue };
-            let does =
-                |what| settings.values.get(POLICY).is_some_and(|policy| policy.contains(what));
+            let Some(sides) = self.checked(thing, sides)? else { continue };
+            let is_compacted = sides.0.settings.has_policy("compact");
             let mut total = Some(0);
             for route in routes {
-                let (source, mut target) =
-                    (in_source[&route.source].clone(), in_target[&route.target].clone());
-                let has_removed = source.start > 0;
-                if has_removed && !does("compact") {
-                    let first = book.open(route).1.map.translate(source.start);
-                    target.start = target.start.max(first.unwrap_or(0));
-                }
-                let offsets = ComparedOffsets { source, due: due[&route.source].end, target };
-                let compared = match does("compact") {
-                    true => {
-                        compare::by_key(context, route, offsets, has_removed && does("delete"))
-                            .await
-                    }
-                    false => compare::in_order(context, route, offsets).await,
-                };
-                let compared = self.checked(thing, compared)?;
-                let count = compared.and_then(|one| {
-                    one.map_err(|fault| self.add(MirrorVerdict::Fault, thing, fault)).ok()
-                });
+                let logs = [&due, &in_source, &in_target];
+                let count = self.compare(route, logs, &sides.0.settings).await?;
                 total = total.zip(count).map(|(total, count)| total + count);
             }
             for added in
@@ -85,12 +61,54 @@ impl<E: Env> MirrorInspection<'_, E> {
                     self.add(MirrorVerdict::Fault, thing, fault);
                 }
             }
-            if let Some(total) = total {
-                let unit = if does("compact") { "key" } else { "record" };
+            // A new value of a key would go to another partition, and the old one would stay for good.
+            let moves_keys = is_compacted && copy.partitions.len() != original.partitions.len();
+            if let Some(total) = total.filter(|_| !moves_keys) {
+                let unit = if is_compacted { "key" } else { "record" };
                 self.add(MirrorVerdict::Ok, thing, counted(total, unit));
+            }
+            // The difference of the partitions comes first.
+            for (at, difference) in shape_differences(&sides.0, &sides.1).into_iter().enumerate() {
+                let is_fault = moves_keys && at == 0;
+                self.add(
+                    if is_fault { MirrorVerdict::Fault } else { MirrorVerdict::Differs },
+                    thing,
+                    difference,
+                );
             }
         }
         Ok(())
+    }
+
+    /// Returns the number of equal records or keys, unless the partition has a fault.
+    async fn compare(
+        &mut self,
+        route: &CopyRoute,
+        [due, in_source, in_target]: [&PartitionLogs; 3],
+        settings: &DescribedSettings,
+    ) -> MirrorResult<Option<u64>> {
+        let context = self.context;
+        let CopyRoute { source, target, .. } = route;
+        let originals = RecordWalk::new(&context.source, source, in_source[source].clone());
+        let copies = RecordWalk::new(&context.target, target, in_target[target].clone());
+        let copier = &mut self.copier;
+        let mut note_schema = |named| {
+            copier.note_named(named);
+        };
+        let comparison =
+            PartitionComparison::new(originals, copies, due[source].end, &mut note_schema);
+        let compared = match settings.has_policy("compact") {
+            true => comparison.by_key(settings.has_policy("delete")).await,
+            false => comparison.in_order().await,
+        };
+        let compared = compared.map_err(|side| match side {
+            UnreadableSide::Source(error) => Source(error),
+            UnreadableSide::Target(error) => Target(error),
+        });
+        let thing = ("topic", source.topic.as_str());
+        let compared = self.checked(thing, compared)?;
+        Ok(compared
+            .and_then(|one| one.map_err(|fault| self.add(MirrorVerdict::Fault, thing, fault)).ok()))
     }
 
     /// Waits while a running mirror gets nearer to these ends. Returns its positions.

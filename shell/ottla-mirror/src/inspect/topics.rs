@@ -1,14 +1,12 @@
 //! The topics' part of an inspection: which are chosen, what the target needs for them, and the rights on them.
 
-use std::collections::BTreeMap;
-
 use ottla_client::admin::AclOperation;
 use ottla_client::cluster::Topic;
-use ottla_client::{Client, Isolation, OffsetSpec, Result, TopicPartition};
+use ottla_client::copying::creation::find;
 use ottla_env::Env;
 
 use super::{MirrorInspection, counted};
-use crate::context::offsets;
+use crate::audit::{describe_pairs, logs, missing_copies, partitions};
 use crate::error::MirrorError::{Source, Target};
 use crate::error::MirrorResult;
 use crate::loops::{TargetTopicIds, UpstreamNotes, loop_fault};
@@ -30,7 +28,7 @@ impl<E: Env> MirrorInspection<'_, E> {
         let target = context.target.metadata(Some(&names)).await.map_err(Target)?;
         let (mut pairs, mut missing) = (Vec::new(), Vec::new());
         for (source, name) in sources.iter().zip(&names) {
-            let found = topics::find(&target, name).map_err(Target);
+            let found = find(&target, name).map_err(Target);
             match self.checked(("topic", &source.name), found)? {
                 Some(Some(copy))
                     if self.verifies && copy.partitions.len() < source.partitions.len() =>
@@ -133,7 +131,12 @@ impl<E: Env> MirrorInspection<'_, E> {
                 new.push(draft.topic);
             }
         }
+        let wanted = Vec::from_iter(new.iter().map(|topic| topic.configs.clone()));
         let created = topics::create(context, &mut new, true).await.map_err(Target)?;
+        for (((_, left_out), wanted), topic) in drafted.iter_mut().zip(wanted).zip(&new) {
+            let refused = wanted.into_iter().filter(|setting| !topic.configs.contains(setting));
+            left_out.extend(refused.map(|(key, _)| key.to_string()));
+        }
         for (((source, left_out), topic), created) in drafted.into_iter().zip(new).zip(created) {
             let thing = ("topic", source.name.as_str());
             if self.checked(thing, created.map_err(Target))?.is_none() {
@@ -170,7 +173,9 @@ impl<E: Env> MirrorInspection<'_, E> {
         let copies = Vec::from_iter(pairs.iter().map(|(_, copy)| copy));
         let originals = logs(&self.context.source, &sources).await.map_err(Source)?;
         let in_target = logs(&self.context.target, &copies).await.map_err(Target)?;
-        for (source, copy) in pairs {
+        let both = Vec::from_iter(sources.iter().copied().zip(copies.iter().copied()));
+        for ((source, copy), sides) in pairs.iter().zip(describe_pairs(self.context, &both).await?)
+        {
             let (thing, mut count) = (("topic", source.name.as_str()), 0);
             let has_others = !book.has_topic(&copy.name)
                 && partitions(copy).any(|one| !in_target[&one].is_empty());
@@ -178,7 +183,15 @@ impl<E: Env> MirrorInspection<'_, E> {
             if let Some(reason) = routes.iter().find_map(|route| book.replaced_source(route)) {
                 self.add(Fault, thing, reason.split(';').next().unwrap_or_default());
             }
+            let settings =
+                sides.as_ref().map(|(_, copy)| copy.settings.clone()).unwrap_or_default();
             for route in routes {
+                let map = book.map(&route);
+                let logs = (&originals, &in_target);
+                let missing = missing_copies(self.context, (&route, &map), logs, &settings).await;
+                if let Some((verdict, detail)) = self.checked(thing, missing)?.flatten() {
+                    self.add(verdict, thing, detail);
+                }
                 let (log, position) = (&originals[&route.source], book.position(&route));
                 count += log.end.saturating_sub(position.max(log.start)).max(0).unsigned_abs();
                 if (0..log.start).contains(&position) {
@@ -198,28 +211,11 @@ impl<E: Env> MirrorInspection<'_, E> {
             if copy.partitions.len() > source.partitions.len() {
                 detail += ", which has more partitions, so producers will choose other ones for their keys";
             }
-            let replicas = |topic: &Topic| topic.partitions.first().map(|one| one.replicas.len());
-            detail +=
-                if replicas(copy) < replicas(source) { ", which has fewer replicas" } else { "" };
+            let has_fewer = sides.is_ok_and(|(original, copy)| copy.replicas < original.replicas);
+            detail += if has_fewer { ", which has fewer replicas" } else { "" };
             detail += if grows { ", which gets more partitions" } else { "" };
             self.add(if count == 0 && !grows { MirrorVerdict::Ok } else { Copy }, thing, detail);
         }
         Ok(())
     }
-}
-
-/// The offsets that each partition has, from its log start to its high watermark.
-pub(super) async fn logs<E: Env>(
-    client: &Client<E>,
-    topics: &[&Topic],
-) -> Result<BTreeMap<TopicPartition, std::ops::Range<i64>>> {
-    let all = Vec::from_iter(topics.iter().flat_map(|topic| partitions(topic)));
-    let find = |spec| offsets(client, &all, spec, Isolation::ReadUncommitted);
-    // The search ends only when it has found each offset.
-    let (starts, ends) = (find(OffsetSpec::Earliest).await?, find(OffsetSpec::Latest).await?);
-    Ok(starts.into_iter().zip(ends).map(|((at, start), (_, end))| (at, start..end)).collect())
-}
-
-fn partitions(topic: &Topic) -> impl Iterator<Item = TopicPartition> {
-    topic.partitions.iter().map(|one| TopicPartition::new(&topic.name, one.index))
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use ottla_client::admin::Resource;
 use ottla_client::offsets::Committed;
 use ottla_client::{
-    Consumer, ConsumerOptions, ProducerRecord, TopicPartition, TransactionOptions,
-    TransactionWriter,
+    Consumer, ConsumerOptions, ProducerRecord, ShareConsumer, ShareConsumerOptions, TopicPartition,
+    TransactionOptions, TransactionWriter,
 };
 use ottla_mirror::MirrorOptions;
 
@@ -168,6 +168,40 @@ fn a_queue_goes_on_at_its_first_open_job_with_its_settings() {
         assert_eq!(target.setting(group(), "ottla.share.retry.backoff.ms").await, "500");
         assert_eq!(target.setting(group(), "share.isolation.level").await, "read_committed");
     });
+}
+
+#[test]
+fn finished_jobs_behind_an_open_one_stay_finished() {
+    run(7, 1, async |_, source, target| {
+        source.write("t", 0..5).await;
+        catch_up((source, target), all_topics()).await;
+        source.write("t", 5..10).await;
+        source.set(Resource::Group("workers".into()), "share.auto.offset.reset", "earliest").await;
+        work(source, "t", |job| ![2, 7].contains(&job)).await;
+        catch_up((source, target), all_groups()).await;
+        assert_eq!(work(target, "t", |_| true).await, [2, 7]);
+    });
+}
+
+/// Takes jobs until the queue has none for a while. Accepts those that `finishes`, and returns the numbers of all.
+async fn work(site: &Site<'_>, topic: &'static str, finishes: impl Fn(i64) -> bool) -> Vec<i64> {
+    let mut worker = ShareConsumer::new(site.client(), ShareConsumerOptions::new("workers"));
+    worker.subscribe([topic]);
+    let mut numbers = Vec::new();
+    loop {
+        let jobs = worker.poll(Duration::from_secs(12)).await.unwrap();
+        if jobs.is_empty() {
+            break;
+        }
+        for job in jobs {
+            numbers.push(number(&job));
+            if finishes(number(&job)) {
+                worker.accept(job);
+            }
+        }
+    }
+    assert!(worker.close().await.iter().all(|outcome| outcome.result.is_ok()));
+    numbers
 }
 
 fn all_groups() -> MirrorOptions {

@@ -1,6 +1,7 @@
 //! Schemas arrive with their ids, before the records, and replace none of the target.
 
-use ottla_mirror::MirrorOptions;
+use ottla_client::ProducerRecord;
+use ottla_mirror::{MirrorOptions, verify};
 use ottla_registry::{RegistryOptions, SchemaRegistry};
 use ottla_schema::registry::{SchemaDraft, SchemaReference, SoftDeleted, Subject};
 
@@ -61,6 +62,48 @@ fn a_subject_gets_the_prefix_of_its_topic_once() {
         assert_eq!(listed(a).await, [":.shop:t-key 1 1", "t-value 1 1"]);
         assert_eq!(listed(b).await, [":.shop:a.t-key 1 1", "a.t-value 1 1"]);
     });
+}
+
+#[test]
+fn a_subject_that_the_target_has_deleted_is_a_difference_and_comes_back() {
+    run(4, 1, async |_, source, target| {
+        add(source, "t-value", "Payment", None).await;
+        source.write("t", 0..5).await;
+        catch_up((source, target), all_topics()).await;
+        let registry = SchemaRegistry::new(target.client(), RegistryOptions::default());
+        registry.write(|all| all.delete_subject(&Subject::new("t-value"), false)).await.unwrap();
+        assert_eq!(
+            verify(source.client(), target.client(), all_topics()).await.unwrap().faults(),
+            1
+        );
+        catch_up((source, target), all_topics()).await;
+        assert_eq!(listed(target).await, ["t-value 1 1"]);
+    });
+}
+
+#[test]
+fn a_schema_of_another_topic_arrives_with_the_records_that_name_it() {
+    for is_id_taken in [false, true] {
+        run(5, 1, async |_, source, target| {
+            let options = || MirrorOptions { topics: choice("refunds"), ..all_topics() };
+            add(source, "payments-value", "Payment", None).await;
+            add(source, "unused-value", "Unused", None).await;
+            source.send(vec![ProducerRecord::new("refunds", vec![0, 0, 0, 0, 1, 2])]).await;
+            if !is_id_taken {
+                catch_up((source, target), options()).await;
+                return assert_eq!(listed(target).await, ["payments-value 1 1"]);
+            }
+            add(target, "users-value", "User", None).await;
+            let reason = refusal((source, target), options()).await;
+            assert!(reason.contains("\"payments-value\" has id 1, but in the target"), "{reason}");
+            assert_eq!(target.read("refunds").await, []);
+            catch_up((source, target), MirrorOptions { without_schemas: true, ..options() }).await;
+            assert_eq!(
+                verify(source.client(), target.client(), options()).await.unwrap().faults(),
+                1
+            );
+        });
+    }
 }
 
 /// Registers an Avro record, and returns its id.

@@ -3,7 +3,7 @@
 use ottla_client::{ProducerRecord, TopicPartition};
 use ottla_mirror::{MirrorOptions, MirrorReport, MirrorVerdict, dry_run, verify};
 
-use crate::site::{Site, all_topics, catch_up, choice, record, run};
+use crate::site::{Site, all_topics, catch_up, choice, mirror, record, refusal, run};
 
 #[test]
 fn a_dry_run_lists_what_is_copied_and_left_out_and_changes_nothing() {
@@ -105,6 +105,70 @@ fn a_record_in_an_added_partition_and_a_group_that_is_ahead_are_differences() {
              --group if it has read them",
         ];
         assert_eq!(faults((source, target)).await, expected);
+    });
+}
+
+#[test]
+fn a_topic_that_two_mirrors_have_copied_is_a_difference() {
+    run(5, 1, async |_, source, target| {
+        source.write("t", 0..10).await;
+        source.admin().delete_records(&TopicPartition::new("t", 0), 1).await.unwrap();
+        catch_up((source, target), MirrorOptions { name: Some("trial".into()), ..all_topics() })
+            .await;
+        catch_up((source, target), all_topics()).await;
+        let expected = ["the source lacks the record at offset 10 of the copy of t-0"];
+        assert_eq!(faults((source, target)).await, expected);
+    });
+}
+
+#[test]
+fn a_target_that_was_emptied_fails_the_migration_until_its_topic_is_deleted() {
+    run(6, 1, async |_, source, target| {
+        source.write("t", 0..10).await;
+        catch_up((source, target), all_topics()).await;
+        target.admin().delete_records(&TopicPartition::new("t", 0), 10).await.unwrap();
+        source.write("t", 10..12).await;
+        assert_eq!(
+            dry_run(source.client(), target.client(), all_topics()).await.unwrap().faults(),
+            1
+        );
+        let reason = refusal((source, target), all_topics()).await;
+        assert!(reason.contains("has removed its copies of offsets 0 to 9 of t-0"), "{reason}");
+        target.admin().delete_topic(&"t".into()).await.unwrap();
+        assert_eq!(catch_up((source, target), all_topics()).await.records, 12);
+    });
+}
+
+#[test]
+fn a_compacted_copy_with_more_partitions_is_a_difference() {
+    run(7, 1, async |_, source, target| {
+        source.create("t", 1, &[("cleanup.policy", "compact")]).await;
+        target.create("t", 3, &[("cleanup.policy", "compact")]).await;
+        source.write("t", 0..10).await;
+        catch_up((source, target), all_topics()).await;
+        let expected = [
+            "it has 3 partitions instead of 1, so producers choose other partitions for their keys",
+        ];
+        assert_eq!(faults((source, target)).await, expected);
+    });
+}
+
+#[test]
+fn a_migration_ends_with_its_topics_and_the_groups_that_it_has_left_out() {
+    run(8, 1, async |_, source, target| {
+        source.write("t", 0..10).await;
+        let offsets = [(TopicPartition::new("t", 0), 3)].into();
+        source.admin().set_group_offsets(&"_confluent-ksql-x".into(), &offsets).await.unwrap();
+        let options = MirrorOptions { until_caught_up: true, ..all_groups() };
+        let mut migration = mirror(&source.env, (source, target), options);
+        migration.ended().await.unwrap();
+        let lines = migration.progress().outcome().lines.into_iter();
+        let expected = [
+            "ok t: in t with 1 partition and 1 replica",
+            "left out _confluent-ksql-x: only a pattern that begins with _ chooses such a name",
+        ];
+        let lines = lines.map(|one| format!("{} {}: {}", one.verdict.word(), one.name, one.detail));
+        assert_eq!(Vec::from_iter(lines), expected);
     });
 }
 

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use ottla_archive::expiry::RetentionWish;
 use ottla_backup::{PointChoice, RestoreNodes};
+use ottla_protocol::Uuid;
 use ottla_tools::commands::{ClusterFlags, Format};
 use ottla_tools::position::Position;
 use ottla_tools::units;
@@ -19,6 +21,9 @@ pub(crate) enum BackupCommand {
     List {
         /// The backup's folder or bucket.
         url: String,
+        /// List the topics that have had this name instead, each with its id and its last point.
+        #[arg(short, long)]
+        topic: Option<String>,
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
@@ -38,10 +43,13 @@ pub(crate) struct CreateBackup {
     /// Go on, and add a point whenever the newest is this old, such as 1m.
     #[arg(long, value_name = "TIME", value_parser = span)]
     pub(super) every: Option<Duration>,
-    /// Delete the points that are older. The newest always stays.
-    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = span)]
-    pub(super) keep: Duration,
-    /// Copy every topic again, so that the point needs no earlier pack.
+    /// Delete the points that are older. The newest always stays. The backup remembers it, and begins with 7d.
+    #[arg(long, value_name = "TIME", value_parser = span)]
+    pub(super) keep: Option<Duration>,
+    /// Let --keep shorten the time that the backup remembers.
+    #[arg(long, requires = "keep")]
+    shorten: bool,
+    /// Copy every topic again, so that the point needs no earlier pack. A regular writer of the URL is asked to do it.
     #[arg(long)]
     pub(super) full: bool,
     #[command(flatten)]
@@ -52,15 +60,15 @@ pub(crate) struct CreateBackup {
 pub(crate) struct RestoreBackup {
     /// The backup's folder or bucket.
     pub(super) url: String,
-    /// Take the last point up to this time, such as 2026-11-22T18:00:00Z or -1h. By default the newest.
+    /// Take the last point up to this time, such as 2026-11-22T18:00:00Z or -1h. Without a zone it is UTC. By default the newest.
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = moment)]
-    at: Option<Position>,
+    pub(super) at: Option<RestoreTime>,
     /// Take the point with this number.
     #[arg(long, value_name = "N", conflicts_with = "at")]
     point: Option<u64>,
     /// An empty data directory; repeat the flag for each node on this machine.
     #[arg(short, long, value_name = "DIR", required_unless_present = "topic")]
-    #[arg(conflicts_with_all = ["topic", "name", "no_groups", "bootstrap"])]
+    #[arg(conflicts_with_all = ["topic", "topic_id", "name", "no_groups", "no_schemas", "bootstrap"])]
     data: Vec<PathBuf>,
     /// The ids of all brokers of the new cluster. By default 1, 2 and so on, one for each --data.
     #[arg(long = "nodes", value_name = "IDS", value_delimiter = ',', conflicts_with = "topic")]
@@ -74,19 +82,49 @@ pub(crate) struct RestoreBackup {
     /// Restore only this topic, into a running cluster that lacks it. It comes from the last point that has it.
     #[arg(short, long)]
     pub(super) topic: Option<String>,
+    /// Choose among several topics that have had this name. `ottla backup list --topic` shows their ids.
+    #[arg(long, value_name = "ID", allow_hyphen_values = true, value_parser = topic_id)]
+    pub(super) topic_id: Option<Uuid>,
     /// Give the topic another name.
     #[arg(long = "as", value_name = "NAME")]
     pub(super) name: Option<String>,
     /// Leave out the offsets that groups had in the topic.
     #[arg(long)]
     pub(super) no_groups: bool,
+    /// Do not check that the cluster has the schemas that the topic's records name.
+    #[arg(long)]
+    pub(super) no_schemas: bool,
+    /// Restore tiered topics as plain ones, with all records on the disks.
+    #[arg(long)]
+    pub(super) no_tier: bool,
+    /// Go on without the records of damaged packs. The command names their offsets, and then exits with 1.
+    #[arg(long)]
+    pub(super) skip_damaged: bool,
     #[command(flatten)]
     pub(super) cluster: ClusterFlags,
 }
 
+/// The value of `--at`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RestoreTime {
+    position: Position,
+    /// It is a date without a zone, and counts as UTC.
+    pub(super) lacks_zone: bool,
+}
+
+impl CreateBackup {
+    pub(super) fn retention(&self) -> RetentionWish {
+        match self.keep.map(|keep| i64::try_from(keep.as_millis()).unwrap_or(i64::MAX)) {
+            None => RetentionWish::Unchanged,
+            Some(ms) if self.shorten => RetentionWish::Exactly(ms),
+            Some(ms) => RetentionWish::AtLeast(ms),
+        }
+    }
+}
+
 impl RestoreBackup {
     pub(super) fn choice(&self, now_ms: i64) -> PointChoice {
-        match (self.point, self.at) {
+        match (self.point, self.at.map(|at| at.position)) {
             (Some(number), _) => PointChoice::Number(number),
             (_, Some(Position::Time(ms))) => PointChoice::At(ms),
             (_, Some(Position::Ago(ms))) => PointChoice::At(now_ms.saturating_sub(ms)),
@@ -123,6 +161,8 @@ impl RestoreBackup {
             brokers: brokers.into_iter().collect(),
             directories,
             step_bytes: STEP_BYTES,
+            skips_damage: self.skip_damaged,
+            without_tier: self.no_tier,
         })
     }
 }
@@ -137,8 +177,30 @@ fn span(text: &str) -> Result<Duration, String> {
         .ok_or("it must be more than 0".to_owned())
 }
 
-fn moment(text: &str) -> Result<Position, String> {
-    format!("@{}", text.trim_start_matches('@')).parse()
+fn moment(text: &str) -> Result<RestoreTime, String> {
+    let text = text.trim_start_matches('@');
+    let position = format!("@{text}").parse()?;
+    let clock = text.split_once(['T', ' ']).map_or("", |(_, clock)| clock);
+    let is_date = matches!(position, Position::Time(_)) && text.contains('-');
+    Ok(RestoreTime { position, lacks_zone: is_date && !clock.contains(['Z', 'z', '+', '-']) })
+}
+
+fn topic_id(text: &str) -> Result<Uuid, String> {
+    text.parse()
+        .map_err(|_| "a topic id has 22 characters; see `ottla backup list --topic`".to_owned())
 }
 
 const STEP_BYTES: u64 = 256 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_date_without_a_zone_lacks_one() {
+        let lacking = ["2026-11-22", "2026-11-22T18:00", "2026-11-22 18:00:00"];
+        let others = ["2026-11-22T18:00:00Z", "2026-11-22T18:00-05:00", "-1h", "1800000000000"];
+        assert_eq!(lacking.map(|text| moment(text).unwrap().lacks_zone), [true; 3]);
+        assert_eq!(others.map(|text| moment(text).unwrap().lacks_zone), [false; 4]);
+    }
+}

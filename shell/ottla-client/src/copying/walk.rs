@@ -1,48 +1,52 @@
-//! Reads the committed records of one partition, one by one. The copy itself does not come this way.
+//! Reads the committed records of one partition, one by one.
 
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use std::time::Duration;
 
-use ottla_client::{Client, Error, Isolation, Lane, OffsetSpec, Result, Target, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::records::Record;
 
-use crate::context::{FETCH_BYTES_MIN, offset};
-use crate::repack::committed_records;
+use super::committed::committed_records;
+use crate::admin::Admin;
+use crate::client::{Client, Lane, Target};
+use crate::error::{Error, Result};
+use crate::offsets::{Isolation, OffsetSpec};
+use crate::topic_partition::TopicPartition;
 
 /// A read of some offsets. It ends early at a transaction that stays open, and at the end of the log.
-pub(crate) struct RecordWalk<'a, E: Env> {
+pub struct RecordWalk<'a, E: Env> {
     client: &'a Client<E>,
-    partition: TopicPartition,
+    pub partition: TopicPartition,
     /// The offsets that are not fetched yet.
-    pub(crate) rest: Range<i64>,
+    pub rest: Range<i64>,
     ready: std::vec::IntoIter<Record>,
     /// It begins small, because most walks want only a few records.
     fetch_bytes: i32,
-    pub(crate) fetched_bytes: usize,
+    pub fetched_bytes: usize,
     /// The log began after the offset that the walk wanted.
-    pub(crate) has_skipped: bool,
+    pub has_skipped: bool,
 }
 
 impl<'a, E: Env> RecordWalk<'a, E> {
-    pub(crate) fn new(client: &'a Client<E>, of: &TopicPartition, offsets: Range<i64>) -> Self {
+    pub fn new(client: &'a Client<E>, of: &TopicPartition, offsets: Range<i64>) -> Self {
         RecordWalk {
             client,
             partition: of.clone(),
             rest: offsets,
             ready: Vec::new().into_iter(),
-            fetch_bytes: FETCH_BYTES_MIN,
+            fetch_bytes: WALK_BYTES_MIN,
             fetched_bytes: 0,
             has_skipped: false,
         }
     }
 
-    pub(crate) async fn next(&mut self) -> Result<Option<Record>> {
+    pub async fn next(&mut self) -> Result<Option<Record>> {
         let mut deadline = None;
         loop {
             if let Some(record) = self.ready.next() {
@@ -103,7 +107,7 @@ impl<'a, E: Env> RecordWalk<'a, E> {
 }
 
 /// One attempt to fetch committed batches.
-pub(crate) async fn fetch<E: Env>(
+pub async fn fetch<E: Env>(
     client: &Client<E>,
     of: &TopicPartition,
     fetch_offset: i64,
@@ -126,17 +130,47 @@ pub(crate) async fn fetch<E: Env>(
     let doing = || format!("read {of}");
     let answered = async {
         let to = (leader(client, of).await?, WALK_LANE);
-        let response = client.call_on_slow_link(to, false, |_| request).await?;
+        let response = fetch_unthrottled(client, to, false, &request).await?;
         let answer = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-        // A broker that throttles this client answers without any partition.
-        let throttled = || Error::answer(ErrorCode::ThrottlingQuotaExceeded.code(), doing(), None);
-        let answer = answer.ok_or_else(throttled)?;
+        Error::check(response.error_code, doing, None)?;
+        let answer = answer.ok_or_else(|| Error::answer(-1, doing(), None))?;
         Error::check(answer.error_code, doing, None).map(|()| answer)
     };
     answered.await.inspect_err(|_| client.forget(&of.topic))
 }
 
-pub(crate) async fn leader<E: Env>(client: &Client<E>, of: &TopicPartition) -> Result<Target> {
+/// Sends a fetch, and repeats it while the broker throttles this client.
+///
+/// A broker answers a client beyond its quota without any partition, and the throttle time of that answer may be rounded
+/// to zero. Such an answer is a wait and no failure. Otherwise no copy could finish in a cluster that has quotas.
+pub async fn fetch_unthrottled<E: Env>(
+    client: &Client<E>,
+    to: (Target, Lane),
+    by_id: bool,
+    request: &FetchRequest,
+) -> Result<FetchResponse> {
+    let env = client.env();
+    let deadline = env.now() + THROTTLED_MAX;
+    while env.now() < deadline {
+        let response = client.call_on_slow_link(to, by_id, |_| request.clone()).await?;
+        let throttle = Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
+        let has_partition = response.responses.iter().any(|topic| !topic.partitions.is_empty());
+        if has_partition || response.error_code != 0 {
+            // The broker reads no request of this connection meanwhile (KIP-219).
+            if !throttle.is_zero() {
+                env.sleep(throttle.min(THROTTLED_MAX)).await;
+            }
+            return Ok(response);
+        }
+        env.sleep(throttle.clamp(THROTTLE_PAUSE_MIN, THROTTLED_MAX)).await;
+    }
+    Err(Error::Timeout {
+        doing: "a fetch that the broker throttles".to_owned(),
+        after: THROTTLED_MAX,
+    })
+}
+
+pub async fn leader<E: Env>(client: &Client<E>, of: &TopicPartition) -> Result<Target> {
     let cluster = client.topics(std::slice::from_ref(&of.topic), false).await?;
     let missing =
         || Error::answer(ErrorCode::LeaderNotAvailable.code(), format!("reach {of}"), None);
@@ -144,7 +178,7 @@ pub(crate) async fn leader<E: Env>(client: &Client<E>, of: &TopicPartition) -> R
 }
 
 /// The offset of the first committed record among these offsets. An open transaction counts as a record.
-pub(crate) async fn first_record<E: Env>(
+pub async fn first_record<E: Env>(
     client: &Client<E>,
     of: &TopicPartition,
     offsets: Range<i64>,
@@ -154,12 +188,38 @@ pub(crate) async fn first_record<E: Env>(
     Ok(found.or((!walk.rest.is_empty()).then_some(walk.rest.start)))
 }
 
+/// Finds the same kind of offset in each partition.
+pub async fn offsets<E: Env>(
+    client: &Client<E>,
+    partitions: &[TopicPartition],
+    spec: OffsetSpec,
+    isolation: Isolation,
+) -> Result<BTreeMap<TopicPartition, i64>> {
+    let wanted: Vec<_> = partitions.iter().map(|one| (one.clone(), spec)).collect();
+    let found = Admin::new(client.clone()).list_offsets(&wanted, isolation).await?;
+    // The names in an answer would keep all of its bytes alive.
+    Ok(partitions.iter().filter_map(|one| Some((one.clone(), found.get(one)?.offset))).collect())
+}
+
+pub async fn offset<E: Env>(
+    client: &Client<E>,
+    of: &TopicPartition,
+    spec: OffsetSpec,
+    isolation: Isolation,
+) -> Result<i64> {
+    let found = offsets(client, std::slice::from_ref(of), spec, isolation).await?;
+    found
+        .into_values()
+        .next()
+        .ok_or_else(|| Error::answer(-1, format!("find an offset of {of}"), None))
+}
+
 /// Stands for all that a copy keeps of a record.
-pub(crate) fn digest(record: &Record) -> u64 {
+pub fn digest(record: &Record) -> u64 {
     digest_of(&(record.timestamp, &record.key, &record.value, &record.headers))
 }
 
-pub(crate) fn digest_of(value: &impl Hash) -> u64 {
+pub fn digest_of(value: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()
@@ -167,6 +227,10 @@ pub(crate) fn digest_of(value: &impl Hash) -> u64 {
 
 /// A large answer must not delay the requests on the default lane.
 const WALK_LANE: Lane = Lane(4);
+const WALK_BYTES_MIN: i32 = 32 << 10;
 const WALK_BYTES_MAX: i32 = 1 << 20;
-pub(crate) const MARKERS_MAX: Duration = Duration::from_secs(5);
+pub const MARKERS_MAX: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const THROTTLE_PAUSE_MIN: Duration = Duration::from_millis(10);
+/// Enough for a batch of 1 MB at a quota of 1 kB a second.
+const THROTTLED_MAX: Duration = Duration::from_secs(20 * 60);

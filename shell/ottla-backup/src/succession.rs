@@ -1,0 +1,65 @@
+//! Decides whether a cluster may add to a backup, and with which retention.
+
+use ottla_archive::expiry::{self, RetentionWish};
+use ottla_archive::point::BackupPoint;
+use ottla_client::cluster::Cluster;
+use ottla_env::Env;
+use ottla_protocol::Uuid;
+
+use crate::error::{BackupError, BackupResult};
+use crate::vault::{BackupVault, READS_AT_ONCE};
+
+/// Fails if the newest point is of another cluster.
+///
+/// Nodes that have lost their disks start an empty cluster with the same settings. Its points would hide the good ones,
+/// and let them expire. If the settings name the cluster id, the id does not tell the two apart. But the empty cluster has
+/// none of the topic ids, and none of the data directories.
+pub(crate) fn check_cluster(
+    url: &str,
+    newest: Option<&BackupPoint>,
+    cluster: &Cluster,
+    directories: &[Uuid],
+) -> BackupResult {
+    let Some(newest) = newest else { return Ok(()) };
+    let other = &newest.head.cluster_id;
+    let advice = "give each cluster a URL of its own, or restore the backup if this cluster has lost its disks";
+    if Some(other) != cluster.cluster_id.as_ref() {
+        return Err(BackupError::Refused(format!(
+            "{url} has the backup of cluster {other}, and this is cluster {}; {advice}",
+            cluster.cluster_id.as_deref().unwrap_or("without an id")
+        )));
+    }
+    let is_known = !directories.is_empty() && !newest.directories.is_empty();
+    let has_topic = || cluster.topics.values().any(|topic| newest.topic_by_id(topic.id).is_some());
+    let has_directory = || directories.iter().any(|id| newest.directories.contains(id));
+    if is_known && !has_topic() && !has_directory() {
+        return Err(BackupError::Refused(format!(
+            "{url} has the backup of another cluster with the id {other}: this one has none of its topics and none of \
+             its data directories; {advice}"
+        )));
+    }
+    Ok(())
+}
+
+/// The retention for the next point, in milliseconds.
+pub(crate) async fn retention_ms<E: Env>(
+    vault: &BackupVault<E>,
+    newest: Option<&BackupPoint>,
+    wish: RetentionWish,
+) -> BackupResult<i64> {
+    let stored_ms = newest.and_then(|point| point.head.keep_ms);
+    let mut history_ms = 0;
+    if let Some(newest) = newest.filter(|_| stored_ms.is_none()) {
+        for number in vault.points_after(0).await?.into_iter().take(READS_AT_ONCE) {
+            match vault.head(number).await {
+                Ok(Some(oldest)) => {
+                    history_ms = newest.head.time_ms.saturating_sub(oldest.time_ms);
+                    break;
+                }
+                Ok(None) | Err(BackupError::Damaged(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(expiry::retention_ms(wish, stored_ms, history_ms))
+}

@@ -1,0 +1,96 @@
+//! A name is not an identity: topics that were created again, and clusters that have lost their disks.
+
+use std::time::Duration;
+
+use ottla_archive::point::BackupPoint;
+use ottla_backup::{BackupError, BackupOptions, BackupSchedule, PointChoice, RestoreTopic};
+use ottla_env::Env;
+use ottla_env::store::Store;
+
+use crate::site::{Site, options, run, wanted};
+
+/// Removes the fields that a point of release 0.4.0 lacks, as far as a restore looks at them.
+async fn forget_deleted_topics(site: &Site<'_>) {
+    for (name, bytes) in
+        site.store.objects().into_iter().filter(|(name, _)| name.starts_with("points/"))
+    {
+        let point = BackupPoint {
+            deleted: Vec::new(),
+            deleted_since: None,
+            ..BackupPoint::decode(&bytes).unwrap()
+        };
+        site.store.put(&name, point.encode().unwrap()).await.unwrap();
+    }
+}
+
+#[test]
+fn a_name_with_two_topics_needs_a_choice() {
+    for lists_deleted_topics in [true, false] {
+        run(1, 1, async |site| {
+            site.back_up().await;
+            site.create("t", 1, &[]).await;
+            site.write("t", 0..20).await;
+            site.back_up().await;
+            site.admin().delete_topic(&"t".into()).await.unwrap();
+            site.back_up().await;
+            site.write("t", 100..101).await;
+            site.back_up().await;
+            site.back_up().await;
+            if !lists_deleted_topics {
+                forget_deleted_topics(site).await;
+            }
+            let Err(BackupError::Ambiguous(topics)) = site.restore(&wanted("t", "old")).await
+            else {
+                panic!("the restore must not guess");
+            };
+            let found = Vec::from_iter(topics.iter().map(|one| (one.last_point, one.offsets)));
+            assert_eq!(found, [(2, 20), (5, 1)]);
+            let by_id = RestoreTopic { topic_id: Some(topics[0].id), ..wanted("t", "old") };
+            assert_eq!(site.restore(&by_id).await.unwrap().namesakes, topics[1..]);
+            assert_eq!(site.numbers("old").await, Vec::from_iter(0..20));
+            let by_point = site.restore_topic("t", "new", PointChoice::Number(4)).await.unwrap();
+            assert_eq!((by_point.records, &by_point.namesakes[..]), (1, &topics[..1]));
+        });
+    }
+}
+
+#[test]
+fn a_cluster_that_has_lost_its_disks_adds_no_point_even_if_its_settings_name_its_id() {
+    run(2, 1, async |site| {
+        let [mut lost, mut empty] = ["lost", "empty"].map(|name| site.sibling(name, 1));
+        for cluster in [&mut lost, &mut empty] {
+            cluster.settings.push(("ottla.cluster.id", "4L6g3nShT-eMCtK--X86sw"));
+            cluster.start().await;
+            cluster.write("t", 0..5).await;
+        }
+        lost.back_up().await;
+        let refusal = empty.writer_on(&site.env, options()).create().await.unwrap_err();
+        assert!(refusal.to_string().contains("another cluster with the id"), "{refusal}");
+        lost.admin().delete_topic(&"t".into()).await.unwrap();
+        assert_eq!(lost.back_up().await.number, 2);
+    });
+}
+
+#[test]
+fn health_stays_red_after_the_store_was_emptied_until_a_full_point() {
+    run(3, 1, async |site| {
+        site.write("t", 0..5).await;
+        site.start_schedule(Duration::from_secs(2));
+        let full_point = async || {
+            let writer = site.writer_on(&site.env, BackupOptions { is_full: true, ..options() });
+            BackupSchedule::new(writer).delegate_full_point().await.unwrap().unwrap();
+        };
+        site.until_points(20).await;
+        full_point().await;
+        site.sim.sleep(Duration::from_secs(20)).await;
+        site.sim.sleep(Duration::from_secs(1)).await;
+        site.store.delete(&Vec::from_iter(site.store.objects().into_keys())).await.unwrap();
+        site.until_points(5).await;
+        let problems = site.admin().cluster_status().await.unwrap().problems();
+        assert!(problems[0].places[0].contains("the store has lost"), "{problems:?}");
+        let began = site.env.now();
+        full_point().await;
+        assert!(site.env.now().since(began) < Duration::from_secs(10));
+        assert_eq!(site.admin().cluster_status().await.unwrap().problems(), []);
+    });
+}

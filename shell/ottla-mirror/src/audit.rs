@@ -1,0 +1,185 @@
+//! The last look of a mirror that was to catch up: it describes each copy, and checks that the target still has the
+//! records of earlier runs. It reads few records. Only `verify` reads all.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use ottla_client::cluster::Topic;
+use ottla_client::copying::comparison::{setting_differences, shape_differences};
+use ottla_client::copying::description::{DescribedSettings, FOLLOWED, TIERED, TopicDescription};
+use ottla_client::copying::walk::{RecordWalk, offsets};
+use ottla_client::{Client, Isolation, OffsetSpec, Result, TopicPartition};
+use ottla_env::Env;
+
+use crate::context::MirrorContext;
+use crate::error::MirrorError::{Source, Target};
+use crate::error::MirrorResult;
+use crate::offset_map::OffsetMap;
+use crate::report::MirrorVerdict::{self, Differs, Fault};
+use crate::report::{MirrorLine, counted};
+use crate::route::CopyRoute;
+
+pub(crate) type PartitionLogs = BTreeMap<TopicPartition, Range<i64>>;
+
+/// Describes the copies of all topics that the mirror has worked on.
+pub(crate) async fn audit<E: Env>(context: &MirrorContext<E>) -> MirrorResult<Vec<MirrorLine>> {
+    let mut copied = BTreeMap::<_, Vec<_>>::new();
+    for (source, one) in &context.progress.lock().partitions {
+        let topic = copied.entry(source.topic.clone()).or_default();
+        topic.push((CopyRoute::clone(&one.route), one.copy.map.clone()));
+    }
+    let names = Vec::from_iter(copied.keys().cloned());
+    let source = context.source.metadata(Some(&names)).await.map_err(Source)?;
+    let copy_names = Vec::from_iter(names.iter().map(|name| context.options.target_name(name)));
+    let target = context.target.metadata(Some(&copy_names)).await.map_err(Target)?;
+    let mut lines = Vec::new();
+    let mut add = |verdict, name: &str, detail| {
+        lines.push(MirrorLine { verdict, kind: "topic", name: name.to_owned(), detail });
+    };
+    let mut pairs = Vec::new();
+    for ((name, routes), copy_name) in copied.iter().zip(&copy_names) {
+        let copy = target.topic(copy_name).filter(|copy| copy.id == routes[0].0.target_id);
+        match (source.topic(name), copy) {
+            (Some(original), Some(copy)) => pairs.push((original, copy)),
+            _ => add(Fault, name, format!("topic \"{name}\" or its copy was deleted meanwhile")),
+        }
+    }
+    let (originals, copies): (Vec<_>, Vec<_>) = pairs.iter().copied().unzip();
+    let in_source = logs(&context.source, &originals).await.map_err(Source)?;
+    let in_target = logs(&context.target, &copies).await.map_err(Target)?;
+    for ((original, copy), sides) in pairs.iter().zip(describe_pairs(context, &pairs).await?) {
+        let name = original.name.as_str();
+        let mut found = Vec::new();
+        let settings = sides.as_ref().map(|(_, copy)| copy.settings.clone()).unwrap_or_default();
+        for (route, map) in &copied[name] {
+            let logs = (&in_source, &in_target);
+            found.extend(missing_copies(context, (route, map), logs, &settings).await?);
+            found.extend(earlier_offsets(route, map, &in_target));
+        }
+        match &sides {
+            Ok(sides) => found.extend(differences(sides).into_iter().map(|one| (Differs, one))),
+            Err(fault) => found.push((Differs, format!("its settings are unknown: {fault}"))),
+        }
+        if found.iter().all(|(verdict, _)| *verdict != Fault) {
+            let replicas = sides.map_or(0, |(_, copy)| copy.replicas).max(1);
+            let partitions = counted(copy.partitions.len() as u64, "partition");
+            let replicas = counted(replicas as u64, "replica");
+            add(
+                MirrorVerdict::Ok,
+                name,
+                format!("in {} with {partitions} and {replicas}", copy.name),
+            );
+        }
+        found.into_iter().for_each(|(verdict, detail)| add(verdict, name, detail));
+    }
+    Ok(lines)
+}
+
+/// Describes each topic of the source and its copy.
+pub(crate) async fn describe_pairs<E: Env>(
+    context: &MirrorContext<E>,
+    pairs: &[(&Topic, &Topic)],
+) -> MirrorResult<Vec<MirrorResult<(TopicDescription, TopicDescription)>>> {
+    let (originals, copies): (Vec<_>, Vec<_>) = pairs.iter().copied().unzip();
+    let keys = [&FOLLOWED[..], &[TIERED]].concat();
+    let originals = TopicDescription::of_topics(&context.source, &originals, Some(&keys)).await;
+    let copies = TopicDescription::of_topics(&context.target, &copies, Some(&keys)).await;
+    let sides = originals.map_err(Source)?.into_iter().zip(copies.map_err(Target)?);
+    Ok(sides
+        .map(|(original, copy)| Ok((original.map_err(Source)?, copy.map_err(Target)?)))
+        .collect())
+}
+
+fn differences((original, copy): &(TopicDescription, TopicDescription)) -> Vec<String> {
+    // The size of a segment is the choice of each cluster.
+    let keys = BTreeSet::from_iter(FOLLOWED.into_iter().filter(|key| !key.starts_with("segment.")));
+    [shape_differences(original, copy), setting_differences(original, copy, &keys)].concat()
+}
+
+/// Says so if the target has removed the copy of a record that the source still has.
+///
+/// A rehearsal leaves positions behind, and the operator may then empty the topic in the target. The next run would copy
+/// only the new records, and end as if all had arrived. A record that the target's own retention has removed is no fault.
+pub(crate) async fn missing_copies<E: Env>(
+    context: &MirrorContext<E>,
+    (route, map): (&CopyRoute, &OffsetMap),
+    (in_source, in_target): (&PartitionLogs, &PartitionLogs),
+    copy: &DescribedSettings,
+) -> MirrorResult<Option<(MirrorVerdict, String)>> {
+    let (Some(source), Some(target)) = (in_source.get(&route.source), in_target.get(&route.target))
+    else {
+        return Ok(None);
+    };
+    let advice = format!(
+        "delete topic \"{}\" in the target, and the mirror copies it again",
+        route.target.topic
+    );
+    if let Some(end) = map.last().map(|run| run.target_end()).filter(|end| target.end < *end) {
+        let fault = format!(
+            "{} in the target ends at offset {}, although the mirror had written up to {end}; {advice}",
+            route.target, target.end
+        );
+        return Ok(Some((Fault, fault)));
+    }
+    let limit = |key: &str| {
+        let value = copy.values.get(key).and_then(|text| text.parse::<i64>().ok());
+        value.filter(|value| *value >= 0 && copy.has_policy("delete"))
+    };
+    let expired_before = limit("retention.ms").map_or(i64::MIN, |ms| context.env.wall_ms() - ms);
+    let removed = map.copied_below(target.start);
+    let removed = removed.start.max(source.start)..removed.end.min(source.end);
+    let mut originals = RecordWalk::new(&context.source, &route.source, removed.clone());
+    let mut expired = 0;
+    while let Some(record) = originals.next().await.map_err(Source)? {
+        expired += 1;
+        if record.timestamp >= expired_before {
+            let lack = format!(
+                "the target has removed its copies of offsets {} to {} of {}, which the source still has",
+                record.offset,
+                removed.end - 1,
+                route.source
+            );
+            return Ok(Some(match limit("retention.bytes") {
+                Some(bytes) if !target.is_empty() => {
+                    (Differs, format!("{lack}: it has retention.bytes={bytes}"))
+                }
+                _ => (Fault, format!("{lack}; {advice}")),
+            }));
+        }
+    }
+    let detail = format!(
+        "the target has removed {} of {} that are older than its retention",
+        counted(expired, "record"),
+        route.source
+    );
+    Ok((expired > 0).then_some((Differs, detail)))
+}
+
+fn earlier_offsets(
+    route: &CopyRoute,
+    map: &OffsetMap,
+    in_target: &PartitionLogs,
+) -> Option<(MirrorVerdict, String)> {
+    let log = in_target.get(&route.target)?;
+    let count = u64::try_from(map.first_target().unwrap_or(log.end) - log.start).ok()?;
+    let detail = format!(
+        "{} has {} before this mirror's first copy; `ottla mirror verify` tells whether they are records",
+        route.target,
+        counted(count, "offset")
+    );
+    (count > 0).then_some((Differs, detail))
+}
+
+/// The offsets that each partition has, from its log start to its high watermark.
+pub(crate) async fn logs<E: Env>(client: &Client<E>, topics: &[&Topic]) -> Result<PartitionLogs> {
+    let all = Vec::from_iter(topics.iter().flat_map(|topic| partitions(topic)));
+    let find = |spec| offsets(client, &all, spec, Isolation::ReadUncommitted);
+    // The search ends only when it has found each offset.
+    let starts = find(OffsetSpec::Earliest).await?;
+    let ends = find(OffsetSpec::Latest).await?;
+    Ok(starts.into_iter().zip(ends).map(|((at, start), (_, end))| (at, start..end)).collect())
+}
+
+pub(crate) fn partitions(topic: &Topic) -> impl Iterator<Item = TopicPartition> {
+    topic.partitions.iter().map(|one| TopicPartition::new(&topic.name, one.index))
+}

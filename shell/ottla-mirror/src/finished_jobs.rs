@@ -1,0 +1,93 @@
+//! Tells the target of the jobs that a share group has finished behind its first unfinished one.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use ottla_client::TopicPartition;
+use ottla_client::copying::queues::{finish_jobs, joined};
+use ottla_client::copying::walk::first_record;
+use ottla_env::Env;
+
+use crate::context::MirrorContext;
+use crate::error::MirrorError::Target;
+use crate::error::MirrorResult;
+use crate::group_offsets::SourceGroup;
+use crate::offset_map::OffsetMap;
+use crate::refine::refine;
+use crate::route::CopyRoute;
+use crate::share_starts::ShareStarts;
+
+/// Marks the copies of finished jobs. The group must have its start offsets. Returns a warning if some will run again.
+pub(crate) async fn copy<E: Env>(
+    context: &MirrorContext<E>,
+    group: &SourceGroup,
+    progress: &ShareStarts,
+) -> MirrorResult<Option<String>> {
+    let mut left = progress.finished;
+    let mut cause = String::new();
+    for (source, ranges) in progress.ranges.iter().filter(|(_, ranges)| !ranges.is_empty()) {
+        match copy_partition(context, group, source, ranges).await {
+            Ok(count) => left = left.saturating_sub(count),
+            Err(fault) if fault.cause().is_some_and(|error| error.is_retriable()) => {
+                return Err(fault);
+            }
+            Err(fault) => cause = format!(" ({fault})"),
+        }
+    }
+    Ok((left > 0).then(|| format!("will run up to {left} finished jobs again{cause}")))
+}
+
+/// Returns the number of the source's offsets whose copies will not run again.
+async fn copy_partition<E: Env>(
+    context: &MirrorContext<E>,
+    group: &SourceGroup,
+    source: &TopicPartition,
+    ranges: &[Range<i64>],
+) -> MirrorResult<u64> {
+    let known = context
+        .progress
+        .lock()
+        .partitions
+        .get(source)
+        .map(|one| (Arc::clone(&one.route), one.copy.map.clone(), one.copy.foreign.clone()));
+    let Some((route, map, foreign)) = known else { return Ok(0) };
+    let starts = group.offsets(&context.target).await.map_err(Target)?;
+    let Some(start) = starts.get(&route.target).map(|one| one.offset) else { return Ok(0) };
+    let mut copies = Vec::new();
+    let mut count = 0;
+    'ranges: for range in ranges {
+        let first = translate_exactly(context, (&route, &map), range.start).await?;
+        let end = translate_exactly(context, (&route, &map), range.end).await?;
+        let (Some(first), Some(end)) = (first, end) else { continue };
+        // The record of another writer is a job that nobody has run.
+        for part in foreign.within(&(first..end)) {
+            if first_record(&context.target, &route.target, part).await.map_err(Target)?.is_some() {
+                continue 'ranges;
+            }
+        }
+        copies.push(first.max(start)..end);
+        count += range.end.abs_diff(range.start);
+    }
+    let copies = joined(copies.into_iter());
+    if !copies.is_empty() {
+        let name = std::slice::from_ref(&route.target.topic);
+        let cluster = context.target.metadata(Some(name)).await.map_err(Target)?;
+        let topic = cluster.topic(&route.target.topic).filter(|topic| topic.id == route.target_id);
+        let Some(topic) = topic else { return Ok(0) };
+        let place = (topic, route.target.partition);
+        finish_jobs(&context.target, &group.name, place, &copies).await.map_err(Target)?;
+    }
+    Ok(count)
+}
+
+/// An offset that is too low would mark an unfinished job, so a guess does not count.
+async fn translate_exactly<E: Env>(
+    context: &MirrorContext<E>,
+    (route, map): (&Arc<CopyRoute>, &OffsetMap),
+    offset: i64,
+) -> MirrorResult<Option<i64>> {
+    match map.forgotten_at(offset) {
+        Some(gap) => refine(context, route, offset, &gap).await,
+        None => Ok(map.translate(offset)),
+    }
+}
