@@ -9,7 +9,7 @@
 //! | has data | the id in the data directory |
 //! | has no other nodes in its configuration | a random id |
 //! | gets an answer from a controller | the controller's |
-//! | is one of the static voters | a hash of the list of voters, so that all voters compute the same id |
+//! | is one of the static voters | waits for all voters. If they are empty, the one with the lowest node id chooses a random id |
 //! | is the first of the bootstrap servers, and all others are up and empty | a random id: it founds the cluster |
 //! | any other | waits until a controller answers |
 
@@ -25,8 +25,8 @@ use ottla_env::{Disk, Env};
 use ottla_log::data_dir::read_identity;
 use ottla_log::error::DiskError;
 use ottla_log::kafka_dir::META_PROPERTIES;
+use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
-use ottla_protocol::{ErrorCode, Uuid};
 use ottla_quorum::METADATA_FOLDER;
 use tokio::sync::mpsc;
 
@@ -36,6 +36,7 @@ use crate::security::keyring::{Keyring, PeerRole};
 
 mod founder;
 mod listener;
+mod voters;
 
 /// File in the metadata log's folder once the node was formatted with the first voters.
 const FIRST_SNAPSHOT: &str = "00000000000000000000-0000000000.checkpoint";
@@ -166,6 +167,9 @@ async fn cluster_id<E: Env>(
     if configured.is_some() || !config.has_peers() || is_formatted(env, &config.data_dir)? {
         return Ok(configured);
     }
+    if config.quorum.voters.iter().any(|voter| voter.id == config.node_id) {
+        return Ok(voters::cluster_id(env, config, keyring).await);
+    }
     let asked = controllers(config);
     let limit = config.node.initial_broker_registration_timeout_ms.try_into().unwrap_or(0);
     let (mut began, waited) = (env.now(), Duration::from_millis(limit));
@@ -175,9 +179,6 @@ async fn cluster_id<E: Env>(
             // The controllers wait for each other. Their cluster begins when all of them are up.
             QuorumFindings::Waiting => began = env.now(),
             QuorumFindings::Nobody => {}
-        }
-        if config.quorum.voters.iter().any(|voter| voter.id == config.node_id) {
-            return Ok(Some(of_voters(&config.quorum.voters)));
         }
         if config.founds_quorum() {
             return Ok(None);
@@ -299,60 +300,4 @@ async fn describe<E: Env>(
     let request =
         DescribeClusterRequest { endpoint_type: CONTROLLERS, ..DescribeClusterRequest::default() };
     connection.call(&request, Duration::ZERO).await.ok()
-}
-
-/// Computes a cluster id from the list of voters: the 128-bit FNV-1a hash, with the version bits of a random UUID. As
-/// in Kafka, the id never begins with a dash.
-fn of_voters(voters: &[VoterAddress]) -> String {
-    let mut sorted: Vec<&VoterAddress> = voters.iter().collect();
-    sorted.sort();
-    let mut hash: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
-    let mut add = |text: &str| {
-        for byte in text.bytes() {
-            hash = (hash ^ u128::from(byte)).wrapping_mul(0x0100_0000_0000_0000_0000_013b);
-        }
-        hash
-    };
-    for voter in sorted {
-        add(&voter.to_string().to_ascii_lowercase());
-        add("\n");
-    }
-    loop {
-        let mut bytes = add("ottla").to_be_bytes();
-        bytes[6] = bytes[6] & 0x0f | 0x40;
-        bytes[8] = bytes[8] & 0x3f | 0x80;
-        let text = Uuid(bytes).to_string();
-        if !text.starts_with('-') {
-            return text;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn voters(text: &str) -> Vec<VoterAddress> {
-        text.split(',').map(|word| VoterAddress::parse(word).unwrap()).collect()
-    }
-
-    #[test]
-    fn the_order_of_the_voters_does_not_change_the_cluster_id() {
-        let id = of_voters(&voters("1@a:9093,2@b:9093,3@c:9093"));
-        assert_eq!(id, of_voters(&voters("3@c:9093,1@A:9093,2@b:9093")));
-        assert_eq!(id.len(), 22);
-        for other in
-            ["1@a:9093,2@b:9093", "1@a:9093,2@b:9093,3@c:9094", "1@a:9093,2@b:9093,4@c:9093"]
-        {
-            assert_ne!(id, of_voters(&voters(other)), "{other}");
-        }
-    }
-
-    #[test]
-    fn no_cluster_id_begins_with_a_dash() {
-        for port in 1..2_000 {
-            let id = of_voters(&voters(&format!("1@a:{port},2@b:{port}")));
-            assert!(!id.starts_with('-'), "{id}");
-        }
-    }
 }

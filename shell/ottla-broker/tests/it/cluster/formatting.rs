@@ -18,6 +18,64 @@ fn voters_agree_on_a_cluster_id() {
     });
 }
 
+/// Goal: the same settings on empty disks make another cluster, so that it cannot pass for one that was lost.
+#[test]
+fn voters_that_have_lost_all_disks_get_another_cluster_id() {
+    Cluster::combined(55).without_id().run(async |cluster| {
+        let lost = cluster.start().await[0].broker.cluster_id().to_owned();
+        (0..3).for_each(|at| cluster.kill(at));
+        (0..3).for_each(|at| cluster.revive(at));
+        for started in [0, 1, 2].map(|at| cluster.begin(at, &[("log.dirs", "/empty")])) {
+            let started = cluster.client.timeout(FORMING_MAX, started).await;
+            assert_ne!(
+                started.expect("in time").expect("it is up").expect("a start").broker.cluster_id(),
+                lost
+            );
+        }
+    });
+}
+
+/// Goal: an empty voter that starts before the others waits for their id, whatever that is.
+#[test]
+fn an_empty_voter_that_starts_first_joins_the_cluster_of_the_others() {
+    Cluster::combined(56).without_id().run(async |cluster| {
+        let named = [("ottla.cluster.id", CLUSTER_ID)];
+        for started in [0, 1, 2].map(|at| cluster.begin(at, &named)) {
+            cluster
+                .client
+                .timeout(FORMING_MAX, started)
+                .await
+                .expect("in time")
+                .expect("it is up")
+                .expect("a start");
+        }
+        (0..3).for_each(|at| cluster.kill(at));
+        (0..3).for_each(|at| cluster.revive(at));
+        let empty = cluster.begin(0, &[("log.dirs", "/empty")]);
+        cluster.client.sleep(Duration::from_secs(10)).await;
+        let _others = [1, 2].map(|at| cluster.begin(at, &[]));
+        let started = cluster.client.timeout(FORMING_MAX * 2, empty).await;
+        assert_eq!(
+            started.expect("in time").expect("it is up").expect("a start").broker.cluster_id(),
+            CLUSTER_ID
+        );
+    });
+}
+
+/// Goal: without the voter that has the lowest node id, the next one chooses the cluster id.
+#[test]
+fn voters_agree_on_a_cluster_id_without_the_first() {
+    Cluster::combined(57).without_id().run(async |cluster| {
+        let mut nodes = Vec::new();
+        for started in [1, 2].map(|at| cluster.begin(at, &[("ottla.begin.without", "1")])) {
+            let started = cluster.client.timeout(FORMING_MAX, started).await;
+            nodes.push(started.expect("in time").expect("it is up").expect("a start"));
+        }
+        nodes.push(cluster.start_one(0).await);
+        assert!(nodes.iter().all(|node| node.broker.cluster_id() == nodes[0].broker.cluster_id()));
+    });
+}
+
 /// Goal: a broker that has only a list of voters gets the cluster id from them.
 #[test]
 fn a_broker_gets_the_cluster_id_from_the_controllers() {
