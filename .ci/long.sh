@@ -3,7 +3,7 @@
 
 long_parts=(
   install features instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients kafka-programs
-  http mirror backup tier chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
+  http mirror backup all-features tier chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
 )
 for version in $(awk '!/^#/ { print $1 }' RELEASES); do long_parts+=("upgrade-$version"); done
 long_parts+=(static-x86_64 static-aarch64 dist)
@@ -114,6 +114,10 @@ long_backup() {
   tool azurite-blob from_npm azurite@3.37.0
   step needs azurite-blob python3 conformance/azurite.py
   step one_test same_total_whatever_fails OTTLA_FIRST_SEED="$seed" OTTLA_BACKUP_SEEDS=50
+}
+long_all_features() {
+  optimized
+  step "$xtask" all-features --minutes 25 --seed "$seed" --binary "$ottla"
 }
 long_tier() {
   local python=$target/tools/confluent-kafka/bin/python

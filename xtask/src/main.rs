@@ -1,5 +1,6 @@
 //! Tasks of this repository, each a command of `cargo xtask`.
 
+mod all_features;
 mod bench;
 mod chaos;
 mod cluster;
@@ -65,6 +66,8 @@ enum RepositoryTask {
     #[command(mut_arg("layouts", |layouts| layouts.default_values(chaos::MIXED_LAYOUTS)))]
     #[command(mut_arg("acts", |acts| acts.default_values(chaos::MIXED_ACTS)))]
     Mixed(chaos::ChaosOptions),
+    /// Run a real cluster with all features, one fault at a time; compare it with its restores and its mirror
+    AllFeatures(PassedOn),
     /// Replace nodes of Apache Kafka by Ottla on their own data, and back
     Migration(migration::MigrationOptions),
     /// Make each system call of the real binary on its data fail in turn, then check all records
@@ -104,6 +107,7 @@ fn main() -> ExitCode {
         RepositoryTask::Torture(options) => torture::run(&options),
         RepositoryTask::Chaos(options) => chaos::run("chaos", options),
         RepositoryTask::Mixed(options) => chaos::run("mixed", options),
+        RepositoryTask::AllFeatures(passed) => all_features::run(&passed.args),
         RepositoryTask::Migration(options) => migration::run(options),
         RepositoryTask::Faults(options) => faults::run(&options),
         RepositoryTask::Sim(options) => sim::run(&options),

@@ -1,0 +1,177 @@
+"""Three nodes with all features turned on, their backup and their mirror, and the comparison of all sides at a rest."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import shutil
+import urllib.request
+from pathlib import Path
+
+from confluent_kafka.admin import AdminClient
+from harness.commands import SMALL, attempt, cluster, ottla
+from harness.seaweed import DIRECT
+from load import SCHEMA_ID, Applications
+from reader import (
+    QUEUE,
+    Partitions,
+    TopicState,
+    client,
+    read_schema,
+    read_topics,
+    record_difference,
+    work,
+)
+
+from harness import LIMIT_SECONDS, Node, free_addresses, ottla_binary, until
+
+DELETING = "-c cleanup.policy=delete"
+TOPICS = {
+    "orders": f"-p 3 {DELETING}",
+    # The nodes' default compacts this one.
+    "table": "-p 2 -c max.compaction.lag.ms=2000",
+    "transfers": f"-p 2 -r 2 -c min.insync.replicas=1 {DELETING}",
+    "logs": f"-p 1 {DELETING} -c remote.storage.enable=true -c local.retention.ms=1000 -c segment.bytes=1048576",
+    "payments": f"-p 1 {DELETING} -c confluent.value.schema.validation=true",
+    "refunds": f"-p 1 {DELETING}",
+    "jobs": f"-p 1 {DELETING}",
+}
+JOBS = [b"job %d" % number for number in range(10)]
+OPEN_JOBS = [JOBS[3], JOBS[6], JOBS[-1]]
+QUICK = SMALL | {"log.cleaner.backoff.ms": 500, "log.retention.check.interval.ms": 500, "group.initial.rebalance.delay.ms": 0}
+QUICK |= {"group.share.heartbeat.interval.ms": 500, "group.share.min.heartbeat.interval.ms": 500}
+
+
+class Mirror(Node):
+    def __init__(self, folder: Path, words: str) -> None:
+        super().__init__(folder)
+        self.words = words
+
+    def command(self) -> list[str]:
+        return [ottla_binary(), "mirror", *self.words.split()]
+
+
+class Life:
+    def __init__(self, folder: Path, seed: int, ending: contextlib.ExitStack) -> None:
+        self.folder = folder
+        self.url = folder / "backup"
+        self.faults: list[str] = []
+        self.act = "the start"
+        # The records that the source has deleted.
+        self.removed: dict[str, Partitions] = {}
+        features = {"ottla.tier.url": folder / "tier", "ottla.backup.url": self.url, "ottla.backup.interval.ms": 1000}
+        features |= {"ottla.backup.retention.ms": 300_000, "ottla.balance": "on", "log.cleanup.policy": "compact"}
+        self.target = ending.enter_context(self.single("target").start())
+        self.nodes, self.address = ending.enter_context(cluster(folder / "source", QUICK | features))
+        self.sides = f"--from {self.address} --to {self.target.address}"
+        self.mirror = ending.enter_context(Mirror(folder / "mirror", f"{self.sides} .* --group .*"))
+        self.admin = AdminClient(client(self.address))
+        self.applications = Applications(self.address, seed)
+        self.set_up()
+        self.mirror.launch()
+
+    def single(self, name: str) -> Node:
+        """A cluster of one node that has Kafka's defaults, and a tier."""
+        own = {"ottla.tier.url": self.folder / name / "tier", "ottla.http.listen": free_addresses(1)[0]}
+        return Node(self.folder / name, QUICK | own)
+
+    def set_up(self) -> None:
+        schema = json.dumps({"schema": '"long"'}).encode()
+        request = urllib.request.Request(f"http://{http(self.nodes[0])}/subjects/payments-value/versions", schema, {"Content-Type": "application/json"})
+        until("the schema is registered", lambda: json.load(DIRECT.open(request, timeout=LIMIT_SECONDS))["id"] == SCHEMA_ID)
+        for name, flags in TOPICS.items():
+            self.command(f"topic create {name} {flags}")
+        self.command("quota set --each-client consumer_byte_rate=2MB")
+        self.command(f"config set share.auto.offset.reset=earliest --group {QUEUE}")
+        for _ in range(25):
+            self.applications.send("logs", None, self.applications.dice.randbytes(100_000))
+        for job in JOBS:
+            self.applications.send("jobs", None, job)
+        assert work(self.address, "jobs", JOBS[-1], lambda job: job not in OPEN_JOBS) == JOBS
+
+    def command(self, words: str, text: str = "") -> str:
+        return ottla(f"{words} -b {self.address}", text)
+
+    def expect(self, is_right: object, fault: str) -> None:
+        if not is_right:
+            self.faults.append(f"{self.act}: {fault}")
+            print(f"FAULT after {self.faults[-1]}", flush=True)
+
+    def succeeds(self, words: str) -> bool:
+        done = attempt(words)
+        self.expect(done.returncode == 0, f"`ottla {words}` exits with {done.returncode}: {done.stdout[-600:]}{done.stderr[-600:]}")
+        return done.returncode == 0
+
+    def next_point(self) -> None:
+        """Waits for a point that was begun after this call."""
+
+        def newest() -> int:
+            return max((int(path.name) for path in self.url.glob("points/*")), default=0)
+
+        last = newest()
+        until("two more points", lambda: newest() >= last + 2)
+
+    def is_healthy(self) -> bool:
+        return attempt(f"cluster health -b {self.address}").returncode == 0
+
+    def until_in_sync(self) -> None:
+        def is_in_sync() -> bool:
+            topics = self.admin.list_topics(timeout=LIMIT_SECONDS).topics.values()
+            return all(len(one.isrs) == len(one.replicas) for topic in topics for one in topic.partitions.values())
+
+        until("all replicas are in sync", is_in_sync)
+
+    def rest(self) -> None:
+        """Compares the ledger with the cluster, and the cluster with both kinds of restore and with the mirror's target."""
+        self.until_in_sync()
+        self.next_point()
+        until("health is green", self.is_healthy)
+        source = read_topics(self.address, TOPICS)
+        for failure in self.applications.failures:
+            self.expect(False, failure)
+        self.applications.failures.clear()
+        for name in TOPICS:
+            difference = record_difference(self.applications.ledger[name], source[name].records, is_compacted=name == "table")
+            self.expect(not difference, f"{name} is not as the ledger says: {difference}")
+        with self.single("cluster") as node:
+            if self.succeeds(f"backup restore {self.url} --data {node.folder}/data"):
+                self.compare("the restored cluster", source, node.start())
+                self.compare_queue("the restored cluster", node)
+        with self.single("topics").start() as node:
+            for name in ["_schemas", *TOPICS]:
+                self.succeeds(f"backup restore {self.url} --topic {name} -b {node.address}")
+            self.compare("the restored topics", source, node)
+            self.compare_queue("the restored topics", node)
+        for name in ("cluster", "topics"):
+            shutil.rmtree(self.folder / name, ignore_errors=True)
+        self.mirror.stop()
+        self.succeeds(f"mirror {self.sides} .* --group .* --exit")
+        self.compare("the mirror's target", source, self.target, self.removed)
+        self.succeeds(f"mirror verify {self.sides} .* --group .*")
+        self.mirror.launch()
+
+    def compare(self, side: str, source: dict[str, TopicState], node: Node, older: dict[str, Partitions] | None = None) -> None:
+        copies = read_topics(node.address, TOPICS)
+        self.expect(copies.keys() == source.keys(), f"{side}: the topics are {sorted(copies)}")
+        for name, copy in copies.items():
+            original = source[name]
+            difference = record_difference(original.records, copy.records, is_compacted=name == "table", older=(older or {}).get(name))
+            self.expect(not difference, f"{side}: {name}: {difference}")
+            self.expect(copy.partitions == original.partitions, f"{side}: {name} has {copy.partitions} partitions")
+            self.expect(copy.settings == original.settings, f"{side}: {name} has {dict(copy.settings.items() - original.settings.items())}")
+            # In a target with older records, a group that is behind the source's log start has more to read.
+            places = {index: record for index, record in original.next_records.items() if copy.next_records.get(index) != record}
+            behind = [index for index in places if copy.next_records.get(index) in (older or {}).get(name, {}).get(index, [])]
+            self.expect(places.keys() <= set(behind), f"{side}: the group of {name} goes on at other records in the partitions {sorted(places)}")
+        schemas = []
+        until("the registry answers", lambda: schemas.append(read_schema(http(node), SCHEMA_ID)) is None)
+        self.expect(schemas[-1] == '"long"', f"{side}: schema {SCHEMA_ID} is {schemas[-1]}")
+
+    def compare_queue(self, side: str, node: Node) -> None:
+        """This finishes the jobs."""
+        jobs = work(node.address, "jobs", JOBS[-1], lambda _: True)
+        self.expect(jobs == OPEN_JOBS, f"{side}: the queue runs {jobs} instead of {OPEN_JOBS}")
+
+
+def http(node: Node) -> str:
+    return str(node.settings["ottla.http.listen"])
