@@ -1,9 +1,7 @@
-//! Checks the words of comments, and that no retired name returns.
+//! Checks that no retired name returns.
 
 use crate::source::Source;
 
-/// A comment that begins with one of these is a riddle: it should name the thing.
-const RIDDLES: [&str; 4] = ["What ", "Who ", "Which ", "Whatever "];
 /// Beginnings of names that did not say their job, and the names to use.
 const RETIRED: [(&str, &str); 7] = [
     ("Crew", "NodeTasks"),
@@ -26,10 +24,8 @@ pub(super) fn check(rust: &[Source]) -> Vec<String> {
 }
 
 fn fault(line: &str) -> Option<String> {
-    if let Some(comment) = line.trim_start().strip_prefix("//") {
-        let text = comment.trim_start_matches(['/', '!', ' ']);
-        let word = RIDDLES.iter().find(|word| text.starts_with(**word))?;
-        return Some(format!("a comment begins with `{}`; name the thing", word.trim_end()));
+    if line.trim_start().starts_with("//") {
+        return None;
     }
     let outside_strings = line.split('"').step_by(2);
     let mut names =
@@ -49,13 +45,11 @@ mod tests {
     use super::fault;
 
     #[test]
-    fn riddles_rows_and_retired_names_are_refused() {
-        for line in
-            ["  /// What to read.", "//! Who leads.", "fn row_23_a() {", "struct LobbySeat;"]
-        {
+    fn rows_and_retired_names_are_refused() {
+        for line in ["fn row_23_a() {", "struct LobbySeat;"] {
             assert!(fault(line).is_some(), "{line}");
         }
-        for line in ["/// Whole batches.", "let row_of_table = 1;", "let name = \"Office\";"] {
+        for line in ["/// Which Office.", "let row_of_table = 1;", "let name = \"Office\";"] {
             assert_eq!(fault(line), None, "{line}");
         }
     }
