@@ -1,4 +1,8 @@
-//! The set-aside logs of an open directory, and their folders (ADR 25).
+//! Tracks the logs of an open data directory that are set aside (ADR 25).
+//!
+//! If nothing proves that records may be deleted, the node *sets them aside* instead: it moves them to a folder whose name ends in
+//! `-stray`. The operator can list, restore and drop such folders with `ottla storage aside`. This file has the list in memory, and
+//! `folder.rs` has the work on the disk.
 
 mod folder;
 
@@ -27,14 +31,15 @@ pub(crate) struct Shelf {
 #[derive(Debug)]
 struct ShelvedLog {
     log: AsideLog,
-    /// Until the write-ahead log is stable up to here, only the folder tells a start that the log is gone.
+    /// The folder must stay until the write-ahead log is stable up to this position. Before that, only the folder tells recovery
+    /// that the log has ended.
     needed_lsn: u64,
-    /// For a tail that its log has not cut off yet, the leader epoch of its last record.
+    /// Set for a copy of records that their log is about to truncate: the leader epoch of the last copied record.
     epoch: Option<i32>,
 }
 
 impl Shelf {
-    /// Adds the logs that a start has found.
+    /// Adds the set-aside logs that recovery has found on the disk.
     pub(crate) fn fill(&self, found: impl Iterator<Item = AsideLog>) {
         let mut logs = self.logs.lock();
         logs.extend(found.map(|log| ShelvedLog { log, needed_lsn: 0, epoch: None }));
@@ -54,33 +59,35 @@ impl Shelf {
         self.logs.lock().iter().map(|one| one.log.clone()).collect()
     }
 
-    /// Whether this process has saved the same tail before. A truncation that fails is repeated.
+    /// Whether this process has already set aside the records with these offsets and this last epoch. A failed truncation is
+    /// retried, and must not save a second copy.
     pub(crate) fn has_tail(&self, of: (Uuid, i32), offsets: &Range<i64>, epoch: i32) -> bool {
         self.logs.lock().iter().any(|ShelvedLog { log, epoch: last, .. }| {
             (log.topic_id, log.partition) == of && log.offsets == *offsets && *last == Some(epoch)
         })
     }
 
-    /// Notes that a log has been cut. Other records may take the offsets and the epoch of its tails.
+    /// Notes that a partition's log was truncated. New records may reuse the offsets and the epoch of the saved ones, so `has_tail`
+    /// must no longer match the saved copies.
     pub(crate) fn note_cut(&self, of: (Uuid, i32)) {
         let mut logs = self.logs.lock();
         let own = logs.iter_mut().filter(|one| (one.log.topic_id, one.log.partition) == of);
         own.for_each(|one| one.epoch = None);
     }
 
-    /// The oldest log that the node may remove.
+    /// The oldest set-aside log that the node may delete by itself. It never deletes a folder whose reason is unknown.
     pub(crate) fn oldest(&self, stable_lsn: u64) -> Option<AsideLog> {
         let logs = self.logs.lock();
         let mut own = logs.iter().filter(|one| one.log.reason != AsideReason::Unexplained);
         own.find(|one| one.needed_lsn <= stable_lsn).map(|one| one.log.clone())
     }
 
-    /// Whether a start can do without this folder.
+    /// Whether the folder may be deleted, because recovery no longer needs it to know that its log has ended.
     pub(crate) fn may_remove(&self, path: &Path, stable_lsn: u64) -> bool {
         self.logs.lock().iter().any(|one| one.log.path == path && one.needed_lsn <= stable_lsn)
     }
 
-    /// The folder of each log in turn.
+    /// Returns the folder of the next set-aside log, in round-robin order.
     pub(crate) fn next_to_review(&self) -> Option<PathBuf> {
         let logs = self.logs.lock();
         let at = self.reviews.fetch_add(1, Ordering::Relaxed).checked_rem(logs.len())?;

@@ -1,4 +1,5 @@
-//! Reads the checkpoint of a directory, or its copy.
+//! Reads and repairs `ottla.checkpoint`, the file with the state of all partitions at one position of the write-ahead log. The file
+//! has a second copy, which is read if the first is damaged.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +10,7 @@ use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::{twin, wal};
 
-/// Makes the directory's checkpoint and its copy equal. The directory is not open.
+/// Makes the checkpoint and its second copy equal again if they differ. The directory must not be open.
 pub(crate) fn mend<D: Disk>(disk: &D, folder: &Path) -> Result<(), DiskError> {
     let path = folder.join(FILE_NAME);
     if disk.try_exists(&path).map_err(DiskError::at("look at", &path))?
@@ -20,7 +21,7 @@ pub(crate) fn mend<D: Disk>(disk: &D, folder: &Path) -> Result<(), DiskError> {
     Ok(())
 }
 
-/// The checkpoint or its copy, if only the other is whole.
+/// The path of the checkpoint or of its second copy, if that file is damaged and the other one is intact.
 pub(crate) fn damaged<D: Disk>(disk: &D, folder: &Path) -> Result<Option<PathBuf>, DiskError> {
     if !has_session(disk, folder)? {
         return Ok(None);
@@ -29,7 +30,7 @@ pub(crate) fn damaged<D: Disk>(disk: &D, folder: &Path) -> Result<Option<PathBuf
     twin::damaged(disk, &path, BYTES_MAX, |bytes| Checkpoint::decode(bytes).is_ok())
 }
 
-/// Whether the directory has a checkpoint, whole or not.
+/// Whether the directory has a checkpoint, intact or damaged.
 pub(crate) fn exists<D: Disk>(disk: &D, folder: &Path) -> Result<bool, DiskError> {
     let path = folder.join(FILE_NAME);
     let has = |path: &Path| disk.try_exists(path).map_err(DiskError::at("look at", path));
@@ -51,7 +52,8 @@ pub(crate) fn read_file<D: Disk>(disk: &D, path: PathBuf) -> Result<Option<Check
     })
 }
 
-/// An export, and the operator who gives a directory to Kafka, remove the write-ahead log. A copy that they leave is void.
+/// Whether the file `wal/epoch` exists. The second copy of a missing checkpoint is valid only then: an export, or an operator who
+/// gives the directory to Kafka, removes the write-ahead log and may leave a stale copy.
 fn has_session<D: Disk>(disk: &D, folder: &Path) -> Result<bool, DiskError> {
     wal::has_epoch(disk, folder)
 }

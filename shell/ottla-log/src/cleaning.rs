@@ -1,8 +1,8 @@
-//! One round of cleaning: reads the dirty part of a log to learn the last offset of each key, then rewrites all older
-//! segments without the other records.
+//! One round of log compaction. It reads the dirty part of a log to learn the last offset of each key, then rewrites the sealed
+//! segments without the superseded records. As in Kafka, a *group* of adjacent segments becomes one new segment.
 //!
-//! It works in small steps, so that the caller can pause between them, and takes no lock that appends, reads or flushes
-//! wait for. The segments that it reads never change.
+//! The round works in small steps, so that the caller can pause between them. It takes no lock that appends, reads or flushes wait
+//! for, because the segments that it reads never change.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -45,18 +45,18 @@ pub struct CleaningStep {
     /// Bytes that were read and written.
     pub bytes: u64,
     pub is_done: bool,
-    /// The disk has no room for so many bytes until the files that this round has replaced are gone. The flusher removes
-    /// them after the next checkpoint.
+    /// Set if the round must wait for this many bytes of disk space. The space comes free when the flusher removes the files that
+    /// the round has replaced, after the next checkpoint.
     pub awaits_room: Option<u64>,
 }
 
 /// Why a round ended early. The log is unchanged by its unfinished part.
 #[derive(Debug)]
 pub enum CleaningError {
-    /// The log has changed, for example by a truncation or deletion. The next round begins anew.
+    /// The log has changed, for example by a truncation or deletion. The next round begins again.
     Outdated,
     Disk(DiskError),
-    /// The disk has no room for so many bytes, beyond the needs of the node and its clients.
+    /// The disk lacks this many free bytes, after subtracting the space that is kept for the node and its clients.
     NoRoom(u64),
     /// A segment is damaged. The cleaner must not touch it.
     Damaged(String),
@@ -88,7 +88,7 @@ impl From<DiskError> for CleaningError {
 pub struct CleaningTotals {
     /// Size of the old segments.
     pub read_bytes: u64,
-    /// Size of the new ones.
+    /// Size of the new segments.
     pub kept_bytes: u64,
     pub keys: usize,
 }
@@ -123,14 +123,15 @@ struct SegmentReader<E: Env> {
     record: SegmentRecord,
     file: OpenOf<E>,
     walk: BatchWalk,
-    /// The end of the last whole batch.
+    /// The file position after the last intact batch that was read.
     position: u64,
     /// The offsets that the remaining batches may have.
     offsets: Range<i64>,
 }
 
 impl<E: Env> SegmentReader<E> {
-    /// Goes on behind damage that has only deleted records: nobody repairs those. Returns whether it has.
+    /// Skips a damaged range if all its records are below the local log start offset, because such damage is never repaired.
+    /// Returns whether it skipped anything.
     fn skip_deleted(&mut self, log_start: i64) -> bool {
         let source = FileView { file: &**self.file, size: self.record.size };
         match CheckedWalk::new(self.position, self.offsets.clone(), Vec::new()).next_part(&source) {
@@ -144,7 +145,7 @@ impl<E: Env> SegmentReader<E> {
     }
 }
 
-/// The segment that replaces a group.
+/// The new segment that replaces a group of old segments.
 struct GroupWriter<E: Env> {
     segment: SegmentWriter<E>,
     /// Segments of the group that are still to be read.
@@ -154,17 +155,18 @@ struct GroupWriter<E: Env> {
 }
 
 impl<E: Env> PartitionLog<E> {
-    /// Begins a round of cleaning. `None` if the log needs none now. Making and dropping its map of keys takes
-    /// milliseconds, so both are only for callers that may block.
+    /// Begins a round of cleaning. `None` if the log needs none now. Allocating and freeing the key map takes milliseconds, so only
+    /// callers that may block should call this or drop the result.
     pub fn clean(self: &Arc<Self>, limits: &CleaningLimits) -> Option<Cleaning<E>> {
-        // Files that come back need the tombstones and the markers behind them.
+        // Missing segment files may still be put back. Their records would need the later tombstones and transaction markers, so
+        // the cleaner must not remove those yet.
         if self.awaits_records() {
             return None;
         }
         let env = self.env();
         let now_ms = env.wall_ms();
         let RoundStart { number, range, segments, aborted, config } = self.begin_round(now_ms)?;
-        // No more keys than records.
+        // The map needs at most one slot for each dirty offset.
         let dirty = usize::try_from(range.end - range.first_dirty).unwrap_or(usize::MAX);
         let keys_max = ((limits.map_bytes / SLOT_BYTES) as f64 * limits.map_load) as usize;
         let secret = [env.random_u64(), env.random_u64()];
@@ -202,7 +204,8 @@ impl<E: Env> PartitionLog<E> {
 }
 
 impl<E: Env> Drop for Cleaning<E> {
-    /// Unfinished files stay if the caller gives up between two steps. The next round or start replaces or removes them.
+    /// Ends the round. If the caller stops between two steps, unfinished files stay. The next round or the next start replaces or
+    /// removes them.
     fn drop(&mut self) {
         self.log.end_round();
     }
@@ -230,7 +233,7 @@ impl<E: Env> Cleaning<E> {
         if let (Err(_), Some(writer)) = (&done, &self.writer) {
             log.remove_unfinished(writer.segment.base_offset());
         }
-        // A change to the log may have cut or removed the files.
+        // If the log has changed, its files may have been truncated or removed. That explains the error.
         done.map_err(
             |error| {
                 if log.is_round_valid(self.number) { error } else { CleaningError::Outdated }
@@ -257,7 +260,7 @@ impl<E: Env> Cleaning<E> {
                 return Ok(CleaningStep { is_done: true, ..step });
             };
             step.bytes += count;
-            // The next group needs room of its own.
+            // End the step between two groups, so that the next step checks the free space for the next group.
             if self.is_mapped && self.writer.is_none() {
                 break;
             }
@@ -265,13 +268,14 @@ impl<E: Env> Cleaning<E> {
         Ok(step)
     }
 
-    /// Largest size that the rest of this group can have, or all of the next one.
+    /// Upper limit for the bytes that the current group still has to write, or between groups, for the whole next group.
     fn bytes_ahead(&self) -> u64 {
         let size = |group: &[SegmentRecord]| group.iter().map(|one| one.size).sum();
         match (&self.writer, self.groups.front()) {
             (Some(writer), _) => writer.unread_bytes + writer.segment.pending_bytes(),
             (None, Some(next)) => size(next),
-            // The log is not divided into groups yet. A full map can only make the first one smaller.
+            // The segments are not divided into groups yet. If the key map fills up, the first group only gets smaller, so this is
+            // still an upper limit.
             (None, None) => {
                 let first = groups(&self.segments, self.range.end, &self.config);
                 size(&self.segments[..first.first().copied().unwrap_or(0)])
@@ -292,7 +296,7 @@ impl<E: Env> Cleaning<E> {
         } else if (!self.transactions.pass_data(&header) || planted(Plant::AbortedKeyMapped))
             && is_dirty
         {
-            // A panic must cost only this round.
+            // A panic while parsing records must only end this round, not the node.
             let mapped = contained(|| self.map_records(&header, &batch));
             self.is_mapped = !mapped.map_err(|panicked| self.damaged(&panicked))??;
         }
@@ -423,7 +427,8 @@ impl<E: Env> Cleaning<E> {
             let next = reader.walk.next_batch(&source);
             match next.map_err(|error| DiskError::at("read", &self.log.folder())(error))? {
                 Ok(Some((position, header, batch))) => {
-                    // No checksum covers the base offset, and a wrong one would make the map name another key's record.
+                    // The CRC does not cover the base offset, so check it here. With a wrong offset, the key map would point to
+                    // another key's record.
                     let Range { start, end } = reader.offsets;
                     if header.base_offset < start || header.last_offset() >= end {
                         let what = format!("offset {} is out of order", header.base_offset);

@@ -1,7 +1,8 @@
-//! The marks of a directory's damaged records, and the place of its scrubber. The manifest keeps both.
+//! The list of damaged offset ranges in a data directory, and the position of the scrubber (the background task that reads all
+//! segments to find damage). The manifest stores both.
 //!
-//! A mark only says where to look. The repair reads those bytes again, and ends the mark if they are whole. So a mark
-//! that is out of date or lost does no harm, and the manifest need not be in step with the write-ahead log.
+//! A *damage mark* only says where to look. The repair reads those bytes again, and removes the mark if they are intact. So a stale
+//! or lost mark does no harm, and the manifest need not be consistent with the write-ahead log.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,12 +18,12 @@ use crate::error::DiskError;
 use crate::manifest::ManifestFile;
 use crate::options::TopicIdPartition;
 
-/// Records that a log has, and cannot read.
+/// Records that belong to a log but cannot be read, because their bytes are damaged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
     pub id: TopicIdPartition,
     pub offsets: Range<i64>,
-    /// The operator has given them up, so they go if no replica has them.
+    /// The operator has accepted their loss, so they are dropped if no replica has them.
     pub is_accepted: bool,
 }
 
@@ -32,10 +33,10 @@ impl fmt::Display for Damage {
     }
 }
 
-/// Counts of a directory since the start.
+/// Repair and scrub counters of a directory since startup.
 #[derive(Debug, Default)]
 pub struct RepairCounts {
-    /// Marks that have ended because their records are whole again.
+    /// Number of damage marks that were removed because their records are intact again.
     pub repairs: AtomicU64,
     /// Bytes that repairs have taken from other replicas.
     pub fetched_bytes: AtomicU64,
@@ -45,33 +46,33 @@ pub struct RepairCounts {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DamageMark {
     pub(crate) offsets: Range<i64>,
-    /// Size of the damaged bytes; 0 for a mark from the manifest.
+    /// Size of the damaged bytes. 0 for a mark that was loaded from the manifest, which stores no size.
     pub(crate) bytes: u64,
     pub(crate) is_accepted: bool,
 }
 
-/// The marks of an open directory.
+/// The damage marks of an open directory.
 #[derive(Debug, Default)]
 pub(crate) struct DamageMarks {
     inner: Mutex<MarkList>,
-    /// Spares a healthy directory the lock.
+    /// False until the first mark is added, so that a healthy directory never takes the lock.
     is_used: AtomicBool,
     /// Held while the manifest is written.
     saving: Mutex<()>,
-    /// Notified for each new or accepted mark.
+    /// Notified when a mark is added, or when the operator accepts the loss of its records.
     pub(crate) noted: Notify,
     pub(crate) counts: RepairCounts,
 }
 
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 struct MarkList {
-    /// By the log's number, in the order of their offsets.
+    /// The marks of each log, by log number and then by offset.
     by_log: BTreeMap<u64, Vec<DamageMark>>,
     place: ScrubPlace,
     is_changed: bool,
 }
 
-/// The manifest keeps so many marks. Readers and the scrubber find the others again.
+/// The manifest stores at most this many marks. After a restart, readers and the scrubber find the remaining damage again.
 const SAVED_MAX: usize = 10_000;
 
 impl DamageMarks {
@@ -109,7 +110,7 @@ impl DamageMarks {
         saved.inspect_err(|_| self.inner.lock().is_changed = true)
     }
 
-    /// The marks of a log.
+    /// The damage marks of the log with this number.
     pub(crate) fn of(&self, number: u64) -> Vec<DamageMark> {
         if !self.is_used.load(Ordering::Acquire) {
             return Vec::new();
@@ -117,12 +118,12 @@ impl DamageMarks {
         self.inner.lock().by_log.get(&number).cloned().unwrap_or_default()
     }
 
-    /// The numbers of the logs with marks.
+    /// The numbers of the logs that have damage marks.
     pub(crate) fn logs(&self) -> Vec<u64> {
         self.inner.lock().by_log.keys().copied().collect()
     }
 
-    /// Adds a mark in place of those that it overlaps. Returns whether it has offsets that none of them had.
+    /// Adds a damage mark, which replaces the marks that it overlaps. Returns true unless an existing mark already covered it.
     pub(crate) fn add(&self, number: u64, mut mark: DamageMark) -> bool {
         let mut inner = self.inner.lock();
         let own = inner.by_log.entry(number).or_default();
@@ -131,7 +132,7 @@ impl DamageMarks {
         if known == Some(&mark) {
             return false;
         }
-        // The operator has accepted only the offsets that were named.
+        // Inherit the operator's acceptance only from a mark that covers all these offsets.
         mark.is_accepted |= known.is_some_and(|known| known.is_accepted);
         let is_new = known.is_none();
         inner.is_changed |= known_differs(&inner.by_log[&number], &mark);
@@ -145,7 +146,7 @@ impl DamageMarks {
         is_new
     }
 
-    /// Changes the marks of a log. Those for which `keep` returns false end.
+    /// Calls `keep` for each damage mark of a log, which may change it. Removes the marks for which it returns false.
     pub(crate) fn update(&self, number: u64, keep: impl FnMut(&mut DamageMark) -> bool) {
         if !self.is_used.load(Ordering::Acquire) {
             return;
@@ -171,7 +172,7 @@ impl DamageMarks {
     }
 }
 
-/// Whether the manifest would lack `mark`. It does not have the size.
+/// Whether adding `mark` changes what the manifest stores. The manifest does not store the size.
 fn known_differs(own: &[DamageMark], mark: &DamageMark) -> bool {
     !own.iter().any(|one| (&one.offsets, one.is_accepted) == (&mark.offsets, mark.is_accepted))
 }

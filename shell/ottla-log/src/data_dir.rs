@@ -36,18 +36,18 @@ pub(crate) use identity::check_owner;
 pub use identity::{damaged_identity, random_id, read_identity, restore_identity, write_identity};
 pub(crate) use opening::PlannedDir;
 
-/// Pause after a sync that failed for a reason that passes by itself, such as a full disk.
+/// Pause after a sync that failed with a transient error, such as a full disk.
 const SYNC_PAUSE: Duration = Duration::from_millis(200);
 
 /// Result of a recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RecoveryReport {
-    /// The name of the `RecoveryCase`.
+    /// The name of the `RecoveryCase`, for example `Clean` or `Replay`.
     pub case: String,
     pub partitions: usize,
     pub replayed_entries: u64,
     pub replayed_bytes: u64,
-    /// Groups without acknowledged records that a power cut destroyed (`flush=none`).
+    /// Number of WAL groups that were dropped because a power cut destroyed an earlier write (`flush=none`).
     pub lost_groups: usize,
 }
 
@@ -137,16 +137,17 @@ impl<E: Env> DataDir<E> {
         self.while_open(|| self.inner.volume.manifest.update(self.env().disk(), change))
     }
 
-    /// Whether [`DataDir::close`] has put all entries into synced segments and a checkpoint.
+    /// Whether [`DataDir::close`] has completed: all entries are in synced segments, and a checkpoint covers them.
     pub(crate) fn is_closed_in_order(&self) -> bool {
         let wal = &self.inner.volume.wal;
         wal.check().is_ok() && wal.is_sealed() && wal.checkpointed_lsn() >= wal.next_lsn()
     }
 
-    /// Whether the directory came from Apache Kafka, and the node was not told to stay.
+    /// Whether the directory was adopted from Apache Kafka, and the operator has not run `ottla storage stay`. Until then, each
+    /// clean shutdown exports the directory so that Kafka can start on it.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If a disk operation fails.
     pub fn is_on_trial(&self) -> Result<bool, DiskError> {
         Ok(self.inner.volume.options.expects_kafka
             && handover::is_on_trial(self.env().disk(), self.path(), &self.manifest())?)
@@ -184,11 +185,11 @@ impl<E: Env> DataDir<E> {
         self.create(id, config.into(), CopyState::default())
     }
 
-    /// Creates a copy that fetches from a log in another directory and later replaces it. If the copy exists, returns
-    /// it.
+    /// Creates a future replica for a move between directories: a copy that fetches from the log `of` and later replaces it. If the
+    /// copy exists, returns it.
     ///
     /// # Errors
-    /// Those of [`DataDir::create_partition`].
+    /// The errors of [`DataDir::create_partition`].
     pub(crate) fn create_copy(
         &self,
         of: &PartitionLog<E>,
@@ -233,12 +234,12 @@ impl<E: Env> DataDir<E> {
         Ok(partition)
     }
 
-    /// The log of a partition. `None` for copies.
+    /// The log of a partition. `None` if the directory only has a copy (Kafka's future replica).
     pub fn partition(&self, topic_id: Uuid, partition: i32) -> Option<Arc<PartitionLog<E>>> {
         self.any(topic_id, partition).filter(|found| !found.is_copy())
     }
 
-    /// The copy of a partition whose replica is in another directory.
+    /// The copy (Kafka's future replica) of a partition that is being moved here from another directory.
     pub fn copy(&self, topic_id: Uuid, partition: i32) -> Option<Arc<PartitionLog<E>>> {
         self.any(topic_id, partition).filter(|found| found.is_copy())
     }
@@ -247,13 +248,13 @@ impl<E: Env> DataDir<E> {
         self.inner.registry.by_id(topic_id, partition)
     }
 
-    /// Whether any topic of this name has this partition here.
+    /// Whether this directory has a log of this partition for any topic with this name, including a deleted one.
     pub fn holds(&self, topic: &str, partition: i32) -> bool {
         let names = self.inner.names.lock();
         names.topics(topic).iter().any(|known| self.partition(known.id, partition).is_some())
     }
 
-    /// The topic id of this partition's copy here. It may be that of a deleted topic.
+    /// The topic id of the copy (future replica) with this topic name and partition. The id may belong to a deleted topic.
     pub(crate) fn copy_named(&self, topic: &str, partition: i32) -> Option<Uuid> {
         let names = self.inner.names.lock();
         names
@@ -274,7 +275,7 @@ impl<E: Env> DataDir<E> {
         changed.into_iter().filter_map(|number| self.inner.registry.by_number(number)).collect()
     }
 
-    /// Number of partitions and copies.
+    /// Number of logs, including copies for moves between directories.
     pub fn partitions_count(&self) -> usize {
         self.inner.registry.count()
     }
@@ -284,14 +285,14 @@ impl<E: Env> DataDir<E> {
         self.inner.registry.count_of_topic(topic_id)
     }
 
-    /// All partitions without copies, in the order of their creation.
+    /// All partitions, except copies for moves between directories, in the order of their creation.
     pub fn partitions(&self) -> Vec<Arc<PartitionLog<E>>> {
         let mut all = self.inner.registry.all();
         all.retain(|partition| !partition.is_copy());
         all
     }
 
-    /// All copies of partitions whose replica is in another directory.
+    /// All copies (Kafka's future replicas) of partitions that are being moved here from another directory.
     pub fn copies(&self) -> Vec<Arc<PartitionLog<E>>> {
         let mut all = self.inner.registry.all();
         all.retain(|partition| partition.is_copy());
@@ -326,7 +327,7 @@ impl<E: Env> DataDir<E> {
             // Another caller may have synced while this one waited for a thread.
             let sync = move || if syncing.stable() < lsn { syncing.sync() } else { Ok(()) };
             match env.run_blocking(sync).await {
-                // The next round looks at the position, or at the error that took the log offline.
+                // The next iteration checks the stable position again, or returns the error that took the directory offline.
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => env.sleep(SYNC_PAUSE).await,
                 Err(_) => return Err(Failed("this node stops".into())),
@@ -339,14 +340,13 @@ impl<E: Env> DataDir<E> {
         self.inner.volume.wal.stable()
     }
 
-    /// Starts the write of entries that were appended with `defer_write`. The caller writes them itself in
-    /// `flush=none`, and if a small write on a quick disk is enough. Otherwise the writer's thread does.
-    /// [`DataDir::wait_durable`] reports errors.
+    /// Starts the write of entries that were appended with `defer_write`. The calling task writes them itself with `flush=none`, or
+    /// if the write is small and the disk is fast. Otherwise the writer's thread does. [`DataDir::wait_durable`] reports errors.
     pub async fn commit(&self) {
         self.inner.volume.wal.commit().await;
     }
 
-    /// The position after the last staged entry.
+    /// The position in the write-ahead log after the last staged (appended, perhaps not yet written) entry.
     pub fn staged(&self) -> u64 {
         self.inner.volume.wal.next_lsn()
     }
@@ -361,7 +361,7 @@ impl<E: Env> DataDir<E> {
         self.inner.volume.wal.check().err()
     }
 
-    /// Whether clients are rejected for now because of a problem that passes by itself, such as a full disk.
+    /// Whether appends of clients are currently rejected because of a transient problem, such as a full disk.
     pub fn takes_no_records(&self) -> bool {
         self.inner.volume.wal.trouble.lasts()
     }
@@ -380,7 +380,7 @@ impl<E: Env> DataDir<E> {
     /// Free and total bytes of the directory's file system.
     ///
     /// # Errors
-    /// Those of statvfs(3).
+    /// The errors of statvfs(3).
     pub fn space(&self) -> std::io::Result<(u64, u64)> {
         self.inner.volume.env.disk().space(self.path())
     }
@@ -391,22 +391,22 @@ impl<E: Env> DataDir<E> {
         volume.options.wal_cap_bytes.saturating_sub(volume.wal.file_bytes())
     }
 
-    /// Number of writes of the write-ahead log since the start, and their total time.
+    /// Number of writes of the write-ahead log since startup, and their total time.
     pub fn writes(&self) -> (u64, Duration) {
         self.inner.volume.wal.writes()
     }
 
-    /// Each of the last two of them has taken at least this long.
+    /// The shorter duration of the last two writes of the write-ahead log, so that one outlier does not count.
     pub fn recent_write_time(&self) -> Duration {
         self.inner.volume.wal.recent_write_time()
     }
 
-    /// The same writes by their time in microseconds, and by their size in bytes.
+    /// Histograms of the writes of the write-ahead log: by duration in microseconds, and by size in bytes.
     pub fn write_spread(&self) -> (ottla_env::BucketCounts, ottla_env::BucketCounts) {
         self.inner.volume.wal.write_spread()
     }
 
-    /// Total time for which background work has paused since the start, because appends were slow.
+    /// Total time for which background work has paused since startup, because appends were slow.
     pub fn background_pauses(&self) -> Duration {
         self.inner.volume.pacer().paused()
     }
@@ -433,7 +433,7 @@ impl<E: Env> DataDir<E> {
         self.end().await;
     }
 
-    /// Stops in order: writes all records to segments, then a clean checkpoint. Appends fail from here on.
+    /// Shuts down cleanly: writes all records to segments, then a clean checkpoint. Appends fail from here on.
     pub async fn close(&self) {
         self.inner.volume.wal.seal();
         self.end().await;
@@ -451,7 +451,7 @@ impl<E: Env> DataDir<E> {
             *volume.cleaner.is_closed.write() = true;
             volume.freeing.close_files();
         };
-        // If the process is stopping, no step of the cleaner runs any more.
+        // This fails only if the process is stopping, and then the cleaner runs no more steps anyway.
         let _ = self.env().run_blocking(close).await;
         self.inner.lock.lock().take();
     }

@@ -33,14 +33,14 @@ use roll_call::{call_roll, read_runs_again, settle_owner};
 pub use roll_call::{check_roll, metadata_home};
 use twins::{finish_moves, settle_duplicates};
 
-/// Limit for partitions that have a preferred directory and do not exist yet.
+/// Limit for the number of partitions that have a preferred directory and do not exist yet.
 const PREFERRED_MAX: usize = 100_000;
 
-/// A position in each data directory that was written to. Waiting for a mark means waiting until all of them are
-/// durable.
+/// A write-ahead log position for each data directory that a request wrote to. The request's writes are durable once every
+/// directory is durable up to its position.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Mark {
-    /// In the first directory. Most nodes have no other.
+    /// The position in the first directory. Most nodes have no other.
     first: u64,
     others: Vec<(DirIndex, u64)>,
 }
@@ -70,13 +70,13 @@ pub struct DataDirs<E: Env> {
     is_first_apart: bool,
     /// A configured directory could not be opened. Its partitions cannot be reached, but they still exist.
     has_offline_dirs: bool,
-    /// The paths of those directories.
+    /// The paths of the configured directories that could not be opened.
     unopened: Arc<[PathBuf]>,
     /// Preferred directories of partitions that do not exist yet. Creations and moves hold this lock, so that they run
     /// one by one.
     preferred_dirs: Arc<Mutex<BTreeMap<(Str, i32), Uuid>>>,
     intact_run: Option<IntactRun>,
-    /// The broker epoch of this run, once it is noted. Held while the notes are written.
+    /// The broker epoch of this run, once it was written to `ottla.run`. The lock is held while those files are written.
     noted_epoch: Arc<Mutex<Option<i64>>>,
 }
 
@@ -93,11 +93,11 @@ impl<E: Env> Clone for DataDirs<E> {
 }
 
 impl<E: Env> DataDirs<E> {
-    /// Opens all directories. The node needs the first one, which has the metadata log. If the disk of another one
-    /// cannot be read, the node starts without it. With `is_first_apart`, the first directory gets no partitions.
+    /// Opens all directories. The node needs the first one, which has the metadata log. If the disk of another one cannot be read,
+    /// the node starts without it. With `is_first_apart`, the first directory gets no partitions.
     ///
     /// # Errors
-    /// Those of [`DataDir::open`]. Also if the directories are not those that the node had; see `roll_call`.
+    /// The errors of [`DataDir::open`]. Also if the directories differ from those that the node had at its last start.
     pub fn open(
         env: &E,
         mut options: Vec<DataDirOptions>,
@@ -139,7 +139,7 @@ impl<E: Env> DataDirs<E> {
             let manifest = manifest::read(env.disk(), &one.path);
             node_losses.extend(manifest.map_err(|error| error.advised(env.disk()))?.losses);
         }
-        // The node needs only its first directory.
+        // Only the first directory is essential. A disk error in another one just takes that directory offline.
         let mut go_on_without = |path: &Path, error, is_first: bool| match error {
             OpenError::Disk { .. } if !is_first => {
                 report_offline(path, &error);
@@ -203,18 +203,18 @@ impl<E: Env> DataDirs<E> {
         self.dirs.iter()
     }
 
-    /// All directories for partitions.
+    /// All directories that may hold partitions. This leaves out a separate `metadata.log.dir`.
     pub fn of_partitions(&self) -> impl Iterator<Item = &DataDir<E>> {
         self.dirs.iter().skip(usize::from(self.is_first_apart))
     }
 
-    /// Ids of the directories for partitions that work.
+    /// Ids of the partition directories that are online.
     pub fn online(&self) -> Vec<Uuid> {
         let works = self.of_partitions().filter(|dir| dir.failed().is_none());
         works.map(DataDir::directory_id).collect()
     }
 
-    /// Ids of the directories for partitions that have failed since the start.
+    /// Ids of the partition directories that have failed since startup.
     pub fn offline(&self) -> Vec<Uuid> {
         let failed = self.of_partitions().filter(|dir| dir.failed().is_some());
         failed.map(DataDir::directory_id).collect()
@@ -264,7 +264,7 @@ impl<E: Env> DataDirs<E> {
         self.has_offline_dirs || self.dirs.len() > 1 && !self.offline().is_empty()
     }
 
-    /// The configured directories that the start could not open.
+    /// The configured directories that could not be opened at startup.
     pub fn unopened(&self) -> &[PathBuf] {
         &self.unopened
     }
@@ -279,12 +279,12 @@ impl<E: Env> DataDirs<E> {
         self.iter().flat_map(DataDir::partitions).collect()
     }
 
-    /// All copies that may replace a replica in another directory.
+    /// All copies (Kafka's future replicas) of partitions that are being moved between directories.
     pub fn copies(&self) -> Vec<Arc<PartitionLog<E>>> {
         self.iter().flat_map(DataDir::copies).collect()
     }
 
-    /// The directory with exactly this path. Kafka compares the text too.
+    /// The directory with exactly this path. Like Kafka, it compares the text and does not normalize it.
     pub fn at_path(&self, path: &Path) -> Option<&DataDir<E>> {
         self.of_partitions().find(|dir| dir.path().as_os_str() == path.as_os_str())
     }
@@ -298,17 +298,18 @@ impl<E: Env> DataDirs<E> {
         }
     }
 
-    /// Creates a copy of a partition in another directory, or returns the existing one. Deletes copies in other
-    /// directories.
+    /// Begins a move: creates a copy (future replica) of a partition in another directory, or returns the existing copy. Deletes
+    /// copies in all other directories.
     ///
     /// # Errors
-    /// Those of [`DataDir::create_partition`]. Also if the log lacks records whose loss is not accepted.
+    /// The errors of [`DataDir::create_partition`]. Also if the log lacks records whose loss the operator has not accepted.
     pub fn begin_copy(
         &self,
         of: &PartitionLog<E>,
         directory: Uuid,
     ) -> Result<Arc<PartitionLog<E>>, LogError> {
-        // The copy's directory would not know of the arrival.
+        // The target directory would not know that the log lacks records, or that it was imported by hand and its log start offset
+        // is not confirmed yet.
         if of.awaits_records() || self.has_arrived(of) && of.has_unproven_start() {
             let message = format!(
                 "{} cannot move to another directory while it may lack records; wait until it has fetched them, put the \
@@ -336,7 +337,7 @@ impl<E: Env> DataDirs<E> {
         dir.is_some_and(|dir| dir.partition(id.topic_id, id.partition).is_some())
     }
 
-    /// Deletes all copies of a partition.
+    /// Cancels a move: deletes all copies (future replicas) of a partition.
     ///
     /// # Errors
     /// If a directory with a copy is offline.
@@ -345,7 +346,7 @@ impl<E: Env> DataDirs<E> {
         self.drop_copies(of, |_| true)
     }
 
-    /// Runs `work` while no copy is created or deleted.
+    /// Runs `work` while no future replica can be created or deleted.
     pub fn with_copies_frozen<T>(&self, work: impl FnOnce() -> T) -> T {
         let _placing = self.preferred_dirs.lock();
         work()
@@ -372,11 +373,11 @@ impl<E: Env> DataDirs<E> {
         self.at(log.dir_index()).delete_log(log, RemovalReason::Moved)
     }
 
-    /// Creates a partition in its preferred directory, otherwise in the one with the fewest partitions of its topic, and
-    /// then of all topics. If it exists, sets its configuration.
+    /// Creates a partition in its preferred directory, otherwise in the one with the fewest partitions of its topic, and then of
+    /// all topics. If it exists, sets its configuration.
     ///
     /// # Errors
-    /// Those of [`DataDir::create_partition`].
+    /// The errors of [`DataDir::create_partition`].
     pub fn create_partition(
         &self,
         id: &TopicIdPartition,
@@ -388,8 +389,8 @@ impl<E: Env> DataDirs<E> {
             return only.create_partition(id, config);
         }
         let mut preferred = self.preferred_dirs.lock();
-        // Search by name, so that the directory can refuse a partition of another topic with this name.
-        // A failed directory cannot give up the name of a deleted topic.
+        // Search by topic name, so that the directory can reject the partition if another topic of that name still has it. Ignore a
+        // failed directory unless it has this very topic, because it cannot release the name of a deleted one.
         let counts = |dir: &&DataDir<E>| {
             dir.failed().is_none() || dir.partition(id.topic_id, id.partition).is_some()
         };
@@ -427,7 +428,7 @@ impl<E: Env> DataDirs<E> {
     ) -> Result<(), LogError> {
         let mut outcome = Ok(());
         for dir in self.iter() {
-            // Copies on an offline disk are ignored: a later start removes them.
+            // Ignore errors for copies on an offline disk: a later startup removes them.
             let is_copy = dir.copy(topic_id, partition).is_some();
             let deleted = dir.delete_partition(topic_id, partition, why).map(|_| ());
             if !is_copy {
@@ -437,12 +438,12 @@ impl<E: Env> DataDirs<E> {
         outcome
     }
 
-    /// Whether all entries up to a mark are durable.
+    /// Whether each directory is durable up to its position in `mark`.
     pub fn is_durable(&self, mark: &Mark) -> bool {
         mark.positions().all(|(dir, lsn)| lsn <= self.at(dir).durable())
     }
 
-    /// Whether some entries up to a mark can never become durable.
+    /// Whether a directory has failed before it reached its position in `mark`, so that those entries can never become durable.
     pub fn has_lost(&self, mark: &Mark) -> bool {
         let is_lost = |(dir, lsn): (DirIndex, u64)| {
             let dir = self.at(dir);
@@ -451,7 +452,7 @@ impl<E: Env> DataDirs<E> {
         mark.positions().any(is_lost)
     }
 
-    /// Waits until all entries up to a mark are durable.
+    /// Waits until each directory is durable up to its position in `mark`.
     ///
     /// # Errors
     /// If one of the directories goes offline first.
@@ -496,7 +497,8 @@ impl<E: Env> DataDirs<E> {
     }
 }
 
-/// Gives each folder that was moved between exported directories its log start, before any directory is adopted.
+/// Handles partition folders that an operator has moved between directories in Kafka's format. Kafka keeps the log start offset in
+/// a file of the old directory, so this copies it to the new one. It must run before any directory is adopted.
 fn follow_folders<D: Disk>(
     disk: &D,
     roots: &[&Path],

@@ -71,7 +71,7 @@ impl std::error::Error for AppendError {}
 /// Why a read failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReadError {
-    /// The offset is below the log start or above the log end.
+    /// The offset is below the local log start offset, or above the log end offset.
     OffsetOutOfRange { log_start: i64, log_end: i64 },
     /// The bytes on disk are damaged. They are never returned.
     Corrupt { path: PathBuf, what: String },
@@ -115,16 +115,16 @@ impl fmt::Display for ReadError {
 
 impl std::error::Error for ReadError {}
 
-/// Why a step of a repair or of the scrubber has failed. No record is worse off for it.
+/// Why a step of a repair or of the scrubber has failed. The failed step has not damaged or removed any record.
 #[derive(Debug)]
 pub enum RepairError {
-    /// The log has changed or is about to. Begin again soon.
+    /// The log has changed, or is about to change. Start the repair again soon.
     Outdated,
-    /// The other replica has these records in other batches, so its segments must replace the own ones.
+    /// The other replica has these records in different batches. A patch cannot work, so whole segments must be fetched.
     Differs,
     /// The other replica cannot help, for this reason.
     Unfit(&'static str),
-    /// The segment has more damage than the operator has accepted.
+    /// The segment has damaged records whose loss the operator has not accepted.
     Unaccepted,
     /// The disk has no room for a segment of this size.
     NoRoom(u64),
@@ -227,16 +227,17 @@ pub enum OpenError {
     Locked { path: PathBuf },
     /// It belongs to another node or cluster.
     Foreign { path: PathBuf, what: String },
-    /// Its files contradict each other. Only a loss of acknowledged records explains it.
+    /// Its files contradict each other in a way that means acknowledged records were lost.
     Corrupt { path: PathBuf, what: String },
-    /// Segments of its metadata log are missing. A voter must not forget their records.
+    /// Segments of its metadata log are missing. The node must not start, because a voter must not forget records that it has
+    /// acknowledged.
     MetadataMissing { path: PathBuf, offsets: std::ops::Range<i64> },
     /// A later release wrote it.
     Version { path: PathBuf, found: u16 },
     /// An error of the disk. The data may be intact.
     Disk {
         error: DiskError,
-        /// How to solve the problem, if the disk knows.
+        /// How to solve the problem, if the environment has a hint for this error.
         advice: Option<String>,
     },
     /// A partition also exists in another directory of the node, and cannot be set aside.
@@ -290,7 +291,7 @@ impl fmt::Display for OpenError {
 impl std::error::Error for OpenError {}
 
 impl OpenError {
-    /// Adds how to solve the problem, if the disk knows.
+    /// Adds a hint on how to solve a disk error, if the environment has one.
     #[must_use]
     pub fn advised<D: Disk>(self, disk: &D) -> OpenError {
         match self {
@@ -318,7 +319,7 @@ impl From<PlanFailure> for OpenError {
 }
 
 impl From<DiskError> for OpenError {
-    /// A file of an impossible length is damaged. Other errors say nothing about the data.
+    /// An error about the content or length of a file means that the file is corrupt. Other errors say nothing about the data.
     fn from(error: DiskError) -> OpenError {
         match error.source.kind() {
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
@@ -329,6 +330,7 @@ impl From<DiskError> for OpenError {
     }
 }
 
-/// Advice for a node whose metadata is damaged. An empty directory is no cure, because the partitions would go with it.
+/// Advice for a node whose metadata log is damaged. It must not suggest an empty directory, because the partitions would be lost
+/// too.
 pub const METADATA_CURE: &str = "Keep the data directory. If other controllers have the metadata, run `ottla storage accept \
     --metadata`; otherwise see \"A node that refuses to start\" in the guide to recovery";

@@ -1,11 +1,12 @@
-//! The background loop of a data directory. It copies batches from memory to segments, writes checkpoints, applies
+//! The flusher: the background loop of a data directory. It copies batches from memory to segments, writes checkpoints, applies
 //! retention, and frees staging buffers. It has its own thread and never acknowledges records.
 //!
-//! A pass first waits until the staged entries are durable, so that it writes few records to segments that the write-ahead
-//! log lacks. A checkpoint is a pass over all partitions. It syncs their files before it replaces the old checkpoint.
+//! One *pass* flushes all partitions with new batches. It first waits until the staged entries are durable, so that the segments
+//! get few records that the write-ahead log lacks. A checkpoint is a pass over all partitions that also syncs their files, and then
+//! replaces the checkpoint file.
 //!
-//! After an error that passes by itself (ADR 1), the pass is repeated from its beginning. All its work is still noted,
-//! and each step may be done twice.
+//! After a transient error (ADR 1), the pass is repeated from its beginning. That is safe because pending work is forgotten only
+//! once it is done, and each step is idempotent.
 
 mod checkpoint_timer;
 mod halt;
@@ -39,15 +40,15 @@ use crate::wal::WalSession;
 /// Longest pause between two checks for work.
 const TICK: Duration = Duration::from_secs(1);
 
-/// Attempts of an orderly stop to write the remaining entries. The pauses between them grow, to five seconds in total.
+/// How often a clean shutdown tries to write the remaining entries. The pauses between the attempts grow, to five seconds in total.
 const CLOSE_TRIES: usize = 12;
-/// Pause of a pass that needs entries to be durable which cannot be written now.
+/// How long a pass backs off if it needs entries to be durable and the write-ahead log cannot be written.
 const LOG_PAUSE: Duration = Duration::from_millis(100);
 
 /// Age at which entries are flushed while the disk is short of space.
 const SHORT_FLUSH_MS: u64 = 1_000;
 
-/// A checkpoint for the log cleaner follows the last one after this many times its duration, and at least after [`TICK`].
+/// Time between checkpoints that only the log cleaner needs, as a multiple of the last one's duration. It is at least [`TICK`].
 const CLEANER_PAUSE_FACTOR: u32 = 20;
 
 /// Why a pass stopped early.
@@ -72,13 +73,13 @@ pub(crate) struct Flusher<E: Env> {
     registry: Arc<LogRegistry<E>>,
     session: WalSession,
     space: Space,
-    /// Changes beside those of partitions that the next checkpoint must sync.
+    /// Changed files and folders that belong to no partition, and that the next checkpoint must sync.
     written: Unsynced,
     /// Partitions with batches in memory.
     cached: Vec<Arc<PartitionLog<E>>>,
     /// The end of the last pass.
     last_pass: MonoTime,
-    /// The beginning of the last pass. Later records are new to the next one.
+    /// The beginning of the last pass. The next pass uses it to estimate the rate of appends.
     last_began: MonoTime,
     /// The memory of the staging buffers was freed since the last pass.
     is_memory_freed: bool,
@@ -89,12 +90,12 @@ pub(crate) struct Flusher<E: Env> {
     /// Earliest time of a checkpoint that only the log cleaner needs.
     cleaner_turn: MonoTime,
     checkpoint_timer: CheckpointTimer,
-    /// Numbers of the logs with a size limit that have grown. At a high rate they would be many times too large by the next
-    /// interval of retention.
+    /// Numbers of the logs with `retention.bytes` that have grown. Retention checks them right after the flush, because at a high
+    /// rate they would be many times too large by its next regular run.
     grown: Vec<u64>,
-    /// The last time at which retention has removed records of such a log.
+    /// The last time at which retention has removed records of a log in `grown`.
     trimmed: Option<MonoTime>,
-    /// No checkpoint has begun since then.
+    /// Retention has expired segments of such a log since the last checkpoint began.
     has_expired_files: bool,
 }
 
@@ -103,7 +104,7 @@ pub(crate) struct Flusher<E: Env> {
 enum DueWork {
     Nothing,
     Flush,
-    /// A checkpoint writes without pauses, so a flush leaves little to it.
+    /// Flush first, with pauses, so that little remains for the checkpoint, which writes at full speed.
     FlushAndCheckpoint,
     Checkpoint,
     Close,
@@ -148,16 +149,17 @@ impl<E: Env> Flusher<E> {
             }
             self.check_space();
             free_space(&self.volume);
-            // The pacer learns the usual time of a write while no background work asks it.
+            // Update the pacer, so that it learns the normal duration of a write even while no background work runs.
             drop(self.volume.pacer());
             if !self.space.is_short() {
                 wal.prepare();
             }
             if self.needs_buffers() {
-                // A flush that can wait has larger writes.
+                // Free buffers that are already flushed first. That may postpone the next flush, which then makes larger writes.
                 self.evict(wal.flushed(), self.volume.options.buffer_budget_bytes / 2);
             }
-            // Readers may hold the buffers that appends wait for.
+            // No progress is expected here, so it is not a livelock. For example, readers may hold the buffers that appends wait
+            // for.
             if wal.was_busy() || wal.is_stalled() || self.must_retry {
                 headway.excuse();
             }
@@ -218,13 +220,14 @@ impl<E: Env> Flusher<E> {
             return DueWork::FlushAndCheckpoint;
         }
         let unflushed = next.saturating_sub(wal.flushed());
-        // A failed pass is retried at once: until one succeeds, clients are rejected. While the write-ahead log is stalled
-        // and all durable entries are in segments, a pass can do nothing, so both reasons must wait.
+        // A failed pass is retried at once, because clients are rejected until one succeeds. But if the write-ahead log is stalled
+        // and all durable entries are in segments, a pass can do nothing. Then neither a retry nor a busy append starts one.
         let can_help = unflushed > 0 || !is_stalled;
         let is_urgent = can_help && (self.must_retry || wal.take_was_busy());
         let now = self.volume.env.now();
         let age = now.since(self.last_pass);
-        // Deletions free space only in a flush, so it comes early on a short disk, and for the folder of a deleted log.
+        // Deletions free space only in a flush. So flush early if the disk is short of space, or a deleted log still has its
+        // folder.
         let has_deleted = !self.volume.deleted_folders.lock().is_empty();
         let hurries = self.hurries_for_size_limit(now);
         if hurries && since_checkpoint > 0 && self.has_expired_files {
@@ -278,7 +281,7 @@ impl<E: Env> Flusher<E> {
         Ok(())
     }
 
-    /// Flushes the partitions with new batches or other work for their files.
+    /// Flushes the partitions that have new batches or pending changes to their files.
     async fn flush_dirty(&mut self) -> Result<(), Halt> {
         let (wal, now) = (&self.volume.wal, self.volume.env.now());
         let bytes = wal.next_lsn().saturating_sub(wal.flushed());
@@ -295,7 +298,7 @@ impl<E: Env> Flusher<E> {
             self.grown.extend(partition.has_size_limit().then_some(*number));
             self.cached.push(partition);
             if flushed.is_err() {
-                // The failed flush has put this partition back on the list. The remaining ones are still missing there.
+                // The failed flush has put this partition back on the dirty list. Put the partitions after it back too.
                 self.volume.dirty.lock().extend_from_slice(&dirty[at + 1..]);
                 return flushed;
             }
@@ -303,7 +306,7 @@ impl<E: Env> Flusher<E> {
         Ok(())
     }
 
-    /// Flushes a partition, with pauses for as long as nobody waits for the pass.
+    /// Flushes a partition in pieces with pauses between them. Writes the rest at once as soon as the pass becomes urgent.
     async fn flush_in_pieces(
         &mut self,
         partition: &Arc<PartitionLog<E>>,
@@ -327,7 +330,7 @@ impl<E: Env> Flusher<E> {
         self.flush_with(|| partition.flush(None)).await.map(drop)
     }
 
-    /// Whether appends or a stop may soon wait for the pass.
+    /// Whether the pass is urgent, because appends or a shutdown may soon have to wait for it.
     fn is_in_haste(&self) -> bool {
         let (wal, options) = (&self.volume.wal, &self.volume.options);
         let is_behind = wal.next_lsn().saturating_sub(wal.flushed()) >= 2 * options.flush_bytes;
@@ -364,7 +367,8 @@ impl<E: Env> Flusher<E> {
         self.checkpoint(false).await
     }
 
-    /// Paces these checkpoints, because each covers all partitions of the directory.
+    /// Writes a checkpoint that the cleaner has asked for. These are rate-limited, because each covers all partitions of the
+    /// directory.
     async fn checkpoint_for_cleaner(&mut self) -> Result<(), Halt> {
         self.volume.cleaner.is_waiting.store(false, Ordering::Release);
         let began = self.volume.env.now();
@@ -382,7 +386,8 @@ impl<E: Env> Flusher<E> {
             self.flush_with(|| partition.flush(Some(&mut builder))).await?;
             self.cached.push(Arc::clone(partition));
         }
-        // A start replays no entry before the checkpoint, so the file must have their changes.
+        // Recovery replays no entry before the checkpoint. So the manifest must first have the changes that those entries made to
+        // the list of missing ranges.
         let volume = Arc::clone(&self.volume);
         let save = || volume.losses.save(volume.env.disk(), &volume.manifest, volume.wal.stable());
         self.flush_with(|| save()?.map_or(Ok(()), |lsn| Err(FlushError::NotDurable(lsn)))).await?;
@@ -391,7 +396,7 @@ impl<E: Env> Flusher<E> {
             epoch: self.session.epoch,
             wal_start_lsn: from,
             next_number: self.registry.next_number(),
-            // A staged entry that cannot be written may be a deletion whose folder still exists.
+            // Not clean if a staged entry could not be written: it may be a deletion whose folder still exists.
             clean: clean && self.volume.wal.durable() >= self.volume.wal.next_lsn(),
         };
         self.volume.env.disk_pause().await;
@@ -400,7 +405,8 @@ impl<E: Env> Flusher<E> {
         }
         let bytes = builder.finish(&header);
         self.volume.wal.check()?;
-        // The checkpoint also has partitions that were deleted since. A power cut may undo their deletion.
+        // Also sync the partitions that were deleted during this pass. The checkpoint lists them, and a power cut may undo their
+        // deletion.
         let deleted = flushed.into_iter().filter(|partition| partition.is_deleted());
         let partitions = self.registry.all().into_iter().chain(deleted);
         let synced = sync_all(&self.volume, partitions, &mut self.written);
@@ -409,7 +415,7 @@ impl<E: Env> Flusher<E> {
         self.or_halt(written)
     }
 
-    /// Makes the last passes of an orderly stop. Gives up after a while if the disk stays full.
+    /// Makes the last passes of a clean shutdown. Gives up after a while if the disk stays full.
     async fn close(&mut self) {
         for _ in 0..CLOSE_TRIES {
             match self.save_all().await {
@@ -450,7 +456,7 @@ impl<E: Env> Flusher<E> {
         Ok(from)
     }
 
-    /// Calls `flush`, and again after the entries that it needs have become durable.
+    /// Calls `flush`. If that needs more of the write-ahead log to be durable, waits for it and calls `flush` again.
     async fn flush_with<T>(
         &mut self,
         mut flush: impl FnMut() -> Result<T, FlushError>,
@@ -476,7 +482,7 @@ impl<E: Env> Flusher<E> {
         }
     }
 
-    /// All entries below `from` are in segments. Frees staging buffers until they take at most half their budget.
+    /// Records that all entries below `from` are in segments. Frees staging buffers until they take at most half their budget.
     fn end_pass(&mut self, from: u64) {
         self.volume.wal.set_flushed(from);
         self.last_pass = self.volume.env.now();
@@ -514,8 +520,7 @@ impl<E: Env> Flusher<E> {
         self.is_memory_freed = true;
     }
 
-    /// Measures the free space and sets how much clients may append. Gives up the reserve if a write found the disk
-    /// full.
+    /// Measures the free space, and sets how much clients may append. Deletes the reserve file if a write found the disk full.
     fn check_space(&mut self) {
         let wal = &self.volume.wal;
         let disk = self.volume.env.disk();
@@ -524,7 +529,7 @@ impl<E: Env> Flusher<E> {
             wal.shed_files();
         }
         if wal.is_stalled() {
-            // The cause may be a lack of file descriptors.
+            // Close some files, because the write-ahead log may be stalled for lack of file descriptors.
             self.volume.handles.close_idle();
         }
         let unflushed = wal.next_lsn().saturating_sub(wal.flushed());

@@ -1,8 +1,8 @@
-//! Frees the space of removed files and folders a little at a time. If the blocks of a large file are all freed at once,
-//! every other write to the disk may wait for that.
+//! Frees the space of removed files and folders a little at a time. If the blocks of a large file are all freed at once, every
+//! other write to the disk may have to wait.
 //!
-//! A large file loses its name at once, but stays open here. It is cut step by step once nobody else can read it. A crash
-//! leaves nothing of it to tidy up.
+//! A large file is unlinked at once, but stays open here. Once no reader has it open, it is truncated step by step. After a crash
+//! the kernel frees the rest, so nothing needs to be cleaned up.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use crate::error::{DiskError, if_there};
 
-/// The files and folders of a data directory whose space is not free yet.
+/// The queue of removed files and folders whose disk space is not free yet.
 pub(crate) struct Freeing<D: Disk> {
     disk: D,
     files_max: usize,
@@ -24,7 +24,7 @@ pub(crate) struct Freeing<D: Disk> {
 }
 
 struct FreeingQueue<F> {
-    /// Files without a name. They go before the folders, because each takes a file descriptor.
+    /// Unlinked files that are still open. They are freed before the folders, because each takes a file descriptor.
     files: VecDeque<F>,
     folders: VecDeque<DoomedFolder>,
     /// A task calls [`Freeing::step`] until it is done.
@@ -33,22 +33,22 @@ struct FreeingQueue<F> {
 
 struct DoomedFolder {
     path: PathBuf,
-    /// The rest of the last listing.
+    /// The files from the last listing that are not removed yet.
     files: Vec<String>,
 }
 
 /// Result of [`Freeing::step`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FreeingStep {
-    /// About so many bytes are free.
+    /// About this many bytes were freed.
     Freed(u64),
-    /// Readers have all files that are left.
+    /// All remaining files are still open in readers.
     Waits,
     Done,
 }
 
 impl<D: Disk> Freeing<D> {
-    /// The directory may have `handles_max` files open for its logs.
+    /// `handles_max` is the directory's limit of open files.
     pub(crate) fn new(disk: D, handles_max: usize) -> Freeing<D> {
         let queue =
             FreeingQueue { files: VecDeque::new(), folders: VecDeque::new(), is_running: false };
@@ -56,9 +56,10 @@ impl<D: Disk> Freeing<D> {
         Freeing { disk, files_max: handles_max / HANDLES_PARTS, is_urgent, queue }
     }
 
-    /// Removes the name of a file, if it exists. Returns the bytes that this call has freed, or queued for the first step.
+    /// Unlinks a file, if it exists. Returns the bytes that were freed, or for a large file, the bytes that its first step will
+    /// free.
     pub(crate) fn remove_file(&self, path: &Path) -> Result<u64, DiskError> {
-        // After an error here the file only goes at once.
+        // If the size is unknown or the file cannot be opened, it is simply freed at once.
         let bytes = self.disk.metadata(path).map_or(0, |found| found.len);
         let is_kept = bytes > STEP_BYTES
             && !self.is_urgent()
@@ -75,7 +76,8 @@ impl<D: Disk> Freeing<D> {
         self.queue.lock().folders.extend(folders);
     }
 
-    /// Notes the bytes that clients may still append. Returns whether it has freed files, because these are too few.
+    /// Records how many bytes clients may still append. If that is too little, frees all queued files at once. Returns whether it
+    /// freed any.
     pub(crate) fn note_room(&self, bytes: u64) -> bool {
         self.is_urgent.store(bytes < ROOM_MIN, Ordering::Release);
         bytes < ROOM_MIN && self.close_files() > 0
@@ -97,7 +99,7 @@ impl<D: Disk> Freeing<D> {
         queue.is_running || !queue.is_empty()
     }
 
-    /// Whether the caller must call [`Freeing::step`] until it is done.
+    /// Returns true if there is work and no task is doing it. The caller must then call [`Freeing::step`] until it is done.
     pub(crate) fn begin(&self) -> bool {
         let mut queue = self.queue.lock();
         !queue.is_empty() && !std::mem::replace(&mut queue.is_running, true)
@@ -106,7 +108,7 @@ impl<D: Disk> Freeing<D> {
     /// Frees about [`STEP_BYTES`]. Blocks.
     ///
     /// # Errors
-    /// If a folder cannot be removed. It stays in the queue only if the error passes by itself.
+    /// If a folder cannot be removed. It stays in the queue only if the error is transient.
     pub(crate) fn step(&self) -> Result<FreeingStep, DiskError> {
         if self.cut_a_file() {
             return Ok(FreeingStep::Freed(STEP_BYTES));
@@ -129,14 +131,14 @@ impl<D: Disk> Freeing<D> {
         freed.map(|bytes| FreeingStep::Freed(bytes.unwrap_or(FILE_BYTES_MIN)))
     }
 
-    /// Cuts or closes the first file that has no reader. Returns false if there is none.
+    /// Shortens or closes the first file that has no reader. Returns false if there is none.
     fn cut_a_file(&self) -> bool {
         let count = self.queue.lock().files.len();
         for _ in 0..count {
             let Some(file) = self.queue.lock().files.pop_front() else { break };
             match file.other_users() {
                 OtherUsers::Handles => self.queue.lock().files.push_back(file),
-                // A cut would also shorten the file under its other names, as in a backup by `cp -l`.
+                // Only close the file. Truncating it would also shorten its hard links, such as those of a backup by `cp -l`.
                 OtherUsers::Possible => return true,
                 OtherUsers::None => {
                     // After an error, closing the file frees the rest.
@@ -180,10 +182,11 @@ impl<F> FreeingQueue<F> {
     }
 }
 
-/// Cuts a file at the last multiple of [`STEP_BYTES`] before its end. Returns the new length.
+/// Truncates a file to the last multiple of [`STEP_BYTES`] before its end. Returns the new length.
 ///
-/// A file system and its disk may put off the real work of freeing blocks until the next sync. Without a sync for each cut, that
-/// work would add up, and a write of the log would wait for all of it at once. The file has no name, so a failed sync loses nothing.
+/// A file system and its disk may put off the real work of freeing blocks until the next sync. Without a sync after each
+/// truncation, that work would add up, and one write of the write-ahead log would wait for all of it. The file is unlinked, so a
+/// failed sync loses nothing.
 fn cut<F: File>(file: &F) -> io::Result<u64> {
     let left = file.len()?.saturating_sub(1) / STEP_BYTES * STEP_BYTES;
     file.set_len(left)?;
@@ -191,14 +194,14 @@ fn cut<F: File>(file: &F) -> io::Result<u64> {
     Ok(left)
 }
 
-/// Bytes that are freed at once. This is also the largest piece of the page cache. A cut inside such a piece would fill
-/// its rest with zeroes, although `sendfile` may have lent that to a socket.
+/// Bytes that are freed in one step. This is also the size of the largest folio (multi-page unit) of the page cache. Truncating
+/// inside a folio would zero its rest, although `sendfile` may still be sending those bytes to a socket.
 const STEP_BYTES: u64 = 2 << 20;
 /// Removing a smaller file costs about as much as freeing this many bytes.
 const FILE_BYTES_MIN: u64 = 64 << 10;
-/// With less room for clients, space counts more than latency.
+/// If clients have less free space than this, files are freed at once: space then matters more than latency.
 const ROOM_MIN: u64 = 1 << 30;
-/// Removed files may take one part in this many of the directory's open files. Further ones are freed at once.
+/// Unlinked files may use at most the directory's limit of open files divided by this. Further files are freed at once.
 const HANDLES_PARTS: usize = 8;
 
 #[cfg(test)]

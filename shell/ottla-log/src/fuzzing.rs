@@ -1,7 +1,7 @@
-//! Entry points for the fuzz targets: recovery's parsers with arbitrary bytes. No broker calls them.
+//! Entry points for the fuzz targets, which feed arbitrary bytes to the parsers of recovery. No broker calls them.
 //!
-//! Checksums are corrected first. Otherwise the parsers would reject all damage at once, and the code behind them would
-//! never run.
+//! Checksums are corrected first. Otherwise the parsers would reject every input at once, and the code after the checksum test
+//! would never run.
 
 use std::path::Path;
 
@@ -18,9 +18,9 @@ use crate::wal::{
     Checksum, EntryKind, EpochFile, GroupHeader, PAGE_BYTES, WalSession, entries, file_name, groups,
 };
 
-/// The session of the groups that the targets make.
+/// The directory id and WAL epoch in all WAL groups that the targets build.
 const SESSION: WalSession = WalSession { directory: Uuid([5; 16]), epoch: 9 };
-/// Sizes of the headers of a group and of a checkpoint.
+/// Sizes of the headers of a WAL group and of a checkpoint.
 const GROUP_HEADER: usize = 64;
 const CHECKPOINT_HEADER: usize = 80;
 
@@ -38,8 +38,7 @@ pub fn checkpoint(bytes: &[u8]) {
     }
 }
 
-/// Parses a file of the write-ahead log: first the bytes as they are, then groups with valid checksums around parts of
-/// them.
+/// Parses a file of the write-ahead log: first the bytes as they are, then WAL groups with valid checksums around parts of them.
 pub fn write_ahead(bytes: &[u8]) {
     for file in [Bytes::copy_from_slice(bytes), Bytes::from(sealed_groups(bytes))] {
         let mut least = 0;
@@ -143,7 +142,7 @@ fn sealed_epoch(bytes: &[u8]) -> Vec<u8> {
     sealed
 }
 
-/// Makes a file of groups. Each part of `bytes` has two bytes of length, one of flags, one of distance, and a payload.
+/// Builds a file of WAL groups. Each part of `bytes` has two bytes of length, one of flags, one of distance, and a payload.
 fn sealed_groups(mut bytes: &[u8]) -> Vec<u8> {
     let mut file = Vec::new();
     let mut lsn = 0u64;
@@ -157,7 +156,7 @@ fn sealed_groups(mut bytes: &[u8]) -> Vec<u8> {
         file.extend_from_slice(&[0; GROUP_HEADER]);
         file.extend_from_slice(payload);
         file.resize(end.next_multiple_of(alignment), 0);
-        // The highest bits of the flags make a gap before the group, or let it overlap earlier ones.
+        // The highest bits of the flags leave a hole before the WAL group, or let it overlap earlier ones.
         lsn = match flags >> 6 {
             0 | 1 => lsn,
             2 => lsn.saturating_add(u64::from(*distance)),
@@ -175,7 +174,7 @@ fn sealed_groups(mut bytes: &[u8]) -> Vec<u8> {
         let head = header.encode(&SESSION, checksum);
         file[at..at + GROUP_HEADER].copy_from_slice(&head);
         lsn = header.end_lsn();
-        // A crash may have cut the last group.
+        // Simulates a crash that tore the last WAL group.
         if flags & 0x3e == 0x3e {
             file.truncate(end.saturating_sub(usize::from(*distance)).max(at));
         }

@@ -23,7 +23,7 @@ struct OpenFiles<F> {
     files: HashMap<PathBuf, (Arc<OpenFile<F>>, u64)>,
     by_use: BTreeMap<u64, PathBuf>,
     clock: u64,
-    /// Number of files that were forgotten.
+    /// Counts the calls of `forget`, so that `get` notices a file that was replaced while it was being opened.
     forgotten: u64,
 }
 
@@ -84,7 +84,7 @@ impl<D: Disk> Handles<D> {
         self.open.lock().files.len()
     }
 
-    /// A file that is already open.
+    /// Returns a file only if it is already open, so it never blocks.
     pub(crate) fn at_hand(&self, path: &Path) -> Option<Arc<OpenFile<D::File>>> {
         self.open.lock().used(path)
     }
@@ -105,7 +105,8 @@ impl<D: Disk> Handles<D> {
         let file = opened?;
         let file = Arc::new(OpenFile::new(file));
         let mut open = self.open.lock();
-        // Another file may have got this name since it was opened. The caller notices that, but later users would not.
+        // If a file was removed or replaced meanwhile, this handle may be stale. The caller checks for that, but later users of the
+        // cache would not, so do not cache it.
         if open.forgotten == forgotten {
             open.insert(path, file.clone(), self.limit);
         }

@@ -1,7 +1,8 @@
-//! Passes a data directory from Apache Kafka to Ottla (adoption) and back (export). Both use the same segments. They
+//! Migrates a data directory from Apache Kafka to Ottla (*adoption*) and back (*export*). Both programs use the same segments. They
 //! differ in where they keep the rest of a log's state: Kafka in many small files, Ottla in its checkpoint.
 //!
-//! The directory is Ottla's exactly while it has a checkpoint. A flag in the manifest and an empty file guard the change (ADR 22):
+//! The directory belongs to Ottla exactly while it has a checkpoint. A flag in the manifest marks a migration in progress, and the
+//! empty file [`FENCE`] keeps Kafka from starting (ADR 22). The steps, with the commit point in bold:
 //!
 //! | adoption | export |
 //! |--|--|
@@ -46,10 +47,11 @@ pub(crate) use strangers::refuse_strangers;
 pub(crate) use unused::{forget_unfit_exports, unused_export};
 pub use zookeeper::{FolderTopic, ZooKeeperBroker};
 
-/// In the folder of the metadata log, which every node of Kafka opens first. Kafka expects a number in this name, so it
-/// ends before it has touched a log, and its error shows the name.
+/// Name of the empty file that keeps Kafka from starting. It is in the folder of the metadata log, which every Kafka node opens
+/// first. Kafka expects an offset in a `.snapshot` name, so it fails before it has touched a log, and its error shows this name.
 const FENCE: &str = "run-ottla-storage-export-before-starting-kafka.snapshot";
-/// The node exports nothing at a stop. The file is no part of the manifest, because another process makes it while the node runs.
+/// If this file exists, a shutdown no longer exports the directories. It is not part of the manifest, because `ottla storage stay`
+/// creates it from another process while the node runs.
 const STAY: &str = "ottla.stay";
 /// Kafka's files with state of all logs of a directory.
 const KAFKAS_FILES: [&str; 5] = [
@@ -60,15 +62,15 @@ const KAFKAS_FILES: [&str; 5] = [
     CLEANER_OFFSET_CHECKPOINT,
 ];
 
-/// Ends the exports at each stop. `root` is the directory of the metadata log. The node may be running.
+/// Turns off the export at each clean shutdown. `root` is the directory of the metadata log. The node may be running.
 ///
 /// # Errors
-/// Those of the disk.
+/// If a disk operation fails.
 pub fn stay<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
     DiskFolder::new(disk, root).mark(STAY)
 }
 
-/// Whether an orderly stop exports the node's directories.
+/// Whether a clean shutdown exports the node's directories: they were adopted from Kafka, and `ottla storage stay` was not run.
 pub(crate) fn is_on_trial<D: Disk>(
     disk: &D,
     root: &Path,
@@ -77,12 +79,12 @@ pub(crate) fn is_on_trial<D: Disk>(
     Ok(manifest.is_adopted && !DiskFolder::new(disk, root).has(STAY)?)
 }
 
-/// Whether the directory has a checkpoint.
+/// Whether Ottla owns the directory, which is the case exactly if it has a checkpoint.
 pub(crate) fn is_ottlas<D: Disk>(disk: &D, root: &Path) -> Result<bool, DiskError> {
     DiskFolder::new(disk, root).has(FILE_NAME)
 }
 
-/// Reads the files that a start needs from a directory before it opens any other one.
+/// Test-reads the files of a directory in Kafka's format that startup needs before it opens any directory.
 pub(crate) fn probe<D: Disk>(disk: &D, root: &Path) -> Result<(), OpenError> {
     let folder = DiskFolder::new(disk, root);
     if folder.has("")? && !folder.has(FILE_NAME)? {
@@ -94,7 +96,7 @@ pub(crate) fn probe<D: Disk>(disk: &D, root: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Writes the indexes of a sealed segment anew, unless it is damaged.
+/// Writes the indexes of a sealed segment again, unless it is damaged.
 pub(crate) fn reindex<D: Disk>(disk: &D, folder: &Path, base_offset: i64) -> Result<(), OpenError> {
     let folder = DiskFolder::new(disk, folder);
     let scanned = segments::scan(&folder, base_offset, |_, _| {})?;
@@ -105,13 +107,14 @@ pub(crate) fn reindex<D: Disk>(disk: &D, folder: &Path, base_offset: i64) -> Res
     Ok(())
 }
 
-/// Keeps Kafka from starting. It would not see the records in the write-ahead log.
+/// Creates the [`FENCE`] file that keeps Kafka from starting. Kafka would not see the records in the write-ahead log.
 pub(crate) fn fence<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
     let root = DiskFolder::new(disk, root);
     root.make(METADATA_FOLDER)?.mark(FENCE)
 }
 
-/// Finishes an adoption, or takes back an interrupted export. Refuses a checkpoint that Kafka has made stale.
+/// Finishes an interrupted adoption, or rolls back an interrupted export. Rejects the checkpoint if Kafka has run on the directory
+/// since it was written.
 pub(crate) fn settle<D: Disk>(
     disk: &D,
     root: &Path,
@@ -122,7 +125,7 @@ pub(crate) fn settle<D: Disk>(
         remove_kafkas_files(disk, &root, checkpoint)?;
         return root.update_manifest(|manifest| manifest.is_handing_over = false);
     }
-    // A start of Kafka that ends at the fence leaves an empty file.
+    // Only a file with content proves that Kafka has run. If the fence file stopped Kafka's start, it left an empty one.
     let epochs = root.join(METADATA_FOLDER).look(LEADER_EPOCH_CHECKPOINT)?;
     if epochs.is_some_and(|file| file.len > 0) || root.has(RECOVERY_POINT_CHECKPOINT)? {
         let what = format!(
@@ -136,14 +139,14 @@ pub(crate) fn settle<D: Disk>(
     Ok(())
 }
 
-/// Removes the files that go stale while Ottla runs. A producer snapshot at the beginning of a segment stays true, and
-/// is removed with the segment.
+/// Removes Kafka's files that would go stale while Ottla runs. A producer snapshot at the base offset of a segment stays valid, and
+/// is later removed with that segment.
 fn remove_kafkas_files<D: Disk>(
     disk: &D,
     root: &DiskFolder<'_, D>,
     checkpoint: &Checkpoint,
 ) -> Result<(), DiskError> {
-    // A killed process may not have synced the checkpoint's name.
+    // A killed process may have renamed the checkpoint without syncing the directory.
     root.sync()?;
     for record in &checkpoint.partitions {
         let name = record.id.to_string();
@@ -152,7 +155,8 @@ fn remove_kafkas_files<D: Disk>(
         }
         let folder = root.join(&name);
         folder.remove(LEADER_EPOCH_CHECKPOINT)?;
-        // An adoption has taken a restored folder in. After an unused export, recovery does that and needs the note.
+        // Remove `ottla.aside` if the adoption has already imported this restored folder. After an export that Kafka never used,
+        // recovery does the import and still needs the file.
         let note = folder.look(crate::aside::NOTE)?;
         if note.is_some_and(|note| note.len == 0 || checkpoint.header.epoch == 0) {
             folder.remove(crate::aside::NOTE)?;
@@ -161,7 +165,7 @@ fn remove_kafkas_files<D: Disk>(
             file.kind == SegmentFileKind::Snapshot && !file.is_in(&record.segments)
         })?;
         folder.sync()?;
-        // The export has made it. A log removes no folder of which it does not know.
+        // The export created this folder for an empty log. The log does not know of it, and so would never remove it.
         if !record.has_folder {
             crate::partition::remove_if_empty(disk, root.path(), folder.path())?;
         }

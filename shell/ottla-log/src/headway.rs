@@ -1,14 +1,14 @@
-//! Ends the node if one of its loops makes no progress. Such a loop would take a processor and hold up its directory or
-//! its partitions for ever, without a word.
+//! Detects livelocks: fails the node if one of its loops keeps running without progress. Such a loop would otherwise occupy a
+//! processor and block its directory or its partitions for ever, without any error.
 
 use std::fmt::Debug;
 
 use ottla_env::Env;
 
-/// Rounds in a row that may leave a loop where it was.
+/// Number of consecutive iterations without progress that count as a livelock.
 pub const VAIN_ROUNDS_MAX: u32 = 1_000;
 
-/// The progress of one loop. `P` says how far the loop has come.
+/// Watches one loop for a livelock. `P` is a value that changes whenever the loop makes progress, such as an offset.
 #[derive(Debug)]
 pub struct Headway<P> {
     position: Option<P>,
@@ -16,13 +16,13 @@ pub struct Headway<P> {
 }
 
 impl<P: PartialEq + Debug> Headway<P> {
-    /// A loop before its first round.
+    /// A detector for a loop that has not run yet.
     pub const fn new() -> Headway<P> {
         Headway { position: None, vain_rounds: 0 }
     }
 
-    /// Notes a round that should have moved the loop. After [`VAIN_ROUNDS_MAX`] rounds at one position it fails the node
-    /// and returns false: the loop must end. `task` names the loop in the message.
+    /// Records an iteration that should have made progress. After [`VAIN_ROUNDS_MAX`] iterations at the same position, it fails the
+    /// node and returns false, and the loop must end. `task` names the loop in the error message.
     #[must_use]
     pub fn note(&mut self, env: &impl Env, position: P, task: impl FnOnce() -> String) -> bool {
         if self.advance(position) {
@@ -37,12 +37,12 @@ impl<P: PartialEq + Debug> Headway<P> {
         false
     }
 
-    /// Notes a round that had nothing to do, or that waited for a cause that passes.
+    /// Resets the count. Call it after an iteration that had nothing to do, or that waited because of a transient problem.
     pub fn excuse(&mut self) {
         *self = Headway::new();
     }
 
-    /// Returns whether the loop may go on.
+    /// Counts one iteration at `position`. Returns whether the loop may continue.
     fn advance(&mut self, position: P) -> bool {
         let is_vain = self.position.as_ref() == Some(&position);
         self.vain_rounds = if is_vain { self.vain_rounds.saturating_add(1) } else { 0 };

@@ -8,7 +8,7 @@ pub use ottla_format::index::*;
 #[derive(Debug, Clone, Copy)]
 pub struct FileView<'a, F> {
     pub file: &'a F,
-    /// Bytes after it are not valid yet, or only preallocated.
+    /// The readable length. Later bytes of the file are not valid yet, or only preallocated.
     pub size: u64,
 }
 

@@ -1,4 +1,7 @@
-//! The operator's work on a data directory whose node does not run: `ottla storage check`, `accept` and `aside`.
+//! Inspects and repairs a data directory while its node is stopped. This implements `ottla storage check`, `accept` and `aside`.
+//!
+//! A *loss* is a range of offsets whose segment files are missing. The node waits for those records until the operator *accepts*
+//! the loss. A *set-aside* log is a `-stray` folder with records that the node could not prove safe to delete.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -37,27 +40,27 @@ use crate::{handover, last_run, manifest};
 pub struct Inventory {
     /// False for a new directory, and for one that Apache Kafka has used last. Only `aside` and earlier `losses` are known then.
     pub has_checkpoint: bool,
-    /// The node stopped in order, so the write-ahead log has no records of its own.
+    /// The node shut down cleanly, so all records are in segments.
     pub is_clean: bool,
     pub logs: usize,
     /// Size of the segments that the checkpoint lists and the folders have.
     pub bytes: u64,
     pub losses: Vec<Loss>,
-    /// Folders and segments with records that no log accounts for. The next start takes them in or sets them aside.
+    /// Folders and segments with records that belong to no log. The next start imports them or sets them aside.
     pub unknown: Vec<PathBuf>,
     pub aside: Vec<AsideLog>,
-    /// The next start replaces the manifest, and forgets its content.
+    /// The manifest is damaged. The next start replaces it, and its content is lost.
     pub has_damaged_manifest: bool,
     /// The write-ahead log has lost writes, or has a flipped bit.
     pub has_damaged_wal: bool,
-    /// The steps of the next start in this directory, before it is settled with the node's other ones.
+    /// The repairs that the next start would make in this directory, before it compares it with the node's other directories.
     pub repairs: Vec<StartRepair>,
 }
 
-/// Compares a directory with its checkpoint and its write-ahead log, as a start does. Changes nothing.
+/// Compares a directory with its checkpoint and its write-ahead log, as recovery does. Changes nothing.
 ///
 /// # Errors
-/// If the node runs, if a start would refuse the directory, and those of the disk.
+/// If the node runs, if recovery would reject the directory, or if a disk operation fails.
 pub fn check<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
     let _lock = handover::lock(disk, root)?;
     let (mut inventory, _) = take_stock(disk, root)?;
@@ -65,18 +68,18 @@ pub fn check<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
     Ok(inventory)
 }
 
-/// The files that are damaged or missing, and have a whole copy. The next start writes them again. Changes nothing.
+/// The files that are damaged or missing, but have an intact second copy. The next start restores them. Changes nothing.
 ///
 /// # Errors
-/// If the node runs, and those of the disk.
+/// If the node runs, or if a disk operation fails.
 pub fn damaged_copies<D: Disk>(disk: &D, root: &Path) -> Result<Vec<PathBuf>, OpenError> {
     let _lock = handover::lock(disk, root)?;
     let found = [crate::checkpoint::damaged(disk, root)?, crate::wal::damaged_epoch(disk, root)?];
     Ok(found.into_iter().flatten().collect())
 }
 
-/// Also returns the plan, unless the directory has no checkpoint. In that plan a missing segment is a gap, also if a start would
-/// mark it: the operator must know of it, and may accept its loss.
+/// Builds the inventory, and the recovery plan if the directory has a checkpoint. In this plan every missing segment is a loss,
+/// even if recovery would only mark it for repair from a replica. The operator must see it, and may accept the loss.
 fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Option<StartPlan>), OpenError> {
     let (manifest, sources) = manifest::read_files(disk, root)?;
     let directory =
@@ -91,7 +94,7 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Option<Start
         Inventory { aside, has_damaged_manifest: sources.is_damaged, ..Inventory::default() };
     inventory.has_damaged_wal =
         found.wal_damage.exists() || found.groups.iter().any(|group| group.flipped.is_some());
-    // An export keeps the list of losses, and the next adoption goes on with it.
+    // An export keeps the list of losses in the manifest, and the next adoption continues with it.
     if case_of(&found) == RecoveryCase::New {
         return Ok((Inventory { losses: manifest.losses, ..inventory }, None));
     }
@@ -138,7 +141,7 @@ fn is_damage(error: &io::Error) -> bool {
 /// Accepts the losses that [`check`] finds, of one topic or of all. Returns them.
 ///
 /// # Errors
-/// If the node runs, and those of the disk.
+/// If the node runs, or if a disk operation fails.
 pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec<Loss>, OpenError> {
     let _lock = handover::lock(disk, root)?;
     let is_meant = |loss: &Loss| topic.is_none_or(|topic| topic == &*loss.id.topic);
@@ -146,7 +149,8 @@ pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec
     accepted.retain(|loss| is_meant(loss) && loss.is_awaited());
     let gaps: Vec<Loss> =
         accepted.iter().map(|loss| Loss { is_accepted: true, ..loss.clone() }).collect();
-    // Every gap stays on record. Only a start can tell that one has ended: it replays the log, and lists files that are back.
+    // Keep every recorded loss. Only recovery can tell that one is over, because it replays the write-ahead log and finds the files
+    // that were put back.
     let recorded = manifest::read(disk, root)?.losses;
     let mut kept = recorded.clone();
     mark_accepted(&mut kept, &gaps);
@@ -154,7 +158,8 @@ pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec
     kept.extend(gaps.into_iter().filter(|gap| !listed.contains(&gap.key())));
     if kept != recorded {
         refuse_open_end(disk, root, &accepted, &recorded)?;
-        // The next start finds these losses on record, so it would not know that they are new.
+        // The next start finds these losses already recorded, and would not treat them as new. So make it register as after an
+        // unclean shutdown.
         last_run::confess(disk, root)?;
         manifest::update(disk, root, |manifest| {
             manifest.losses = kept;
@@ -166,11 +171,11 @@ pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec
     Ok(accepted)
 }
 
-/// Accepts that the newest file of the write-ahead log is gone. Returns its path. An empty file takes its place, so the next start
-/// goes on, and still knows that writes are lost.
+/// Accepts that the newest file of the write-ahead log is lost, and returns its path. An empty file takes its place, so that the
+/// next start succeeds and still knows that writes were lost.
 ///
 /// # Errors
-/// If the node runs, and those of the disk.
+/// If the node runs, or if a disk operation fails.
 pub fn accept_lost_wal<D: Disk>(disk: &D, root: &Path) -> Result<Option<PathBuf>, OpenError> {
     let _lock = handover::lock(disk, root)?;
     let found = survey(disk, root, Uuid::ZERO)?;
@@ -182,7 +187,8 @@ pub fn accept_lost_wal<D: Disk>(disk: &D, root: &Path) -> Result<Option<PathBuf>
     Ok(Some(path))
 }
 
-/// Only a start closes a gap at the end of a log. Without that, Apache Kafka would give these offsets to new records.
+/// Rejects accepting a new loss at the end of an exported log. Only recovery writes the filler batch that preserves the log end
+/// offset. Without it, Apache Kafka would reuse those offsets for new records.
 fn refuse_open_end<D: Disk>(
     disk: &D,
     root: &Path,
@@ -200,11 +206,11 @@ fn refuse_open_end<D: Disk>(
     Err(OpenError::Foreign { path: root.join(id.to_string()), what: what.to_owned() })
 }
 
-/// Sets the metadata log aside with its snapshots, so that the next start begins an empty one. Then calls `renew`, while no
-/// node can start. The partitions stay.
+/// Sets the metadata log aside with its snapshots, so that the next start begins an empty one. Then calls `renew` with the new
+/// folder, while it still holds the directory's lock. The partitions stay.
 ///
 /// # Errors
-/// If the node runs or the directory has no checkpoint, and those of the disk. The call may be repeated.
+/// If the node runs or the directory has no checkpoint, or if a disk operation fails. The call may be repeated.
 pub fn give_up_metadata<E: Env>(
     env: &E,
     root: &Path,
@@ -241,7 +247,7 @@ pub fn give_up_metadata<E: Env>(
 /// The set-aside logs of a directory. The node may be running.
 ///
 /// # Errors
-/// Those of the disk.
+/// If a disk operation fails.
 pub fn aside_logs<D: Disk>(disk: &D, root: &Path) -> Result<Vec<AsideLog>, DiskError> {
     let entries = disk.read_dir(root).map_err(DiskError::at("list", root))?;
     Ok(aside::list(disk, root, &entries)?.into_iter().map(|note| note.log).collect())
@@ -250,7 +256,7 @@ pub fn aside_logs<D: Disk>(disk: &D, root: &Path) -> Result<Vec<AsideLog>, DiskE
 /// Removes a set-aside log. The node may be running.
 ///
 /// # Errors
-/// Those of the disk.
+/// If a disk operation fails.
 pub fn drop_aside<E: Env>(env: &E, log: &AsideLog) -> Result<(), DiskError> {
     let disk = env.disk();
     let doomed = aside::doomed_path(env, log);
@@ -268,11 +274,11 @@ const TAKEN: &str = "its partition has another topic id, other records or later 
                      its offsets. Copy its records instead: `ottla storage aside read NAME | ottla produce TOPIC --input \
                      jsonl --keep-timestamp`";
 
-/// Gives a set-aside log the name of its partition again, so that the next start takes it in with its offsets.
+/// Renames a set-aside log back to its partition's folder, so that the next start imports it with its original offsets.
 ///
 /// # Errors
-/// If the node runs or did not stop in order, if the partition has other records or another topic id here, and those of
-/// the disk.
+/// If the node runs or did not shut down cleanly, if the partition has other records or another topic id here, or if a disk
+/// operation fails.
 pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError> {
     let root = log.path.parent().unwrap_or(&log.path);
     let _lock = handover::lock(disk, root)?;
@@ -284,7 +290,7 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
         );
     }
     let found = survey(disk, root, Uuid::ZERO)?;
-    // The end of an interrupted export or adoption would remove the folder's note.
+    // Finishing an interrupted export or adoption would remove the folder's `ottla.aside`, which has its log start offset.
     if manifest::read(disk, root)?.is_handing_over
         || !matches!(case_of(&found), RecoveryCase::Clean | RecoveryCase::New)
     {
@@ -307,25 +313,26 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
         return refuse(TAKEN);
     }
     aside::read_note(disk, &log.path)?.map_or(Ok(()), |note| aside::finish(disk, &note))?;
-    // The folder has no records.
+    // The checks above have shown that the existing folder has no records.
     if_there(disk.remove_dir_all(&folder)).map_err(DiskError::at("remove", &folder))?;
     owner::write(disk, &log.path, FolderOwner { topic_id: log.topic_id, log: None })?;
     disk.rename(&log.path, &folder).map_err(DiskError::at("rename", &log.path))?;
     Ok(disk.sync_dir(root).map_err(DiskError::at(SYNC, root))?)
 }
 
-/// Checks that another directory of the node has no later log of the partition of `log`. A start would take the restored
-/// folder for that log's, and apply its start.
+/// Checks that another directory of the node, `root`, has no newer log of the same partition as `log`. Recovery would mistake the
+/// restored folder for that log's moved folder, and apply that log's start offset to it.
 ///
 /// # Errors
-/// If it has one, and those of the disk.
+/// If there is such a log, or a disk operation fails.
 pub fn check_unrivalled<D: Disk>(disk: &D, root: &Path, log: &AsideLog) -> Result<(), OpenError> {
     let name = dir_name::current(&log.topic, log.partition);
     let losses = manifest::read(disk, root)?.losses;
-    // After an interrupted move by hand, the old log waits for these very records.
+    // An empty log that lacks exactly these records is no conflict. It is left over from an interrupted move by hand.
     let is_awaited = |one: &SurveyedLog| {
         let covers = |gap: &Range<i64>| {
-            // A moved folder has lost its log start, and gets it back from the old log.
+            // A moved folder has lost its log start offset, so it may begin before the missing range. It gets the offset back from
+            // the old log.
             let was_moved =
                 matches!(log.reason, AsideReason::Duplicate | AsideReason::UnknownFolder);
             (gap.start <= log.offsets.start || was_moved) && gap.end >= one.log_end
@@ -368,12 +375,14 @@ fn is_outrun<D: Disk>(
     Ok(owner.is_some_and(|owner| owner.topic_id != log.topic_id) || start > log.offsets.start)
 }
 
-/// Calls `visit` for the batches of a set-aside log, except markers and the records of transactions that did not commit
-/// in it. Ends early if `visit` returns false. The first batch may begin before the log's start. Returns the offsets
-/// at which it has left out the records of a transaction, because a missing file may have aborted it.
+/// Calls `visit` for the batches of a set-aside log, except transaction markers and transactional records without a commit in this
+/// log. Stops early if `visit` returns false. The first batch may begin before the log start offset.
+///
+/// Returns the offset ranges in which it skipped a transaction whose outcome is unknown, because its marker may be in a missing
+/// file.
 ///
 /// # Errors
-/// If a segment is damaged, and those of the disk.
+/// If a segment is damaged, or if a disk operation fails.
 pub fn read_aside<D: Disk>(
     disk: &D,
     log: &AsideLog,
@@ -386,7 +395,8 @@ pub fn read_aside<D: Disk>(
         aside::log_files(disk, &log.path)?.iter().map(|file| file.0).collect();
     let mut next = 0;
     let first_pass = each_batch(disk, &log.path, |header, batch| {
-        // Compaction leaves holes between two files too, but a damaged or missing one may have aborted the open transactions.
+        // Offsets are skipped between two files. That may be compaction, but a damaged or missing file could also have aborted the
+        // open transactions, so treat their outcome as unknown.
         let hole = std::mem::replace(&mut next, header.next_offset())..header.base_offset;
         if !hole.is_empty() && bases.range(hole.start..=hole.end).next().is_some() {
             let open = producers.iter().filter_map(|(_, state)| state.transaction_start);

@@ -1,4 +1,5 @@
-//! Reads, writes and removes `ottla.run`, the note of the node's last run.
+//! Reads, writes and removes `ottla.run`, which has the broker epoch of the node's last run and says how that run ended. Like
+//! Kafka's clean shutdown file, it lets the node tell the controller that it has lost no records (KIP-966).
 
 use std::path::Path;
 
@@ -14,7 +15,8 @@ use crate::{checkpoint, manifest};
 
 const BYTES_MAX: u64 = 2 << 20;
 
-/// `None` without a whole file, and in a copy of a directory that was in use: the node may have gone on after the copy.
+/// `None` if the file is missing or damaged. Also `None` if the directory was copied while its node ran, because the node may have
+/// acknowledged more records after the copy.
 pub(crate) fn read<D: Disk>(disk: &D, root: &Path) -> Result<Option<LastRun>, DiskError> {
     let path = root.join(RUN_FILE);
     let Some(bytes) = read_small_file(disk, &path, BYTES_MAX)? else { return Ok(None) };
@@ -38,18 +40,18 @@ pub(crate) fn write<D: Disk>(disk: &D, root: &Path, run: &LastRun) -> Result<(),
     disk.replace_file(&path, text.as_bytes()).map_err(DiskError::at("write", &path))
 }
 
-/// Makes the node say that it may have lost records: it registers as after an unclean stop. This must be durable before a
-/// checkpoint hides the loss.
+/// Removes `ottla.run`, so that the node registers as after an unclean shutdown and the controller knows that it may have lost
+/// records. This must be durable before a new checkpoint hides the loss.
 pub(crate) fn confess<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
     let path = root.join(RUN_FILE);
     if_there(disk.remove_file(&path)).map_err(DiskError::at("remove", &path))?;
     disk.sync_dir(root).map_err(DiskError::at(SYNC, root))
 }
 
-/// Refuses a directory whose node was killed and whose `wal` is gone, as when it is a link to a disk that is not mounted. The
-/// checkpoint of the stop before that run would pass for the last one.
+/// Rejects a directory whose node was killed and whose `wal` folder is gone, for example because it links to an unmounted disk. The
+/// clean checkpoint from the shutdown before that run would otherwise look current, and the run's records would be lost silently.
 pub(crate) fn refuse_lost_session<D: Disk>(disk: &D, root: &Path) -> Result<(), OpenError> {
-    // An export removes `wal` first.
+    // A missing `wal` is expected during an export, which removes it first.
     if has_epoch(disk, root)?
         || manifest::read(disk, root)?.is_handing_over
         || read(disk, root)?.is_none_or(|run| run.stage == RunStage::Stopped)
@@ -62,13 +64,14 @@ pub(crate) fn refuse_lost_session<D: Disk>(disk: &D, root: &Path) -> Result<(), 
     Err(OpenError::Foreign { path: root.to_path_buf(), what: what.to_owned() })
 }
 
-/// For an export, which removes `wal`. The note of a killed run would make a later start miss that folder.
+/// Removes `ottla.run` if the last run was killed. An export calls this because it removes `wal`, and a later start would otherwise
+/// reject the directory for the missing folder.
 pub(crate) fn forget_unfinished_run<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
     let is_unfinished = read(disk, root)?.is_some_and(|run| run.stage != RunStage::Stopped);
     if is_unfinished { confess(disk, root) } else { Ok(()) }
 }
 
-/// No tool that copies files keeps the time at which a file was made.
+/// The creation time of `meta.properties`. Copy tools do not preserve it, so it tells a copied directory from its original.
 fn birth<D: Disk>(disk: &D, root: &Path) -> Result<Option<u128>, DiskError> {
     let path = root.join(META_PROPERTIES);
     disk.created_ns(&path).map_err(DiskError::at("look at", &path))

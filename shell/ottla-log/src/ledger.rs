@@ -1,7 +1,7 @@
-//! The reasons for which records are removed. Every removal and truncation is noted here: one log line, one counter.
+//! The reasons for which records are removed. Every deletion and truncation is logged and counted here.
 //!
-//! Each reason is a proof: a setting, a committed record, the leader's word, or the operator's. A log without such a
-//! proof is set aside instead (`aside`).
+//! Each reason is a justification: a setting, a committed metadata record, a response of the leader, or a command of the operator.
+//! A log without such a justification is never deleted. It is set aside in a `-stray` folder instead.
 
 use std::fmt;
 use std::ops::Range;
@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Why records are removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RemovalReason {
-    /// A committed record has deleted the topic.
+    /// A committed metadata record has deleted the topic.
     TopicDeleted,
-    /// A committed record has taken the replica from this node.
+    /// A committed metadata record has removed the replica from this node.
     ReplicaRemoved,
     /// `retention.ms`.
     RetentionTime,
@@ -28,11 +28,12 @@ pub enum RemovalReason {
     Snapshot,
     /// Later records have the same keys.
     Compacted,
-    /// A log in another directory has all records.
+    /// The replica was moved, and the log in the new directory has all records.
     Moved,
-    /// The log is a copy for a move that has ended.
+    /// The log is the copy (future replica) of a move that was cancelled.
     CopyCancelled,
-    /// A crash has left records that were never acknowledged, that the write-ahead log has too, or that follow lost ones without flush.
+    /// A crash has left records that were never acknowledged, or that the write-ahead log has too. With `flush=none`, also records
+    /// that follow lost ones.
     TornTail,
     /// The log has no records, so there is nothing to set aside.
     Empty,
@@ -44,7 +45,7 @@ pub enum RemovalReason {
     AsideRedundant,
     /// `ottla storage aside drop`, or the operator has accepted the loss of damaged records.
     Operator,
-    /// The node has seen objects with these records in the tier.
+    /// The node has verified that tiered storage has these records.
     Tiered,
     /// `remote.log.delete.on.disable`.
     TierDisabled,
@@ -100,11 +101,11 @@ impl RemovalReason {
     }
 }
 
-/// Removals of one directory since the start.
+/// Counts and logs the removals of records in one directory since startup.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     counts: [AtomicU64; RemovalReason::ALL.len()],
-    /// The period of the last line at level INFO, and the number of such lines in it.
+    /// For rate limiting: the current period, and the number of INFO lines in it.
     lines: parking_lot::Mutex<(i64, u32)>,
 }
 
@@ -124,7 +125,7 @@ impl Ledger {
             AsideExpired | AsideForSpace => {
                 tracing::warn!(%log, reason, from, to, "removed a log that was set aside");
             }
-            // The cleaner and the writer of snapshots have lines of their own. Tiered records are not gone.
+            // Use DEBUG here. The cleaner and the snapshot writer log their own lines, and tiered records are not gone.
             _ if matches!(why, Compacted | Snapshot | Empty | Tiered)
                 || from >= to
                 || !self.may_log(now_ms) =>

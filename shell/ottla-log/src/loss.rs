@@ -1,5 +1,7 @@
-//! The gaps of an open directory. The manifest keeps them over restarts, until the records are back, the log is cut back to fetch
-//! them anew, or the log start passes them.
+//! The list of *losses* of an open directory: offset ranges of a log whose segment files are missing.
+//!
+//! The manifest keeps a loss across restarts. It ends when the files are put back, when the log is truncated to refetch the
+//! records, or when the log start offset passes it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,11 +16,11 @@ use crate::error::DiskError;
 use crate::manifest::ManifestFile;
 use crate::options::TopicIdPartition;
 
-/// The losses of an open directory.
+/// The missing offset ranges of all logs of an open directory.
 #[derive(Debug, Default)]
 pub(crate) struct Losses {
     inner: Mutex<LossList>,
-    /// Spares the fetches of a healthy directory the lock.
+    /// False until the first loss is added, so that fetches in a healthy directory never take the lock.
     is_used: AtomicBool,
     /// Held while the manifest is written.
     saving: Mutex<()>,
@@ -28,7 +30,7 @@ pub(crate) struct Losses {
 struct LossList {
     /// By topic id and partition.
     by_log: BTreeMap<(Uuid, i32), Vec<Loss>>,
-    /// The manifest is out of date. It may be written once the write-ahead log is stable up to here.
+    /// Set if the manifest is out of date. It may be rewritten once the write-ahead log is stable up to this position.
     due_lsn: Option<u64>,
     changes: u64,
 }
@@ -40,12 +42,12 @@ impl Losses {
         self.inner.lock().due_lsn = None;
     }
 
-    /// Whether a log has any loss.
+    /// Whether any missing offset range is recorded for a log.
     pub(crate) fn concern(&self, id: &TopicIdPartition) -> bool {
         self.inner.lock().by_log.contains_key(&(id.topic_id, id.partition))
     }
 
-    /// The losses of a log.
+    /// The missing offset ranges of a log.
     pub(crate) fn of(&self, id: &TopicIdPartition) -> Vec<Loss> {
         if !self.is_used.load(Ordering::Acquire) {
             return Vec::new();
@@ -79,7 +81,7 @@ impl Losses {
         is_new
     }
 
-    /// Adds a loss in place of those within it, because of the entry at `lsn`.
+    /// Adds a loss, which replaces the losses within its range. `lsn` is the position of the WAL entry that caused the change.
     pub(crate) fn put(&self, loss: Loss, lsn: u64) {
         let mut inner = self.inner.lock();
         let own = inner.by_log.entry((loss.id.topic_id, loss.id.partition)).or_default();
@@ -91,7 +93,8 @@ impl Losses {
         inner.changed(lsn);
     }
 
-    /// Changes the losses of a log because of the entry at `lsn`. Those for which `keep` returns false end.
+    /// Calls `keep` for each loss of a log, which may change it, and removes those for which it returns false. `lsn` is the
+    /// position of the WAL entry that caused the change.
     pub(crate) fn update(
         &self,
         id: &TopicIdPartition,
@@ -111,7 +114,8 @@ impl Losses {
         }
     }
 
-    /// Writes the manifest if it is out of date. Returns the position that must become stable first, if there is one.
+    /// Writes the manifest if it is out of date. If the write-ahead log must first be stable up to a later position, returns that
+    /// position instead.
     pub(crate) fn save<D: Disk>(
         &self,
         disk: &D,

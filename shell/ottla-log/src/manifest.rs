@@ -1,4 +1,8 @@
-//! Reads and replaces the manifest of a directory. `ottla-repair` has its content, its older forms and its rules.
+//! Reads and replaces `ottla.manifest`, the file with everything that a data directory remembers besides its logs: missing and
+//! damaged ranges, the list of the node's directories, and the state of a migration. `ottla-repair` defines its format.
+//!
+//! Release 0.3.0 kept these facts in separate files, which the first update converts. While a log has missing ranges, a *downgrade
+//! blocker* file keeps that release from starting, because it would not see them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,7 +20,7 @@ use crate::small_file::read_small_file;
 
 const BYTES_MAX: u64 = 1 << 30;
 
-/// The manifest of a directory whose lock this process has. A directory has one of these at a time.
+/// The manifest of a directory that this process has locked. There must be only one such value for a directory at a time.
 #[derive(Debug)]
 pub(crate) struct ManifestFile {
     root: PathBuf,
@@ -29,7 +33,7 @@ pub(crate) struct ManifestFile {
 #[derive(Debug, Default)]
 struct ManifestFiles {
     sources: ManifestSources,
-    /// They may differ from the current content, or have an older form.
+    /// The files may differ from `current`, or have an older format, so the next update must write them.
     is_stale: bool,
 }
 
@@ -45,11 +49,11 @@ pub(crate) fn update<D: Disk>(
     change: impl FnOnce(&mut DirManifest),
 ) -> Result<(), OpenError> {
     ManifestFile::load(disk, root)?.update(disk, change)?;
-    // A killed process may have made the same change, and not have synced its name.
+    // A killed process may have made the same change without syncing the directory, so sync it in any case.
     Ok(disk.sync_dir(root).map_err(DiskError::at(SYNC, root))?)
 }
 
-/// Also returns the state of the files.
+/// Like [`read`], and also returns which files exist and whether they are damaged.
 pub(crate) fn read_files<D: Disk>(
     disk: &D,
     root: &Path,
@@ -57,7 +61,8 @@ pub(crate) fn read_files<D: Disk>(
     let mut files = BTreeMap::new();
     for name in FILES {
         let path = root.join(name);
-        // The older files have no checksum, so an empty one would pass for whole.
+        // An unreadable manifest may count as empty, because its checksum then shows the damage. The older files have no checksum,
+        // so an empty one would look valid.
         let bytes = match name {
             MANIFEST => read_small_file(disk, &path, BYTES_MAX)?,
             _ => disk.read_file_if_any(&path, BYTES_MAX).map_err(DiskError::at("read", &path))?,
@@ -68,7 +73,7 @@ pub(crate) fn read_files<D: Disk>(
 }
 
 impl ManifestFile {
-    /// That of a directory without any.
+    /// The manifest of a directory that has no manifest file.
     pub(crate) fn empty(root: &Path) -> ManifestFile {
         ManifestFile {
             root: root.to_path_buf(),
@@ -77,7 +82,8 @@ impl ManifestFile {
         }
     }
 
-    /// Changes nothing. The first [`ManifestFile::update`] migrates older files, and replaces a damaged manifest.
+    /// Reads the manifest and changes nothing. The first [`ManifestFile::update`] converts older files, and replaces a damaged
+    /// manifest.
     pub(crate) fn load<D: Disk>(disk: &D, root: &Path) -> Result<ManifestFile, OpenError> {
         let (manifest, sources) = read_files(disk, root)?;
         let is_stale = sources.is_damaged
@@ -93,7 +99,8 @@ impl ManifestFile {
         Arc::clone(&self.current.lock())
     }
 
-    /// Makes a change durable, if it is one. After an error the disk has the old content or the new one. Blocks.
+    /// Applies `change`, and writes the manifest durably if its content differs. After an error the disk has either the old content
+    /// or the new. Blocks.
     pub(crate) fn update<D: Disk>(
         &self,
         disk: &D,
@@ -108,7 +115,8 @@ impl ManifestFile {
         }
         files.is_stale = true;
         let sources = &mut files.sources;
-        // An older file would win over the change, and a guard without a manifest would refuse the next start.
+        // First write the current content as a manifest, and remove the older files. They would take precedence over the change,
+        // and a downgrade blocker without a manifest would make the next start fail.
         if !sources.older.is_empty() || !sources.is_whole && next.needs_guard() {
             self.replace(disk, sources, &current)?;
             self.remove_older(disk, sources, current.needs_guard())?;
@@ -126,7 +134,7 @@ impl ManifestFile {
         Ok(())
     }
 
-    /// Writes the files again, because they have no second copy but this memory. Blocks.
+    /// Rewrites the files from memory, because they have no second copy on the disk from which damage could be repaired. Blocks.
     pub(crate) fn renew<D: Disk>(&self, disk: &D) -> Result<(), DiskError> {
         {
             let mut files = self.files.lock();
@@ -156,7 +164,8 @@ impl ManifestFile {
         Ok(())
     }
 
-    /// The guard comes first, so that an older release finds either it or its own files.
+    /// Removes the files of the older format. The downgrade blocker is written first, so that after a crash an older release finds
+    /// either the blocker or its own files.
     fn remove_older<D: Disk>(
         &self,
         disk: &D,

@@ -22,8 +22,8 @@ const PLACES_MAX: usize = 8;
 pub(crate) struct OpenFile<F> {
     file: F,
     known: Mutex<CheckedRanges>,
-    /// End of the bytes that a reader of old records brings into the page cache. They can leave it once the reader has
-    /// passed them.
+    /// End of the bytes that a reader of old records has pulled into the page cache. They may be evicted once the reader has passed
+    /// them.
     ahead: AtomicU64,
     /// Held during a sync, and until its failure is noted.
     pub(crate) sync_turn: Mutex<()>,
@@ -34,23 +34,25 @@ pub(crate) type OpenOf<E> = Arc<OpenFile<<<E as Env>::Disk as Disk>::File>>;
 
 #[derive(Debug, Default)]
 struct CheckedRanges {
-    /// In order. Ranges neither overlap nor touch.
+    /// The byte ranges whose CRCs are verified, in ascending order. They neither overlap nor touch.
     checked: SmallVec<[Range<u64>; 2]>,
     /// Positions at which readers stopped, the newest last: the next offset and the position of its batch.
     places: SmallVec<[(i64, u64); 2]>,
-    /// In order. Ranges may touch: it is then unknown whether the offsets rise between them.
+    /// The byte ranges in which offsets are verified to rise, in ascending order. If two ranges touch, the order across their
+    /// border is still unknown.
     ordered: SmallVec<[OrderedBatches; 1]>,
-    /// The ranges that were handed out. Those that are still alive wait to be sent.
+    /// The ranges that were returned to readers. A range that is still referenced is waiting to be sent.
     queued: Vec<Weak<Range<u64>>>,
 }
 
-/// Batches of a file whose offsets are known to rise. Missing offsets among them were removed on purpose.
+/// Adjacent batches of a file whose offsets are verified to rise. Offsets that are skipped among them were removed by compaction or
+/// truncation, not by damage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct OrderedBatches {
-    /// The position of the first.
+    /// The file position of the first batch.
     pub(crate) start: u64,
     pub(crate) end: u64,
-    /// The offset after the last of them.
+    /// The offset after the last batch.
     pub(crate) next_offset: i64,
 }
 
@@ -72,7 +74,7 @@ impl<F> OpenFile<F> {
         }
     }
 
-    /// Marks a range as checked. Its batches are whole with valid checksums, or this process wrote them.
+    /// Marks a range as checked: its batches have valid checksums, or this process wrote them.
     pub(crate) fn mark_checked(&self, range: Range<u64>) {
         if range.is_empty() {
             return;
@@ -112,7 +114,7 @@ impl<F> OpenFile<F> {
         *checked = kept.take(RANGES_MAX).collect();
     }
 
-    /// Forgets everything about the bytes from `position` on, because the file is cut there.
+    /// Forgets everything about the bytes from `position` on, because the file is truncated there.
     pub(crate) fn forget_from(&self, position: u64) {
         let mut known = self.known.lock();
         known.checked.retain(|range| {
@@ -161,14 +163,15 @@ impl<F> OpenFile<F> {
         ordered.insert(at, new);
     }
 
-    /// The batches around `position`, or before it, whose offsets are known to rise.
+    /// The verified range of batches with rising offsets that contains `position` or ends there.
     pub(crate) fn ordered_at(&self, position: u64) -> Option<OrderedBatches> {
         let known = self.known.lock();
         let around = |one: &&OrderedBatches| (one.start..=one.end).contains(&position);
         known.ordered.iter().rfind(around).copied()
     }
 
-    /// Whether the offsets that are missing before the batch at `position` were removed on purpose.
+    /// Whether offsets that are skipped before the batch at `position` are known to come from compaction or truncation, not from
+    /// damage.
     pub(crate) fn explains_gap(&self, position: u64) -> bool {
         let explains =
             |one: &OrderedBatches| position < one.end && (position > one.start || one.start == 0);
@@ -187,14 +190,14 @@ impl<F> OpenFile<F> {
         let (range, queued) = (Arc::new(range), &mut self.known.lock().queued);
         if queued.len() == queued.capacity() {
             queued.retain(|one| one.strong_count() > 0);
-            // With room for as many again, many readers cost each of them no more than a few.
+            // Leave room for as many entries again, so that the cleanup above has constant amortized cost.
             queued.reserve(queued.len());
         }
         queued.push(Arc::downgrade(&range));
         range
     }
 
-    /// Notes that a reader brings bytes up to `end` into the page cache. Returns the previous end.
+    /// Records that a reader pulls bytes up to `end` into the page cache. Returns the previous end.
     pub(crate) fn note_ahead(&self, end: u64) -> u64 {
         self.ahead.fetch_max(end, Ordering::Relaxed)
     }
@@ -270,7 +273,7 @@ impl<F: File> FileRange<F> {
     /// Reads the bytes, from the disk if necessary.
     ///
     /// # Errors
-    /// Those of pread(2), and `UnexpectedEof` if the file was cut.
+    /// The errors of pread(2), and `UnexpectedEof` if the file was truncated.
     pub fn read(&self) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; self.len];
         self.file.read_exact_at(&mut bytes, self.position)?;

@@ -43,9 +43,9 @@ pub enum FlushMode {
     None,
 }
 
-/// Unless the configuration says otherwise, the write-ahead log takes at most one part in this many of the disk.
+/// By default, the write-ahead log takes at most the size of the disk divided by this.
 const WAL_PARTS: u64 = 8;
-/// The reserve takes at most one part in this many of the disk.
+/// The reserve file takes at most the size of the disk divided by this.
 const RESERVE_PARTS: u64 = 32;
 
 /// Options of a data directory. Sizes are in bytes.
@@ -61,7 +61,7 @@ pub struct DataDirOptions {
     pub node_id: i32,
     /// The cluster's id. `None` takes the one in `meta.properties`, or a random one in a new directory.
     pub cluster_id: Option<String>,
-    /// This node may vote, so its metadata log is more than a copy.
+    /// This node may be a voter, so its metadata log cannot simply be fetched again.
     pub is_controller: bool,
     /// This node may have partitions.
     pub is_broker: bool,
@@ -69,7 +69,8 @@ pub struct DataDirOptions {
     pub has_peers: bool,
     /// `ottla.log.dirs.lost`: ids of directories whose data is gone for good, or `*` for all that are missing.
     pub lost_directories: Vec<String>,
-    /// Keeps Apache Kafka from starting on the directory, and looks for its traces; see `handover`.
+    /// Whether Apache Kafka could be run on this directory. If so, Ottla writes the fence file that stops Kafka, and checks at
+    /// startup that Kafka has not run.
     pub expects_kafka: bool,
     /// Consumers may read from followers, so their records stay in the page cache like those of a leader.
     pub serves_from_followers: bool,
@@ -77,18 +78,20 @@ pub struct DataDirOptions {
     pub wal_file_bytes: u64,
     /// Limit for all files of the write-ahead log. Appends are refused as busy before it is reached.
     pub wal_cap_bytes: u64,
-    /// The limit also holds on a small disk, where it would otherwise be lowered.
+    /// Keep `wal_cap_bytes` even on a small disk, where it would otherwise be lowered.
     pub is_wal_cap_fixed: bool,
     /// Disk space that clients cannot use, so that the node can still work when they have filled the disk.
     pub reserve_bytes: u64,
     /// Largest write to the write-ahead log, unless a single append is larger.
     pub group_bytes: usize,
-    /// If a partition has at least this many bytes in a write, they go straight to its segment. With `flush=none`, all
-    /// records do, unless this is `usize::MAX`. `None` asks the disk.
+    /// Threshold for a direct append. If a partition has at least this many bytes in one write, they go straight to its segment,
+    /// and the write-ahead log only gets a reference. With `flush=none` all records do, unless this is `usize::MAX`. `None` uses
+    /// the disk's default.
     pub stored_bytes_min: Option<usize>,
     /// Size of one staging buffer.
     pub buffer_bytes: usize,
-    /// Limit for all staging buffers and retained requests. Recent records are also read from them.
+    /// Memory limit for all staging buffers, and for the request buffers that large appends keep alive. Recent records are also
+    /// read from this memory.
     pub buffer_budget_bytes: usize,
     /// A flush begins after this many new bytes.
     pub flush_bytes: u64,
@@ -197,26 +200,27 @@ impl DataDirOptions {
     }
 }
 
-/// Offsets of a log: `earliest <= log_start <= last_stable <= high_watermark <= log_end`. If DeleteRecords moves the log start past
-/// an open transaction, the last stable offset is the log start.
+/// Offsets of a log: `earliest <= log_start <= last_stable <= high_watermark <= log_end`. If DeleteRecords moves the start past an
+/// open transaction, the last stable offset is the local log start offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Offsets {
-    /// The start that clients and followers see. The records from here to `log_start` are only in the tier.
+    /// The log start offset, which clients and followers see. Records from here to the local log start offset are only in tiered
+    /// storage.
     pub earliest: i64,
-    /// The start of the records on this node.
+    /// The local log start offset: the first offset on this node's disk.
     pub log_start: i64,
     /// `read_committed` consumers read up to here.
     pub last_stable: i64,
     /// All other consumers read up to here.
     pub high_watermark: i64,
-    /// All records below are on stable storage. The others are being written.
+    /// All records below this offset are durable. Later ones are still being written.
     pub durable_end: i64,
     /// The offset of the next record.
     pub log_end: i64,
 }
 
 impl Offsets {
-    /// Whether readers need the tier for the first records.
+    /// Whether readers need tiered storage for the first records.
     pub fn has_tiered(&self) -> bool {
         self.earliest < self.log_start
     }
@@ -232,7 +236,7 @@ pub struct AppendOptions {
     /// Leaves the write to a later `commit`. One write is then enough for a request with many partitions, or for
     /// several requests.
     pub defer_write: bool,
-    /// Rule for batches of transactions.
+    /// How the append verifies that a transactional batch belongs to an open transaction.
     pub transaction: TransactionRule,
 }
 
@@ -259,9 +263,10 @@ impl AppendOptions {
 /// The memory in which the records of an append lie.
 #[derive(Debug, Clone, Copy)]
 pub enum RecordsBuffer<'a> {
-    /// A buffer that holds little else.
+    /// A buffer that holds little besides these records.
     Own,
-    /// This request, or this answer to a fetch. If the log keeps the records there, all of it counts towards its budget.
+    /// The buffer of this whole request or fetch response. If the log keeps the records there, the whole buffer counts towards its
+    /// memory budget.
     Request(&'a Bytes),
     /// A buffer that the caller wants to use again. The log copies the records.
     Pooled,
@@ -297,7 +302,7 @@ pub struct ReadOptions {
     pub max_bytes: usize,
     /// Return the first batch even if it is larger than `max_bytes`.
     pub min_one_batch: bool,
-    /// Return only records below this offset: the high watermark, the last stable offset or the log end.
+    /// Return only records below this offset: the high watermark, the last stable offset or the log end offset.
     pub upper: i64,
 }
 

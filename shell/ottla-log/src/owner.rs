@@ -1,4 +1,5 @@
-//! Reads and writes the owner of a folder, in its `partition.metadata`.
+//! Reads and writes a folder's `partition.metadata`. It names the folder's owner: the topic id, as in Kafka, and also Ottla's
+//! directory id and log number.
 
 use std::path::Path;
 

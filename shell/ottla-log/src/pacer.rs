@@ -1,13 +1,14 @@
-//! Decides how long background work pauses between its pieces, so that acknowledgements stay quick (ADR 47). Pure.
+//! Throttles background work, such as cleaning and scrubbing, so that acknowledgements stay fast (ADR 47). It does no I/O.
 //!
-//! Writes of the write-ahead log that are much slower than usual put the background work in debt, and pauses pay it off.
-//! Without such writes it runs at full speed. It always keeps a quarter of the time, and stays faster than the appends.
+//! Background work runs in pieces. When writes of the write-ahead log are much slower than usual, the extra time is added to a
+//! *debt*, which the work pays off by pausing between its pieces. Without slow writes it runs at full speed. It always gets at
+//! least a quarter of the time, and stays faster than the appends.
 
 use std::time::Duration;
 
 use ottla_env::MonoTime;
 
-/// The pauses of one data directory.
+/// Computes the pauses of background work for one data directory.
 #[derive(Debug, Default)]
 pub(crate) struct Pacer {
     seen: WriteTotals,
@@ -15,7 +16,7 @@ pub(crate) struct Pacer {
     usual: Option<Duration>,
     /// Pauses that are still due.
     debt: Duration,
-    /// Writes before this time may have suffered from background work.
+    /// Writes before this time may have been slowed down by background work.
     calm_from: MonoTime,
     /// The beginning of the current measurement of `bytes_per_second`, and the bytes at that time.
     measured_from: Option<(MonoTime, u64)>,
@@ -23,7 +24,7 @@ pub(crate) struct Pacer {
     paused: Duration,
 }
 
-/// The work of a write-ahead log so far.
+/// Cumulative counters of the writes of a write-ahead log.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct WriteTotals {
     pub(crate) writes: u64,
@@ -35,12 +36,12 @@ pub(crate) struct WriteTotals {
 #[derive(Debug, Clone, Copy)]
 pub struct WorkPiece {
     pub began: MonoTime,
-    /// The piece has dealt with as much as appends of this size bring.
+    /// How many bytes of appended records the piece has processed.
     pub bytes: u64,
 }
 
 impl Pacer {
-    /// Takes in the writes since the last call.
+    /// Updates the debt and the usual write time from the writes since the last call.
     pub(crate) fn observe(&mut self, now: MonoTime, totals: WriteTotals) {
         self.measure_rate(now, totals.bytes);
         let is_calm = now >= self.calm_from;
@@ -63,7 +64,7 @@ impl Pacer {
         self.usual = Some((usual * memory + time) / memory.saturating_add(writes));
     }
 
-    /// The longest pause after a piece that does not starve its work.
+    /// The longest pause after a piece that does not starve the background work.
     pub(crate) fn longest_pause(&self, now: MonoTime, piece: WorkPiece) -> Duration {
         let worked = now.since(piece.began);
         let least_rate = self.bytes_per_second.saturating_mul(LEAD_FACTOR);
@@ -72,7 +73,7 @@ impl Pacer {
         (worked * PAUSE_FACTOR).min(allowed.saturating_sub(worked))
     }
 
-    /// The pause after a piece, which the caller must make.
+    /// Returns the pause that the caller must make after a piece, and subtracts it from the debt.
     pub(crate) fn take_pause(&mut self, now: MonoTime, longest: Duration) -> Duration {
         let pause = Some(self.debt.min(longest)).filter(|pause| *pause >= PAUSE_MIN);
         let pause = pause.unwrap_or_default();
@@ -98,24 +99,26 @@ impl Pacer {
     }
 }
 
-/// Writes may take this many times their usual time.
+/// Writes may take this many times their usual time before they add to the debt.
 const TOLERANCE: u32 = 2;
-/// Each further millisecond costs so many of pause. One stall thus slows many pieces down, and the disk can recover.
+/// Each millisecond beyond the tolerance adds this many milliseconds of pause. One stall thus slows down many pieces, and the disk
+/// can recover.
 const DEBT_FACTOR: u32 = 8;
 const DEBT_MAX: Duration = Duration::from_secs(1);
-/// A pause is at most this many times as long as its piece.
+/// A pause is at most this many times as long as the piece of work before it.
 const PAUSE_FACTOR: u32 = 3;
 /// Timers cannot make a shorter pause.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
-/// No pause makes the work slower than this many times the appends. Otherwise it might never end, or the disk would fill.
+/// Background work always stays this many times as fast as the appends. Otherwise it might never finish, or the disk would fill up.
 const LEAD_FACTOR: u64 = 2;
 /// The rate of the appends is measured over at least this time.
 const RATE_TIME: Duration = Duration::from_millis(500);
-/// A piece may disturb writes for so long after its pause.
+/// A piece is assumed to slow down writes for this long after its pause.
 const AFTERMATH: Duration = Duration::from_secs(1);
-/// The usual time weighs as much as this many new writes.
+/// In the moving average of the write time, the old average weighs as much as this many new writes.
 const CALM_MEMORY: u32 = 64;
-/// The same beside background work. That may last for hours, while the load and the usual time change.
+/// Replaces [`CALM_MEMORY`] while background work runs. The average must still adapt slowly, because such work may last for hours
+/// while the load changes.
 const BUSY_MEMORY: u32 = 4096;
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! The log of one partition. New batches are in the write-ahead log and in memory (the tail), older ones in segments. A
-//! log owns no task, no timer and no open file.
+//! The log of one partition. New batches are in the write-ahead log and in memory (the *tail*), older ones in segments. A log owns
+//! no task, no timer and no open file.
 //!
-//! `log_start <= last_stable <= high_watermark <= log_end`. Lock order: files -> state -> the write-ahead log's staging
-//! buffers. A task holds `files` while it writes, truncates or removes segment files. Appends and reads from memory
-//! only take `state`, for a moment.
+//! `log_start <= last_stable <= high_watermark <= log_end`. Lock order: files -> state -> the write-ahead log's staging buffers. A
+//! task holds `files` while it writes, truncates or removes segment files. Appends and reads from memory only take `state`, for a
+//! moment.
 
 mod append;
 mod aside;
@@ -79,12 +79,12 @@ pub use warm::{FileRun, Sendable};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MovedOffset {
     HighWatermark,
-    /// The log end of a replicated partition: followers can fetch more.
+    /// The log end offset of a replicated partition: followers can fetch more.
     LogEnd,
 }
 
-/// Gets the progress of a partition. It is called without any lock of the partition, by an appending task or the
-/// write-ahead log's writer, so it must not block.
+/// Is told when the offsets of a partition advance. It is called without any lock of the partition, by an appending task or the WAL
+/// writer, so it must not block.
 pub trait ProgressListener: Send + Sync {
     fn on_progress(&self, partition: &TopicIdPartition, offsets: Offsets, what: MovedOffset);
 
@@ -106,12 +106,12 @@ pub struct PartitionLog<E: Env> {
     number: u64,
     volume: Arc<Volume<E>>,
     state: Mutex<LogState>,
-    /// Held during a store. A step that finds a worker writing its records waits for that, instead of writing the same records
-    /// to the write-ahead log.
+    /// Held during a direct append. If a worker is already writing this partition's records to the segment, the WAL writer waits
+    /// here instead of writing the same records to the write-ahead log.
     storing: Mutex<()>,
-    /// Held while segment files change. Says which of them a sync must cover.
+    /// Held while segment files change. The value lists the changed files that the next sync must cover.
     files: Mutex<Lazy<Unsynced>>,
-    /// Saves a look-up for each small write. Only used with `files` held.
+    /// The segment file that was written last. It saves a cache lookup for each small write. Only used while `files` is held.
     recent: Mutex<Option<Box<RecentFile<E::Disk>>>>,
 }
 
@@ -160,7 +160,7 @@ impl<E: Env> PartitionLog<E> {
         &self.id
     }
 
-    /// Its number, which no other log of the directory ever has.
+    /// The number that identifies this log in the write-ahead log and the checkpoint. A directory never reuses a number.
     pub fn number(&self) -> u64 {
         self.number
     }
@@ -205,7 +205,7 @@ impl<E: Env> PartitionLog<E> {
     /// Like [`PartitionLog::read`], and reads from the disk if necessary. Only for callers that may block.
     ///
     /// # Errors
-    /// Those of [`PartitionLog::read`] and [`ColdRead::run`].
+    /// The errors of [`PartitionLog::read`] and [`ColdRead::run`].
     pub fn read_blocking(
         self: &Arc<Self>,
         from: i64,
@@ -217,7 +217,7 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    /// Moves the high watermark of a replicated partition forward, at most to the log end.
+    /// Moves the high watermark of a replicated partition forward, at most to the log end offset.
     pub fn advance_high_watermark(&self, offset: i64) {
         let moved = self.state.lock().raise_high_watermark(offset);
         if moved {
@@ -230,7 +230,8 @@ impl<E: Env> PartitionLog<E> {
         self.state.lock().listener = Some(listener);
     }
 
-    /// Whether the log must stay within twice its size limit. With a `segment.bytes` of its own, it has Kafka's timing instead.
+    /// Whether the log must stay within twice its `retention.bytes`. If the topic sets `segment.bytes` itself, retention has
+    /// Kafka's timing instead.
     pub(crate) fn has_size_limit(&self) -> bool {
         let config = &self.state.lock().config;
         config.retention_bytes >= 0 && config.adapts_segment_bytes
@@ -271,8 +272,8 @@ impl<E: Env> PartitionLog<E> {
         state.derived.producers.iter().map(|(id, producer)| (id, producer.clone())).collect()
     }
 
-    /// Begins the check that a producer's transaction is open, before its first records. `None` if the partition has
-    /// records of the transaction already.
+    /// Returns the guard (Kafka's `VerificationGuard`) for verifying with the coordinator that a producer's transaction is open.
+    /// `None` if no verification is needed, because the partition already has records of that transaction.
     pub fn guard_transaction(&self, producer_id: i64, epoch: i16) -> Option<TransactionGuard> {
         let mut state = self.state.lock();
         let known = state.derived.producers.get(producer_id);
@@ -282,7 +283,7 @@ impl<E: Env> PartitionLog<E> {
         Some(state.guards.begin(producer_id))
     }
 
-    /// Ends a check that has failed.
+    /// Drops the producer's verification guard after the verification has failed.
     pub fn end_guard(&self, producer_id: i64) {
         if let Some(guards) = self.state.lock().guards.existing() {
             guards.end(producer_id);
@@ -355,7 +356,7 @@ impl<E: Env> PartitionLog<E> {
         }
         let is_cached = !state.tail.is_empty();
         if !is_cached {
-            // The partition is idle: frees the memory of the empty lists. The next batch allocates it again.
+            // The partition is idle, so free the memory of its empty lists. The next batch allocates it again.
             state.tail.clear();
             state.wal.shrink();
         }
@@ -408,7 +409,7 @@ impl<E: Env> Staged for PartitionLog<E> {
     fn store(&self) -> Result<StoreAnswer, DiskError> {
         let _storing = self.storing.lock();
         match self.store_batches() {
-            // The flusher has removed the folder meanwhile.
+            // The partition was deleted, and the flusher has removed its folder meanwhile. That is not a disk error.
             Err(_) if self.state.lock().deleted => Ok(StoreAnswer::Refused),
             answer => answer,
         }
@@ -425,7 +426,8 @@ impl<E: Env> Staged for PartitionLog<E> {
         let (moved, replicated, listener, offsets) = {
             let mut state = self.state.lock();
             let appended_end = state.wal.take_durable(lsn);
-            // Only appends get a Stored entry. With `flush=none`, later records rely on that entry.
+            // Only appends get a `Stored` entry, which refers to records in a segment. With `flush=none`, later records rely on
+            // that entry, so remember its position.
             if is_stored && appended_end.is_some() {
                 state.wal.stored_lsn = lsn;
             }

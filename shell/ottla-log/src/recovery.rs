@@ -1,9 +1,10 @@
-//! The start of a data directory: survey, plan, apply (ADR 53). [`prepare`] surveys it, and `ottla-repair` makes a plan. [`apply`]
-//! carries that out; it may be interrupted anywhere.
+//! Recovers a data directory at startup, in three steps: survey, plan, apply (ADR 53). [`prepare`] collects the facts from the
+//! disk, and `ottla-repair` makes a plan from them. [`apply`] carries the plan out, and may be interrupted anywhere.
 //!
-//! A start never gives up acknowledged records silently. Missing segments are marked for a repair, or become gaps. The records of
-//! lost writes in the write-ahead log come from the segments, or become gaps too. If the checkpoint or the metadata log lacks
-//! something that has no other copy here, the start refuses to open the directory and says what to do.
+//! Recovery never drops acknowledged records silently. Missing segments are marked for repair from a replica, or recorded as gaps
+//! (missing offset ranges). If the write-ahead log has lost writes, their records come from the segments or become gaps too. If the
+//! checkpoint or the metadata log lacks something that has no other copy here, recovery refuses to open the directory and says what
+//! to do.
 
 mod executor;
 mod lost_writes;
@@ -37,31 +38,31 @@ use crate::volume::Volume;
 use crate::wal::{self, EpochFile, WalFile};
 use crate::{checkpoint, handover, space};
 
-/// The knowledge that a start has and the logs have not. The node needs it to settle its directories with each other, and then
-/// drops it.
+/// What recovery has learned that the logs do not keep. The node needs it once, to resolve logs that are in several directories.
 #[derive(Debug, Default)]
 pub(crate) struct StartTraces {
     pub(crate) replayed: ReplayTotals,
-    /// Numbers of the logs that this start has made from unknown folders.
+    /// Numbers of the logs that this recovery has imported from unknown folders.
     pub(crate) taken_in: Vec<u64>,
-    /// The gaps that the logs had before this start.
+    /// The missing offset ranges that were recorded before this recovery.
     pub(crate) earlier_gaps: Vec<Loss>,
-    /// The log starts in the replayed entries, by the log's number. One may lie beyond the end of a log that has lost its folder.
+    /// The log start offsets in the replayed entries, by log number. If a log has lost its folder, this may be above its log end
+    /// offset.
     pub(crate) replayed_starts: BTreeMap<u64, i64>,
-    /// The leader epochs of the logs with gaps, by number, before this start raised their log start.
+    /// The leader epochs of the logs with missing files, by log number, from before recovery raised their log start offset.
     pub(crate) epochs_with_gaps: BTreeMap<u64, Vec<(i32, i64)>>,
     /// The set-aside folder for the files of a damaged write-ahead log.
     pub(crate) damaged_wal: Option<PathBuf>,
 }
 
-/// Surveys a locked directory, and plans its start. Adopts it first if it is Kafka's.
+/// Surveys a locked directory, and plans its recovery. Adopts the directory first if it is in Kafka's format.
 pub(crate) fn prepare<D: Disk>(
     disk: &D,
     options: &DataDirOptions,
     directory: Uuid,
 ) -> Result<(StartPlan, ManifestFile), OpenError> {
     let root = &options.path;
-    // A start that cannot write these files reads the whole one of each pair.
+    // A failure here is harmless, because recovery reads whichever copy of each file is intact.
     if let Err(error) = wal::mend_epoch(disk, root).and_then(|()| checkpoint::mend(disk, root)) {
         tracing::warn!(%error, "cannot compare a file with its copy; the scrubber retries it");
     }
@@ -100,7 +101,8 @@ pub(crate) fn prepare<D: Disk>(
     Ok((plan, manifest))
 }
 
-/// Carries a plan out, and begins a new session. `node_losses` are the gaps that all directories had before this start.
+/// Carries out a recovery plan, and begins a new WAL epoch. `node_losses` are the missing offset ranges that the node's directories
+/// had recorded before this startup.
 pub(crate) fn apply<E: Env>(
     volume: &Arc<Volume<E>>,
     registry: &LogRegistry<E>,
@@ -111,7 +113,8 @@ pub(crate) fn apply<E: Env>(
     let survey = &plan.survey;
     let covered = survey.checkpoint.as_ref().map_or(0, |found| found.header.wal_start_lsn);
     if survey.wal_damage.exists() {
-        // The files and their notes are the evidence of the damage, which an interrupted start must find again.
+        // Keep the WAL files and their marker files. They are the evidence of the damage, which recovery must find again if it is
+        // interrupted.
         space::clear_for_start(disk, &volume.options, &[], &[], covered);
     } else {
         wal::remove_notes(disk, &survey.notes)?;
@@ -129,8 +132,8 @@ pub(crate) fn apply<E: Env>(
     Ok(traces)
 }
 
-/// Removes write-ahead files that begin behind the replayed entries. If a backup was unpacked over the directory, they have
-/// groups with the epoch of the new session, so they must not be used again.
+/// Removes the WAL files that begin after the replayed entries. If a backup was unpacked over the directory, they can have WAL
+/// groups with the same WAL epoch that is about to begin. They must not be recycled, or those groups would look valid.
 fn remove_later_files<D: Disk>(disk: &D, files: &[WalFile], end_lsn: u64) -> Result<(), DiskError> {
     let later = &files[files.partition_point(|file| file.start_lsn < end_lsn)..];
     for WalFile { path, .. } in later {
@@ -140,7 +143,7 @@ fn remove_later_files<D: Disk>(disk: &D, files: &[WalFile], end_lsn: u64) -> Res
     disk.sync_dir(folder).map_err(DiskError::at("sync", folder))
 }
 
-/// Begins the new session. From here on, groups of earlier sessions are ignored.
+/// Begins the new WAL epoch. From here on, WAL groups of earlier epochs are ignored.
 fn begin_session<E: Env>(volume: &Volume<E>, begin: &SessionStart) -> Result<(), DiskError> {
     let disk = volume.env.disk();
     let folder = volume.path().join("wal");

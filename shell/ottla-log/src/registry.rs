@@ -1,4 +1,4 @@
-//! The partitions of a data directory: by id for callers, by number for the write-ahead log.
+//! The logs of a data directory. Callers look them up by topic id and partition, and the write-ahead log by log number.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -96,7 +96,7 @@ impl<E: Env> PartitionMaps<E> {
         let topic = self.by_id.entry(partition.id().topic_id).or_default();
         let index = partition.id().partition;
         match topic.binary_search_by_key(&index, |known| known.id().partition) {
-            // A replay may create and delete an older log of a partition that the checkpoint has.
+            // Keep the newer log. A replay may create and delete an older log of a partition that the checkpoint already has.
             Ok(at) if topic[at].number() > partition.number() => {}
             Ok(at) => topic[at] = partition,
             Err(at) => topic.insert(at, partition),

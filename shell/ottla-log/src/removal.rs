@@ -1,8 +1,8 @@
-//! Finds the folders of deleted partitions and of expired set-aside logs, and runs the task that frees their space and
-//! that of removed segments.
+//! Deletes the folders of deleted partitions and of expired set-aside (`-stray`) logs. It also runs the task that gradually frees
+//! their disk space, and that of removed segments.
 //!
-//! The folders have names that mark them as deleted. If the process ends before it has removed them, the next start goes
-//! on with them.
+//! A folder is first renamed to end in `-delete`. If the process ends before the folder is gone, the next start finishes the
+//! removal.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,11 +22,11 @@ use crate::partition::mark_deleted;
 use crate::unsynced::Unsynced;
 use crate::volume::{DeletedFolder, Volume};
 
-/// Pause after an error that passes by itself, and while readers have all files that are left.
+/// Pause after a transient error, and while all remaining files are still open in readers.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// Removes the folders that an earlier process has left behind. Looks for them at once, because this process builds
-/// set-aside logs under such names.
+/// Removes the `-delete` folders that an earlier process has left. It lists them right away, because this process uses such names
+/// for set-aside folders that it is still building.
 pub(crate) fn remove_leftovers<E: Env>(volume: &Arc<Volume<E>>) {
     match leftovers(volume.env.disk(), volume.path()) {
         Ok(folders) => remove_later(volume, folders),
@@ -37,8 +37,8 @@ pub(crate) fn remove_leftovers<E: Env>(volume: &Arc<Volume<E>>) {
     }
 }
 
-/// Removes the folders of partitions that were deleted at a position up to `lsn`. They get another name at once, and
-/// their space is free a little later. A folder that names another log stays.
+/// Removes the folders of partitions whose Delete entry is at or below `lsn`. They are renamed at once, and their space is freed a
+/// little later. A folder whose `partition.metadata` names another log stays.
 pub(crate) fn remove_deleted_folders<E: Env>(
     volume: &Arc<Volume<E>>,
     lsn: u64,
@@ -68,15 +68,15 @@ pub(crate) fn remove_deleted_folders<E: Env>(
         }
         due.pop();
     }
-    // Recovery may still fail, so the start removes these folders at its end.
+    // Recovery may still fail, so it leaves the renamed folders. They are removed once the directory is open.
     if !volume.is_recovering() {
         remove_later(volume, marked);
     }
     done
 }
 
-/// Removes the oldest set-aside log if its time is over, or if the disk is short of space. The next one waits until the
-/// space of this one is free.
+/// Removes the oldest set-aside log if its retention time is over, or if the disk is short of space. In the second case, the next
+/// log is not removed until the space of this one is free.
 pub(crate) fn expire_aside<E: Env>(volume: &Arc<Volume<E>>, is_short: bool) {
     let env = &volume.env;
     let shelf = &volume.shelf;
@@ -84,7 +84,7 @@ pub(crate) fn expire_aside<E: Env>(volume: &Arc<Volume<E>>, is_short: bool) {
     let now_ms = env.wall_ms();
     let kept_ms = volume.options.aside_retention_ms;
     let is_expired = kept_ms >= 0 && now_ms.saturating_sub(log.since_ms) > kept_ms;
-    // Deleted topics may free enough space.
+    // Wait for pending deletions first, because they may free enough space.
     let needs_space =
         is_short && !volume.freeing.is_busy() && volume.deleted_folders.lock().is_empty();
     if !is_expired && !needs_space {
@@ -97,7 +97,7 @@ pub(crate) fn expire_aside<E: Env>(volume: &Arc<Volume<E>>, is_short: bool) {
     );
 }
 
-/// Removes a set-aside log. If that fails, it stays on the shelf.
+/// Removes a set-aside log. If that fails, the log stays in the list and is retried later.
 pub(crate) fn remove_aside<E: Env>(volume: &Arc<Volume<E>>, log: &AsideLog, why: RemovalReason) {
     let doomed = match doom(&volume.env, log) {
         Ok(doomed) => doomed,
@@ -111,8 +111,8 @@ pub(crate) fn remove_aside<E: Env>(volume: &Arc<Volume<E>>, log: &AsideLog, why:
     remove_later(volume, doomed.into_iter().collect());
 }
 
-/// Marks the folder of a set-aside log as deleted, and returns its new path. Of a link only the link goes: its target may be
-/// the folder of a live log.
+/// Renames the folder of a set-aside log to `-delete`, and returns its new path. If it is a link, only the link is removed, because
+/// its target may be the folder of a live log.
 fn doom<E: Env>(env: &E, log: &AsideLog) -> io::Result<Option<PathBuf>> {
     let entries = env.disk().read_dir(log.path.parent().unwrap_or(&log.path))?;
     if entries.iter().any(|entry| entry.kind != FileKind::Dir && log.path.ends_with(&entry.name)) {

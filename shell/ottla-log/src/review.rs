@@ -1,4 +1,5 @@
-//! Keeps the set-aside logs of an open directory current. The flusher calls this about once a second.
+//! Notices when the operator has removed a set-aside (`-stray`) folder while the node runs. The flusher calls this about once a
+//! second.
 
 use ottla_env::{Disk, Env};
 
@@ -8,7 +9,7 @@ use crate::volume::Volume;
 pub(crate) fn review_aside<E: Env>(volume: &Volume<E>) {
     let Some(path) = volume.shelf.next_to_review() else { return };
     if matches!(volume.env.disk().try_exists(&path), Ok(false)) {
-        // Others have probably gone with it.
+        // Check all the others now, because they were probably removed together.
         let logs = volume.shelf.logs();
         let gone =
             logs.iter().filter(|log| matches!(volume.env.disk().try_exists(&log.path), Ok(false)));

@@ -1,9 +1,9 @@
-//! Replaces damaged segments that cannot be patched, as the cleaner does: the old files go only once a checkpoint lists the new
-//! ones. All of it blocks.
+//! Replaces damaged segments that cannot be patched in place. As with the cleaner, the old files are removed only once a checkpoint
+//! lists the new ones. Everything here blocks.
 //!
-//! The new segments come from another replica, or from the own batches without those that the operator has given up. A compacted
-//! log takes all of its sealed segments from one replica. A part of another replica's log could bring back a value whose
-//! tombstone this one has dropped.
+//! The new segments are fetched from another replica, or built from the log's own intact batches if the operator has accepted the
+//! loss. A compacted log takes all its sealed segments from one replica. Taking only some could bring back a value whose tombstone
+//! this log has already dropped.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::partition::{PartitionLog, Replacement, RewriteStart};
 use crate::producers::{Producers, end_marker};
 use crate::segment_writer::SegmentWriter;
 
-/// A replacement that is being written. Dropping it gives it up.
+/// A replacement of segments that is being written. Dropping it cancels the rewrite and removes its files.
 pub struct SegmentRewrite<E: Env> {
     log: Arc<PartitionLog<E>>,
     number: u64,
@@ -31,12 +31,14 @@ pub struct SegmentRewrite<E: Env> {
     next_offset: i64,
     /// The log's own aborted transactions.
     aborted: Vec<AbortedTransaction>,
-    /// Follows the transactions of a compacted replica, which has other aborted ones left than this log.
+    /// Tracks the transactions in the batches of a compacted replica. Its cleaner has left other aborted transactions than this
+    /// log's.
     producers: Producers,
 }
 
 impl<E: Env> PartitionLog<E> {
-    /// Begins to replace the segment with `offset`. With `is_fetched` in a compacted log, also all other sealed ones.
+    /// Begins to replace the segment with `offset`. If the log is compacted and the records are fetched from a replica
+    /// (`is_fetched`), it replaces all sealed segments.
     ///
     /// # Errors
     /// [`RepairError::Outdated`] until the flusher has sealed the segment and finished earlier swaps.
@@ -68,11 +70,12 @@ impl<E: Env> SegmentRewrite<E> {
         self.next_offset..self.old.back().map_or(self.next_offset, |(_, end)| *end)
     }
 
-    /// Takes another replica's batches from the first wanted offset on. Without any, it has none up to its `high_watermark`.
-    /// Returns whether the segments are complete. The next checkpoint then puts them in use.
+    /// Accepts another replica's batches from the first wanted offset on. `high_watermark` is that replica's, and must cover all
+    /// wanted offsets. Returns whether the segments are complete. The next checkpoint then puts them in use.
     ///
     /// # Errors
-    /// Those of the disk, and [`RepairError::Unfit`] if the replica lacks records. The rewrite cannot go on after any error.
+    /// If a disk operation fails, and [`RepairError::Unfit`] if the replica lacks records. The rewrite cannot continue after any
+    /// error.
     pub fn take(&mut self, records: &Bytes, high_watermark: i64) -> Result<bool, RepairError> {
         let log = Arc::clone(&self.log);
         let Some(_open) = log.keep_open() else { return Err(RepairError::Outdated) };
@@ -88,7 +91,7 @@ impl<E: Env> SegmentRewrite<E> {
             }
             self.push_fetched(&header, &batch)?;
         }
-        // An empty response may also come from a quota, so it proves nothing.
+        // An empty response may also come from a quota, so it does not prove that compaction removed the rest.
         if self.next_offset == before {
             return Err(RepairError::Unfit("it has no records there"));
         }
@@ -104,7 +107,7 @@ impl<E: Env> SegmentRewrite<E> {
             self.end_segment()?;
         }
         let (old, end) = self.old[0];
-        // Only the first batch may begin below the wanted offset, which is the log start then.
+        // Only the first batch may begin below the wanted offset, which is the log start offset then.
         let least = if self.writer.is_none() && self.written.is_empty() {
             old.base_offset
         } else {
@@ -137,10 +140,11 @@ impl<E: Env> SegmentRewrite<E> {
         Ok(writer.push(batch)?)
     }
 
-    /// Writes the segment from its own whole batches. The next checkpoint puts it in use.
+    /// Rebuilds the segment from its own intact batches, without the damaged ones. The next checkpoint puts it in use.
     ///
     /// # Errors
-    /// Those of the disk, and [`RepairError::Unaccepted`] if it has damage that the operator has not accepted.
+    /// If a disk operation fails, and [`RepairError::Unaccepted`] if the segment has damage whose loss the operator has not
+    /// accepted.
     pub fn drop_damage(mut self) -> Result<(), RepairError> {
         let (log, base_offset) = (Arc::clone(&self.log), self.old[0].0.base_offset);
         let Some(_open) = log.keep_open() else { return Err(RepairError::Outdated) };
@@ -152,13 +156,13 @@ impl<E: Env> SegmentRewrite<E> {
             markers.extend(is_abort.then_some((header.base_offset, header.producer_id)));
             writer.push(batch)
         })?;
-        // A reader would wait in vain for the marker of a transaction that is lost as a whole.
+        // Drop aborted transactions that were lost together with their marker. A consumer would wait for that marker for ever.
         self.aborted.retain(|one| markers.contains(&(one.last_offset, one.producer_id)));
         if let (Some(first), Some(last)) = (given_up.first(), given_up.last()) {
             log.keep_damaged(base_offset, first.start..last.end);
         }
         self.end_segment()?;
-        // The loss is on record before any checkpoint can lack these records.
+        // Record the loss first, before any checkpoint can list the segment without these records.
         given_up.into_iter().for_each(|offsets| log.note_given_up(offsets));
         self.finish()
     }

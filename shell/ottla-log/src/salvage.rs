@@ -1,5 +1,5 @@
-//! Reads what is left of a segment's file. Unreadable pages read as zeroes, and a missing file as an empty one, so a
-//! [`crate::segment::CheckedWalk`] finds them as damage. Errors that pass by themselves stay errors.
+//! Reads as much as possible of a damaged segment file. Unreadable pages read as zeroes, and a missing file as an empty one, so
+//! that a [`crate::segment::CheckedWalk`] reports them as damage. Transient errors are still returned as errors.
 
 use std::cell::{Cell, OnceCell};
 use std::io;
@@ -22,7 +22,7 @@ pub(crate) struct SalvagedFile<F> {
 }
 
 impl<F: File> SalvagedFile<F> {
-    /// The first `size` bytes of a file that was `opened`, or was not.
+    /// Wraps the first `size` bytes of a file. If the file could not be `opened` because of a permanent error, it reads as empty.
     pub(crate) fn new(
         opened: Result<Arc<OpenFile<F>>, DiskError>,
         size: u64,
@@ -40,7 +40,8 @@ impl<F: File> SalvagedFile<F> {
         self.failure.get().map(String::as_str)
     }
 
-    /// The error is `None` if it lasts, and is noted.
+    /// Tries one read. A transient error is returned. A permanent error gives `Err(None)`, and is remembered if the read was of a
+    /// single page.
     fn attempt(&self, file: &F, buf: &mut [u8], position: u64) -> Result<usize, Option<io::Error>> {
         let read = if file.is_direct() {
             read_direct(file, buf, position)
@@ -64,7 +65,8 @@ impl<F: File> ReadAt for SalvagedFile<F> {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         let left = usize::try_from(self.size.saturating_sub(position)).unwrap_or(usize::MAX);
         let (Some(file), count @ 1..) = (&self.file, buf.len().min(left)) else { return Ok(0) };
-        // Each read of a bad sector may take seconds, so a dead disk is not asked for every page.
+        // After a failed read, retry only the first page. Stop that after many bad pages, because each read of a bad sector may
+        // take seconds.
         let page = PAGE_BYTES - (position % PAGE_BYTES as u64) as usize;
         let least =
             if self.failed_pages.get() < FAILED_PAGES_MAX { page.min(count) } else { count };
@@ -99,5 +101,5 @@ fn read_direct<F: File>(file: &F, buf: &mut [u8], position: u64) -> io::Result<u
 }
 
 pub(crate) const PAGE_BYTES: usize = 4096;
-/// Each read of a bad sector may take seconds, so the rest of a file counts as unreadable after so many.
+/// After this many bad pages, a failed read is no longer retried page by page, because each read of a bad sector may take seconds.
 pub(crate) const FAILED_PAGES_MAX: u32 = 256;

@@ -23,13 +23,14 @@ pub(crate) struct SegmentWriter<E: Env> {
     segment: Segment,
     /// The aborted transactions whose marker is in the segment.
     pub(crate) aborted: Vec<AbortedTransaction>,
-    /// Batches that the file lacks.
+    /// Batches that are not written to the file yet.
     pending: Vec<u8>,
 }
 
-/// Batches are written and synced in pieces of this size, so that no large sync holds up the write-ahead log.
+/// Batches are written and synced in pieces of this size, so that no large sync delays the write-ahead log.
 const PIECE_BYTES: usize = 1 << 20;
-/// A failed sync of a new file loses no record, so it must not count as the sync of a log.
+/// The operation name in errors of these syncs. It differs from `SYNC`, whose failure takes the directory offline, because a failed
+/// sync of a new file loses no record.
 const SYNC_NEW: &str = "complete";
 
 impl<E: Env> SegmentWriter<E> {
@@ -83,7 +84,7 @@ impl<E: Env> SegmentWriter<E> {
         let mut aborted = TxnIndex::new();
         self.aborted.iter().for_each(|one| aborted.append(*one));
         indexes.txn = aborted.encode();
-        // An old index must be replaced, even if the new one is empty.
+        // If the old segment has a transaction index, it must be replaced even if the new one is empty.
         let has_txn_index = !indexes.txn.is_empty() || self.log.has_txn_index(base_offset)?;
         let mut bytes = 0;
         let files = [
@@ -101,7 +102,7 @@ impl<E: Env> SegmentWriter<E> {
         Ok(bytes)
     }
 
-    /// The complete segment. `end` is the base offset of the segment behind it.
+    /// Turns the finished segment into a replacement for the old ones. `end` is the base offset of the segment after it.
     pub(crate) fn into_replacement(self, end: i64) -> Replacement {
         let SegmentWriter { old, record: new, aborted, .. } = self;
         Replacement { old, new, end, aborted, cleaned_end: None, stage: ReplacementStage::Written }

@@ -1,4 +1,4 @@
-//! Reads the small files that a start can replace if they are damaged.
+//! Reads small files that startup can rebuild or do without if they are damaged.
 
 use std::path::Path;
 
@@ -6,10 +6,10 @@ use ottla_env::{Disk, File, OpenOptions};
 
 use crate::error::DiskError;
 
-/// `None` if the file is missing. A file on a bad sector reads as an empty one, so that it counts as damaged.
+/// Reads a small file. `None` if it is missing. A file on a bad sector reads as empty, so that it counts as damaged.
 ///
 /// # Errors
-/// All others of the disk.
+/// All other disk errors.
 pub fn read_small_file<D: Disk>(
     disk: &D,
     path: &Path,
@@ -21,7 +21,8 @@ pub fn read_small_file<D: Disk>(
     }
 }
 
-/// Whether further reads fail too, on a disk that still opens the file. One bad sector must not stop a node's start.
+/// Whether the error is permanent and limited to this file: the file still opens, but three more reads fail. One bad sector must
+/// not keep a node from starting.
 fn is_only_bad_file<D: Disk>(disk: &D, path: &Path) -> bool {
     let opened = disk.open(path, &OpenOptions::read_only());
     opened.is_ok_and(|file| (0..3).all(|_| file.read_at(&mut [0], 0).is_err()))

@@ -14,10 +14,10 @@ use crate::wal::{FoundGroup, SPARE, WalFile};
 
 /// Name of the reserve's file in the folder of the write-ahead log.
 const RESERVE: &str = "reserve";
-/// Rejected clients may append again once they have room for one part in this many of the reserve.
+/// Rejected clients may append again once their free space exceeds the size of the reserve divided by this.
 const RETURN_PARTS: u64 = 2;
-/// The write-ahead log may be configured to grow larger than the disk. At most one part in this many of the disk is
-/// kept free for its growth.
+/// The write-ahead log may be configured larger than the disk. So the space that is kept free for its growth is at most the size of
+/// the disk divided by this.
 const GROWTH_PARTS: u64 = 4;
 
 /// Measures the free space and decides how much of it clients may use.
@@ -113,9 +113,8 @@ fn create_reserve<D: Disk>(disk: &D, path: &Path, bytes: u64) -> bool {
     made.is_ok()
 }
 
-/// Frees space for a start on a full disk. Removes the reserve, unfinished files, and files of the write-ahead log that
-/// lie wholly below `from_lsn`. Cuts the other files after their last group. `groups` must have all groups above
-/// `from_lsn`.
+/// Frees space for recovery on a full disk. Removes the reserve, temporary files, and the WAL files that lie wholly below
+/// `from_lsn`. Truncates the other WAL files after their last WAL group. `groups` must have all WAL groups above `from_lsn`.
 pub(crate) fn clear_for_start<D: Disk>(
     disk: &D,
     options: &DataDirOptions,

@@ -1,4 +1,4 @@
-//! Collects the facts about a data directory for `ottla-repair`. It decides nothing, and changes nothing.
+//! Collects the facts about a data directory from which `ottla-repair` plans its recovery. It decides nothing, and changes nothing.
 //!
 //! A folder costs one listing, one small read and a stat(2) for each segment.
 
@@ -22,8 +22,8 @@ use crate::kafka_dir::dir_name::{self, DirRole};
 use crate::segment::names;
 use crate::{checkpoint, owner, wal};
 
-/// Reads the checkpoint, the epoch file and the notes of set-aside logs. If the last session did not stop in order, also reads the
-/// write-ahead log, whose groups have the id `directory`.
+/// Reads the checkpoint, `wal/epoch` and the descriptions of the set-aside logs. After an unclean shutdown it also reads the
+/// write-ahead log, whose WAL groups must have the id `directory`.
 pub(crate) fn survey<D: Disk>(disk: &D, root: &Path, directory: Uuid) -> Result<Survey, OpenError> {
     let folder = root.join("wal");
     let mut survey = Survey {
@@ -41,7 +41,7 @@ pub(crate) fn survey<D: Disk>(disk: &D, root: &Path, directory: Uuid) -> Result<
         let is_link = entry.kind != FileKind::Dir;
         survey.names.extend(parsed.map(|parsed| FolderName { text: entry.name, parsed, is_link }));
     }
-    // Only the notes of this directory end logs, and none has the id zero.
+    // A set-aside folder ends a log only if it names this directory's id. A caller that passes zero does not need that check.
     if !directory.is_zero() {
         survey.folders = list_folders(disk, root, survey.folders_of_ended())?;
     }
@@ -49,7 +49,7 @@ pub(crate) fn survey<D: Disk>(disk: &D, root: &Path, directory: Uuid) -> Result<
     Ok(survey)
 }
 
-/// Adds all that the plan of a start needs.
+/// Adds the manifest and the folder listings, which the recovery plan needs besides the basic survey.
 pub(crate) fn complete<D: Disk>(
     disk: &D,
     root: &Path,
@@ -73,7 +73,7 @@ pub(crate) fn metadata_snapshot_end<D: Disk>(disk: &D, root: &Path) -> Result<i6
     Ok(entries.iter().filter_map(|entry| end(&entry.name)).max().unwrap_or(0))
 }
 
-/// Lists those of these folders that exist.
+/// Lists the files of these folders. Folders that do not exist are left out.
 pub(crate) fn list_folders<D: Disk>(
     disk: &D,
     root: &Path,
@@ -112,7 +112,7 @@ pub(crate) fn list_folder<D: Disk>(
     Ok(Some(FolderListing { owner, files, has_note, is_put_back }))
 }
 
-/// Opens segments for a plan, only to read them.
+/// Gives the recovery plan read-only access to segments.
 pub(crate) struct DiskReader<'a, D>(pub(crate) &'a D);
 
 impl<D: Disk> FolderReader for DiskReader<'_, D> {

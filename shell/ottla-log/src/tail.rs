@@ -1,8 +1,8 @@
-//! The newest batches of one partition, where they lie in the staging buffers or in the buffers of their requests. It has all
-//! batches that are not in segments yet, and flushed ones for as long as their buffer exists.
+//! The *tail*: the newest batches of one partition, which are still in memory, in staging buffers or in the buffers of their
+//! requests. It has all batches that are not in segments yet, and flushed ones for as long as their buffer exists.
 //!
-//! Batches are in offset order and do not overlap. The tail never copies a batch. It holds one reference to each
-//! buffer, not one for each batch; readers get their own references.
+//! Batches are in offset order and do not overlap. The tail never copies a batch. It holds one reference to each buffer, not one
+//! for each batch; readers get their own references.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -22,7 +22,7 @@ pub(crate) enum TailBytes {
     Staged(SharedBuffer),
     /// The buffer of a request.
     Retained(Arc<RetainedRecords>),
-    /// Bytes that a start has read from the write-ahead log.
+    /// Bytes that recovery has read from the write-ahead log.
     Replayed(Bytes),
 }
 
@@ -84,7 +84,7 @@ struct TailEntry {
     base_offset: i64,
     last_offset: i64,
     max_timestamp: i64,
-    /// Number of the held buffer, counted from the beginning of the tail.
+    /// Identifies the batch's buffer: its index in `Tail::held`, plus `Tail::released`.
     held: u32,
     start: u32,
     end: u32,
@@ -97,7 +97,7 @@ pub(crate) struct TailBatch<'a> {
     pub(crate) last_offset: i64,
     pub(crate) max_timestamp: i64,
     pub(crate) memory: &'a TailBytes,
-    /// Number of the held buffer. Neighbouring batches mostly have the same.
+    /// Identifies the batch's buffer. Adjacent batches usually have the same one.
     pub(crate) held: u32,
     start: u32,
     end: u32,

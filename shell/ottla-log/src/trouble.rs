@@ -1,7 +1,7 @@
-//! Problems of a data directory that pass by themselves, such as a full disk or a lack of file descriptors. Each is
-//! logged once when it begins and once when it is over.
+//! Tracks transient problems of a data directory, such as a full disk or a lack of file descriptors. Each is logged once when it
+//! begins and once when it is over.
 //!
-//! [`crate::error::DiskError::passes`] decides which errors are of this kind.
+//! [`crate::error::DiskError::passes`] decides which errors are transient.
 
 use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,6 +1,6 @@
-//! Files without which a directory cannot open have a second copy, `<name>.copy`.
+//! Keeps a second copy, `<name>.copy`, of the small files without which a directory cannot open.
 //!
-//! The copy is written first, so it is never older than the file. Each of the two is valid from the moment it is written.
+//! The copy is written first, so it is never older than the main file. Each of the two is valid from the moment it is written.
 
 use std::path::{Path, PathBuf};
 
@@ -15,14 +15,15 @@ pub(crate) fn copy_of(path: &Path) -> PathBuf {
     copy.into()
 }
 
-/// Replaces both durably.
+/// Replaces the file and its second copy durably.
 pub(crate) fn replace<D: Disk>(disk: &D, path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
     [&copy_of(path), path]
         .into_iter()
         .try_for_each(|path| disk.replace_file(path, bytes).map_err(DiskError::at("replace", path)))
 }
 
-/// Reads the file, or its copy if the file is damaged. The copy of a missing file counts only if that `is_expected`.
+/// Reads the file, or its second copy if the file is damaged. If the file is missing, the copy is used only if `is_expected` says
+/// that the file should exist.
 pub(crate) fn read<T>(
     path: &Path,
     is_expected: impl FnOnce() -> Result<bool, DiskError>,
@@ -61,7 +62,8 @@ pub(crate) fn both<D: Disk>(
     Ok([read(path)?, read(&copy_of(path))?])
 }
 
-/// The one of the two that needs the other. A missing copy does not count: older releases wrote none.
+/// The path of the file or of its copy, if that one is damaged and the other is intact. A missing copy does not count, because
+/// older releases wrote none.
 pub(crate) fn damaged<D: Disk>(
     disk: &D,
     path: &Path,
@@ -78,7 +80,7 @@ pub(crate) fn damaged<D: Disk>(
     })
 }
 
-/// Makes the two equal again if one of them `is_whole`. Nobody else may write them meanwhile.
+/// Makes the file and its copy equal again, if one of them is intact. Nobody else may write them meanwhile.
 pub(crate) fn mend<D: Disk>(
     disk: &D,
     path: &Path,

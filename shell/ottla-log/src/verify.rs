@@ -1,4 +1,4 @@
-//! Reads every batch of a directory whose node does not run, and checks it as the scrubber does.
+//! Reads every batch of a stopped node's directory, and verifies it like the background scrubber.
 
 use std::fmt;
 use std::ops::Range;
@@ -20,7 +20,7 @@ use crate::segment::names::{SegmentFileKind, name};
 use crate::segment::{CheckedWalk, SegmentPart};
 use crate::survey::survey;
 
-/// Bytes of a segment that are no valid batches.
+/// Bytes of a segment that are not valid batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DamagedBytes {
     pub id: TopicIdPartition,
@@ -42,11 +42,11 @@ impl fmt::Display for DamagedBytes {
 /// Size of one read.
 const READ_BYTES: usize = 2 << 20;
 
-/// Returns the damage in the segments that the checkpoint lists. Missing bytes are left to [`crate::inspect::check`].
-/// Tells `progress` the bytes that are read, and those of all segments. Changes nothing.
+/// Returns the damage in the segments that the checkpoint lists. Missing files and bytes are reported by [`crate::inspect::check`]
+/// instead. Calls `progress` with the bytes read so far and the total. Changes nothing.
 ///
 /// # Errors
-/// If the node runs, and those of the disk that pass by themselves.
+/// If the node runs, and transient disk errors.
 pub fn verify<D: Disk>(
     disk: &D,
     root: &Path,
@@ -77,7 +77,7 @@ struct ListedSegment<'a> {
     log: &'a PartitionRecord,
     record: &'a SegmentRecord,
     end: i64,
-    /// Without it, the file may have changed since the checkpoint.
+    /// The node shut down cleanly. Otherwise the file may have changed since the checkpoint.
     is_clean: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Parts of a data directory that all its partitions share: the disk, the write-ahead log, open files, and the pacer.
+//! The parts of a data directory that all its partitions share: the disk, the write-ahead log, open files, and the throttle for
+//! background work.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -26,23 +27,23 @@ use crate::pacer::{Pacer, WorkPiece, WriteTotals};
 use crate::unsynced::SyncWork;
 use crate::wal::Wal;
 
-/// Numbers of checkpoints since the start, from 1 on.
+/// Numbers of checkpoints since startup, from 1 on.
 #[derive(Debug, Default)]
 pub(crate) struct CheckpointCount {
-    /// The newest checkpoint that has begun. A partition's state in a later one is newer than this number.
+    /// The number of the newest checkpoint that has begun. Any checkpoint with a higher number sees changes that are made now.
     pub(crate) begun: AtomicU64,
     /// The newest checkpoint that is durable.
     pub(crate) done: AtomicU64,
 }
 
-/// Notes for the log cleaner.
+/// State that the partitions, the flusher and the log cleaner share.
 #[derive(Debug, Default)]
 pub(crate) struct CleanerNotes {
-    /// Numbers of partitions that it should look at.
+    /// Numbers of the partitions that the cleaner should check.
     pub(crate) changed: Mutex<BTreeSet<u64>>,
-    /// Numbers of partitions whose retention waits for it.
+    /// Numbers of the partitions whose retention waits until the cleaner is done with them.
     pub(crate) expired: Mutex<BTreeSet<u64>>,
-    /// It cannot go on with some log until there is another checkpoint.
+    /// The cleaner cannot continue with some log until there is another checkpoint.
     pub(crate) is_waiting: AtomicBool,
     /// Whether the directory is closed. The cleaner holds this lock during each step, so a closed directory has no
     /// writer.
@@ -63,11 +64,12 @@ pub(crate) struct Volume<E: Env> {
     pub(crate) deleted_folders: Mutex<Vec<DeletedFolder>>,
     /// Expired segments can be removed once there is another checkpoint.
     pub(crate) awaits_checkpoint: AtomicBool,
-    /// A log has large runs of records, and no folder to store them in; or the tier waits for its records.
+    /// A flush is wanted early: a log needs its folder for direct appends, or tiered storage waits for records that are still in
+    /// memory.
     pub(crate) awaits_flush: AtomicBool,
     pub(crate) checkpoints: CheckpointCount,
     pub(crate) cleaner: CleanerNotes,
-    /// The start has not begun its session yet.
+    /// True until recovery has finished its repairs.
     pub(crate) is_recovering: AtomicBool,
     pub(crate) ledger: Ledger,
     pub(crate) shelf: Shelf,
@@ -76,7 +78,7 @@ pub(crate) struct Volume<E: Env> {
     pub(crate) damage: DamageMarks,
     /// The path and the error of the first sync that has failed for good.
     failed_sync: OnceLock<(PathBuf, String)>,
-    /// The last report of a read that the disk has failed.
+    /// When a failed read was last logged.
     pub(crate) failed_read: Mutex<Option<MonoTime>>,
 }
 
@@ -118,21 +120,21 @@ impl<E: Env> Volume<E> {
         &self.options.path
     }
 
-    /// Makes the flusher write a checkpoint soon. It paces these, because each covers all partitions.
+    /// Makes the flusher write a checkpoint soon. The flusher rate-limits these, because each covers all partitions.
     pub(crate) fn request_checkpoint(&self) {
         self.awaits_checkpoint.store(true, Ordering::Release);
         self.cleaner.is_waiting.store(true, Ordering::Release);
         self.wal.flush_wanted.notify_one();
     }
 
-    /// Writes the losses to the manifest if it is out of date. The flusher repeats this about once a second.
+    /// Writes the list of missing offset ranges to the manifest if that is out of date. The flusher calls this about once a second.
     pub(crate) fn save_losses(&self) {
         if let Err(error) = self.losses.save(self.env.disk(), &self.manifest, self.wal.stable()) {
             tracing::debug!(%error, "cannot write the list of losses; the flusher retries it");
         }
     }
 
-    /// Blocks until the write-ahead log and the losses are on stable storage.
+    /// Blocks until the write-ahead log and the list of missing offset ranges are on stable storage.
     pub(crate) fn make_stable(&self) -> Result<(), LogError> {
         let end = self.wal.next_lsn();
         self.wal.write_staged()?;
@@ -149,7 +151,7 @@ impl<E: Env> Volume<E> {
         self.is_recovering.load(Ordering::Acquire)
     }
 
-    /// The pacer, after it has seen the latest writes.
+    /// Locks the pacer, which throttles background work, and updates it with the latest writes.
     pub(crate) fn pacer(&self) -> MutexGuard<'_, Pacer> {
         let mut pacer = self.pacer.lock();
         let (writes, time) = self.wal.delays();
@@ -157,8 +159,8 @@ impl<E: Env> Volume<E> {
         pacer
     }
 
-    /// Pauses after a piece of background work, if appends have suffered from it. The piece may also have used the disk of
-    /// an `other` directory.
+    /// Pauses after a piece of background work, if it has slowed down appends. The piece may also have used the disk of an `other`
+    /// directory.
     pub(crate) async fn give_way(&self, piece: WorkPiece, other: Option<&Volume<E>>) {
         let now = self.env.now();
         let longest = self.pacer().longest_pause(now, piece);
@@ -174,13 +176,13 @@ impl<E: Env> Volume<E> {
         self.options.path.join(format!("{topic}-{partition}"))
     }
 
-    /// The owner that the folder of a log names.
+    /// The identity that a log of this directory writes into its `partition.metadata`.
     pub(crate) fn owner(&self, topic_id: Uuid, number: u64) -> FolderOwner {
         FolderOwner::of(topic_id, self.directory_id, number)
     }
 
-    /// Whether a start finds a folder that was set aside under its partition's name again. It still names its old log, but
-    /// the entry that has ended that log proves nothing about its records.
+    /// During recovery: whether this folder was set aside, and an operator has renamed it back. It still names its old log, but the
+    /// Delete entry of that log must not delete it.
     pub(crate) fn was_put_back(&self, folder: &Path) -> Result<bool, DiskError> {
         Ok(self.is_recovering() && crate::aside::read_note(self.env.disk(), folder)?.is_some())
     }

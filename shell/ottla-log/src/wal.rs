@@ -1,14 +1,15 @@
-//! The write-ahead log of a data directory: one stream of entries, written by group commit.
+//! The write-ahead log (WAL) of a data directory: one stream of entries for all its partitions, written by group commit.
 //!
-//! An append takes one short lock and never touches the disk. It copies a small batch to a staging buffer, and only notes
-//! the place of a large one. [`Wal::commit`] or the writer's thread then writes all that was staged since the last write.
-//! The next group forms while the previous one is written.
+//! An append takes one short lock and never touches the disk. It *stages* its entry: it copies a small batch to a staging buffer,
+//! and only keeps a reference to a large one. [`Wal::commit`] or the writer's thread then writes everything that was staged since
+//! the last write, as one *WAL group*. The next group forms while the previous one is written. A position (LSN) is a byte offset in
+//! the stream of entries.
 //!
-//! An error that passes by itself, such as a full disk, makes the writer retry the same group until it is written. Any
-//! other disk error takes the directory offline, and no append is acknowledged after it.
+//! After a transient error, such as a full disk, the writer retries the same group until it is written. Any other disk error takes
+//! the directory offline, and no append is acknowledged after it.
 //!
-//! Lock order: files -> a partition's store lock -> its files -> its state -> staging or the workers' queue. No lock is held
-//! across an await.
+//! Lock order: files -> a partition's lock for direct appends -> its files -> its state -> staging or the workers' queue. No lock
+//! is held across an await.
 
 mod admission;
 mod assembly;
@@ -82,7 +83,7 @@ pub(crate) enum StageError {
     /// There is no room at the moment. Retry after [`Wal::wait_for_space`].
     Busy,
     TooLarge,
-    /// A problem that passes by itself has stopped the directory's work for a while. The client should retry later.
+    /// A transient problem, such as a full disk, has lasted for a while. The client should retry later.
     Unfit,
     Failed(Failed),
 }
@@ -92,14 +93,14 @@ pub(crate) struct Wal<E: Env> {
     env: E,
     flush: FlushMode,
     staging: Mutex<Staging>,
-    /// Builds groups for records that lie in segments. Only the task that holds `files` uses it.
+    /// Builds the WAL groups that cannot be written straight from a staging buffer. Only the task that holds `files` uses it.
     assembler: Mutex<Assembler>,
     /// See [`DataDirOptions::stored_bytes_min`].
     stored_bytes_min: usize,
     /// Largest request buffer that staged entries may keep in memory.
     retained_buffer_bytes_max: usize,
     large_steps: Mutex<LargeSteps>,
-    /// Only the task that holds `files` uses it.
+    /// The WAL group whose write must be retried. Only the task that holds `files` uses it.
     failed_group: Mutex<Option<FailedGroup>>,
     linger: Mutex<Linger>,
     files: Mutex<WalFiles<E::Disk>>,
@@ -120,7 +121,7 @@ pub(crate) struct Wal<E: Env> {
 }
 
 impl<E: Env> Wal<E> {
-    /// The log of a new session that begins at `start_lsn`. The caller starts [`Wal::run_writer`].
+    /// Creates the log for a new WAL epoch that begins at `start_lsn`. The caller starts [`Wal::run_writer`].
     pub(crate) fn new(
         env: E,
         options: &DataDirOptions,
@@ -131,7 +132,7 @@ impl<E: Env> Wal<E> {
         let disk = env.disk().clone();
         let stored_bytes_min = options.stored_bytes_min.unwrap_or_else(|| disk.large_write_bytes());
         let file_bytes = options.wal_file_bytes;
-        // As many files as fill up between two checkpoints, and one more.
+        // Keep as many files for reuse as fill up between two checkpoints, and one more.
         let free_max = usize::try_from(options.checkpoint_bytes / file_bytes).unwrap_or(0) + 2;
         let files =
             WalFiles::new(disk, &folder, options.flush, file_bytes, free_max).noting(session.epoch);
@@ -170,7 +171,7 @@ impl<E: Env> Wal<E> {
         }
     }
 
-    /// Takes over files of earlier sessions, once recovery is done with them.
+    /// Takes over the files of earlier WAL epochs for reuse, once recovery is done with them.
     pub(crate) fn adopt(&self, leftover: Vec<PathBuf>) -> Result<(), DiskError> {
         self.with_files(|files| files.adopt(leftover))
     }
@@ -217,7 +218,8 @@ impl<E: Env> Wal<E> {
         let has_new_buffer = staging.live_buffers() > buffers_before;
         drop(staging);
         let Ok(staged) = staged else { return Err(self.busy()) };
-        // An idle writer is about to write the records itself, which saves the switch to another thread.
+        // Let a worker start the direct append early, but only if the writer is busy. An idle writer is about to write the records
+        // itself, which saves a thread switch.
         if author.run_mark.unwritten_bytes >= self.stored_bytes_min
             && self.flush == FlushMode::Wal
             && self.durable() < staged.lsn - length
@@ -225,10 +227,11 @@ impl<E: Env> Wal<E> {
         {
             author.run_mark.unwritten_bytes = 0;
         }
-        // Only the entry that passes the limit wakes the flusher, which looks again after each pass.
+        // Only the entry that crosses the flush threshold wakes the flusher. The flusher checks the threshold again after each
+        // pass.
         let unflushed = staged.lsn.saturating_sub(self.flushed());
         let is_due = unflushed.checked_sub(self.flush_bytes).is_some_and(|above| above < length);
-        // A new buffer wakes the flusher too: small groups fill the buffers faster than the log.
+        // A new buffer wakes the flusher too, because the padding of small WAL groups fills buffers faster than the position grows.
         if is_due || has_new_buffer {
             self.flush_wanted.notify_one();
         }
@@ -239,7 +242,8 @@ impl<E: Env> Wal<E> {
     pub(crate) fn begin_checkpoint(&self, settled: u64) -> u64 {
         match self.flush {
             FlushMode::Wal => settled,
-            // The log must refer to a partition's segments once more after this position. Nothing is written meanwhile.
+            // After this position, each partition with direct appends needs a new reference to its segments. Hold `files`, so that
+            // nothing is written while the position is set.
             FlushMode::None => self.with_files(|_| {
                 let written = self.durable();
                 self.positions.covering.store(written, Ordering::Release);
@@ -248,7 +252,7 @@ impl<E: Env> Wal<E> {
         }
     }
 
-    /// A checkpoint covers all entries below `lsn`: their files are free.
+    /// Records that a checkpoint covers all entries below `lsn`, and recycles their files.
     pub(crate) fn checkpointed(&self, lsn: u64) -> Result<(), DiskError> {
         let recycled = self.with_files(|files| {
             let recycled = files.recycle(lsn);
@@ -263,18 +267,19 @@ impl<E: Env> Wal<E> {
         recycled
     }
 
-    /// All entries below `lsn` are in segments.
+    /// Records that all entries below `lsn` are in segments.
     pub(crate) fn set_flushed(&self, lsn: u64) {
         self.positions.flushed.store(lsn, Ordering::Relaxed);
         self.admission.space_freed.notify_waiters();
     }
 
-    /// The newest buffer that tails must let go of to keep at most `target_bytes`; see [`Staging::excess`].
+    /// The number of the newest buffer that partitions must release so that at most `target_bytes` stay in use; see
+    /// [`Staging::excess`].
     pub(crate) fn excess(&self, flushed_lsn: u64, target_bytes: usize) -> Option<u64> {
         self.staging.lock().excess(flushed_lsn, target_bytes)
     }
 
-    /// Frees buffers up to number `buffer`. No tail may still hold them.
+    /// Frees the buffers up to number `buffer`. No partition may still have batches in them.
     pub(crate) fn release(&self, buffer: u64) {
         self.staging.lock().release(buffer);
         self.admission.space_freed.notify_waiters();
@@ -291,8 +296,8 @@ impl<E: Env> Wal<E> {
             return Ok(());
         }
         self.with_files(|files| {
-            // After a failed sync the next one may succeed, because the kernel reports lost bytes once. The log is taken
-            // offline under the lock, so that no other task believes that sync.
+            // After a failed sync the next one may succeed, because the kernel reports lost bytes only once. So a failure takes the
+            // log offline under this lock, and no other task can trust a later sync.
             if self.is_offline() {
                 return Ok(());
             }
@@ -307,7 +312,7 @@ impl<E: Env> Wal<E> {
         })
     }
 
-    /// All entries below survive a power cut.
+    /// The position below which all entries survive a power cut.
     pub(crate) fn stable(&self) -> u64 {
         match self.flush {
             FlushMode::Wal => self.durable(),
@@ -315,7 +320,7 @@ impl<E: Env> Wal<E> {
         }
     }
 
-    /// All entries below are durable (`flush=wal`) or written (`flush=none`).
+    /// The position below which all entries are durable (`flush=wal`) or written (`flush=none`).
     pub(crate) fn durable(&self) -> u64 {
         self.positions.durable.load(Ordering::SeqCst)
     }
@@ -325,12 +330,12 @@ impl<E: Env> Wal<E> {
         self.positions.next.load(Ordering::SeqCst)
     }
 
-    /// All entries below are in segments.
+    /// The position below which all entries are in segments.
     pub(crate) fn flushed(&self) -> u64 {
         self.positions.flushed.load(Ordering::Relaxed)
     }
 
-    /// A checkpoint covers all entries below.
+    /// The position below which a checkpoint covers all entries.
     pub(crate) fn checkpointed_lsn(&self) -> u64 {
         self.positions.checkpointed.load(Ordering::Acquire)
     }

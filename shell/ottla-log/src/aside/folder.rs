@@ -1,4 +1,7 @@
-//! The folders of set-aside logs. Each step may be repeated.
+//! Creates, completes, lists and reads the `-stray` folders in which records are set aside instead of deleted.
+//!
+//! Each folder has a *note*, the file `ottla.aside`, which says what the records are and why they were set aside. Every step is
+//! idempotent, so it can be repeated after a crash.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,26 +18,27 @@ use crate::owner;
 use crate::segment::names::{self, FileStage, SegmentFileKind, name};
 use crate::segment::{CheckedWalk, SegmentPart};
 
-/// Holds the records that were only in memory, until [`finish`] makes it the last segment.
+/// Name of the file for records that were only in memory. [`finish`] renames it to become the last segment.
 pub(crate) const TAIL: &str = "ottla.tail";
 const NOTE_BYTES_MAX: u64 = 64 << 20;
 /// A copied segment ends after this many bytes.
 const SEGMENT_BYTES: u64 = 1 << 30;
 const COPY_BYTES: usize = 1 << 20;
 
-/// A new path for a folder of a partition.
+/// A new, unique path for a folder of a partition, with the suffix of `role` (such as `-stray`).
 pub(crate) fn unique_path<E: Env>(env: &E, root: &Path, of: (&str, i32), role: DirRole) -> PathBuf {
     let unique = format!("{:016x}{:016x}", env.random_u64(), env.random_u64());
     root.join(dir_name::suffixed(of.0, of.1, &unique, role))
 }
 
-/// The path that marks a set-aside log as deleted.
+/// A new path ending in `-delete`, to which a set-aside log is renamed before it is removed.
 pub(crate) fn doomed_path<E: Env>(env: &E, log: &AsideLog) -> PathBuf {
     let root = log.path.parent().unwrap_or(&log.path);
     unique_path(env, root, (&log.topic, log.partition), DirRole::Deleted)
 }
 
-/// Writes the note into `folder`, and gives the folder the path in the note. The caller syncs the directory.
+/// Writes the note into `folder`, then renames the folder to the `-stray` path that the note names. The caller must sync the data
+/// directory.
 pub(crate) fn shelve<D: Disk>(disk: &D, folder: &Path, note: &AsideNote) -> Result<(), DiskError> {
     write_note(disk, folder, note)?;
     disk.rename(folder, &note.log.path).map_err(DiskError::at("rename", folder))
@@ -45,7 +49,8 @@ fn write_note<D: Disk>(disk: &D, folder: &Path, note: &AsideNote) -> Result<(), 
     disk.replace_file(&path, note.text().as_bytes()).map_err(DiskError::at("replace", &path))
 }
 
-/// Does the work that the log had left to its next flush, so that the segments have exactly its records.
+/// Does the renames, truncations and deletions of files that the log had left to its next flush. Afterwards the segment files
+/// contain exactly the records that the log had when it was set aside.
 pub(crate) fn finish<D: Disk>(disk: &D, note: &AsideNote) -> Result<(), DiskError> {
     let (Some(segments), folder) = (&note.unfinished, &note.log.path) else { return Ok(()) };
     let mut renamed = Vec::new();
@@ -78,7 +83,7 @@ pub(crate) fn finish<D: Disk>(disk: &D, note: &AsideNote) -> Result<(), DiskErro
     write_note(disk, folder, &AsideNote { unfinished: None, ..note.clone() })
 }
 
-/// Path and size of each segment of a set-aside log, also before [`finish`].
+/// Path and size of each segment of a set-aside log. It also works if [`finish`] has not run yet.
 pub(crate) fn segments<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<(PathBuf, u64)>, DiskError> {
     let path = |base_offset| folder.join(name(base_offset, SegmentFileKind::Log));
     let Some(kept) = read_note(disk, folder)?.and_then(|note| note.unfinished) else {
@@ -119,7 +124,7 @@ pub(crate) fn list<D: Disk>(
     Ok(notes)
 }
 
-/// `None` if the folder has no whole note.
+/// Reads the folder's `ottla.aside`. `None` if the file is missing or damaged.
 pub(crate) fn read_note<D: Disk>(disk: &D, folder: &Path) -> Result<Option<AsideNote>, DiskError> {
     let path = folder.join(NOTE);
     let bytes =
@@ -127,14 +132,14 @@ pub(crate) fn read_note<D: Disk>(disk: &D, folder: &Path) -> Result<Option<Aside
     Ok(AsideNote::parse(&String::from_utf8_lossy(&bytes.unwrap_or_default()), folder))
 }
 
-/// Removes the note of a restored folder that a checkpoint lists. If a person marked the folder as stray later, the old
-/// note would let it expire. The caller syncs the folder.
+/// Removes `ottla.aside` from a restored folder, once a checkpoint lists the folder. Otherwise, if an operator later renamed the
+/// folder to `-stray`, the old note would let it expire. The caller must sync the folder.
 pub(crate) fn forget_note<D: Disk>(disk: &D, folder: &Path) -> Result<(), DiskError> {
     let path = folder.join(NOTE);
     if_there(disk.remove_file(&path)).map_err(DiskError::at("remove", &path))
 }
 
-/// Describes a folder by its files alone.
+/// Builds a note from the files alone, for a folder that has none.
 pub(crate) fn note_of_folder<D: Disk>(
     disk: &D,
     folder: &Path,
@@ -160,7 +165,7 @@ pub(crate) fn log_files<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<(i64, u6
     files_in_stages(disk, folder, &[FileStage::Live])
 }
 
-/// Whether a folder has records. After a crash, a cleaned segment may have them all under the name of a swap.
+/// Whether a folder has records. `.swap` files count too, because after a crash during cleaning they may hold all the records.
 pub(crate) fn has_records<D: Disk>(disk: &D, folder: &Path) -> Result<bool, DiskError> {
     let files = files_in_stages(disk, folder, &[FileStage::Live, FileStage::Swap])?;
     Ok(files.iter().any(|(_, size)| *size > 0))
@@ -222,7 +227,7 @@ impl<'a, D: Disk> AsideWriter<'a, D> {
         Ok(())
     }
 
-    /// The next batch begins a segment.
+    /// Syncs the current segment, and makes the next batch begin a new one.
     pub(crate) fn end_segment(&mut self) -> Result<(), DiskError> {
         self.sync()?;
         self.last = None;
@@ -253,8 +258,9 @@ pub(crate) fn copy_file<D: Disk>(disk: &D, from: &Path, to: &Path) -> Result<u64
 
 const DAMAGED: &str = ".damaged";
 
-/// Copies a damaged segment to `folder`, under a name that no reader takes for a segment. Batches behind the damage may be
-/// whole. A segment that has vanished leaves an empty file. Returns its size.
+/// Copies a damaged segment to `folder`, because the batches after the damage may still be intact. The copy gets the suffix
+/// `.damaged`, so that no reader mistakes it for a segment. If the segment is missing, the copy is an empty file. Returns the size
+/// of the copy.
 pub(crate) fn keep_damaged<D: Disk>(disk: &D, log: &Path, folder: &Path) -> Result<u64, DiskError> {
     let name = log.file_name().unwrap_or_default().to_string_lossy();
     let copy = folder.join(format!("{name}{DAMAGED}"));
@@ -264,8 +270,8 @@ pub(crate) fn keep_damaged<D: Disk>(disk: &D, log: &Path, folder: &Path) -> Resu
     }
 }
 
-/// The header of the whole batch with the highest offset in a set-aside log. Copies of damaged segments count too. Batches that
-/// only fill a gap do not, because no other replica has them.
+/// The header of the intact batch with the highest offset in a set-aside log, including the copies of damaged segments. Filler
+/// batches, which recovery wrote in place of missing records, are ignored because no other replica has them.
 pub(crate) fn last_batch<D: Disk>(
     disk: &D,
     log: &AsideLog,

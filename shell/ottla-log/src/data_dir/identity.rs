@@ -1,4 +1,4 @@
-//! The node and the cluster that a data directory belongs to.
+//! Reads, writes and restores `meta.properties`, which names the node and the cluster that a data directory belongs to.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ use crate::small_file::read_small_file;
 use crate::{checkpoint, handover, manifest};
 
 const BYTES_MAX: u64 = 1 << 16;
-/// A restore from a backup begins the file with this, until it has finished.
+/// While a restore from a backup is unfinished, `meta.properties` begins with this text.
 const UNFINISHED: &str = "version=unfinished";
 
 /// Reads `meta.properties`. In a new directory, writes it.
@@ -107,10 +107,10 @@ pub fn read_identity<D: Disk>(disk: &D, root: &Path) -> Result<Option<MetaProper
     found.map_err(|error| OpenError::Corrupt { path, what: format!("{error}. {cure}") })
 }
 
-/// Writes `meta.properties` anew if it is [damaged](damaged_identity). Returns whether it did. The directory is not open.
+/// Writes `meta.properties` again if it is [damaged](damaged_identity). Returns whether it did. The directory is not open.
 ///
 /// # Errors
-/// If another process uses the directory, and those of the disk.
+/// If another process uses the directory, or if a disk operation fails.
 pub fn restore_identity<E: Env>(env: &E, root: &Path, node_id: i32) -> Result<bool, OpenError> {
     let Some(known) = damaged_identity(env.disk(), root, node_id)? else { return Ok(false) };
     let _lock = handover::lock(env.disk(), root)?;
@@ -119,13 +119,13 @@ pub fn restore_identity<E: Env>(env: &E, root: &Path, node_id: i32) -> Result<bo
     Ok(true)
 }
 
-/// The identity in the manifest, if `meta.properties` is missing or damaged. The configuration has `node_id`.
+/// Returns the identity that the manifest has, if `meta.properties` is missing or damaged. `node_id` is the configured id.
 ///
-/// A file that differs from the manifest in more than one character comes from a person or a format. It stays, and a start
-/// refuses it.
+/// A file that differs from the manifest in more than one character is not treated as damaged: an operator edited it, or formatted
+/// the directory again. That file is left alone, and the node refuses to start.
 ///
 /// # Errors
-/// Those of the disk.
+/// If a disk operation fails.
 pub fn damaged_identity<D: Disk>(
     disk: &D,
     root: &Path,
@@ -147,7 +147,7 @@ pub fn damaged_identity<D: Disk>(
         }
         Err(_) => !text.starts_with(UNFINISHED) && !meta_properties::has_other_version(&text),
     };
-    // An export gives the directory to Kafka, and may take the directory id out of the file.
+    // During an export to Kafka, the directory id may be removed from the file on purpose. That is not damage.
     let is_restorable = is_damaged && !manifest.is_handing_over && checkpoint::exists(disk, root)?;
     Ok(is_restorable.then_some(known))
 }
@@ -161,7 +161,7 @@ fn differs_in_one_character(one: &MetaProperties, other: &MetaProperties) -> boo
 /// Replaces `meta.properties`.
 ///
 /// # Errors
-/// Those of the disk.
+/// If a disk operation fails.
 pub fn write_identity<E: Env>(
     env: &E,
     root: &Path,

@@ -1,4 +1,4 @@
-//! Opens a directory in two steps, so that a node can plan the start of all its directories before it repairs any.
+//! Opens a directory in two steps, so that a node can plan the recovery of all its directories before it changes any.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::registry::LogRegistry;
 use crate::volume::Volume;
 use crate::wal::{Wal, WalSession};
 
-/// A locked directory with the plan of its start.
+/// A locked directory with its recovery plan.
 pub(crate) struct PlannedDir<E: Env> {
     env: E,
     pub(crate) options: DataDirOptions,
@@ -31,7 +31,7 @@ pub(crate) struct PlannedDir<E: Env> {
 }
 
 impl<E: Env> PlannedDir<E> {
-    /// Formats a new directory, and adopts one of Apache Kafka.
+    /// Locks the directory and plans its recovery. First formats it if it is new, or adopts it if Apache Kafka wrote it.
     pub(crate) fn new(env: E, options: DataDirOptions) -> Result<PlannedDir<E>, OpenError> {
         let disk = env.disk().clone();
         let prepare = || -> Result<_, OpenError> {
@@ -48,13 +48,14 @@ impl<E: Env> PlannedDir<E> {
         prepare().map_err(|error| error.advised(&disk))
     }
 
-    /// Gives the directory the place of one before it that has failed to open.
+    /// Changes the directory's index. Indexes move down if an earlier directory has failed to open.
     pub(crate) fn at(mut self, dir_index: DirIndex) -> PlannedDir<E> {
         self.options.dir_index = dir_index;
         self
     }
 
-    /// Carries the plan out, and starts the background loops. `node_losses` are the gaps of all directories before this start.
+    /// Carries out the recovery plan, and starts the background loops. `node_losses` are the missing offset ranges that the node's
+    /// directories had recorded before this startup.
     pub(crate) fn open(
         self,
         node_losses: &[Loss],

@@ -1,4 +1,5 @@
-//! Deletes logs and sets them aside, and tells what the directory has removed, set aside and lost.
+//! Deletes logs or sets them aside (moves them to a `-stray` folder), and reports what the directory has deleted, set aside and
+//! lost.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ impl<E: Env> DataDir<E> {
         self.delete_found(|| self.any(topic_id, partition), why)
     }
 
-    /// Deletes exactly this log. If it has ended, a newer log of its partition stays.
+    /// Deletes exactly this log. If it is already deleted, a newer log of the same partition is left alone.
     pub(crate) fn delete_log(
         &self,
         log: &PartitionLog<E>,
@@ -51,8 +52,8 @@ impl<E: Env> DataDir<E> {
         Ok(Some(lsn))
     }
 
-    /// Ends a log and keeps all its records in a set-aside folder, durably. Its name is free at once. A log without
-    /// records is deleted. Blocks for a few syncs.
+    /// Closes a log and durably moves all its records to a `-stray` folder. The partition's name can be reused at once. A log
+    /// without records is simply deleted. Blocks for a few syncs.
     ///
     /// # Errors
     /// If the directory is offline or its disk is full. The call may be repeated.
@@ -77,17 +78,17 @@ impl<E: Env> DataDir<E> {
         self.inner.volume.shelf.logs()
     }
 
-    /// The records whose files are missing. Reads no file.
+    /// The offset ranges whose segment files are missing, unless the operator has accepted their loss. Reads no file.
     pub fn losses(&self) -> Vec<Loss> {
         self.inner.volume.losses.matching(Loss::is_awaited)
     }
 
-    /// Makes all entries and losses survive a power cut. Blocks, so only for a start.
+    /// Syncs the write-ahead log and the list of missing ranges. It blocks, so call it only during startup.
     pub(crate) fn make_stable(&self) -> Result<(), LogError> {
         self.inner.volume.make_stable()
     }
 
-    /// Records gaps that a log has brought from another directory.
+    /// Records and logs the missing offset ranges of a log that was moved here from another directory.
     pub(crate) fn note_gaps(&self, id: &TopicIdPartition, gaps: Vec<Range<i64>>) {
         for offsets in gaps {
             let loss = Loss {
@@ -101,7 +102,7 @@ impl<E: Env> DataDir<E> {
         }
     }
 
-    /// Number of removals for a reason since the start.
+    /// How often records were removed for this reason since startup.
     pub fn removals(&self, why: RemovalReason) -> u64 {
         self.inner.volume.ledger.count(why)
     }

@@ -1,4 +1,5 @@
-//! The directory's side of repairs: its marks, the scrubber's place, its own files, and set-aside logs that are not needed.
+//! The methods of a data directory that the repair task uses: damage marks, the scrubber's position, rewriting the directory's own
+//! small files, and dropping set-aside logs that are redundant.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use crate::removal::remove_aside;
 use crate::wal::mend_epoch;
 
 impl<E: Env> DataDir<E> {
-    /// The logs with marks, without copies. Forgets the marks of records that are deleted.
+    /// The logs with damaged records, except copies for moves. Also removes the damage marks of records that were deleted.
     pub fn damaged_logs(&self) -> Vec<Arc<PartitionLog<E>>> {
         let marks = &self.inner.volume.damage;
         let find = |number| {
@@ -31,20 +32,20 @@ impl<E: Env> DataDir<E> {
         marks.logs().into_iter().filter_map(find).collect()
     }
 
-    /// The marked records. Reads no file.
+    /// The offset ranges that are marked as damaged. Reads no file.
     pub fn damage(&self) -> Vec<Damage> {
         self.damaged_logs().iter().flat_map(|log| log.damage()).collect()
     }
 
-    /// Completes when a mark was added or accepted since the last call. Only one task may wait.
+    /// Completes when damage was marked, or its loss accepted, since the last call. Only one task may wait.
     pub async fn damage_noted(&self) {
         self.inner.volume.damage.noted.notified().await;
     }
 
-    /// Makes the marks and the scrubber's place durable, if they have changed. Blocks.
+    /// Writes the damage marks and the scrubber's position to the manifest, if they have changed. Blocks.
     ///
     /// # Errors
-    /// Those of the disk. The next call retries.
+    /// If the write fails. The next call retries.
     pub fn save_marks(&self) -> Result<(), DiskError> {
         self.while_open(|| {
             self.inner.volume.damage.save(self.env().disk(), &self.inner.volume.manifest)
@@ -59,35 +60,35 @@ impl<E: Env> DataDir<E> {
         self.inner.volume.damage.place()
     }
 
-    /// [`DataDir::save_marks`] stores it.
+    /// Sets the scrubber's position in memory. [`DataDir::save_marks`] makes it durable.
     pub fn set_scrub_place(&self, place: ScrubPlace) {
         self.inner.volume.damage.set_place(place);
     }
 
-    /// Renews the files without which the directory cannot open. Blocks.
+    /// Rewrites or repairs the files that the directory needs to open: the checkpoint, `wal/epoch` and the manifest. Blocks.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If a disk operation fails.
     pub fn scrub_own_files(&self) -> Result<(), DiskError> {
         let volume = &self.inner.volume;
         let disk = self.env().disk();
         self.while_open(|| {
-            // A new checkpoint replaces both copies of the old one, and no start needs the write-ahead log before it.
+            // A new checkpoint replaces both copies of the old one, and makes the older part of the write-ahead log unnecessary.
             volume.request_checkpoint();
             mend_epoch(disk, self.path())?;
             volume.manifest.renew(disk)
         })
     }
 
-    /// The header of the last whole batch of a set-aside log. Blocks.
+    /// The header of the last intact batch of a set-aside log. Blocks.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If a disk operation fails.
     pub fn last_aside_batch(&self, log: &AsideLog) -> Result<Option<BatchHeader>, DiskError> {
         last_batch(self.env().disk(), log)
     }
 
-    /// Removes a set-aside log. The caller has the proof that the partition has its records. Blocks.
+    /// Deletes a set-aside log. The caller must have verified that the partition still has all its records. Blocks.
     pub fn drop_redundant(&self, log: &AsideLog) {
         let volume = &self.inner.volume;
         let _open = self.while_open(|| {
@@ -98,7 +99,7 @@ impl<E: Env> DataDir<E> {
         });
     }
 
-    /// A closed directory may belong to the next process already.
+    /// Runs `work` unless the directory is closed or offline. Another process may already have locked a closed directory.
     pub(super) fn while_open(
         &self,
         work: impl FnOnce() -> Result<(), DiskError>,

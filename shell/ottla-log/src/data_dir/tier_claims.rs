@@ -1,4 +1,5 @@
-//! Reads and writes this node's record of its claims to the tier's bucket.
+//! Reads and writes the file in which this node records the claims that it has written to the bucket of tiered storage. A claim is
+//! an object that says which cluster owns the bucket (ADR 60).
 
 use ottla_env::{Disk, Env};
 use ottla_repair::tier_claims::{StoredClaims, TIER_CLAIMS_FILE};
@@ -12,13 +13,15 @@ use crate::twin;
 const BYTES_MAX: u64 = 1 << 20;
 
 impl<E: Env> DataDir<E> {
-    /// `None` without a whole file. A copy of the directory has no claims, because its original may still use them. Blocks.
+    /// The claims that this node has issued. `None` if there is no intact file. If the directory is a copy of another one, the
+    /// sequence numbers are left out, because the original may still use them. Blocks.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If a disk operation fails.
     pub fn issued_claims(&self) -> Result<Option<IssuedClaims>, DiskError> {
         let path = self.path().join(TIER_CLAIMS_FILE);
-        // The copy is written first, and a claim goes to the bucket only after both.
+        // Prefer the second copy. It is written first, so it is never older, and a claim goes to the bucket only after both files
+        // are written.
         for path in [twin::copy_of(&path), path] {
             let bytes = read_small_file(self.env().disk(), &path, BYTES_MAX)?.unwrap_or_default();
             if let Some(stored) = StoredClaims::parse(&String::from_utf8_lossy(&bytes)) {
@@ -30,10 +33,10 @@ impl<E: Env> DataDir<E> {
         Ok(None)
     }
 
-    /// Replaces the record durably. Returns false if the directory is closed or offline. Blocks.
+    /// Replaces the file of claims durably. Returns false if the directory is closed or offline. Blocks.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If a disk operation fails.
     pub fn note_issued_claims(&self, issued: IssuedClaims) -> Result<bool, DiskError> {
         let IssuedClaims { generations, sequences } = issued;
         let text = StoredClaims { generations, sequences, born: self.birth()? }.text();
@@ -45,7 +48,7 @@ impl<E: Env> DataDir<E> {
         Ok(is_written)
     }
 
-    /// No tool that copies files keeps the time at which a folder was made.
+    /// The creation time of the directory. Copy tools do not preserve it, so it tells a copied directory from its original.
     fn birth(&self) -> Result<Option<u128>, DiskError> {
         self.env().disk().created_ns(self.path()).map_err(DiskError::at("look at", self.path()))
     }

@@ -1,4 +1,5 @@
-//! Set-aside logs and losses of all directories of a node.
+//! Sets partitions aside (moves them to `-stray` folders), and lists the set-aside, missing and damaged records of all directories
+//! of a node.
 
 use ottla_env::Env;
 use ottla_protocol::Uuid;
@@ -28,7 +29,8 @@ impl<E: Env> DataDirs<E> {
         self.delete_partition(topic_id, partition, RemovalReason::CopyCancelled)
     }
 
-    /// Sets aside the copies with the name of a partition that has no log here. Their log may be on a lost disk.
+    /// Sets aside the copies (future replicas) that have the name of a partition without a log on this node. They are not deleted,
+    /// because their original may be on a lost disk.
     pub(super) fn set_orphans_aside(&self, of: &TopicIdPartition) -> Result<(), LogError> {
         for dir in self.iter().filter(|dir| dir.failed().is_none()) {
             if let Some(topic_id) = dir.copy_named(&of.topic, of.partition) {
@@ -43,7 +45,7 @@ impl<E: Env> DataDirs<E> {
         self.iter().flat_map(DataDir::aside).collect()
     }
 
-    /// The records whose files are missing. Reads no file.
+    /// The offset ranges whose segment files are missing, unless the operator has accepted their loss. Reads no file.
     pub fn losses(&self) -> Vec<Loss> {
         self.iter().flat_map(DataDir::losses).collect()
     }

@@ -1,5 +1,8 @@
-//! Finishes the moves that an operator has made by hand: one directory has lost a partition's folder, and another has
-//! taken it in. `ottla_repair::twins` decides.
+//! Finishes moves that an operator made by hand while the node was stopped.
+//!
+//! After such a move, one directory still has the partition in its checkpoint but lacks the folder (the *old* log), and another
+//! directory has imported the folder (the *new* log). The old log may know a higher log start offset, and may have newer records in
+//! its write-ahead log. This module merges the two so that one log remains. `ottla-repair` makes the decisions.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -25,10 +28,11 @@ use crate::validate::BatchOrigin;
 /// Bytes that are copied at once.
 const COPY_BYTES: usize = 256 << 10;
 
-/// Leaves one log of each partition that a directory has taken in. A folder that only repeats a whole log is set aside.
+/// Leaves exactly one log for each partition whose folder a directory has imported. If the old log is still complete, the imported
+/// folder is a duplicate and is set aside.
 ///
 /// # Errors
-/// If a disk fails. The node must not start then: the moved log may have records that were deleted.
+/// If a disk fails. The node must not start then, because the moved log could serve records that were deleted.
 pub(super) fn settle_hand_moves<E: Env>(
     dirs: &[DataDir<E>],
     traces: &[StartTraces],
@@ -37,7 +41,7 @@ pub(super) fn settle_hand_moves<E: Env>(
         path,
         what: format!("cannot finish the move of this folder: {error}. The next start retries it"),
     };
-    // The note of the last run may call a directory empty that has a log now.
+    // `ottla.run` may list a directory as empty that has an imported log now, so the file is no longer true.
     if traces.iter().any(|own| !own.taken_in.is_empty()) {
         dirs.iter().try_for_each(|dir| confess(dir.env().disk(), dir.path()))?;
     }
@@ -70,7 +74,7 @@ pub(super) fn settle_hand_moves<E: Env>(
             if verdict == HandMoveVerdict::Leave {
                 continue;
             }
-            // Such a log knows nothing about the folder's start.
+            // An old log that never had records cannot confirm the imported folder's log start offset.
             if facts.old.log_end == 0 {
                 new.note_guessed_start();
                 waiting.extend(new.has_unproven_start().then_some(new.number()));
@@ -86,16 +90,17 @@ pub(super) fn settle_hand_moves<E: Env>(
 }
 
 impl<E: Env> DataDirs<E> {
-    /// Whether a person has brought this log's folder, and it has not served as a replica since. A record that removes the
-    /// replica may be older than that.
+    /// Whether an operator has put this log's folder here, and the log has not served as a replica since. A metadata record that
+    /// removes the replica may be older than the import, so it does not justify deleting the folder.
     pub fn has_arrived(&self, log: &PartitionLog<E>) -> bool {
         self.at(log.dir_index()).manifest().arrivals.contains(&log.number())
     }
 
-    /// Forgets the arrival of the logs that are gone, and of replicas whose start is settled. Blocks if there are any.
+    /// Clears the imported flag of logs that no longer exist, and of replicas whose log start offset is confirmed. Blocks if that
+    /// changes a manifest.
     pub fn forget_arrivals(&self, is_replica: &dyn Fn(&TopicIdPartition) -> bool) {
         let waits = |log: Arc<PartitionLog<E>>| !is_replica(log.id()) || log.has_unproven_start();
-        // The old log may be in a directory that this start cannot read.
+        // Keep the flags while a directory is offline: the old log of a moved folder may be there.
         for dir in self.iter().filter(|_| !self.has_offline_dirs) {
             let mut waiting = dir.manifest().arrivals.clone();
             let count = waiting.len();
@@ -109,7 +114,7 @@ impl<E: Env> DataDirs<E> {
     }
 }
 
-/// Ends one of two logs of a partition. `traces` are those of the old log's directory.
+/// Carries out the verdict, which ends either the old or the new log. `traces` belong to the old log's directory.
 fn settle<E: Env>(
     (from, old): (&DataDir<E>, &Arc<PartitionLog<E>>),
     (to, new): (&DataDir<E>, &Arc<PartitionLog<E>>),
@@ -136,7 +141,8 @@ fn settle<E: Env>(
     end_old(from, to, id, is_empty.then_some(RemovalReason::Moved))
 }
 
-/// Deletes the old log, or sets it aside if there is no reason. Only that log knows the log start until `to` has stored it.
+/// Deletes the old log, or sets it aside if `why` is `None`. First syncs `to`, because until then only the old log has the log
+/// start offset on disk.
 fn end_old<E: Env>(
     from: &DataDir<E>,
     to: &DataDir<E>,
@@ -150,8 +156,9 @@ fn end_old<E: Env>(
     }
 }
 
-/// Gives the moved log the bounds and the records of the old one. Returns the end of the records that it keeps from its
-/// folder. `None` if the two do not fit together, the records do not fit into memory, or the disk fails.
+/// Brings the moved log up to date: gives it the old log's start offset, and the records that only the old log has. Returns the end
+/// offset of the records that it keeps from its own folder. `None` if the two logs do not fit together, the records do not fit into
+/// memory, or the disk fails.
 fn continue_with<E: Env>(
     old: &Arc<PartitionLog<E>>,
     epochs: &[(i32, i64)],
@@ -162,7 +169,7 @@ fn continue_with<E: Env>(
     if let Some(offset) = divergence(epochs, new).ok()? {
         new.cut_aside(offset).ok()?;
     }
-    // A compacted folder does not show which of its segments are missing.
+    // Compare the batches that both logs have. In a compacted folder, offsets alone do not show which segments are missing.
     let mut next = Some(had.log_start);
     while let Some(from) = next.filter(|from| *from < had.log_end) {
         next = new.keep_shared(old, from, COPY_BYTES).ok()?;
@@ -171,7 +178,8 @@ fn continue_with<E: Env>(
     let ended = ended_since(&old.producers(), &new.producers());
     let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(i32::MAX, 0) };
     if kept_end < had.log_start && !ended.is_empty() {
-        // A stand-in must not abort a transaction whose marker the old log may have.
+        // Transactions ended between the two logs, so filler markers must close them. Do that only if the old log is empty:
+        // otherwise a filler could abort a transaction whose real marker the old log has.
         (had.log_start == had.log_end).then_some(())?;
         let markers =
             RecoveringLog(Arc::clone(old)).stand_in_markers(&(kept_end..had.log_start), ended, -1);
@@ -187,19 +195,20 @@ fn continue_with<E: Env>(
     delete_before(new, lost.start).ok().map(|()| kept_end)
 }
 
-/// The first offset at which a later leader of the old log's `epochs` has replaced the record of `new`. The moved folder may have records that a
-/// truncation has removed: it is from a backup, or its files had not yet followed the write-ahead log.
+/// The first offset at which `new` has a record of an older leader epoch than the old log's `epochs` say. The moved folder may
+/// still have truncated records, because it comes from a backup or the truncation had only reached the write-ahead log.
 fn divergence<E: Env>(
     epochs: &[(i32, i64)],
     new: &Arc<PartitionLog<E>>,
 ) -> Result<Option<i64>, ReadError> {
     let has = new.offsets();
     let one = ReadOptions { max_bytes: 1, min_one_batch: true, upper: has.log_end };
-    // Only batches count: in a hole that compaction has left, two logs may let an epoch begin at different offsets.
+    // Compare the epochs of actual batches. Within a hole left by compaction, two logs may let the same epoch begin at different
+    // offsets.
     for (epoch, start) in epochs.iter().copied().filter(|(_, start)| *start < has.log_end) {
         let start = start.max(has.log_start);
         let next = match new.read_blocking(start, &one) {
-            // Readers report the damage.
+            // Skip the damaged batch. It is reported when a client reads it.
             Err(ReadError::Corrupt { .. }) => continue,
             read => BatchHeader::parse(&read?.into_bytes()).ok(),
         };

@@ -1,4 +1,4 @@
-//! Exports all directories of a node for Apache Kafka.
+//! Closes all directories of a node, and exports them in the format that Apache Kafka can start on.
 
 use std::path::{Path, PathBuf};
 
@@ -13,11 +13,11 @@ use crate::ledger::RemovalReason;
 use crate::options::DataDirOptions;
 
 impl<E: Env> DataDirs<E> {
-    /// Recovers the directories of a node that does not run, and exports them. Returns the number of logs. Directories
-    /// that are Kafka's already stay as they are.
+    /// Recovers the directories of a node that does not run, and exports them. Returns the number of logs. Directories that are
+    /// Kafka's already stay as they are.
     ///
     /// # Errors
-    /// Those of [`DataDirs::open`], and of the disk. The export can be repeated, and Ottla can still start.
+    /// The errors of [`DataDirs::open`], and disk errors. The export can be repeated, and Ottla can still start.
     pub async fn export(env: &E, options: Vec<DataDirOptions>) -> Result<usize, OpenError> {
         let roots: Vec<PathBuf> = options.iter().map(|one| one.path.clone()).collect();
         call_roll(env.disk(), &mut options.clone())?;
@@ -43,8 +43,8 @@ impl<E: Env> DataDirs<E> {
         handover::export(env.disk(), &roots).map_err(|error| error.advised(env.disk()))
     }
 
-    /// Stops all directories in order; see [`DataDir::close`]. Exports them if they came from Kafka, until the node is
-    /// told to stay.
+    /// Shuts all directories down cleanly; see [`DataDir::close`]. If they were adopted from Kafka, also exports them, unless the
+    /// operator has run `ottla storage stay`.
     pub async fn close(&self) {
         let is_on_trial = self.main().is_on_trial();
         if !matches!(is_on_trial, Ok(false)) {
@@ -87,7 +87,8 @@ impl<E: Env> DataDirs<E> {
         }
     }
 
-    /// Leaves one log of each partition. Kafka would take a copy for a second replica.
+    /// Finishes or cancels all moves between directories, so that each partition has one log. Kafka would mistake a copy for a
+    /// second replica.
     fn end_moves(&self) {
         if self.has_offline_dirs() {
             return;

@@ -1,7 +1,8 @@
-//! Writes what the directories of a node remember about it: the roster, and the progress of this run.
+//! Writes two things into each data directory: the list of the node's directories (the *roster*, in the manifest), and the broker
+//! epoch and shutdown state of this run (`ottla.run`).
 //!
-//! A write that fails only costs knowledge: an older file names an older epoch, which the controller does not trust. So
-//! a full disk does not keep the node from starting or stopping.
+//! A failed write is harmless. The older file names an older broker epoch, so the controller treats the next start as unclean. A
+//! full disk therefore does not keep the node from starting or stopping.
 
 use ottla_env::Env;
 use ottla_protocol::Uuid;
@@ -15,8 +16,8 @@ use crate::last_run::{self, confess};
 use crate::options::FlushMode;
 
 impl<E: Env> DataDirs<E> {
-    /// The run before this start. `None` if the node may have lost records since: by a crash with `flush=none`, or
-    /// because a directory or file is new, missing or from a backup.
+    /// The previous run of the node, if no record can have been lost since. `None` after a crash with `flush=none`, or if a
+    /// directory or file is new, missing or restored from a backup.
     pub fn intact_run(&self) -> Option<IntactRun> {
         self.intact_run
     }
@@ -26,7 +27,7 @@ impl<E: Env> DataDirs<E> {
         self.main().options().roll_terms().is_lost(directory)
     }
 
-    /// Notes in each directory that the node runs with this broker epoch. Blocks.
+    /// Writes the broker epoch and the stage of this run to `ottla.run` in each directory. Blocks.
     pub fn note_run(&self, broker_epoch: i64, stage: RunStage) {
         let mut noted = self.noted_epoch.lock();
         *noted = Some(broker_epoch);
@@ -54,7 +55,7 @@ impl<E: Env> DataDirs<E> {
         }
     }
 
-    /// Notes the orderly end of a run that [`DataDirs::note_run`] has noted. The directories are closed.
+    /// Records a clean shutdown, if [`DataDirs::note_run`] was called in this run. The directories must be closed.
     pub(super) async fn note_stopped(&self) {
         let Some(broker_epoch) = *self.noted_epoch.lock() else { return };
         let dirs = self.clone();
@@ -62,7 +63,7 @@ impl<E: Env> DataDirs<E> {
         let _stays_stopping = self.main().env().run_blocking(note).await;
     }
 
-    /// Writes the roster to each directory that has another one.
+    /// Writes the current list of the node's directories into each manifest that has a different list.
     pub(super) fn note_members(&self, call: &RollCall) {
         let entry =
             |dir: &DataDir<E>| RosterEntry { id: dir.directory_id(), path: dir.path().into() };
@@ -75,7 +76,8 @@ impl<E: Env> DataDirs<E> {
         };
         let roster =
             call.next_roster(opened, self.has_offline_dirs, self.main().options().roll_terms());
-        // The new roster hides the loss, and this start may end before the controller has heard of it.
+        // The node has lost a directory with data, and the new list will no longer show that. Record an unclean shutdown first,
+        // because the process may end before the controller has heard of the loss.
         let is_emptied = |id| self.iter().any(|dir| dir.directory_id() == id);
         if call.missed().any(|member| !roster.has(member.id) || is_emptied(member.id))
             && let Err(error) =

@@ -1,4 +1,5 @@
-//! Looks at all directories of a node before any of them is opened or formatted. `ottla_repair::roll_call` judges them.
+//! Checks that a node still has the data directories that it had at its last start, before any of them is opened or formatted. An
+//! unmounted disk would otherwise look like a new, empty directory. This file collects the facts, and `ottla-repair` decides.
 
 use std::path::Path;
 
@@ -16,10 +17,10 @@ use crate::{checkpoint, handover, last_run, manifest};
 /// Every node has this file once it has taken part in a quorum, also with Apache Kafka.
 const QUORUM_STATE: &str = "__cluster_metadata-0/quorum-state";
 
-/// Compares the directories with those that the node had, as a start does. Changes nothing.
+/// Compares the directories with those that the node had at its last start. Changes nothing.
 ///
 /// # Errors
-/// The reason for which a start would refuse them.
+/// The error with which the node would refuse to start.
 pub fn check_roll<D: Disk>(disk: &D, mut options: Vec<DataDirOptions>) -> Result<(), OpenError> {
     let call = call_roll(disk, &mut options)?;
     let roots: Vec<&Path> = options.iter().map(|one| one.path.as_path()).collect();
@@ -30,7 +31,7 @@ pub fn check_roll<D: Disk>(disk: &D, mut options: Vec<DataDirOptions>) -> Result
     )
 }
 
-/// Looks at all directories and judges them. Takes those that cannot be read out of `options`.
+/// Inspects all directories and compares them with the recorded list. Removes those that cannot be read from `options`.
 pub(super) fn call_roll<D: Disk>(
     disk: &D,
     options: &mut Vec<DataDirOptions>,
@@ -39,7 +40,8 @@ pub(super) fn call_roll<D: Disk>(
     let mut unreadable = Vec::new();
     for one in std::mem::take(options) {
         let dir = look(disk, &one.path);
-        // A lasting error in these files must cost only this directory, not each start.
+        // Read Kafka's files now, so that a permanent error in them only takes this directory offline, instead of failing every
+        // startup.
         let dir = dir.and_then(|dir| handover::probe(disk, &one.path).map(|()| dir));
         match dir.map_err(|error| error.advised(disk)) {
             Ok(dir) => {
@@ -58,8 +60,7 @@ pub(super) fn call_roll<D: Disk>(
     Ok(call)
 }
 
-/// The index of the directory that has the metadata log, if one does. Skips directories that cannot be read: the start
-/// reports them.
+/// The index of the directory that has the metadata log, if any has. Skips directories that cannot be read; startup reports them.
 pub fn metadata_home<D: Disk>(disk: &D, paths: &[&Path]) -> Option<usize> {
     let found = paths.iter().map(|path| look(disk, path).unwrap_or_default());
     RollCall::new(found.collect(), Vec::new()).metadata_home()
@@ -102,7 +103,7 @@ pub(super) fn settle_owner(call: &RollCall, first: &mut DataDirOptions) -> Resul
     Ok(())
 }
 
-/// A start that finds a loss removes the note of the last run.
+/// Reads `ottla.run` again after recovery, which removes the file if it finds that records were lost.
 pub(super) fn read_runs_again<D: Disk>(disk: &D, call: &mut RollCall) {
     for dir in call.found.iter_mut().filter(|dir| dir.run.is_some()) {
         dir.run = last_run::read(disk, &dir.path).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Several data directories: the placement of partitions, contradictions between directories, and marks.
+//! Tests of a node with several data directories: placing partitions, conflicts between directories, and clean or unclean restarts.
 
 use std::path::Path;
 
@@ -116,7 +116,7 @@ fn append(dirs: &DataDirs<SimEnv>, count: usize) {
     }
 }
 
-/// Goal: if a disk that was given up comes back, the log that has come further stays, and the other is set aside.
+/// Goal: if a disk that was declared lost comes back, the longer of the two logs stays, and the other is set aside.
 #[test]
 fn a_partition_in_two_directories_keeps_its_longer_log() {
     let sim = Sim::new(4);
@@ -142,7 +142,7 @@ fn a_partition_in_two_directories_keeps_its_longer_log() {
     });
 }
 
-/// Goal: a node names its last epoch only if no record can be lost.
+/// Goal: a node reports its previous broker epoch only if it cannot have lost records.
 #[test]
 fn a_run_is_intact_after_a_stop_or_a_durable_crash() {
     let rows = [
@@ -166,7 +166,7 @@ fn a_run_is_intact_after_a_stop_or_a_durable_crash() {
             }
             sim.power_cut("n");
             drop(dirs);
-            // The setting of the last run counts, not that of this one.
+            // The flush mode of the previous run decides, not the mode of this run.
             let found = open(&sim.restart("n"), &["/a", "/b"], false).intact_run();
             assert_eq!(
                 found,
@@ -177,7 +177,7 @@ fn a_run_is_intact_after_a_stop_or_a_durable_crash() {
     }
 }
 
-/// Goal: one directory from an older backup makes the whole node doubtful.
+/// Goal: if one directory is restored from an older backup, the whole node counts as restarted uncleanly.
 #[test]
 fn directories_of_different_runs_are_not_intact() {
     let sim = Sim::new(6);
@@ -193,8 +193,8 @@ fn directories_of_different_runs_are_not_intact() {
     });
 }
 
-/// Goal: the loss of a directory costs the node its claim to all records, also if the start that gave the directory up
-/// has ended before its registration.
+/// Goal: after losing a directory, the node keeps reporting an unclean restart, even if the first start without the directory ended
+/// before the broker registered.
 #[test]
 fn a_lost_directory_is_not_forgotten_before_a_registration() {
     let sim = Sim::new(7);
@@ -213,7 +213,7 @@ fn a_lost_directory_is_not_forgotten_before_a_registration() {
     });
 }
 
-/// Goal: a directory that was emptied is missed, also if the operator has kept its identity.
+/// Goal: the node notices that a directory was emptied, even if the operator has kept its `meta.properties`.
 #[test]
 fn an_emptied_directory_is_missed() {
     for kept in [&["meta.properties"][..], &["meta.properties", "ottla.manifest", "ottla.run"]] {
@@ -241,7 +241,7 @@ fn an_emptied_directory_is_missed() {
     }
 }
 
-/// Goal: a node that is only a controller needs none of `log.dirs`, which is often on a disk that vanishes.
+/// Goal: a controller-only node starts without its earlier `log.dirs`, which are often on an ephemeral disk.
 #[test]
 fn a_controller_misses_only_its_metadata() {
     let sim = Sim::new(8);
@@ -274,7 +274,8 @@ fn a_refused_start_formats_nothing() {
     });
 }
 
-/// Goal: a copy begins anew after its original was fetched anew, which may have skipped tombstones.
+/// Goal: restarting a log at a new offset invalidates the cleaning holds on it. A move must then copy the log again, because the
+/// refetched log may lack tombstones that the copy needs.
 #[test]
 fn a_restart_of_a_log_ends_the_holds_on_it() {
     let sim = Sim::new(7);
@@ -290,8 +291,8 @@ fn a_restart_of_a_log_ends_the_holds_on_it() {
     });
 }
 
-/// Goal: a folder that is moved by hand is not removed in place of an earlier log of its partition, whose deletion the
-/// start replays.
+/// Goal: recovery replays the deletion of an earlier log of the partition, and must not delete the folder that an operator has
+/// moved here since.
 #[test]
 fn a_moved_folder_outlives_the_deletion_of_an_earlier_log() {
     let sim = Sim::new(8);

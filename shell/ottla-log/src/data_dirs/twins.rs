@@ -1,4 +1,5 @@
-//! Leaves one log of each partition at a start, if several directories have one. `ottla_repair::twins` decides.
+//! Resolves duplicate logs at startup: if several directories have a log of the same partition, only one stays. `ottla-repair`
+//! decides which.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,8 +16,8 @@ use crate::options::TopicIdPartition;
 use crate::partition::PartitionLog;
 use crate::recovery::StartTraces;
 
-/// Finishes moves that a crash has interrupted. Steps that fail are left to the next start. `traces` are those of the `dirs`, or
-/// none after the start.
+/// Finishes moves between directories that a crash has interrupted. Steps that fail are retried at the next start. `traces` has the
+/// recovery results of each of the `dirs`, or is empty if the node is already running.
 pub(super) fn finish_moves<E: Env>(
     dirs: &[DataDir<E>],
     traces: &[StartTraces],
@@ -31,6 +32,8 @@ pub(super) fn finish_moves<E: Env>(
     }
 }
 
+/// Sets aside all replicas of a partition but one.
+///
 /// # Errors
 /// If a log cannot be set aside.
 ///
@@ -78,7 +81,8 @@ pub(super) fn forget<E: Env>(dir: &DataDir<E>, id: &TopicIdPartition, why: Remov
     }
 }
 
-/// The logs of each partition that has a copy, or several replicas. An adoption can leave two in one directory, under two names.
+/// The logs of each partition that has a copy (future replica) or several replicas. After an adoption, two of them can be in the
+/// same directory under different folder names.
 fn survey_twins<E: Env>(
     dirs: &[DataDir<E>],
     traces: &[StartTraces],

@@ -1,7 +1,8 @@
-//! Decides when time alone calls for a checkpoint. Pure.
+//! Decides when a checkpoint is due because of elapsed time. It does no I/O.
 //!
-//! Until a checkpoint covers them, records depend on the write-ahead log, because their segments are not synced. By bytes alone, a
-//! quiet node would write no checkpoint for days, and damage in that log could cost all records of that time.
+//! Until a checkpoint covers them, records depend on the write-ahead log, because their segments are not synced. If only the number
+//! of bytes triggered checkpoints, a quiet node would write none for days. Damage in the write-ahead log could then lose all
+//! records of those days.
 
 use std::time::Duration;
 
@@ -9,11 +10,12 @@ use ottla_env::MonoTime;
 
 use crate::options::DataDirOptions;
 
-/// Such a checkpoint follows the last one after this many times its duration, because each covers all partitions.
+/// Minimum pause between timed checkpoints, as a multiple of the last one's duration. It is long because a checkpoint covers all
+/// partitions.
 const PAUSE_FACTOR: u32 = 100;
-/// A checkpoint that frees space waits only for this part of that pause.
+/// A checkpoint that frees disk space waits only for the minimum pause divided by this.
 const HASTE_FACTOR: u32 = 10;
-/// Limit for that pause. One stall of the disk must not put the next checkpoint off for long.
+/// Upper limit for the minimum pause, so that one stall of the disk does not delay the next checkpoint for long.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
@@ -23,7 +25,7 @@ pub(super) struct CheckpointTimer {
     /// The end of the last checkpoint.
     last: MonoTime,
     pause: Duration,
-    /// The last flush of a partition since then.
+    /// The time of the last flush of a partition since the last checkpoint.
     flushed: Option<MonoTime>,
 }
 
@@ -48,12 +50,13 @@ impl CheckpointTimer {
         self.flushed = None;
     }
 
-    /// Whether a checkpoint that frees space may follow the last one already.
+    /// Whether enough time has passed for an early checkpoint that frees disk space.
     pub(super) fn allows_haste(&self, now: MonoTime) -> bool {
         now.since(self.last) >= self.pause / HASTE_FACTOR
     }
 
-    /// `is_idle` tells whether no partition has got records since the last flush.
+    /// Whether a checkpoint is due: the last one is too old, or the directory has been idle for a while. `is_idle` tells whether no
+    /// partition has received records since the last flush.
     pub(super) fn is_due(&self, now: MonoTime, is_idle: impl FnOnce() -> bool) -> bool {
         let age = now.since(self.last);
         let has_rested = self.flushed.is_some_and(|at| now.since(at) >= self.idle_max);

@@ -10,7 +10,7 @@ use crate::headway::Headway;
 use crate::trouble::DiskTask;
 
 impl<E: Env> Flusher<E> {
-    /// Decides whether an error of the disk stops the pass or takes the directory offline.
+    /// Passes a success through. A transient disk error stops the pass, and any other takes the directory offline.
     pub(super) fn or_halt(&self, result: Result<(), DiskError>) -> Result<(), Halt> {
         result.map_err(|error| self.halt(&error))?;
         Ok(self.volume.wal.check()?)
@@ -24,8 +24,8 @@ impl<E: Env> Flusher<E> {
         Halt::Offline
     }
 
-    /// Notes a round of one of the flusher's loops. A loop without progress takes the directory offline too, so that
-    /// nobody waits for it while the node ends.
+    /// Reports one iteration of a loop to its livelock detector, and returns whether the loop may continue. A livelock fails the
+    /// node. It also takes the directory offline, so that no task waits for the flusher during the shutdown.
     pub(super) fn goes_on<P: PartialEq + Debug>(
         &self,
         headway: &mut Headway<P>,

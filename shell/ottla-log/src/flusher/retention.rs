@@ -1,4 +1,4 @@
-//! The flusher's work on old records and idle producers.
+//! The flusher's periodic cleanup: applies retention, and expires idle producers and set-aside logs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +15,10 @@ use crate::review::review_aside;
 const SHORT_RETENTION_MS: u64 = 10_000;
 
 impl<E: Env> Flusher<E> {
-    /// Whether a log grows at its size limit. Its expired files go only with a checkpoint, so by the usual intervals the disk would
-    /// have the records of half a minute beyond the limit. The flusher hurries then, as far as its checkpoints are cheap.
+    /// Whether to flush and checkpoint early, because a log is growing at its `retention.bytes` limit.
+    ///
+    /// Expired segments are deleted only after a checkpoint. With the normal intervals, the log would exceed its limit by half a
+    /// minute of records. So the flusher works more often, as long as its checkpoints are cheap.
     pub(super) fn hurries_for_size_limit(&self, now: MonoTime) -> bool {
         let flush_age = Duration::from_millis(self.volume.options.flush_age_ms);
         self.trimmed.is_some_and(|at| now.since(at) < flush_age)
@@ -40,7 +42,8 @@ impl<E: Env> Flusher<E> {
                 self.has_expired_files = true;
             }
         }
-        // Not with retention, which runs often on a full disk, just when producers retry.
+        // Producers expire on their own timer. Retention runs often on a full disk, which is just when producers retry and need
+        // their state.
         let every = Duration::from_millis(self.volume.options.producer_check_ms);
         if now.since(self.last_producer_check) >= every {
             self.last_producer_check = now;

@@ -1,17 +1,18 @@
-//! Spreads the writes of a pass over time. Pure.
+//! Spreads the writes of one flush pass over time. It does no I/O.
 //!
-//! A pass that writes at full speed fills the queue of the disk and takes a processor, and acknowledgements wait behind it.
-//! So it writes piece by piece, three times as fast as the records have come. It also takes the records that come meanwhile.
+//! A pass that writes at full speed fills the disk's queue and occupies a processor, which delays acknowledgements. So a pass
+//! writes piece by piece, three times as fast as its records arrived. It also writes the records that arrive meanwhile.
 
 use std::time::Duration;
 
 use ottla_env::MonoTime;
 
-/// A pass writes this many times as fast as its records have come.
+/// A pass writes this many times as fast as its records arrived.
 const SPEED_FACTOR: u32 = 3;
-/// The bytes of a pass take at most this time, because a load may have begun long after the last pass.
+/// Upper limit for the planned duration of a pass. The time since the last pass overestimates how slowly the records arrived if the
+/// load began only recently.
 const PASS_TIME_MAX: Duration = Duration::from_millis(100);
-/// The records of a pass make this many pieces, unless those would be smaller than a page.
+/// A pass of the usual size is written in this many pieces, unless they would be smaller than a page.
 const PIECES: u64 = 32;
 const PIECE_BYTES_MIN: u64 = 4 << 10;
 
@@ -28,7 +29,7 @@ pub(super) struct FlushSchedule {
 }
 
 impl FlushSchedule {
-    /// The schedule for `bytes` that have come in the time `age`. A usual pass has `usual_bytes`.
+    /// The schedule for `bytes` that arrived during the time `age`. `usual_bytes` is the size of a typical pass.
     pub(super) fn new(now: MonoTime, bytes: u64, age: Duration, usual_bytes: u64) -> FlushSchedule {
         FlushSchedule {
             began: now,
@@ -40,7 +41,7 @@ impl FlushSchedule {
         }
     }
 
-    /// The most bytes of the next write. A pass that is late makes larger writes, which cost less.
+    /// The size limit for the next write. A pass that is late makes larger writes, which are cheaper.
     pub(super) fn bytes_max(&self, now: MonoTime) -> u64 {
         let is_late = now >= self.due(self.written + self.piece_bytes);
         if is_late { 4 * self.piece_bytes } else { self.piece_bytes }
@@ -58,7 +59,8 @@ impl FlushSchedule {
         (now < due).then(|| due.since(now))
     }
 
-    /// The time at which so many bytes should be written. The pauses end when a pass has doubled.
+    /// The time by which `written` bytes should be written. There are no more pauses once a pass has written twice its planned
+    /// bytes.
     fn due(&self, written: u64) -> MonoTime {
         let nanos = self.time.as_nanos() * u128::from(written.min(2 * self.bytes));
         let nanos = u64::try_from(nanos / u128::from(self.bytes)).unwrap_or(u64::MAX);
@@ -76,7 +78,7 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// The milliseconds, pauses and writes of a pass. The disk takes a MiB in `disk_ms`.
+    /// Simulates a pass. Returns its duration in ms, and its numbers of pauses and writes. The disk writes one MiB in `disk_ms`.
     fn pass(bytes: u64, age_ms: u64, partitions: u64, disk_ms: u64) -> (u128, u32, u32) {
         let (began, age) = (MonoTime(7), Duration::from_millis(age_ms));
         let mut schedule = FlushSchedule::new(began, bytes, age, 16 * MIB);
@@ -97,7 +99,7 @@ mod tests {
 
     #[test]
     fn a_pass_pauses_only_while_it_is_ahead_of_the_load() {
-        // bytes, their age, partitions, ms a MiB | ms, pauses, writes
+        // Each row: (bytes, their age in ms, partitions, ms per MiB), then the expected (ms, pauses, writes).
         let table = [
             ((16 * MIB, 240, 1, 1), (80, 32, 32)),
             ((16 * MIB, 240, 16, 1), (80, 32, 32)),

@@ -1,4 +1,4 @@
-//! Goal: space is freed in steps, and no reader and no other name loses a byte.
+//! Goal: disk space is freed in steps, and neither an open reader nor a hard link loses a byte.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use super::{Freeing, FreeingStep, ROOM_MIN, STEP_BYTES};
 
 const PAGE: u64 = 4096;
 
-/// A disk with two files of two steps and a page each. One removed file may stay open.
+/// A disk with two files, each of two steps plus one page. At most one unlinked file may stay open.
 fn two_files() -> (SimDisk, Freeing<SimDisk>) {
     let disk = SimDisk::new(1);
     disk.create_dir_all(Path::new("/t")).unwrap();
@@ -25,7 +25,7 @@ fn two_files() -> (SimDisk, Freeing<SimDisk>) {
 /// The bytes in use after each step, until no step frees any.
 fn steps(disk: &SimDisk, freeing: &Freeing<SimDisk>) -> Vec<u64> {
     let step = || {
-        // The simulated disk lets a file be cut only if no power cut can bring its name back.
+        // The simulated disk allows the truncation only once the unlink is durable.
         let _gone = disk.sync_dir(Path::new("/t"));
         matches!(freeing.step().unwrap(), FreeingStep::Freed(_)).then(|| disk.used_bytes())
     };

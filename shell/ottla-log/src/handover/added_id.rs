@@ -1,5 +1,5 @@
-//! The directory id that Ottla adds to a `meta.properties` from before Kafka 3.7. Those versions refuse directories
-//! whose files differ, so an export removes the id. The manifest keeps it for Ottla's next start.
+//! The directory id that Ottla adds to a `meta.properties` from before Kafka 3.7. Those versions refuse to start if the files of
+//! their directories differ, so an export removes the id again. The manifest keeps it for Ottla's next start.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use super::folder::DiskFolder;
 use crate::fault::OpenError;
 use crate::kafka_dir::META_PROPERTIES;
 
-/// The id from an earlier start. Without one, stores and returns `new`.
+/// The id that an earlier start has added. If there is none, saves `new` in the manifest and returns it.
 pub(crate) fn keep<D: Disk>(disk: &D, root: &Path, new: Uuid) -> Result<Uuid, OpenError> {
     let mut id = new;
     DiskFolder::new(disk, root)
@@ -29,7 +29,7 @@ pub(super) fn hide<D: Disk>(roots: &[DiskFolder<'_, D>]) -> Result<(), OpenError
             .extend(text.split_once(&line).map(|(before, after)| (root, [before, after].concat())));
     }
     if !hidden.is_empty() {
-        // The roster knows directories by these ids.
+        // The manifest's list of the node's directories identifies them by these ids, so it must go too.
         roots
             .iter()
             .try_for_each(|root| root.update_manifest(|manifest| manifest.roster = None))?;

@@ -1,4 +1,5 @@
-//! Makes a checkpoint from the files of Apache Kafka. Until it is written, Kafka's start would make the same changes.
+//! Adopts a data directory of Apache Kafka: builds Ottla's checkpoint from Kafka's files. Until the checkpoint is written, this
+//! only makes changes that Kafka's own startup would make, so Kafka can still start after an interruption.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -67,7 +68,7 @@ pub(crate) fn adopt<D: Disk>(
     Ok(true)
 }
 
-/// Completes the checkpoint of an export that Kafka has not used.
+/// Adds the metadata log to the checkpoint that an export has kept, for the case that Kafka never used the export.
 fn with_metadata_log<D: Disk>(
     root: &DiskFolder<'_, D>,
     mut exported: Checkpoint,
@@ -90,7 +91,7 @@ fn with_metadata_log<D: Disk>(
     Ok(exported)
 }
 
-/// Reads each folder with the offsets that Kafka's files have for it.
+/// Builds a checkpoint by reading each partition folder, with the offsets from Kafka's checkpoint files.
 fn from_kafkas_files<D: Disk>(
     disk: &D,
     options: &DataDirOptions,
@@ -99,7 +100,7 @@ fn from_kafkas_files<D: Disk>(
 ) -> Result<Checkpoint, OpenError> {
     let root = DiskFolder::new(disk, &options.path);
     let offsets = KafkaOffsets::read(&root)?;
-    // A start drops a log that has the number of a set-aside one.
+    // Do not reuse the number of a set-aside log. Recovery would take the new log for that one, and drop it.
     let entries = disk.read_dir(root.path()).map_err(DiskError::at("list", root.path()))?;
     let ended = aside::list(disk, root.path(), &entries)?.into_iter().filter_map(|note| note.ended);
     let used = ended.filter(|log| log.directory == directory).map(|log| log.number).max();
@@ -140,7 +141,8 @@ fn from_kafkas_files<D: Disk>(
     Ok(Checkpoint { header, partitions })
 }
 
-/// Reads a folder that no checkpoint describes. Only the end of its last segment may be torn. The record has no number.
+/// Reads a partition folder that no checkpoint describes. Only the end of its last segment may be torn. The caller must assign the
+/// log number.
 pub(crate) fn read_folder<D: Disk>(
     disk: &D,
     root: &std::path::Path,
@@ -151,8 +153,10 @@ pub(crate) fn read_folder<D: Disk>(
     partition(&root, &name, parsed, &KafkaOffsets::guess(&root, &name)?)
 }
 
-/// Removes the name of the folder's log, because an adoption gives it a new number. A folder that recovery takes in keeps
-/// that name until a checkpoint lists it: without one, it would pass for the folder of a deleted log of its partition.
+/// Removes the directory id and log number from `partition.metadata`, because an adoption gives the log a new number.
+///
+/// A folder that recovery imports is different: it keeps them until a checkpoint lists it. Without them, it could be mistaken for
+/// the folder of a deleted log of the same partition.
 fn disown<D: Disk>(folder: &DiskFolder<'_, D>, topic_id: Uuid) -> Result<(), DiskError> {
     if folder.text(PARTITION_METADATA)?.lines().count() <= 2 {
         return Ok(());
@@ -160,7 +164,7 @@ fn disown<D: Disk>(folder: &DiskFolder<'_, D>, topic_id: Uuid) -> Result<(), Dis
     folder.write(PARTITION_METADATA, partition_metadata::format(topic_id).as_bytes())
 }
 
-/// The folders of replicas and of their copies. A folder may be a link to another disk.
+/// The folders of current and future replicas. A folder may be a link to another disk.
 pub(super) fn folders<'a, D: Disk>(
     root: &DiskFolder<'_, D>,
     names: &'a [String],
@@ -177,7 +181,7 @@ pub(super) fn folders<'a, D: Disk>(
     Ok(folders)
 }
 
-/// Refuses a directory whose records Ottla would not all serve.
+/// Rejects a directory if Ottla could not serve all its records.
 fn check<D: Disk>(
     root: &DiskFolder<'_, D>,
     folders: &[(&str, DirName)],
@@ -213,8 +217,8 @@ pub(super) fn check_local<D: Disk>(root: &DiskFolder<'_, D>) -> Result<(), OpenE
     if root.has(TIERED_FOLDER)? { Err(refusal(root.path(), what)) } else { Ok(()) }
 }
 
-/// Gives up a move between directories. The copy would go stale, and a later start of Kafka could take it for the
-/// replica.
+/// Cancels Kafka's move between directories by renaming the future replica to `-stray`. It would go stale, and a later start of
+/// Kafka could mistake it for the current replica.
 fn set_aside<D: Disk>(root: &DiskFolder<'_, D>, name: &str) -> Result<(), DiskError> {
     let stray = format!("{}-stray", name.trim_end_matches("-future"));
     tracing::warn!(
@@ -237,7 +241,7 @@ fn partition<D: Disk>(
     let bases = folder.offsets(SegmentFileKind::Log, FileStage::Live)?;
     let (Some(&first), Some(&last)) = (bases.first(), bases.last()) else { return Ok(None) };
     let of = |file: &BTreeMap<String, i64>| file.get(name).copied().unwrap_or(0);
-    // The files of the directory say nothing about the metadata log.
+    // Kafka's offset checkpoint files have no entry for the metadata log.
     let flushed = match is_metadata {
         true => FlushedPart { indexes: 0, records: last, is_guess: false },
         false => offsets.flushed(name),
@@ -258,7 +262,7 @@ fn partition<D: Disk>(
         false => of(&offsets.log_starts).max(first),
     };
     if log_start > log.log_end {
-        // A crash has taken the end of the log, and all records before it were deleted.
+        // A crash has lost the end of the log, and all remaining records are below the log start offset.
         log = KafkaLog::default();
         log.log_end = log_start;
     }
@@ -280,7 +284,8 @@ fn partition<D: Disk>(
         segment_bytes: LogConfig::default().segment_bytes,
         has_folder: true,
         index_saved: !log.segments.is_empty(),
-        // Until the broker knows better. Otherwise records above the high watermark would count as committed.
+        // Assume followers until the broker sets the real value. Otherwise records above the high watermark would count as
+        // committed.
         replicated: true,
         copying: CopyState::default(),
         epochs: log.epochs.entries().to_vec(),
@@ -314,12 +319,12 @@ pub(super) struct KafkaOffsets {
     high_watermarks: BTreeMap<String, i64>,
     log_starts: BTreeMap<String, i64>,
     pub(super) cleaned: BTreeMap<String, i64>,
-    /// The offsets do not come from Kafka's files.
+    /// The offsets are assumed, because Kafka's files do not list the folder.
     is_guess: bool,
 }
 
 impl KafkaOffsets {
-    /// For a folder that no file describes: only the end of its last segment may be torn.
+    /// Assumed offsets for a folder that Kafka's files do not list: everything counts as flushed, except the last segment.
     fn guess<D: Disk>(root: &DiskFolder<'_, D>, name: &str) -> Result<KafkaOffsets, DiskError> {
         let last = root.join(name).offsets(SegmentFileKind::Log, FileStage::Live)?.pop();
         Ok(KafkaOffsets {
@@ -329,13 +334,14 @@ impl KafkaOffsets {
         })
     }
 
-    /// The offsets of a folder that a person has brought or restored. `None` for one of the directory's own.
+    /// Assumed offsets for a folder that an operator has moved here or restored. `None` for a folder that Kafka's files describe.
     fn of_arrival<D: Disk>(
         &self,
         root: &DiskFolder<'_, D>,
         name: &str,
     ) -> Result<Option<KafkaOffsets>, DiskError> {
-        // After a crash, the file lacks the newest partitions.
+        // An unlisted folder is foreign only after a clean shutdown, or without the file. After a crash, the file lacks the newest
+        // partitions.
         let is_unlisted = !self.recovery_points.contains_key(name)
             && (self.is_clean || !root.has(RECOVERY_POINT_CHECKPOINT)?);
         if name == METADATA_FOLDER || !is_unlisted && !root.join(name).has(aside::NOTE)? {
@@ -354,7 +360,7 @@ impl KafkaOffsets {
         FlushedPart { indexes: end, records: end, is_guess: self.is_guess }
     }
 
-    /// The offsets of each log with records at the last stop. Empty unless that stop was in order.
+    /// The offset range that each log with records had at the last shutdown. Empty unless that shutdown was clean.
     pub(super) fn bounds(&self) -> impl Iterator<Item = (&str, Range<i64>)> {
         let ends = self.recovery_points.iter().filter(|_| self.is_clean);
         ends.map(|(name, end)| (&**name, self.log_starts.get(name).copied().unwrap_or(0)..*end))

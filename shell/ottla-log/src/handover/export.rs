@@ -1,5 +1,5 @@
-//! Turns a clean checkpoint into the files that Apache Kafka leaves at an orderly stop. The checkpoint stays true until
-//! Kafka opens a partition.
+//! Exports a data directory: turns a clean checkpoint into the files that Apache Kafka leaves after a clean shutdown. The
+//! checkpoint is kept under another name, and stays valid until Kafka opens a partition.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -27,13 +27,13 @@ use crate::manifest;
 use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
 use crate::survey::{DiskReader, survey};
 
-/// Exports all directories of a node, which were closed in order. The first has the fence, so it comes last. Returns
-/// the number of logs.
+/// Exports all directories of a node, which must have been closed cleanly. The first directory comes last, because it has the fence
+/// file that keeps Kafka from starting. Returns the number of logs.
 pub(crate) fn export<D: Disk>(disk: &D, roots: &[PathBuf]) -> Result<usize, OpenError> {
     let _locks = roots.iter().map(|root| lock(disk, root)).collect::<Result<Vec<_>, _>>()?;
     let logs = roots.iter().rev().map(|root| directory(disk, root)).sum::<Result<usize, _>>()?;
-    // Last, because a write-ahead log is valid only with its id. A node that stays may have raised its features, and
-    // then the metadata refers to these ids.
+    // Remove the directory ids last, because a write-ahead log can only be read with its id. Keep them after `ottla storage stay`:
+    // the cluster may have raised its feature levels, and its metadata then refers to these ids.
     if roots.len() > 1 && is_on_trial(disk, &roots[0], &manifest::read(disk, &roots[0])?)? {
         let roots: Vec<_> = roots.iter().map(|root| DiskFolder::new(disk, root)).collect();
         added_id::hide(&roots)?;
@@ -41,7 +41,8 @@ pub(crate) fn export<D: Disk>(disk: &D, roots: &[PathBuf]) -> Result<usize, Open
     Ok(logs)
 }
 
-/// Whether Kafka has used an exported directory. Its start removes the mark of the export, and its stop writes another.
+/// Whether Kafka has run on an exported directory. Kafka's start removes the clean shutdown file of the export, and its own
+/// shutdown writes one with different content.
 pub(crate) fn has_kafka_run<D: Disk>(disk: &D, root: &Path) -> Result<bool, DiskError> {
     let root = DiskFolder::new(disk, root);
     Ok(!root.has(FILE_NAME)?
@@ -51,7 +52,7 @@ pub(crate) fn has_kafka_run<D: Disk>(disk: &D, root: &Path) -> Result<bool, Disk
 
 fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
     let root = DiskFolder::new(disk, path);
-    // The directory's id only serves to find groups, and a clean directory has none.
+    // The directory id is only needed to read WAL groups, and a cleanly closed directory has none to read.
     let found = survey(disk, path, Uuid::ZERO)?;
     let is_clean = matches!(case_of(&found), RecoveryCase::Clean | RecoveryCase::New);
     let records = found.checkpoint.map(|checkpoint| checkpoint.partitions);
@@ -77,7 +78,8 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
         for record in records {
             let folder = root.make(&record.id.to_string())?;
             partition(&folder, record)?;
-            // The adoption gives new numbers, and knows an arrival by this file.
+            // The next adoption renumbers the logs, so the manifest's list of imported logs is lost. This empty file marks the log
+            // as imported instead.
             if arrivals.contains(&record.number) {
                 folder.mark(crate::aside::NOTE)?;
             }
@@ -103,7 +105,8 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
     Ok(records.map_or(0, |records| records.len()))
 }
 
-/// The export removes the files that a log does not list. Those that a person has added while the node ran must stay.
+/// Rejects the export if a folder has records that its log does not list. The export removes unlisted files, and must not destroy
+/// those that an operator added while the node ran.
 fn refuse_surplus<D: Disk>(
     disk: &D,
     root: &Path,
@@ -148,7 +151,7 @@ fn partition<D: Disk>(
     if let Some(last) = record.segments.last() {
         seal_time_index(folder, last)?;
     }
-    // Kafka takes the end of the log from its last segment.
+    // Kafka takes the log end offset from its last segment. If the batches end earlier, add an empty segment that begins there.
     if next_offset != Some(record.log_end) {
         segment(folder, &SegmentRecord::empty(record.log_end, 0), false)?;
     }
@@ -167,7 +170,8 @@ fn partition<D: Disk>(
     Ok(folder.write(LEADER_EPOCH_CHECKPOINT, epoch_checkpoint::format(&epochs).as_bytes())?)
 }
 
-/// Gives a segment's log the size in the checkpoint, and indexes that fit. Returns the offset after its last batch.
+/// Truncates a segment's `.log` to the size in the checkpoint, and rebuilds its indexes if they do not match. Returns the offset
+/// after its last batch.
 fn segment<D: Disk>(
     folder: &DiskFolder<'_, D>,
     record: &SegmentRecord,
@@ -193,8 +197,8 @@ fn segment<D: Disk>(
     Ok(scanned.found.next_offset)
 }
 
-/// Kafka takes the age of a segment from the last entry of its time index. With an older entry, its retention would
-/// delete records too early.
+/// Adds the segment's largest timestamp to its time index. Kafka takes the age of a segment from the last entry of that index, so
+/// with an older entry its retention would delete records too early.
 fn seal_time_index<D: Disk>(
     folder: &DiskFolder<'_, D>,
     last: &SegmentRecord,

@@ -1,4 +1,4 @@
-//! The calls that a handover makes in a folder. Each may be repeated, and its error names the file.
+//! File operations that a migration makes in a folder. Each is idempotent, and its error names the file.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ pub(super) struct DiskFolder<'a, D> {
     path: PathBuf,
 }
 
-/// A file of a segment, by its name.
+/// The parsed name of a segment's file.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct NamedFile {
     pub(super) base_offset: i64,
@@ -52,7 +52,7 @@ impl<'a, D: Disk> DiskFolder<'a, D> {
         &self.path
     }
 
-    /// Whether the folder names a log of Ottla as its owner.
+    /// Whether the folder's `partition.metadata` has Ottla's directory id and log number.
     pub(super) fn has_owner(&self) -> Result<bool, DiskError> {
         Ok(owner::read(self.disk, &self.path)?.is_some_and(|owner| owner.log.is_some()))
     }
@@ -144,7 +144,7 @@ impl<'a, D: Disk> DiskFolder<'a, D> {
         self.sync()
     }
 
-    /// Syncs a file, after cutting it if it has more than `size` bytes.
+    /// Truncates a file to `size` bytes if it is longer, and syncs it.
     pub(super) fn keep(&self, name: &str, size: u64) -> Result<(), DiskError> {
         self.call(SYNC, name, |path| {
             let file = self.disk.open(path, &OpenOptions::read_write())?;
@@ -174,8 +174,9 @@ impl<'a, D: Disk> DiskFolder<'a, D> {
         if files.is_empty() { Ok(()) } else { self.sync() }
     }
 
-    /// Moves the logs of the segments behind a damaged one into a new `-stray` folder beside this one, durably. The
-    /// folder also gets a copy of the damaged log. Without later logs it is made only if `keeps_last`.
+    /// Durably moves the `.log` files at `bases`, which follow the `damaged` segment, to a new `-stray` folder next to this one.
+    /// That folder also gets a copy of the damaged segment. If no later segment has records, this does nothing unless `keeps_last`
+    /// is set.
     pub(super) fn set_aside(
         &self,
         damaged: i64,
@@ -191,7 +192,7 @@ impl<'a, D: Disk> DiskFolder<'a, D> {
             logs.extend(self.look(&name)?.filter(|log| log.len > 0).map(|log| (name, log)));
         }
         let copied = names::name(damaged, SegmentFileKind::Log);
-        // The first log moves last, so a repetition finds the same folder.
+        // The folder's name is derived from the first file, which is moved last. So a retry after a crash finds the same folder.
         let (base_offset, first) = match (logs.first(), self.look(&copied)?) {
             (Some((_, first)), _) => (bases[0], first.modified_ms),
             (None, Some(own)) if keeps_last => (damaged, own.modified_ms),
@@ -207,7 +208,7 @@ impl<'a, D: Disk> DiskFolder<'a, D> {
         for (name, _) in logs.iter().rev() {
             let to = stray.path.join(name);
             match self.call("rename", name, |path| self.disk.rename(path, &to)) {
-                // This folder is a link to another disk. The caller removes the original.
+                // The partition's folder is a link to another disk, so copy the file. The caller removes the original.
                 Err(error) if error.source.kind() == io::ErrorKind::CrossesDevices => {
                     copy_file(self.disk, &self.path.join(name), &to)?;
                 }

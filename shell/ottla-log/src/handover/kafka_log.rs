@@ -1,5 +1,5 @@
-//! Reads one log that Kafka wrote. It trusts Kafka's small files for the segments that Kafka had flushed, and reads the
-//! others batch by batch, as Kafka's own recovery does.
+//! Reads one log that Kafka wrote. It trusts Kafka's indexes, snapshots and epoch file for the segments that Kafka had flushed, and
+//! reads the others batch by batch, as Kafka's own recovery does.
 
 use bytes::Bytes;
 use ottla_env::Disk;
@@ -25,24 +25,25 @@ pub(super) struct KafkaLog {
     pub(super) epochs: EpochCache,
     pub(super) producers: Producers,
     pub(super) aborted: TxnIndex,
-    /// Kafka's files give the epochs and the aborted transactions below this offset.
+    /// Below this offset, leader epochs and aborted transactions come from Kafka's files instead of from the batches.
     trusted_end: i64,
-    /// A snapshot gives the producers below this offset. At most `trusted_end`.
+    /// Below this offset, the producer state comes from a snapshot. At most `trusted_end`.
     snapshot_end: i64,
     /// The offset after the last batch that was read.
     scanned_end: i64,
-    /// A segment was empty or had a hole, as compaction leaves them. Until then, a hole between two segments is a missing file, which may come back.
+    /// An empty segment or skipped offsets within a segment have shown that the log is compacted. Until then, skipped offsets
+    /// between two segments mean a missing file, which an operator may put back.
     is_compacted: bool,
 }
 
-/// How much of a log had reached the disk. `i64::MAX` stands for all of it.
+/// How much of a log Kafka had flushed to the disk. `i64::MAX` stands for all of it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct FlushedPart {
-    /// The indexes of segments that end at or below this offset.
+    /// The indexes of segments that end at or below this offset are flushed.
     pub(super) indexes: i64,
-    /// The records below this offset. Damage there is not the trace of a crash.
+    /// The records below this offset are flushed, so damage there cannot be a torn write.
     pub(super) records: i64,
-    /// Nothing says how the node has stopped, so the records behind damage in the last segment may be acknowledged ones.
+    /// It is unknown how the node stopped, so the records after damage in the last segment may have been acknowledged.
     pub(super) is_guess: bool,
 }
 
@@ -57,7 +58,8 @@ impl KafkaLog {
         let trusted = log.read_small_files(folder, bases, flushed)?;
         for (index, base_offset) in bases.iter().copied().enumerate() {
             if base_offset < log.log_end {
-                // The missing file is back, and replaces the stand-in of its gap.
+                // The segments overlap. If this one is a filler for a missing file that is now back, drop the filler and read the
+                // log again.
                 if segments::is_stand_in(folder, base_offset)? {
                     folder.remove_where(|file| file.base_offset == base_offset)?;
                     let others = [&bases[..index], &bases[index + 1..]].concat();
@@ -94,7 +96,8 @@ impl KafkaLog {
                     path = %path.display(), %damage, log_end = log.log_end,
                     "cuts off the end of a log that Kafka had not flushed, as Kafka does after a crash"
                 );
-                // Before the cut, which removes the evidence that these files must go.
+                // Move the later segments away before truncating. After the truncation, a retry would no longer see the damage, and
+                // would keep them.
                 folder.set_aside(base_offset, &bases[index + 1..], flushed.is_guess)?;
                 folder.remove_where(|file| file.base_offset > base_offset)?;
             }
@@ -118,7 +121,8 @@ impl KafkaLog {
         flushed: FlushedPart,
     ) -> Result<Vec<FoundSegment>, OpenError> {
         let epochs = epoch_checkpoint::parse(&folder.text(LEADER_EPOCH_CHECKPOINT)?);
-        // A folder that a person has brought may have this file from a backup, and Ottla has written on since.
+        // Do not trust the epoch file of a folder that an operator has brought. It may come from a backup, while Ottla has written
+        // later records.
         self.epochs = epochs.ok().filter(|_| !flushed.is_guess).unwrap_or_default();
         let mut trusted = Vec::new();
         let ends = bases.iter().copied().skip(1).chain([i64::MAX]);
@@ -177,7 +181,7 @@ impl KafkaLog {
         }
         let follows_hole = before < header.base_offset && !stands_in(header, marker);
         self.is_compacted |= follows_hole;
-        // As in a replica that copies the log, an epoch begins with the hole before it.
+        // If compaction has left a hole before this batch, its epoch begins where the hole begins, as it would on a follower.
         let start = if follows_hole { before.max(self.trusted_end) } else { header.base_offset };
         self.epochs.assign(header.partition_leader_epoch, start);
         if let Some(ended) = ended.filter(|ended| ended.aborted) {

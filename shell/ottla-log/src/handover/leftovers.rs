@@ -1,4 +1,4 @@
-//! Ends the work that Kafka's cleaner and retention left half done in a partition's folder, by Kafka's rules.
+//! Finishes or rolls back the work that Kafka's cleaner and retention left half done in a partition's folder, by Kafka's rules.
 
 use ottla_env::Disk;
 
@@ -8,14 +8,14 @@ use crate::index::FileView;
 use crate::segment::HeaderWalk;
 use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
 
-/// Leaves only files that are in use.
+/// Removes or renames all `.cleaned`, `.swap` and `.deleted` files, so that only live segments remain.
 pub(super) fn clear<D: Disk>(folder: &DiskFolder<'_, D>) -> Result<(), DiskError> {
     let files = folder.files()?;
     if files.iter().all(|file| file.stage == FileStage::Live) {
         return Ok(());
     }
-    // Kafka renames from `.cleaned` to `.swap` by falling offset. While a `.cleaned` is left, the old segments are whole
-    // and the new ones are not.
+    // Kafka renames from `.cleaned` to `.swap` by falling offset. While a `.cleaned` file is left, the old segments are complete
+    // and the new ones are not, so the swaps from there on are dropped.
     if let Some(first) = files.iter().find(|file| file.stage == FileStage::Cleaned) {
         folder.remove_where(|file| {
             file.stage == FileStage::Swap && file.base_offset >= first.base_offset
@@ -35,8 +35,11 @@ pub(super) fn clear<D: Disk>(folder: &DiskFolder<'_, D>) -> Result<(), DiskError
     folder.sync()
 }
 
-/// Drops a swap of Ottla that has not removed its first old segment yet. Ottla has several at once, and only its checkpoint
-/// knows their ranges: a later swap could remove the tombstone of a value that an earlier one leaves behind.
+/// Removes the `.swap` files of a segment that Ottla's cleaner wrote, while the first old segment that it replaces still exists.
+///
+/// Ottla can have several swaps pending at once, and only its checkpoint knows which old segments each one replaces. Without the
+/// checkpoint, a swap only shows the range up to its last batch. Finishing it could leave an old segment with a value, while a
+/// later swap removes the tombstone of that value. So a swap that has not begun is dropped, and the old segments stay.
 fn drop_swap<D: Disk>(folder: &DiskFolder<'_, D>, base_offset: i64) -> Result<(), DiskError> {
     folder.remove_where(|file| {
         (file.base_offset, file.stage) == (base_offset, FileStage::Swap)
@@ -45,8 +48,8 @@ fn drop_swap<D: Disk>(folder: &DiskFolder<'_, D>, base_offset: i64) -> Result<()
     folder.remove(&staged(base_offset, SegmentFileKind::Log, FileStage::Swap))
 }
 
-/// Removes the segments that a cleaned one replaces. Its log gets the final name before its indexes, as in Kafka: so
-/// all files in its range with a final name are old ones.
+/// Finishes a swap: removes the segments that the cleaned one replaces, and gives its `.log` the final name. As in Kafka, the
+/// `.log` is renamed before its indexes. So while it is a `.swap`, all files in its range with a final name are old ones.
 fn swap_log<D: Disk>(folder: &DiskFolder<'_, D>, base_offset: i64) -> Result<(), DiskError> {
     let swap = staged(base_offset, SegmentFileKind::Log, FileStage::Swap);
     let last_offset = folder.with_file(&swap, |file, found| {

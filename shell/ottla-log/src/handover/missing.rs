@@ -1,4 +1,5 @@
-//! Notices at an adoption that files have gone since the last stop. Kafka's files know only the bounds of each log.
+//! Detects during an adoption that files were removed since the last shutdown. Kafka's checkpoint files only have the start and end
+//! offset of each log, so only missing files at either end can be detected.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,16 +13,17 @@ use crate::fault::OpenError;
 use crate::last_run::confess;
 use crate::segment::names::{FileStage, SegmentFileKind};
 
-/// Makes the node say that it may have lost records if a log is shorter than the export left it. Otherwise the replica
-/// would count as complete. `found` has the number and the offsets of each folder. Returns the numbers of the logs that
-/// lack their oldest files.
+/// If a log is shorter than the export left it, makes the node register as after an unclean shutdown. Otherwise the controller
+/// would count the replica as complete. `found` has the log number and the offsets of each folder. Returns the numbers of the logs
+/// that lack their oldest files.
 pub(super) fn confess_shorter_logs<D: Disk>(
     disk: &D,
     root: &DiskFolder<'_, D>,
     offsets: &KafkaOffsets,
     found: &BTreeMap<&str, (u64, Range<i64>)>,
 ) -> Result<Vec<u64>, OpenError> {
-    // The note of the last run is out of date after Kafka, which also omits most log starts.
+    // If Kafka has run, `ottla.run` is stale anyway. Kafka also omits most log start offsets from its file, so they cannot be
+    // compared.
     if has_kafka_run(disk, root.path())? {
         return Ok(Vec::new());
     }
@@ -55,7 +57,7 @@ pub(super) fn refuse_shorter_metadata<D: Disk>(
     let folder = root.join(METADATA_FOLDER);
     let files = if root.has(METADATA_FOLDER)? { folder.files()? } else { Vec::new() };
     let is_shorter = match log_end {
-        // An export leaves a snapshot of the producers at the end of the log.
+        // An export writes a producer snapshot at the log end offset. A snapshot beyond the end shows that segments are missing.
         Some(log_end) => {
             let snapshots = folder.offsets(SegmentFileKind::Snapshot, FileStage::Live)?;
             offsets.is_clean && snapshots.last().is_some_and(|end| *end > log_end)

@@ -19,22 +19,22 @@ use crate::segment::names::SegmentFileKind::{self, Index, Log, TimeIndex};
 use crate::segment::names::name;
 use crate::segment::{HeaderWalk, IndexFiles, Segment, recover};
 
-/// A segment as its files have it.
+/// A segment as it was found on the disk.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct FoundSegment {
     pub(super) record: SegmentRecord,
     pub(super) next_offset: i64,
 }
 
-/// A segment that was read up to its end, or to its first damage.
+/// A segment that was read up to its end, or up to its first damaged batch.
 pub(super) struct ScannedSegment {
     pub(super) found: FoundSegment,
     pub(super) damage: Option<Corruption>,
     indexes: IndexFiles,
 }
 
-/// Reads the last entry of each index, the first header, and the headers behind those entries. `None` if the files do
-/// not fit each other.
+/// Describes a segment with a few small reads: the last entry of each index, the first batch header, and the headers after the last
+/// indexed batch. `None` if the indexes do not match the `.log`.
 pub(super) fn glance<D: Disk>(
     folder: &DiskFolder<'_, D>,
     base_offset: i64,
@@ -88,7 +88,7 @@ fn last_entry<D: Disk>(
     Ok(entry.iter().any(|byte| *byte != 0).then(|| entry.into()))
 }
 
-/// Reads a whole segment, checks it, and shows each batch to `visit`. Changes nothing.
+/// Reads and checks a whole segment, and calls `visit` for each batch. Changes nothing.
 pub(super) fn scan<D: Disk>(
     folder: &DiskFolder<'_, D>,
     base_offset: i64,
@@ -116,7 +116,7 @@ pub(super) fn scan<D: Disk>(
     })
 }
 
-/// Whether a segment has batches, and all of them only fill a gap.
+/// Whether a segment is a filler that recovery wrote in place of missing records: it has batches, and all are filler batches.
 pub(super) fn is_stand_in<D: Disk>(
     folder: &DiskFolder<'_, D>,
     base_offset: i64,
@@ -128,7 +128,7 @@ pub(super) fn is_stand_in<D: Disk>(
     Ok(only_fills && scanned.damage.is_none() && scanned.found.record.size > 0)
 }
 
-/// Whether a whole message of format 0 or 1 begins at `position`. It must not be cut off as damage.
+/// Whether a complete message of format 0 or 1 begins at `position`. Such a message must not be truncated as if it were damage.
 fn has_old_message(file: &impl File, position: u64, size: u64) -> io::Result<bool> {
     // Offset, length, CRC and format.
     let mut head = [0; 17];
@@ -149,15 +149,15 @@ fn has_old_message(file: &impl File, position: u64, size: u64) -> io::Result<boo
 }
 
 const OLD_MESSAGE_BYTES_MIN: u64 = 14;
-/// A longer message counts as whole without a look at its CRC.
+/// A longer message is assumed to be intact without checking its CRC.
 const OLD_MESSAGE_BYTES_CHECKED: u64 = 16 << 20;
 
 impl ScannedSegment {
-    /// Cuts off the damage, syncs the log, and replaces the offset index and the time index.
+    /// Truncates the `.log` at the damage, syncs it, and replaces the offset index and the time index.
     pub(super) fn save<D: Disk>(&self, folder: &DiskFolder<'_, D>) -> Result<(), DiskError> {
         let SegmentRecord { base_offset, size, .. } = self.found.record;
         folder.keep(&name(base_offset, Log), size)?;
-        // The time index comes first: beside a newer offset index, an older one would seem to fit.
+        // Write the time index first. After a crash in between, an old time index next to a new offset index would look valid.
         folder.write(&name(base_offset, TimeIndex), &self.indexes.time)?;
         folder.write(&name(base_offset, Index), &self.indexes.offset)
     }

@@ -1,5 +1,5 @@
-//! The log start of a folder that an operator has moved between Kafka's directories. Kafka keeps it in a file of the old
-//! directory, and without it the adoption would serve deleted records again.
+//! Carries the log start offset along when an operator has moved a partition folder between directories in Kafka's format. Kafka
+//! keeps that offset in a file of the old directory. Without it, the adopted log would serve deleted records again.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -14,8 +14,8 @@ use crate::fault::OpenError;
 use crate::kafka_dir::offset_checkpoint::{self, PartitionOffset};
 use crate::kafka_dir::{CLEAN_SHUTDOWN, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, dir_name};
 
-/// Copies the log starts of the folders that `from` has lost to those of `roots` that have them now. This must come before
-/// the adoption of either directory.
+/// For each folder that is gone from `from`, copies its log start offset to the directory in `roots` that has the folder now. This
+/// must run before either directory is adopted.
 pub(crate) fn carry_starts<D: Disk>(
     disk: &D,
     from: &Path,
@@ -54,7 +54,8 @@ pub(crate) fn carry_starts<D: Disk>(
     Ok(())
 }
 
-/// Without its gaps, a start would neither report them nor read the transactions of a file that is back.
+/// Copies the recorded missing offset ranges of moved folders to their new directory. Without them, recovery would neither report
+/// the missing records, nor read the transactions of a file that was put back.
 fn carry_losses<D: Disk>(
     disk: &D,
     from: &DiskFolder<'_, D>,
@@ -80,19 +81,19 @@ fn carry_losses<D: Disk>(
     Ok(())
 }
 
-/// The log start that Kafka's file has for a folder, or 0.
+/// The offset that Kafka's `log-start-offset-checkpoint` has for a folder, or 0.
 pub(crate) fn log_start<D: Disk>(disk: &D, root: &Path, folder: &str) -> Result<i64, OpenError> {
     let starts = read(&DiskFolder::new(disk, root), LOG_START_CHECKPOINT)?;
     Ok(starts.iter().find(|start| folder_of(start) == folder).map_or(0, |start| start.offset))
 }
 
-/// Whether Kafka's files describe the directory's logs. After a crash, they may name a topic that was deleted and created
-/// anew.
+/// Whether Kafka's files describe the directory's logs. After a crash, they may name a topic that was deleted and created again.
 pub(super) fn has_final_offsets<D: Disk>(root: &DiskFolder<'_, D>) -> Result<bool, DiskError> {
     Ok(!root.has(FILE_NAME)? && root.has(CLEAN_SHUTDOWN)?)
 }
 
-/// Reads one of Kafka's files of offsets. Only the log starts cannot be done without.
+/// Reads one of Kafka's offset checkpoint files. A damaged file counts as empty, except the one with the log start offsets, which
+/// is an error.
 pub(super) fn read<D: Disk>(
     root: &DiskFolder<'_, D>,
     file: &str,

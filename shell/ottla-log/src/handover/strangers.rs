@@ -1,5 +1,6 @@
-//! Folders that an operator has put into a directory after an export or after a stop of Kafka. Their log start is in a
-//! file of the directory that they came from. A start refuses them if [`super::carry_starts`] cannot bring it.
+//! Rejects partition folders that an operator has added to a directory after an export or after Kafka stopped, if their log start
+//! offset is unknown. That offset is in a file of the directory that they came from, and [`super::carry_starts`] cannot always copy
+//! it. Without it, the log would serve deleted records again.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -18,7 +19,8 @@ use crate::kafka_dir::dir_name::DirRole;
 use crate::kafka_dir::{LOG_START_CHECKPOINT, METADATA_FOLDER, RECOVERY_POINT_CHECKPOINT};
 use crate::owner;
 
-/// Changes nothing. `offline` is a further directory of the node, which cannot be read and is not given up.
+/// Checks all `roots` for such folders, and changes nothing. `offline` is another directory of the node that cannot be read, and
+/// that the operator has not declared lost.
 pub(crate) fn refuse_strangers<D: Disk>(
     disk: &D,
     roots: &[&Path],
@@ -69,7 +71,8 @@ pub(crate) fn refuse_strangers<D: Disk>(
     Ok(())
 }
 
-/// An adoption forgets the log start of a folder that has gone, which may be in the directory that cannot be read.
+/// Fails if a listed folder is gone. It may have been moved to the `offline` directory, and an adoption would forget its log start
+/// offset.
 fn refuse_absent<D: Disk>(
     from: &DiskFolder<'_, D>,
     listed: &BTreeSet<String>,
@@ -88,7 +91,7 @@ fn refuse_absent<D: Disk>(
     Ok(())
 }
 
-/// The folders with records that the directory does not list, and that name no log of Ottla.
+/// The folders that have records, are not listed by the directory, and have no log number of Ottla in `partition.metadata`.
 fn strangers<D: Disk>(disk: &D, root: &DiskFolder<'_, D>) -> Result<Vec<String>, OpenError> {
     if !root.has("")? {
         return Ok(Vec::new());

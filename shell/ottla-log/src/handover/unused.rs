@@ -1,5 +1,6 @@
-//! An export that Apache Kafka has not used. The export keeps its checkpoint under another name, and the next start goes on
-//! with it. So that start notices missing and foreign files, of which Kafka's own small files know nothing.
+//! Handles an export that Apache Kafka never used. The export keeps Ottla's checkpoint under another name, and the next start
+//! continues with it. That start can therefore detect missing and foreign segments, which Kafka's checkpoint files would not
+//! reveal.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,13 +14,15 @@ use crate::checkpoint::{Checkpoint, FILE_NAME};
 use crate::fault::OpenError;
 use crate::kafka_dir::{CLEAN_SHUTDOWN, RECOVERY_POINT_CHECKPOINT};
 
-/// The checkpoint of the last export.
+/// The name under which an export keeps the checkpoint.
 pub(super) const EXPORTED: &str = "ottla.exported";
-/// Kafka removes the file with this text before it opens a partition. Neither Kafka nor an earlier release writes the line
-/// end. Without a broker epoch, the controller does not count on this replica until it has caught up (KIP-966).
+/// Content of the `.kafka_cleanshutdown` file that an export writes. Kafka removes the file before it opens a partition, and
+/// neither Kafka nor an earlier Ottla writes the final newline. So this exact text proves that the export is unused. With the
+/// broker epoch -1, the controller does not rely on this replica until it has caught up (KIP-966).
 pub(super) const CLEAN_SHUTDOWN_TEXT: &str = "{\"version\":0,\"brokerEpoch\":-1}\n";
 
-/// The checkpoint of an unused export. It lacks the metadata log, to which Kafka writes before it removes the mark.
+/// The checkpoint of an export that Kafka has not used. The metadata log is left out, because Kafka writes to it before it removes
+/// the clean shutdown file.
 pub(crate) fn unused_export<D: Disk>(
     disk: &D,
     path: &Path,
@@ -29,7 +32,7 @@ pub(crate) fn unused_export<D: Disk>(
         return Ok(None);
     }
     let mut checkpoint = match checkpoint::read_file(disk, path.join(EXPORTED)) {
-        // Kafka's files have all that a start needs.
+        // Ignore an unreadable checkpoint: Kafka's files are enough for an adoption.
         Err(OpenError::Corrupt { .. } | OpenError::Version { .. }) => None,
         read => read?,
     };
@@ -39,8 +42,9 @@ pub(crate) fn unused_export<D: Disk>(
     Ok(checkpoint)
 }
 
-/// Makes a start read Kafka's files in all directories if it must in one, or if a folder has moved between them. Only
-/// these files can carry its log start along before any directory is opened. Returns whether the start reads them.
+/// Deletes the exported checkpoints of all directories if one directory must be adopted from Kafka's files, or if a folder was
+/// moved between them. Only Kafka's files can carry a moved folder's log start offset before any directory is opened. Returns
+/// whether the adoption will use Kafka's files.
 pub(crate) fn forget_unfit_exports<D: Disk>(disk: &D, roots: &[&Path]) -> Result<bool, OpenError> {
     if !needs_kafkas_files(disk, roots)? {
         return Ok(false);

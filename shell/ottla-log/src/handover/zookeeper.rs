@@ -1,4 +1,5 @@
-//! Directories of a broker that ran with ZooKeeper. They have no metadata log, so their folders must tell the topics.
+//! Reads the directories of a broker that ran with ZooKeeper, for `ottla storage rebuild`. They have no metadata log, so the topics
+//! must be derived from the partition folders.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -45,7 +46,7 @@ impl<'a, D: Disk> ZooKeeperBroker<'a, D> {
     /// Reads all logs as an adoption does, so that a log that Ottla cannot serve is found while Kafka can still start.
     ///
     /// # Errors
-    /// If the directories are of another kind or in use, or lack a partition of a topic. Also those of an adoption.
+    /// If the directories are of another kind or in use, or lack a partition of a topic. Also the errors of an adoption.
     pub fn read(disk: &'a D, paths: &[&Path]) -> Result<Self, OpenError> {
         let locks = paths.iter().map(|path| lock(disk, path)).collect::<Result<_, _>>()?;
         let mut broker = ZooKeeperBroker {
@@ -72,7 +73,7 @@ impl<'a, D: Disk> ZooKeeperBroker<'a, D> {
     }
 
     fn add(&mut self, root: DiskFolder<'a, D>) -> Result<(), OpenError> {
-        // The first directory gets its new identity last. The others may have theirs from an interrupted run.
+        // The first directory gets its new `meta.properties` last. The others may already have theirs from an interrupted rebuild.
         let is_done = !self.roots.is_empty() && root.has(OLD_PROPERTIES)?;
         let properties = root.text(if is_done { OLD_PROPERTIES } else { META_PROPERTIES })?;
         if !meta_properties::is_zookeepers(&properties) {
@@ -115,11 +116,11 @@ impl<'a, D: Disk> ZooKeeperBroker<'a, D> {
         Ok(())
     }
 
-    /// Writes the ids of the topics, an empty metadata log that begins at `metadata_start`, and copies of
-    /// `meta.properties`. The caller adds the snapshot before that log, and the new identities.
+    /// Writes the ids of the topics, an empty metadata log that begins at `metadata_start`, and copies of `meta.properties`. The
+    /// caller adds the snapshot before that log, and the new identities.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If a disk operation fails.
     pub fn prepare(&self, metadata_start: i64) -> Result<(), DiskError> {
         for (name, topic) in &self.topics {
             let Some(text) = topic.id.map(partition_metadata::format) else { continue };

@@ -55,7 +55,7 @@ proptest! {
     }
 }
 
-/// Goal: a reader's position is known until the file is cut before it, or until too many readers came later.
+/// Goal: a reader's position is remembered until the file is truncated before it, or until too many later readers displace it.
 #[test]
 fn positions_of_readers_are_remembered() {
     let file = OpenFile::new(());

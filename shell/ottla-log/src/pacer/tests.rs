@@ -1,4 +1,4 @@
-//! Goal: background work pauses only for writes that suffer, and is never starved.
+//! Goal: background work pauses only while it slows down writes, and is never starved.
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ fn small(write_us: u64) -> Appends {
 
 #[test]
 fn the_pauses_grow_with_the_harm_and_have_two_limits() {
-    // us of a write, MB/s of the appends | MB/s of the work
+    // Each row: (microseconds per write, MB/s of the appends), then the expected MB/s of the background work.
     let table = [
         ((0, 0), 500),
         ((500, 0), 500),

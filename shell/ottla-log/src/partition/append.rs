@@ -47,7 +47,7 @@ impl<E: Env> PartitionLog<E> {
     /// Like [`PartitionLog::append`], for batches that may be a part of a larger buffer.
     ///
     /// # Errors
-    /// Those of [`PartitionLog::append`].
+    /// The errors of [`PartitionLog::append`].
     pub fn append_from(
         self: &Arc<Self>,
         buffer: RecordsBuffer<'_>,
@@ -56,14 +56,14 @@ impl<E: Env> PartitionLog<E> {
     ) -> Result<Appended, AppendError> {
         match options.origin {
             BatchOrigin::Client => self.volume.wal.admit(records.len())?,
-            // Records of internal topics can make room, for example the deletion of a topic. So a follower accepts them
-            // on a full disk.
+            // A follower accepts records of internal topics even on a full disk, because they can free space, for example by
+            // deleting a topic.
             BatchOrigin::Replica if !self.id.topic.starts_with("__") => {
                 self.volume.wal.admit_copy()?
             }
             BatchOrigin::Replica | BatchOrigin::Coordinator => {}
         }
-        // A copy, because all partitions of a topic share the counter of its `Arc`.
+        // Clone the value, not the `Arc`: all partitions of a topic share its reference count, which would be contended.
         let config = LogConfig::clone(&self.state.lock().config);
         let rules = BatchRules {
             config: &config,
@@ -110,7 +110,7 @@ impl<E: Env> PartitionLog<E> {
             RecordsBuffer::Request(frame) if frame.as_ptr_range().contains(&records.as_ptr()) => {
                 frame
             }
-            // Batches that were rewritten have left their request.
+            // Batches that validation has rewritten are no longer in the request's buffer.
             RecordsBuffer::Request(_) | RecordsBuffer::Own => records,
         };
         let is_retained = self.volume.wal.retains(records.len(), buffer.len())
@@ -150,7 +150,8 @@ impl<E: Env> PartitionLog<E> {
                 assign(room, &validated.batches, first, options.leader_epoch);
             }
         };
-        // This must come before staging. The flusher first notes the log end, then takes the list of dirty partitions.
+        // Mark the partition dirty before staging. The flusher first reads the position of the write-ahead log, then takes the list
+        // of dirty partitions. In the other order, it could count this entry as flushed without having seen the partition.
         self.mark_dirty(state);
         if planted(Plant::ProducerBeforeAppend) {
             for header in &validated.batches {
@@ -223,7 +224,7 @@ impl<E: Env> PartitionLog<E> {
 enum ProducerCheck {
     /// The batches are new. For each batch, its transaction marker if it is one.
     New(SmallVec<[Option<EndMarker>; 1]>),
-    /// The producer sent the batch again. The log has it as this one.
+    /// The batch is a duplicate. The value describes the copy that the log already has.
     Retry(BatchMemory),
 }
 
@@ -265,7 +266,7 @@ fn check_producers(
     Ok(ProducerCheck::New(markers))
 }
 
-/// Keeps the batches in `buffer`, with offsets from `first` on.
+/// Builds a payload that refers to the batches in `buffer` instead of copying them. They get offsets from `first` on.
 fn retain<'a>(
     buffer: &'a Bytes,
     validated: &Validated,
@@ -324,8 +325,7 @@ fn apply_batches(
     state.offsets.check();
 }
 
-/// The offset of the first record. Batches that a follower fetched keep their offsets, which must not be below its log
-/// end.
+/// The offset of the first record. Batches that a follower fetched keep their offsets, which must not be below its log end offset.
 fn first_offset(
     state: &LogState,
     validated: &Validated,
@@ -353,7 +353,7 @@ fn retry_answer(
     Appended {
         base_offset: known.first_offset(),
         last_offset: known.last_offset,
-        // The broker's timestamp is that of the first attempt.
+        // With `LogAppendTime`, a retry gets the timestamp of the first attempt.
         log_append_time_ms: match validated.log_append_time_ms {
             NO_TIME => NO_TIME,
             _ => known.timestamp,

@@ -1,7 +1,8 @@
-//! Sets a whole log aside, or a copy of committed records that a truncation is about to cut off. Both block.
+//! Sets records aside, which means keeping them in a `-stray` folder instead of deleting them. That is either a whole log, or a
+//! copy of committed records that a truncation is about to remove. Both block.
 //!
-//! Neither changes a segment of the live log, so neither waits for the write-ahead log. A crash before the folder has its
-//! new name leaves the log as it was.
+//! Neither changes a segment of the live log, so neither waits for the write-ahead log. A crash before the folder is renamed leaves
+//! the log as it was.
 
 use std::ops::Range;
 use std::path::Path;
@@ -26,8 +27,8 @@ use crate::segment::names::{FileStage, SegmentFileKind, staged};
 const COPY_BYTES: usize = 1 << 20;
 
 impl<E: Env> PartitionLog<E> {
-    /// Ends the log and keeps its records in a set-aside folder. After an error the log is unchanged, unless
-    /// [`PartitionLog::is_deleted`].
+    /// Closes the log and moves its records to a `-stray` folder. After an error the log is unchanged, unless
+    /// [`PartitionLog::is_deleted`] is true.
     pub(crate) fn set_aside(self: &Arc<Self>, reason: AsideReason) -> Result<(), LogError> {
         self.volume.wal.check()?;
         let written = self.files.lock();
@@ -46,7 +47,7 @@ impl<E: Env> PartitionLog<E> {
         } else {
             self.in_new_folder(|folder| move_with_tail(disk, folder, &note, &tail))
         };
-        // A call that returns an error may still have had its effect.
+        // The rename may have happened even though the call returned an error.
         if let Err(error) = moved {
             match disk.try_exists(&note.log.path) {
                 Ok(true) => {}
@@ -62,7 +63,7 @@ impl<E: Env> PartitionLog<E> {
         if has_folder {
             self.volume.handles.forget_folder(&self.folder());
         }
-        // The rename must be durable before the entry that ends the log: a start would delete the folder otherwise.
+        // The rename must be durable before the Delete entry that ends the log. Otherwise recovery would delete the folder.
         if let Err(error) = self.sync_root() {
             self.volume.wal.fail(&error);
         }
@@ -74,7 +75,8 @@ impl<E: Env> PartitionLog<E> {
         Ok(self.volume.wal.check()?)
     }
 
-    /// The note for the whole log, the batches that no segment has, and whether the log has a folder.
+    /// Returns the content of `ottla.aside` for the whole log, the batches that are only in memory, and whether the log has a
+    /// folder.
     fn describe(&self, reason: AsideReason) -> (AsideNote, Vec<Bytes>, bool) {
         let state = self.state.lock();
         let kept = state.segments.list.iter().filter(|one| one.size > 0).map(|one| {
@@ -120,7 +122,8 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    /// Calls `fill` with a new folder, which it must rename. Until then the folder's name tells a start to remove it.
+    /// Calls `fill` with a new folder, which `fill` must rename. Until then its name ends in `-delete`, so the next start removes
+    /// it after a crash.
     pub(super) fn in_new_folder<T>(
         &self,
         fill: impl FnOnce(&Path) -> Result<T, DiskError>,
@@ -149,10 +152,10 @@ impl<E: Env> PartitionLog<E> {
         self.volume.env.disk().sync_dir(root).map_err(DiskError::at(SYNC, root))
     }
 
-    /// Saves the records from `offset` on if some are committed, before a follower in `epoch` cuts them off.
+    /// Before a follower in `epoch` truncates at `offset`: sets aside a copy of the records from there on, if some are committed.
     ///
     /// # Errors
-    /// If the log's role has changed, and those of [`PartitionLog::copy_aside`].
+    /// If the log's role has changed, and the errors of [`PartitionLog::copy_aside`].
     pub(super) fn save_committed(
         self: &Arc<Self>,
         epoch: i32,
@@ -163,17 +166,18 @@ impl<E: Env> PartitionLog<E> {
             state.role.source.check_truncation(Some(epoch))?;
             let committed = state.offsets.high_watermark.max(state.role.presumed_commit);
             let offsets = offset.max(state.offsets.log_start)..committed;
-            // The original of a copy saves its own records.
+            // A future replica saves nothing, because its original saves the same records. Neither does the metadata log.
             if offsets.is_empty() || state.role.copying.is_copy || self.id.topic_id == Uuid::ONE {
                 return Ok(());
             }
-            // A follower learns late of the high watermark, so the records above it may have been acknowledged too.
+            // Save everything up to the log end offset. A follower learns the high watermark late, so the records above it may have
+            // been acknowledged too.
             offsets.start..state.offsets.log_end
         };
         self.save(offsets, false)
     }
 
-    /// Sets a copy of records aside that no other log may have. Blocks.
+    /// Copies records to a `-stray` folder because no other replica may have them. Blocks.
     ///
     /// # Errors
     /// If the disk fails or is full.
@@ -182,7 +186,8 @@ impl<E: Env> PartitionLog<E> {
         self.save(offsets.start.max(own.log_start)..offsets.end.min(own.log_end), true)
     }
 
-    /// It holds no lock, because the copy may take long. A full disk is an error only for a sole copy.
+    /// Copies records to a `-stray` folder. It holds no lock, because that may take long. A full disk is an error only with
+    /// `is_sole_copy`; otherwise the records are not saved.
     fn save(self: &Arc<Self>, offsets: Range<i64>, is_sole_copy: bool) -> Result<(), LogError> {
         let last_epoch = self.state.lock().derived.epochs.epoch_for_offset(offsets.end - 1);
         let last_epoch = last_epoch.unwrap_or(-1);
@@ -222,7 +227,8 @@ impl<E: Env> PartitionLog<E> {
         Ok(())
     }
 
-    /// Sets a copy of a segment aside, before its damaged `offsets` go, or those behind a damaged header.
+    /// Copies a damaged segment to a `-stray` folder before `offsets` are removed from it. Those are the damaged records, or the
+    /// records after a damaged header.
     pub(super) fn save_damaged(
         &self,
         base_offset: i64,
@@ -257,7 +263,7 @@ impl<E: Env> PartitionLog<E> {
         while from < offsets.end {
             let slices = match self.read_blocking(from, &options) {
                 Ok(slices) if slices.bytes > 0 => slices,
-                // Retention has moved the log start meanwhile.
+                // Retention has moved the local log start offset meanwhile.
                 Err(ReadError::OffsetOutOfRange { log_start, .. }) if log_start > from => {
                     from = log_start;
                     continue;
@@ -265,7 +271,8 @@ impl<E: Env> PartitionLog<E> {
                 Err(ReadError::Io { path, what, .. }) if !self.has_vanished(from) => {
                     return Err(DiskError::at("read", &path)(std::io::Error::other(what)));
                 }
-                // Damaged records must not keep a follower from its leader. The later segments may be whole.
+                // Copy the damaged file as it is and continue, because later segments may be intact. Damage must not stop a
+                // follower from truncating to match its leader.
                 Err(ReadError::Corrupt { path, .. } | ReadError::Io { path, .. }) => {
                     writer.bytes += aside::keep_damaged(self.volume.env.disk(), &path, folder)?;
                     writer.end_segment()?;
@@ -279,7 +286,8 @@ impl<E: Env> PartitionLog<E> {
             }
             let mut asked = Some(std::mem::replace(&mut from, slices.next_offset));
             for (header, batch) in batches(&slices.into_bytes()).map_while(Result::ok) {
-                // A segment may be missing here, and a reader must see that between two files.
+                // Offsets are skipped here, perhaps because a segment is missing. Begin a new file, because `read_aside` looks for
+                // missing records only between files.
                 if asked.take().is_some_and(|asked| asked < header.base_offset) {
                     writer.end_segment()?;
                 }
@@ -299,7 +307,8 @@ impl<E: Env> PartitionLog<E> {
         matches!(exists, Ok(false)) && listed() == Some(segment)
     }
 
-    /// Sets a copy of a segment aside before its damaged bytes go. A full disk or a bad sector must not stop the cure.
+    /// Tries to set aside a copy of a segment before its damaged bytes are dropped. A failure is only logged, because a full disk
+    /// or a bad sector must not stop the repair.
     pub(crate) fn keep_damaged(&self, base_offset: i64, offsets: Range<i64>) {
         if let Err(error) = self.save_damaged(base_offset, offsets, AsideReason::Damaged) {
             tracing::warn!(partition = %self.id, %error, "the damaged bytes go without a copy");

@@ -1,8 +1,8 @@
-//! Puts the results of the log cleaner in use.
+//! Swaps the segments that the log cleaner has written into the log.
 //!
-//! The cleaner writes new segments beside the old ones (`.cleaned`). The flusher names them `.swap` and lists them in the
-//! next checkpoint. Once that is durable, the log reads them, the old files are removed, and the new ones get their final
-//! names. A crash finds either the old segments or all of the new ones, whatever is done by then.
+//! The cleaner writes new segments next to the old ones, as `.cleaned` files. The flusher renames them to `.swap` and lists them in
+//! the next checkpoint. Once that checkpoint is durable, the log reads from them, the old files are removed, and the new ones get
+//! their final names. After a crash at any point, recovery finds either the old segments or all of the new ones.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -26,7 +26,8 @@ use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
 use crate::space::{Needs, has_room_to_clean};
 use crate::unsynced::Unsynced;
 
-/// Kinds of files that the cleaner writes. The `.log` is last: while it has its temporary name, the others may too.
+/// Kinds of files that the cleaner writes, in the order in which they are renamed. The `.log` is last, so once it has its new name,
+/// all the others have too.
 const CLEANED_KINDS: [SegmentFileKind; 4] = [
     SegmentFileKind::Index,
     SegmentFileKind::TimeIndex,
@@ -39,9 +40,9 @@ const CLEANED_KINDS: [SegmentFileKind; 4] = [
 pub enum CleaningNeed {
     /// Nothing until records are appended or the configuration changes.
     None,
-    /// Look at the log again at this time (ms).
+    /// Check the log again at this wall clock time (ms).
     LookAt(i64),
-    /// Clean it now. The dirtiest log comes first: this is the dirty part of it, from 0 to 1.
+    /// Clean the log now. The value is its dirty ratio, from 0 to 1; the dirtiest log is cleaned first.
     Now(f64),
 }
 
@@ -79,8 +80,8 @@ impl<E: Env> PartitionLog<E> {
         next_look_ms(&facts, config, now_ms).map_or(CleaningNeed::None, CleaningNeed::LookAt)
     }
 
-    /// Begins a round. `None` if the log needs none, or if the results of the last round are not in use yet, or
-    /// if the active segment must end first. The next checkpoint does both.
+    /// Begins a round of cleaning. `None` if the log needs none. Also `None` if the results of the last round are not in use yet,
+    /// or the active segment must be rolled first; it then requests a checkpoint, which does both.
     pub(crate) fn begin_round(&self, now_ms: i64) -> Option<RoundStart> {
         let mut state = self.state.lock();
         if !is_cleanable(&state) || state.cleaning.is_running {
@@ -149,7 +150,7 @@ impl<E: Env> PartitionLog<E> {
         is_free && cleaning.free_after <= done && !state.file_work.may_have_strays
     }
 
-    /// Takes all segments of a rewrite, so that one checkpoint lists them. Returns false if its round is over.
+    /// Accepts all segments of a rewrite at once, so that one checkpoint lists them. Returns false if the round was cancelled.
     pub(crate) fn take_rewritten(
         &self,
         number: u64,
@@ -161,11 +162,12 @@ impl<E: Env> PartitionLog<E> {
             return false;
         }
         if let Some(last) = segments.last_mut().filter(|_| is_compacted) {
-            // The other replica may have kept more, so the cleaner must see all keys again. 0 would mean never cleaned.
+            // The other replica may be less compacted, so make the whole log dirty again. Use at least 1, because 0 means never
+            // cleaned.
             last.cleaned_end = Some(state.offsets.log_start.max(1));
             state.role.purged_end = state.role.purged_end.max(last.end);
         }
-        // A copy for a move has batches of the old segments.
+        // Make a running move start over, because its copy has batches of the old segments.
         state.cleaning.restarts += 1;
         state.cleaning.headway.excuse();
         state.cleaning.replacements.append(segments);
@@ -173,7 +175,8 @@ impl<E: Env> PartitionLog<E> {
         true
     }
 
-    /// Ends the active segment if it is damaged, or the cleaner must not wait for it any longer. Part of a flush, after its writes.
+    /// Rolls the active segment if it is damaged, or if it is so old that the cleaner must get its records. A flush calls this
+    /// after its writes.
     pub(super) fn roll_for_cleaner(&self, written: &mut Lazy<Unsynced>) -> Result<(), FlushError> {
         let state = self.state.lock();
         let is_due = is_cleanable(&state) && is_roll_due(&state, self.volume.env.wall_ms());
@@ -184,7 +187,8 @@ impl<E: Env> PartitionLog<E> {
         let now_ms = self.volume.env.wall_ms();
         drop(state);
         self.roll(base_offset, now_ms, written)?;
-        // No write may follow that would make the file. Its name keeps the log end for a start without a checkpoint.
+        // Create the file now, because no write may follow. Its name preserves the log end offset if the folder is later read
+        // without a checkpoint.
         let path = self.log_path(base_offset);
         self.volume.handles.fresh(&path)?;
         written.note_file(&path);
@@ -198,14 +202,14 @@ impl<E: Env> PartitionLog<E> {
         !state.deleted && state.cleaning.round == number && is_free
     }
 
-    /// Notes that a round from `first_dirty` on has finished. The next one must begin later.
+    /// Reports a finished round that began at `first_dirty` to the livelock detector. The next round must begin at a higher offset.
     pub(crate) fn note_round(&self, first_dirty: i64) {
         let task = || format!("the cleaner of {}", self.id);
-        // The round is over in either case.
+        // Ignore the result: the round is over in either case.
         let _goes_on = self.state.lock().cleaning.headway.note(self.env(), first_dirty, task);
     }
 
-    /// Whether the disk has room for `bytes` of the cleaner, beyond the needs of the node and its clients.
+    /// Whether the cleaner may write `bytes`, after subtracting the disk space that is kept for the node and its clients.
     pub(crate) fn has_room_to_clean(&self, bytes: u64) -> bool {
         let volume = &self.volume;
         let wal = &self.volume.wal;
@@ -234,7 +238,7 @@ impl<E: Env> PartitionLog<E> {
         last.collect()
     }
 
-    /// Takes a cleaned segment whose files are synced. Returns false if its round is over.
+    /// Queues a cleaned segment, whose files are synced, for the next checkpoint. Returns false if the round was cancelled.
     pub(crate) fn take_cleaned(&self, number: u64, replacement: Replacement) -> bool {
         let mut state = self.state.lock();
         if state.deleted || state.cleaning.round != number {
@@ -245,7 +249,7 @@ impl<E: Env> PartitionLog<E> {
         true
     }
 
-    /// Ends the round and drops its results if `compact` has left the policy (KAFKA-12840).
+    /// Cancels the round and drops its results if `cleanup.policy` no longer includes `compact` (KAFKA-12840).
     pub(super) fn stop_unwanted_cleaning(&self, state: &mut LogState) {
         if !state.config.cleanup_policy.compact && state.cleaning.is_busy() {
             state.cancel_cleaning();
@@ -293,7 +297,7 @@ impl<E: Env> PartitionLog<E> {
 
     /// Removes the files of a segment that the cleaner has not finished.
     pub(crate) fn remove_unfinished(&self, base_offset: i64) {
-        // A deleted log may have left its folder to a new one, whose files have the same names.
+        // A new log may already use the folder of a deleted one, with the same file names. Leave those files alone.
         if self.state.lock().deleted {
             return;
         }
@@ -313,8 +317,8 @@ impl<E: Env> PartitionLog<E> {
         self.volume.request_checkpoint();
     }
 
-    /// Drops the results of a round if one of its files is gone, before they replace the only copy. A person who is short of
-    /// space may take such a file for a leftover.
+    /// Drops the results of a round if one of its `.swap` files is missing or has another size. This runs before the old segments,
+    /// which would then be the only copy, are removed. An operator who is short of space may mistake such a file for garbage.
     pub(super) fn check_replacements(&self) -> Result<(), DiskError> {
         let listed: Vec<SegmentRecord> = {
             let state = self.state.lock();
@@ -339,14 +343,14 @@ impl<E: Env> PartitionLog<E> {
         Ok(())
     }
 
-    /// Puts cleaned segments in use that a durable checkpoint lists. Part of a flush, before it removes files.
+    /// Switches the log to the cleaned segments that a durable checkpoint lists. A flush calls this before it removes files.
     pub(super) fn use_replacements(&self, state: &mut LogState) {
         let count = &self.volume.checkpoints;
         let begun = count.begun.load(Ordering::Acquire);
         let done = count.done.load(Ordering::Acquire);
         if state.use_replacements(begun, done) {
             let offsets = state.offsets.log_start..state.cleaning.cleaned_end;
-            // A repair replaces segments of other logs too.
+            // A repair also replaces segments of logs that are not compacted. Do not count that as compaction.
             if state.config.cleanup_policy.compact || !offsets.is_empty() {
                 self.note_removed(offsets, crate::ledger::RemovalReason::Compacted);
             }
@@ -367,7 +371,7 @@ impl<E: Env> PartitionLog<E> {
         let done = self.volume.checkpoints.done.load(Ordering::Acquire);
         let (swapped, dropped) = {
             let mut state = self.state.lock();
-            // Only logs with a cleaner have such files.
+            // A log that was never cleaned has no such files.
             if state.cleaning.existing().is_none() {
                 return Ok(());
             }
@@ -394,14 +398,15 @@ impl<E: Env> PartitionLog<E> {
         if !dropped.is_empty() {
             let mut state = self.state.lock();
             state.cleaning.dropped.drain(..dropped.len());
-            // The log is as dirty as before.
+            // The round's results were dropped, so the cleaner must look at the log again.
             self.note_changed(&state);
         }
         written.note_folder(&self.folder());
         Ok(())
     }
 
-    /// Names finished segments so that the next checkpoint can list them. Part of a checkpoint's flush.
+    /// Renames finished segments from `.cleaned` to `.swap`, so that the checkpoint can list them. Only the flush of a checkpoint
+    /// calls this.
     pub(super) fn name_replacements(&self, written: &mut Lazy<Unsynced>) -> Result<(), DiskError> {
         let new: Vec<i64> = {
             let state = self.state.lock();

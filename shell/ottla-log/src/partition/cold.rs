@@ -33,7 +33,7 @@ pub struct ColdRead<E: Env> {
 /// The checked batches of a [`ColdRead`].
 pub enum ColdRecords<E: Env> {
     Memory(Slices),
-    /// Their place in a file. The read has brought them into the page cache.
+    /// The range of a file that has the batches. The read has brought them into the page cache.
     File(FileRun<<E::Disk as Disk>::File>),
 }
 
@@ -43,7 +43,7 @@ pub(super) struct SegmentView {
     pub(super) is_last: bool,
     /// The offset after its last record.
     pub(super) end: i64,
-    /// See `SegmentList::rewrites`.
+    /// The value of `SegmentList::rewrites` at the lookup. If it changes, this view is stale.
     pub(super) rewrites: u64,
 }
 
@@ -63,10 +63,11 @@ impl<E: Env> ColdRead<E> {
         }
     }
 
-    /// Like [`ColdRead::run`], for callers that can send files. It leaves a large run of batches in the page cache.
+    /// Like [`ColdRead::run`], for callers that can use `sendfile`. A large result is returned as a file range in the page cache
+    /// instead of being copied.
     ///
     /// # Errors
-    /// Those of [`ColdRead::run`].
+    /// The errors of [`ColdRead::run`].
     pub fn run_for_sending(self) -> Result<ColdRecords<E>, ReadError> {
         self.read(CHECK_BUFFER_BYTES)
     }
@@ -118,7 +119,7 @@ impl<E: Env> ColdRead<E> {
 }
 
 impl<E: Env> PartitionLog<E> {
-    /// The segment that holds `offset`. `None` if the offset is in memory or at the log end.
+    /// The segment that holds `offset`. `None` if the offset is in memory or at the log end offset.
     pub(super) fn view(&self, offset: i64) -> Result<Option<SegmentView>, ReadError> {
         let state = self.state.lock();
         if state.deleted {
@@ -131,11 +132,12 @@ impl<E: Env> PartitionLog<E> {
         Ok(view_in(&state, offset))
     }
 
-    /// Reads from memory. `None` if `from` was dropped from memory: the next batch there would leave a gap.
+    /// Reads from memory. `None` if the batch with `from` was evicted from memory, because starting at the next batch there would
+    /// skip records.
     pub(super) fn read_tail(&self, from: i64, options: &ReadOptions) -> Option<Slices> {
         let state = self.state.lock();
         let upper = options.upper.min(state.offsets.log_end);
-        // Without segments, all flushed offsets are a gap.
+        // If the log has no segments, the offsets below `flushed_end` have no records, so nothing is skipped.
         if from < state.offsets.flushed_end
             && !state.segments.list.is_empty()
             && state.tail.start_offset().is_none_or(|start| start > from)
@@ -151,8 +153,8 @@ impl<E: Env> PartitionLog<E> {
         ))
     }
 
-    /// Whether the log was truncated, restarted or cleaned since the look-up. The files may then be others than those that
-    /// the view describes, so the caller must look again.
+    /// Whether the log was truncated, restarted or cleaned since `view` was taken. The files may then differ from what the view
+    /// describes, so the caller must look the segment up again.
     pub(super) fn is_rewritten(&self, view: &SegmentView) -> bool {
         self.state.lock().segments.rewrites != view.rewrites
     }
@@ -167,7 +169,7 @@ impl<E: Env> PartitionLog<E> {
         if view.record.is_swap {
             let path = self.folder().join(staged(base_offset, kind, FileStage::Swap));
             match handles.existing(&path) {
-                // The file has got its final name meanwhile.
+                // The `.swap` file was renamed to its final name meanwhile.
                 Err(error) if error.source.kind() == io::ErrorKind::NotFound => {}
                 opened => return opened,
             }
@@ -175,7 +177,8 @@ impl<E: Env> PartitionLog<E> {
         handles.existing(&self.folder().join(name(base_offset, kind)))
     }
 
-    /// The usual read. It fails at any doubt, and [`PartitionLog::read_around_damage`] then finds the cause.
+    /// The normal read of a segment. It fails on anything suspicious, and [`PartitionLog::read_around_damage`] then finds the
+    /// cause.
     fn read_segment(
         &self,
         view: &SegmentView,
@@ -191,14 +194,16 @@ impl<E: Env> PartitionLog<E> {
         let start = u64::from(entry.position);
         look_ahead(&file, start, limits.max_bytes, view.record.size);
         let run = read_batches(&source, start, offsets, limits)?;
-        // Truncation and compaction leave gaps between offsets, but a damaged header looks the same.
+        // Truncation and compaction leave skipped offsets, but a damaged header looks the same. So verify the batches around any
+        // such place.
         let gap_end = match &run {
             // Either no batch follows, or the next one is not below `upper`.
             None => Some(
                 find_batch(&source, start, from)?
                     .map_or(view.record.size, |(position, _)| position),
             ),
-            // No neighbour vouches for the offset of a single batch that begins before the wanted one.
+            // Also verify a single batch that begins before the wanted offset: no adjacent batch confirms its base offset, which
+            // the CRC does not cover.
             Some(run) => (run.has_gap
                 || run.edges.last().is_some_and(|last| last.base_offset < from))
             .then_some(run.range.end),
@@ -278,7 +283,7 @@ impl<E: Env> PartitionLog<E> {
             let source = FileView { file: &**file, size: record.size };
             Segment::open(empty, &saved, &source, &config).ok()?.ok()
         });
-        // A roll writes these files once more, so a crash may have left a part of the time index.
+        // Check the saved indexes against the segment. A roll rewrites them, so a crash may have left the time index incomplete.
         let fits = |segment: &Segment| {
             segment.size() == record.size && segment.max_timestamp() == record.max_timestamp
         };
@@ -303,7 +308,8 @@ impl<E: Env> PartitionLog<E> {
         Some(IndexFiles { offset: read("index")?, time: read("timeindex")?, txn })
     }
 
-    /// One bad sector should not cost a whole directory, so a write decides: if the checkpoint fails too, it goes offline.
+    /// Logs an I/O error of a read, with a rate limit, and requests a checkpoint to test the disk. One bad sector should not take
+    /// the directory offline. If the checkpoint fails too, the directory goes offline.
     pub(super) fn note_failed_read(&self, offset: i64, error: &ReadError) {
         if !matches!(error, ReadError::Io { .. }) || self.has_vanished(offset) {
             return;
@@ -342,8 +348,8 @@ pub(super) const INDEX_BYTES_MAX: u64 = 64 << 20;
 /// Larger reads are checked through a buffer of this size, which stays in the processor's cache, and sent from the file.
 const CHECK_BUFFER_BYTES: usize = 128 << 10;
 
-/// Notes whether a read of `len` bytes at `position` may bring bytes from the disk. The system then reads ahead, so the
-/// bytes behind the read need a check too, even if they had one before they left the page cache.
+/// Call this before reading `len` bytes at `position`. If the read may go to the disk, the kernel also reads ahead. So the bytes
+/// after the read are marked as unchecked too, even if they were checked before they left the page cache.
 pub(super) fn look_ahead<F: ottla_env::File>(
     file: &OpenFile<F>,
     position: u64,
@@ -357,14 +363,14 @@ pub(super) fn look_ahead<F: ottla_env::File>(
     }
 }
 
-/// Drops the bytes from the page cache that a reader of old records has passed. They would push new records out, and the
-/// system's read-ahead can use the same pages again. Bytes that were cached anyway are left alone, and so are those
-/// that are not sent yet: the range that was just `read`, and the ranges of slower readers.
+/// Evicts bytes from the page cache once a reader of old records has passed them. They would push new records out, and the kernel's
+/// read-ahead can reuse the pages. Bytes that were cached anyway are left alone. So are bytes that are not sent yet: the range that
+/// was just `read`, and the ranges of slower readers.
 ///
-/// The read-ahead is left to the system: on request it takes single pages, which costs three times as much.
+/// Read-ahead is left to the kernel. An explicit request for it uses single pages, which costs three times as much.
 fn drop_behind<F: ottla_env::File>(file: &OpenFile<F>, read: &Range<u64>) {
     let [to, next] = [read.start, read.end].map(|position| position - position % DROPPED_BYTES);
-    // The reader's previous read may have been larger than this one.
+    // Go back twice the size of this read, because the reader's previous read may have been larger.
     let from = to.saturating_sub(2 * (next - to));
     if from < to && read.start < file.note_ahead(0) && !file.is_queued(&(from..to)) {
         file.forget_checked(from..to);
@@ -372,16 +378,16 @@ fn drop_behind<F: ottla_env::File>(file: &OpenFile<F>, read: &Range<u64>) {
     }
 }
 
-/// A reader is taken for one of old records if the cache lacks some of this many bytes before it. The system's usual
-/// read-ahead is smaller.
+/// A read counts as one of old records if any of the next this many bytes is not in the page cache. The kernel's usual read-ahead
+/// is smaller.
 const AHEAD_BYTES: u64 = 8 << 20;
-/// Bytes are dropped in units of this size, the largest piece of the page cache. The system keeps a piece that is named
-/// in part.
+/// Bytes are evicted in units of this size, the largest folio of the page cache. The kernel keeps a folio that a request covers
+/// only in part.
 const DROPPED_BYTES: u64 = 2 << 20;
 
-/// Checks the batches from an index entry up to the one behind `end`: all checksums, and offsets that rise. Remembers the
-/// result, because each read of a compacted log finds gaps. A read must not wait for a whole segment, so this goes on for
-/// at most [`VERIFY_BYTES`] behind `end`.
+/// Verifies the checksums and the rising offsets of the batches from an index entry up to the first batch after position `end`. It
+/// caches the result, because every read of a compacted log finds skipped offsets. A read must not wait for a whole segment, so
+/// this stops at most [`VERIFY_BYTES`] after `end`.
 fn verify_near<F: ottla_env::File>(
     file: &OpenFile<F>,
     view: &SegmentView,
@@ -418,8 +424,8 @@ fn verify_near<F: ottla_env::File>(
     Ok(())
 }
 
-/// Checks the batches on both sides of a run. The disk may have damaged a header since [`verify_near`] has remembered its
-/// result, and the reader would then pass over records. `bytes` reach from the index entry to the run's end.
+/// Verifies the batches just before and just after the ones that were read. A header may have been damaged since [`verify_near`]
+/// cached its result, and the reader would then skip records silently. `bytes` reach from the index entry to the end of the read.
 fn verify_edges(
     source: &impl ReadAt,
     view: &SegmentView,
@@ -427,7 +433,7 @@ fn verify_edges(
     (from, run): (i64, Option<&BatchRun>),
 ) -> io::Result<()> {
     let invalid = || io::Error::from(io::ErrorKind::InvalidData);
-    // The batches that begin below `end` must be whole, and have offsets below `limit`.
+    // The batches that begin below `end` must be intact, and have offsets below `limit`.
     let verify = |end: u64, limit: i64| -> io::Result<()> {
         let offsets = view.record.base_offset..limit;
         let mut walk = CheckedWalk::new(bytes.start, offsets, Vec::new()).reading(EDGE_BYTES);
@@ -446,9 +452,9 @@ fn verify_edges(
     }
 }
 
-/// Size of one read of the batches between an index entry and a run.
+/// Read size for the batches between an index entry and the first returned batch.
 const EDGE_BYTES: usize = 16 << 10;
-/// Batches behind a read that are checked with it, so that small reads do not read the same bytes again and again.
+/// How many bytes after a read are verified with it, so that small reads do not verify the same bytes again and again.
 const VERIFY_BYTES: u64 = 1 << 20;
 /// Time between two reports of failed reads in one directory.
 const FAILED_READ_PAUSE: std::time::Duration = std::time::Duration::from_secs(10);

@@ -1,4 +1,5 @@
-//! Finds the damaged part of a segment, marks it, and serves the whole batches around it.
+//! Handles damaged bytes in a segment. It finds their extent, records their offsets as a *damage mark* for the repair task, and
+//! serves the intact batches around them.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,11 +23,11 @@ use crate::segment::{BatchRunLimits, CheckedWalk, DamagedPart, HeaderWalk, Segme
 
 pub(super) type SalvagedOf<E> = SalvagedFile<<<E as Env>::Disk as Disk>::File>;
 
-/// Readers do not search a larger damaged part again: its mark answers.
+/// If a marked range is larger than this, a read fails at once instead of scanning the range again.
 const SEARCHED_BYTES_MAX: u64 = 8 << 20;
 
 impl<E: Env> PartitionLog<E> {
-    /// The marked records from the log start on, in ascending order. Reads no file.
+    /// The offset ranges that are marked as damaged, from the local log start offset on, in ascending order. Reads no file.
     pub fn damage(&self) -> Vec<Damage> {
         let marks = self.volume.damage.of(self.number).into_iter();
         let named = |DamageMark { offsets, is_accepted, .. }| {
@@ -36,17 +37,17 @@ impl<E: Env> PartitionLog<E> {
         marks.filter_map(named).collect()
     }
 
-    /// Whether the log has marked records.
+    /// Whether any records of the log are marked as damaged.
     pub fn is_damaged(&self) -> bool {
         !self.damage().is_empty()
     }
 
-    /// The number of repairs in the log's directory since the start. A reader that has failed may retry if it has risen.
+    /// The number of repairs in the log's directory since startup. A reader that has failed may retry once this number has risen.
     pub fn repairs_in_directory(&self) -> u64 {
         self.volume.damage.counts.repairs.load(std::sync::atomic::Ordering::Relaxed)
     }
 
-    /// Whether the last segment has a mark. It takes no more batches then.
+    /// Whether the active segment has a damage mark. No more batches are appended to it then.
     pub(super) fn is_last_damaged(&self, state: &LogState) -> bool {
         let is_in_last = |mark: &DamageMark| {
             let last = state.segments.list.last().filter(|last| last.size > 0);
@@ -57,7 +58,8 @@ impl<E: Env> PartitionLog<E> {
         self.volume.damage.of(self.number).iter().any(is_in_last)
     }
 
-    /// Marks the last segment if somebody has removed its file. Returns whether a new segment then takes the next batches.
+    /// Marks the active segment as damaged if its file was removed. Returns true if it is marked, so that the next batches go to a
+    /// new segment.
     pub(super) fn mark_last_if_gone(&self) -> bool {
         let last = {
             let state = self.state.lock();
@@ -76,7 +78,7 @@ impl<E: Env> PartitionLog<E> {
         self.is_last_damaged(&self.state.lock())
     }
 
-    /// Marks a part of a segment, unless the log has changed since `view`.
+    /// Marks a part of a segment as damaged and logs it, unless the log has changed since `view`.
     pub(super) fn mark(&self, view: &SegmentView, part: &DamagedPart, failure: Option<&str>) {
         let state = self.state.lock();
         let is_current = !state.deleted && state.segments.rewrites == view.rewrites;
@@ -98,13 +100,15 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    /// Marks the damage that a cut has found in the `kept` offsets, and ends the marks behind them. Returns the new ones.
+    /// Updates the damage marks for a truncation: adds those that it `found` in the `kept` offsets, and removes those after them.
+    /// Returns the marks that are new.
     pub(super) fn mark_kept(
         &self,
         mut found: Vec<DamageMark>,
         kept: Range<i64>,
     ) -> Vec<DamageMark> {
-        // A mark from the manifest has no size. It may be about records that follow a replayed cut.
+        // Keep marks from the manifest, which have size 0. If this truncation is being replayed, they may describe records that
+        // were written after it.
         self.volume
             .damage
             .update(self.number, |mark| mark.bytes == 0 || mark.offsets.end <= kept.end);
@@ -114,7 +118,7 @@ impl<E: Env> PartitionLog<E> {
         found
     }
 
-    /// Logs a mark that a cut has added.
+    /// Logs damage that a truncation has found.
     pub(super) fn report_mark(&self, mark: &DamageMark) {
         tracing::error!(
             path = %self.folder().display(), bytes = mark.bytes,
@@ -123,7 +127,8 @@ impl<E: Env> PartitionLog<E> {
         );
     }
 
-    /// Reads the whole batches from the first of `offsets` on, after the usual read has failed. `None` if there are none.
+    /// The slow read, used after the normal one has failed: returns the intact batches from the first of `offsets` up to the next
+    /// damage. `None` if there are none.
     pub(super) fn read_around_damage(
         &self,
         view: &SegmentView,
@@ -169,7 +174,8 @@ impl<E: Env> PartitionLog<E> {
         Ok((!found.is_empty()).then(|| slices(found, next_offset)))
     }
 
-    /// The batch of a part, or else its offsets. Marks the part if it is damaged.
+    /// Returns the batch of a part, or the part's offsets if it cannot be read. Marks a damaged part, even if its header could be
+    /// corrected.
     pub(super) fn readable(
         &self,
         view: &SegmentView,
@@ -185,7 +191,8 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    /// A walk from a batch at or before `offset`. The index may be damaged too, so the batch must agree with its entry.
+    /// Begins a scan at a batch at or before `offset`. The index may be damaged too, so an entry is used only if its batch matches
+    /// it.
     pub(super) fn walk_near(
         &self,
         view: &SegmentView,
@@ -215,7 +222,7 @@ impl<E: Env> PartitionLog<E> {
         Ok(self.walk_whole(view))
     }
 
-    /// A walk through all of a segment.
+    /// Begins a scan of a whole segment.
     pub(super) fn walk_whole(&self, view: &SegmentView) -> CheckedWalk {
         self.walk_from(0, view.record.base_offset..view.end)
     }
@@ -224,7 +231,8 @@ impl<E: Env> PartitionLog<E> {
         CheckedWalk::new(position, offsets, self.state.lock().derived.epochs.entries().to_vec())
     }
 
-    /// Opens a segment by its name. An open file may have been removed or replaced since.
+    /// Opens a segment by its path for a read that tolerates damage. It bypasses the cache of open files, whose file may have been
+    /// removed or replaced since.
     pub(super) fn salvage(
         &self,
         record: &SegmentRecord,
@@ -248,7 +256,7 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    /// Builds the indexes of a segment from its batches, also from those behind damage.
+    /// Builds the indexes of a segment from its batches, including those after damaged bytes.
     pub(super) fn rebuild_indexes(&self, view: &SegmentView) -> Result<Segment, DiskError> {
         let record = view.record;
         let config = self.config();
@@ -266,7 +274,7 @@ impl<E: Env> PartitionLog<E> {
     }
 }
 
-/// The page cache drops only whole pieces, which may be this large.
+/// The page cache evicts only whole folios, which may be this large.
 const CACHE_PIECE_BYTES: u64 = 2 << 20;
 
 fn slices(bytes: Vec<u8>, next_offset: i64) -> Slices {

@@ -1,8 +1,8 @@
-//! Copies batches from memory to segments. Only this module writes `.log` and index files.
+//! Copies batches from memory to segments. Only this module appends to `.log` files and writes their indexes.
 //!
-//! The flusher writes here in the background what the write-ahead log holds too, and syncs it before a checkpoint. The
-//! log's writer writes large runs, syncs them, and gives the log a reference. A flush holds `files` until it ends, but
-//! `state` only between writes, so appends continue meanwhile.
+//! It has two callers. The flusher writes records in the background that the write-ahead log also has, and syncs them before a
+//! checkpoint. The WAL writer makes direct appends: it writes and syncs large amounts of records here, and puts only a reference
+//! into the write-ahead log. A flush holds `files` until it ends, but `state` only between writes, so appends continue meanwhile.
 //!
 //! Each step may fail, and the whole flush is then repeated. The state forgets a pending step only once it is done.
 
@@ -41,7 +41,7 @@ impl From<DiskError> for FlushError {
     }
 }
 
-/// The work of one flush.
+/// The result of one flush.
 pub(crate) struct FlushedPiece {
     pub(crate) bytes: u64,
     /// The flush has written all batches that were due.
@@ -53,7 +53,7 @@ const WRITE_BYTES_MAX: usize = 256 << 10;
 /// Smaller batches count as this large, so that a write of many tiny ones does not hold the partition's lock for long.
 const SLICE_BYTES_MIN: usize = 512;
 
-/// Small writes start the writeback of a segment once in so many bytes.
+/// Small writes start the writeback of a segment once in this many bytes.
 const WRITEBACK_BYTES: u64 = 1 << 20;
 
 /// The file that was written last. It may be closed at any time.
@@ -67,7 +67,7 @@ struct Chunk {
     base_offset: i64,
     position: u64,
     fresh: bool,
-    /// Cut the file at `position` first.
+    /// Truncate the file to `position` first.
     cut: bool,
     /// Nobody will read these batches from the file, so the page cache need not keep them.
     is_unread: bool,
@@ -85,8 +85,8 @@ impl<E: Env> PartitionLog<E> {
         self.flush_some(checkpoint, u64::MAX, i64::MAX).map(|piece| piece.bytes)
     }
 
-    /// Writes about `bytes_max` bytes to segments. Unless these were the last, the caller must flush again: the partition
-    /// is not on the list of dirty ones.
+    /// Writes about `bytes_max` bytes to segments. Unless the result has `is_last`, the caller must flush again, because the
+    /// partition is no longer on the flusher's dirty list.
     pub(crate) fn flush_piece(&self, bytes_max: u64) -> Result<FlushedPiece, FlushError> {
         self.flush_some(None, bytes_max, i64::MAX)
     }
@@ -149,7 +149,8 @@ impl<E: Env> PartitionLog<E> {
         if let (Some(builder), Some(record)) = (checkpoint, record.as_mut()) {
             self.name_replacements(written)?;
             let mut state = self.state.lock();
-            // A truncation may have left a gap at the end. A recovery looks for the next segment behind that gap.
+            // A truncation may have left offsets without records at the end of the log. Count them as flushed, because recovery
+            // expects the next segment to begin after them.
             if !state.deleted {
                 state.offsets.flushed_end = state.offsets.flushed_end.max(record.log_end);
             }
@@ -166,8 +167,8 @@ impl<E: Env> PartitionLog<E> {
         Ok(FlushedPiece { bytes, is_last })
     }
 
-    /// The offset up to which a flush writes. Records that the log's writer is about to store are left to it: it would
-    /// find the files in use, and write the records to the write-ahead log too.
+    /// The offset up to which a flush writes. It leaves out records that the WAL writer is about to append directly. Otherwise the
+    /// writer would find the files locked, and write those records to the write-ahead log too.
     fn flush_end(&self, state: &mut LogState) -> i64 {
         let (wal, offsets) = (&self.volume.wal, state.offsets);
         let is_stored =
@@ -204,7 +205,7 @@ impl<E: Env> PartitionLog<E> {
         Ok(bytes)
     }
 
-    /// Writes the indexes of the last segment, so that the next start after an orderly stop can read them.
+    /// Writes the indexes of the last segment, so that the next start after a clean shutdown can read them.
     pub(crate) fn save_indexes(&self) -> Result<(), DiskError> {
         let mut written = self.files.lock();
         let saved = {
@@ -261,15 +262,16 @@ impl<E: Env> PartitionLog<E> {
                 return Ok(Some(Chunk { is_unread: self.is_unread(state), ..chunk }));
             }
             drop(guard);
-            // A recovery finds a segment by the end of the one before, unless its index could not span the gap.
+            // Name the new segment after the end of the previous one, because recovery finds it that way. The exception is a jump
+            // in offsets that is too large for the index's relative offsets.
             let base_offset = if is_out_of_reach(flushed_end, last) { first } else { flushed_end };
             self.roll(base_offset, now_ms, written)?;
         }
     }
 
-    /// Whether nobody will read new records from the segment soon: this log only keeps a copy, or its readers get the records
-    /// from the tail. The cleaner reads a compacted log, the tier an uploaded one, and a coordinator loads its log after an
-    /// election.
+    /// Whether new records can bypass the page cache, because nobody will read them from the segment soon. That holds on a
+    /// follower, and if all readers get the records from memory. It never holds for compacted and internal topics, which the
+    /// cleaner or a new coordinator reads, nor for a leader that uploads to tiered storage.
     fn is_unread(&self, state: &LogState) -> bool {
         let is_copy = matches!(state.role.source, AppendSource::Following(_))
             && !self.volume.options.serves_from_followers;
@@ -313,7 +315,7 @@ impl<E: Env> PartitionLog<E> {
         (state.file_work.must_cut, state.segments.index_saved) = (false, false);
         state.offsets.check();
         if chunk.fresh {
-            // The time in which the cleaner must get these records begins.
+            // The segment has its first records, which starts the compaction lag. Tell the cleaner.
             self.note_changed(&state);
         }
         Ok(length as u64)
@@ -326,7 +328,7 @@ impl<E: Env> PartitionLog<E> {
         same.filter(|_| !chunk.fresh && !chunk.cut).and_then(|recent| recent.file.upgrade())
     }
 
-    /// Opens the file for a chunk, and cuts it if necessary.
+    /// Opens the file for a chunk, and truncates it if necessary.
     fn file_of(&self, chunk: &Chunk, written: &mut Lazy<Unsynced>) -> Result<OpenOf<E>, DiskError> {
         let path = self.log_path(chunk.base_offset);
         let handles = &self.volume.handles;
@@ -373,7 +375,7 @@ impl<E: Env> PartitionLog<E> {
         let path = self.log_path(record.base_offset);
         self.cut_file(written)?;
         if record.size == 0 {
-            // No write has made its file, and readers open every sealed segment.
+            // The empty segment has no file yet. Create it, because readers open every sealed segment.
             self.volume.handles.fresh(&path)?;
             written.note_file(&path);
         }
@@ -431,7 +433,8 @@ impl<E: Env> PartitionLog<E> {
     }
 }
 
-/// The offset at which a piece of `bytes_max` ends. It takes a rest of up to half that size along.
+/// The offset at which a piece of about `bytes_max` bytes ends. If less than half that size would remain, the piece includes the
+/// rest.
 pub(super) fn piece_end(state: &LogState, bytes_max: u64) -> i64 {
     if bytes_max == u64::MAX {
         return i64::MAX;
@@ -456,7 +459,7 @@ fn write_cached<F: File>(
     range: Range<u64>,
     is_unread: bool,
 ) -> io::Result<()> {
-    // Such a write starts its writeback at once, which a small one is not worth.
+    // An uncached write starts its writeback at once, which is not worth it for a small write.
     if is_unread && range.end - range.start >= WRITE_BYTES_MAX as u64 / 4 {
         // The range is not marked as checked: its first reader gets it from the disk.
         file.write_all_uncached_at(slices, range.start)?;
@@ -502,7 +505,8 @@ fn gather(state: &mut LogState, end: i64, now_ms: i64) -> Option<Chunk> {
         };
         let must_roll = match &state.segments.active {
             Some(active) => active.roll_reason(&incoming, &state.config, now_ms).is_some(),
-            // After a start the indexes are not in memory, and recovery does not know `segment.ms` yet.
+            // After a restart the indexes are not in memory, so decide from the segment's summary. During recovery, `segment.ms` is
+            // not known yet.
             None => {
                 facts.must_roll(&incoming, state.config.roll_bytes())
                     || state.is_configured

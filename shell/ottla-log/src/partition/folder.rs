@@ -1,5 +1,5 @@
-//! The folder of a partition: made at its first flush, rid of the files that the log has removed, and removed itself with
-//! the partition.
+//! Manages the folder of a partition: creates it at the first flush, deletes the files of removed segments, and deletes the folder
+//! with the partition.
 //!
 //! Each step may fail and is then repeated. The state forgets a pending step only once it is done.
 
@@ -28,7 +28,7 @@ use crate::unsynced::Unsynced;
 use crate::volume::{DeletedFolder, Volume};
 
 impl<E: Env> PartitionLog<E> {
-    /// Removes the files of removed segments. The write-ahead log is durable past the entries that removed them.
+    /// Deletes the files of removed segments. The caller has checked that the WAL entries that removed them are durable.
     pub(super) fn remove_segment_files(
         &self,
         removed: &[i64],
@@ -45,7 +45,8 @@ impl<E: Env> PartitionLog<E> {
                 let path = self.folder().join(name(base_offset, kind));
                 written.forget(&path);
                 self.volume.freeing.remove_file(&path)?;
-                // Afterwards, because a reader may open the file until it is gone. A cleaned segment gets its name.
+                // Close the handle only after the removal, because until then a reader may open the file again. A stale handle
+                // would be wrong, since a cleaned segment may take over the name.
                 self.volume.handles.forget(&path);
             }
         }
@@ -58,8 +59,8 @@ impl<E: Env> PartitionLog<E> {
         Ok(())
     }
 
-    /// Removes segment files that the log does not know, once after a start. A flush wrote them after the last
-    /// checkpoint, and the log was truncated before the stop.
+    /// Removes segment files that the log does not list, once after a restart. They exist if a flush wrote them after the last
+    /// checkpoint, and the log was truncated before the node stopped.
     pub(super) fn remove_strays(&self, written: &mut Lazy<Unsynced>) -> Result<(), DiskError> {
         let known: BTreeSet<i64> = {
             let mut state = self.state.lock();
@@ -71,13 +72,14 @@ impl<E: Env> PartitionLog<E> {
             let listed = state.segments.list.iter().map(|segment| segment.base_offset);
             listed.chain(waiting.copied()).collect()
         };
-        // A person may have put a missing file back since the start. The next one takes it in.
+        // Keep files in the missing offset ranges. An operator may have put one back while the node runs, and the next start
+        // imports it.
         let mut gaps = self.volume.losses.of(&self.id);
-        // A swap may have the only copy of such records.
+        // A `.swap` file may hold the only copy of records that are still missing.
         let awaited = offsets_where(&gaps, Loss::is_awaited);
         gaps.retain(|_| !self.volume.is_recovering());
         let log_start = self.offsets().log_start;
-        // The first file may begin below the offsets that are missing, with deleted records.
+        // A file that fills a missing range at the front of the log may begin below that range, with deleted records.
         let fills = |base: i64, gap: &Range<i64>| {
             base < gap.end && (base >= gap.start || gap.end <= log_start)
         };
@@ -87,7 +89,7 @@ impl<E: Env> PartitionLog<E> {
         let folder = self.folder();
         for entry in disk.read_dir(&folder).map_err(DiskError::at("list", &folder))? {
             let Some((base_offset, kind, stage)) = names::parse(&entry.name) else { continue };
-            // The cleaner begins after this, so files of an other stage are left over from an earlier process.
+            // The cleaner has not run yet in this process, so `.cleaned` and `.swap` files are left over from an earlier one.
             let is_live = stage == FileStage::Live;
             let is_back = stage == FileStage::Swap
                 && !known.contains(&base_offset)
@@ -108,8 +110,8 @@ impl<E: Env> PartitionLog<E> {
         Ok(())
     }
 
-    /// Cuts the last segment's file where the log was truncated, unless a write has done so. A start that finds only
-    /// the files must not find removed records.
+    /// Truncates the last segment's file to the size that the log has for it, unless a write has done so. Otherwise a start without
+    /// the checkpoint would find truncated records again.
     pub(super) fn cut_file(&self, written: &mut Lazy<Unsynced>) -> Result<(), DiskError> {
         let last = {
             let state = self.state.lock();
@@ -130,14 +132,14 @@ impl<E: Env> PartitionLog<E> {
         Ok(())
     }
 
-    /// Gives a segment's file the size of the segment.
+    /// Truncates a segment's file to the size in `segment`.
     pub(super) fn cut_to(
         &self,
         segment: &SegmentRecord,
         written: &mut Lazy<Unsynced>,
     ) -> Result<(), DiskError> {
         let path = self.log_path(segment.base_offset);
-        // A file that has vanished must not come back full of zeroes.
+        // Do not create the file. If it was removed, `set_len` would bring it back full of zeroes.
         let file = self.volume.handles.existing(&path)?;
         file.forget_from(segment.size);
         file.set_len(segment.size).map_err(DiskError::at("cut", &path))?;
@@ -150,12 +152,13 @@ impl<E: Env> PartitionLog<E> {
         self.state.lock().file_work.has_folder
     }
 
-    /// The owner that the log's folder names.
+    /// The identity that this log writes into its folder's `partition.metadata`.
     pub(crate) fn owner(&self) -> FolderOwner {
         self.volume.owner(self.id.topic_id, self.number)
     }
 
-    /// Whether the folder with this log's name has only records of a deleted log, or of a flush after the last checkpoint.
+    /// Whether the existing folder with this log's name may be cleared. That holds if its records belong to a deleted log, or were
+    /// flushed after the last checkpoint and will be written again.
     fn has_only_leftovers(&self) -> Result<bool, DiskError> {
         let volume = &self.volume;
         let listing = list_folder(volume.env.disk(), &self.folder())?.unwrap_or_default();
@@ -165,14 +168,15 @@ impl<E: Env> PartitionLog<E> {
         let was_deleted = |one: &DeletedFolder| one.may_be(volume.directory_id, of, listing.owner);
         let mut case = FolderCase::of(&listing, Some(self.owner()), has_first_batch);
         case.follows_crash = follows_crash;
-        // If the log has lost its folder, that comes from the operator.
+        // If this log has lost its files, a folder with its identity was put back by the operator, and must be kept.
         case.names_log &= !self.has_losses();
         case.is_deleted = !(follows_crash && listing.is_put_back)
             && volume.deleted_folders.lock().iter().any(was_deleted);
         Ok(case.is_leftover())
     }
 
-    /// Whether its folder names no log, and the records in memory include the first batch there.
+    /// Whether the folder has this topic id but no log number, and its first batch is also in this log's memory. It was then
+    /// written by this log.
     pub(crate) fn has_first_batch_of(&self, folder: &FolderListing) -> Result<bool, DiskError> {
         if folder.owner != Some(FolderOwner { topic_id: self.id.topic_id, log: None }) {
             return Ok(false);
@@ -229,7 +233,7 @@ impl<E: Env> PartitionLog<E> {
             if state.deleted {
                 return Ok(());
             }
-            // Each of the next steps may fail, and the log may end before they are repeated.
+            // Remember that the folder may exist. The next steps may fail, and the log may be deleted before they are retried.
             state.file_work.has_partial_folder = true;
         }
         disk.create_dir_all(&folder).map_err(DiskError::at("create", &folder))?;
@@ -303,7 +307,7 @@ pub(crate) fn mark_deleted<D: Disk>(
     Ok(aside)
 }
 
-/// Sets a folder aside that belongs to no log of the directory.
+/// Renames a folder that belongs to no log of the directory to `-stray`, and records it as set aside.
 pub(crate) fn set_unknown_aside<E: Env>(
     volume: &Volume<E>,
     name: &DirName,
@@ -312,7 +316,8 @@ pub(crate) fn set_unknown_aside<E: Env>(
     let root = volume.path();
     let folder = volume.folder(&name.topic, name.partition);
     let mut note = aside::note_of_folder(env.disk(), &folder, name)?;
-    // The files of a restored folder may have deleted records, and only its note has the log start.
+    // A restored folder may still contain deleted records. Only its old `ottla.aside` has the log start offset, so keep that
+    // offset.
     if let Some(earlier) = aside::read_note(env.disk(), &folder)?.map(|note| note.log.offsets) {
         note.log.offsets = earlier.start..earlier.end.max(note.log.offsets.end);
     }
@@ -323,8 +328,8 @@ pub(crate) fn set_unknown_aside<E: Env>(
     env.disk().sync_dir(root).map_err(DiskError::at(SYNC, root))
 }
 
-/// Removes the folder of no log if it has only a log's files, and none of them has records. The partition may get a folder in
-/// another directory, and Apache Kafka does not start with both.
+/// Removes a folder that belongs to no log, if it has no records and no foreign files. The partition may get a folder in another
+/// directory, and Apache Kafka refuses to start if both exist.
 pub(crate) fn remove_if_empty<D: Disk>(
     disk: &D,
     root: &Path,

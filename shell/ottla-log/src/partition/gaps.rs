@@ -1,4 +1,5 @@
-//! Gaps that missing files leave in a log. The log serves its other records and keeps its end.
+//! Gaps: offset ranges of a log whose segment files are missing. The log serves its other records and keeps its log end offset, so
+//! that no offset is reused. A gap is *awaited* until its records are back or the operator *accepts* the loss.
 
 use std::ops::Range;
 
@@ -11,34 +12,38 @@ use super::PartitionLog;
 use crate::loss::{Loss, offsets_where};
 
 impl<E: Env> PartitionLog<E> {
-    /// Whether the log lacks records that may still come back, or has damaged ones. A copy in another directory would not know it.
+    /// Whether the log has damaged records, or lacks records that may still come back. It must not be moved then, because a copy in
+    /// another directory would not know of them.
     pub fn awaits_records(&self) -> bool {
         self.is_damaged() || self.skips_awaited_records() && !planted(Plant::MoveHidesGap)
     }
 
-    /// Whether readers skip records that may still come back. They get an error for damaged ones.
+    /// Whether readers silently skip missing records that may still come back. Damaged records do not count, because reading them
+    /// is an error.
     pub fn skips_awaited_records(&self) -> bool {
         self.volume.losses.of(&self.id).iter().any(Loss::is_awaited)
     }
 
-    /// Whether the log has any loss, also an accepted one.
+    /// Whether any missing offset range is recorded for the log, even one whose loss is accepted.
     pub(crate) fn has_losses(&self) -> bool {
         self.volume.losses.concern(&self.id)
     }
 
-    /// Keeps the accepted ones among the `losses` that the replica had in another directory. It is here since `lsn`.
+    /// Takes over the accepted `losses` that the replica had in its previous directory. `lsn` is the position of the WAL entry that
+    /// completed the move.
     pub(crate) fn inherit_losses(&self, losses: Vec<Loss>, lsn: u64) {
         for loss in losses.into_iter().filter(|loss| loss.is_accepted) {
             self.volume.losses.put(self.loss(loss.offsets, true), lsn);
         }
     }
 
-    /// The offsets of all gaps, accepted ones too.
+    /// The offset ranges of all gaps, including those whose loss is accepted.
     pub(super) fn gap_ranges(&self) -> Vec<Range<i64>> {
         offsets_where(&self.volume.losses.of(&self.id), |_| true)
     }
 
-    /// The offset at which to cut the log instead of `offset`. A part of a gap would lack the markers of its stand-in.
+    /// The offset at which to truncate instead of `offset`: the start of the gap if `offset` lies in one. A partial gap would lack
+    /// its filler segment, whose transaction markers are at the end of the gap.
     pub(super) fn outside_gaps(&self, offset: i64) -> i64 {
         let gaps = self.gap_ranges();
         let within = gaps.iter().find(|gap| gap.contains(&offset));

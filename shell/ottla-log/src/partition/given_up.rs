@@ -1,7 +1,8 @@
-//! The content of a segment whose damaged records the operator has given up: its whole batches, and in place of each damaged
-//! part the transaction markers that were there.
+//! Builds a segment without its damaged records, after the operator has accepted their loss.
 //!
-//! The log's state has seen those batches, so it knows every outcome. An abort gets its old offset.
+//! The new segment has all intact batches. Each damaged part is replaced by *filler* batches: the transaction markers that were in
+//! it, or an empty batch. The log's state has seen the lost batches, so it knows the outcome of every transaction. An abort marker
+//! gets its original offset.
 
 use std::ops::Range;
 
@@ -18,11 +19,12 @@ use crate::index::AbortedTransaction;
 use crate::producers::{NO_COORDINATOR, end_marker};
 use crate::segment::{DamagedPart, SegmentPart};
 
-/// The offsets of a damaged part, and the batches that stand in for it.
+/// The offsets of a damaged part, and the filler batches that replace it.
 type Filler = (Range<i64>, Vec<Bytes>);
 
 impl<E: Env> PartitionLog<E> {
-    /// Gives up the records that are marked now, and the gaps of missing files. Returns their offsets. Blocks.
+    /// Accepts the loss of the records that are marked as damaged now, and of those in missing files. Returns their offsets.
+    /// Blocks.
     ///
     /// # Errors
     /// If the disk cannot store this. The call may be repeated.
@@ -32,7 +34,7 @@ impl<E: Env> PartitionLog<E> {
             mark.is_accepted = true;
             true
         });
-        // A gap that the log does not keep is about to be fetched from the leader.
+        // Gaps above this offset are about to be refetched from the leader, so they are not accepted.
         let kept_end = self.state.lock().role.kept_gaps_end;
         self.volume.losses.update(&self.id, 0, |loss| {
             if loss.is_awaited() && loss.offsets.end <= kept_end {
@@ -49,7 +51,7 @@ impl<E: Env> PartitionLog<E> {
         Ok(accepted)
     }
 
-    /// Notes that the log goes on without these records.
+    /// Records these offsets as an accepted loss, and logs their removal.
     pub(crate) fn note_given_up(&self, offsets: Range<i64>) {
         let offsets = offsets.start.max(self.offsets().log_start)..offsets.end;
         if !offsets.is_empty() {
@@ -58,11 +60,11 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    /// The batches that stand in for the damaged records at `offset`, and the offsets that they stand for. Blocks, and reads the
+    /// The offset range of the damaged part that contains `offset`, and the filler batches that replace it. Blocks, and reads the
     /// whole log if it has transactions.
     ///
     /// # Errors
-    /// Those of the disk, and [`RepairError::Outdated`] if the records are not damaged.
+    /// If a disk operation fails, and [`RepairError::Outdated`] if the records are not damaged.
     pub fn stand_in_for_damage(&self, offset: i64) -> Result<Filler, RepairError> {
         let view = self.view(offset).ok().flatten().ok_or(RepairError::Outdated)?;
         self.fillers(&view)?
@@ -71,7 +73,8 @@ impl<E: Env> PartitionLog<E> {
             .ok_or(RepairError::Outdated)
     }
 
-    /// Shows `visit` the batches that the segment at `base_offset` has without its damaged records. Returns their offsets.
+    /// Calls `visit` for each batch of the segment at `base_offset`, with filler batches in place of damaged records. Returns the
+    /// offsets of the dropped records.
     pub(crate) fn copy_without_damage(
         &self,
         base_offset: i64,
@@ -98,7 +101,7 @@ impl<E: Env> PartitionLog<E> {
             let is_accepted = |one: &crate::damage::Damage| {
                 one.is_accepted && one.offsets == (offsets.start.max(log_start)..offsets.end)
             };
-            // The operator has not seen damage that is found only now.
+            // Drop only damage whose loss was accepted. The operator has not seen damage that is found only now.
             let found = fillers
                 .iter()
                 .find(|(own, _)| *own == offsets)
@@ -110,7 +113,7 @@ impl<E: Env> PartitionLog<E> {
         Ok(given_up)
     }
 
-    /// The offsets of each damaged part of a segment, with the batches for it.
+    /// The offsets of each damaged part of a segment, with the filler batches that replace it.
     fn fillers(&self, own: &SegmentView) -> Result<Vec<Filler>, RepairError> {
         let known = {
             let state = self.state.lock();
@@ -139,7 +142,8 @@ impl<E: Env> PartitionLog<E> {
         Ok(holes.1.iter().filter(is_own).map(filler).collect())
     }
 
-    /// Follows the transactions through the segments with these offsets. Returns whether there are any, and the damaged parts.
+    /// Scans the segments with these offsets and tracks their transactions. Returns whether they have any transactions, and their
+    /// damaged parts.
     fn search_holes(
         &self,
         offsets: Range<i64>,
@@ -188,8 +192,8 @@ impl<E: Env> PartitionLog<E> {
         if self.is_listed(view) { Ok(()) } else { Err(RepairError::Outdated) }
     }
 
-    /// The markers of the transactions that have `begun` before a hole and end in it. The last offset always has a batch, so that
-    /// readers reach the end of the log.
+    /// The filler batches for a damaged range: the markers of the transactions that have `begun` before it and end in it. The last
+    /// offset always gets a batch, so that readers can reach the end of the log.
     fn filler(
         &self,
         hole: &GapPart,
@@ -225,7 +229,7 @@ impl<E: Env> PartitionLog<E> {
             .collect()
     }
 
-    /// The marker of a transaction in a stand-in.
+    /// Builds a filler transaction marker, which replaces a lost one.
     pub(super) fn stand_in_marker(
         &self,
         base_offset: i64,

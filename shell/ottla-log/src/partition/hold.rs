@@ -1,7 +1,7 @@
-//! Keeps the cleaner away from a log while it is copied.
+//! Pauses the cleaner for a log while another log copies it.
 //!
-//! A copy that has an old value or aborted records must also get the tombstone or the marker behind them. The cleaner
-//! removes these after `delete.retention.ms`, and a copy may take longer.
+//! A copy that has an old value or aborted records must also get the later tombstone or marker. The cleaner removes those after
+//! `delete.retention.ms`, and a copy may take longer than that.
 
 use std::sync::Arc;
 
@@ -16,7 +16,8 @@ pub struct CleaningHold<E: Env> {
 }
 
 impl<E: Env> PartitionLog<E> {
-    /// Stops the cleaner for this log. Finished parts of a round still come into use; see [`CleaningHold::is_firm`].
+    /// Stops the cleaner for this log. Segments that a round has already finished are still swapped in; see
+    /// [`CleaningHold::is_firm`].
     pub fn hold_cleaning(self: &Arc<Self>) -> CleaningHold<E> {
         let mut state = self.state.lock();
         state.cleaning.holds += 1;
@@ -25,12 +26,12 @@ impl<E: Env> PartitionLog<E> {
 }
 
 impl<E: Env> CleaningHold<E> {
-    /// Whether this is a hold of `log`, which has not been restarted since.
+    /// Whether this hold belongs to `log`, and the log was not restarted or rewritten since. Otherwise the copy must start over.
     pub fn is_of(&self, log: &Arc<PartitionLog<E>>) -> bool {
         Arc::ptr_eq(&self.log, log) && log.state.lock().cleaning.restarts == self.restarts
     }
 
-    /// Whether the cleaner has made its last change. All reads from here on belong to one state of the log.
+    /// Whether the cleaner has no running round and no pending swap, so that the segments no longer change.
     pub fn is_firm(&self) -> bool {
         !self.log.state.lock().cleaning.is_busy()
     }

@@ -1,7 +1,9 @@
-//! The gaps of a log as its replica acts on them. A follower is cut back to its first gap, and fetches the rest anew.
+//! What a replica does about its gaps (offset ranges whose segment files are missing). Normally a follower truncates to its first
+//! gap, and refetches the rest from the leader.
 //!
-//! A replica that may be elected must keep its log end. So a log *keeps* its gaps once it has led with them, or has found
-//! that its leader lacks those records too. No follower copies a gap that is not accepted ([`LogGap::barrier`]).
+//! A replica that may be elected must not lower its log end offset. So a log *keeps* its gaps once it has led with them, or has
+//! found that its leader lacks those records too. A follower never fetches past a gap of its leader until the operator has accepted
+//! that loss ([`LogGap::barrier`]).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,7 +22,7 @@ use crate::producers::{end_marker, stands_in};
 const SEARCH_BYTES: usize = 64 << 10;
 
 impl<E: Env> PartitionLog<E> {
-    /// The gaps of this log, in ascending order.
+    /// The gaps (missing offset ranges) of this log, in ascending order.
     pub fn gaps(&self) -> Vec<LogGap> {
         let own = self.volume.losses.of(&self.id);
         if own.is_empty() {
@@ -37,7 +39,7 @@ impl<E: Env> PartitionLog<E> {
         gaps
     }
 
-    /// From the first to the last offset that a follower must fetch anew. `None` for a log that keeps all of its gaps.
+    /// The range from the first to the last missing offset that a follower must refetch. `None` if there is nothing to refetch.
     pub fn missing(&self) -> Option<Range<i64>> {
         let own = self.volume.losses.of(&self.id);
         own.first()?;
@@ -46,7 +48,7 @@ impl<E: Env> PartitionLog<E> {
         Some(open.first()?.start..open.last()?.end)
     }
 
-    /// The first offset of each gap, accepted ones too, in ascending order.
+    /// The first offset of each gap, including those whose loss is accepted, in ascending order.
     pub fn gap_starts(&self) -> Vec<i64> {
         let own = self.volume.losses.of(&self.id);
         let mut starts: Vec<i64> = own.iter().map(|gap| gap.offsets.start).collect();
@@ -54,25 +56,27 @@ impl<E: Env> PartitionLog<E> {
         starts
     }
 
-    /// The offset below which the records were deleted. Missing files may have raised the log start further.
+    /// The offset below which records were really deleted. The log may start later than that if its oldest files are missing.
     pub fn deleted_to(&self) -> i64 {
         self.whole_start().min(self.offsets().earliest)
     }
 
-    /// The local start without the gaps at the log's front.
+    /// The local log start offset that the log would have if its oldest files were not missing.
     pub fn whole_start(&self) -> i64 {
         LogGap::deleted_to(&self.gaps(), self.offsets().log_start)
     }
 
-    /// Gives up fetching the missing records below the leader's log start. Their gaps stay until a deletion ends them, because
-    /// the leader may only lack their files too.
+    /// Stops trying to refetch missing records below the leader's log start offset. Their gaps stay recorded until a deletion
+    /// covers them, because the leader may also just be missing those files.
     pub fn keep_gaps_below(&self, log_start: i64) {
         let mut state = self.state.lock();
         state.role.kept_gaps_end =
             state.role.kept_gaps_end.max(log_start.min(state.offsets.log_end));
     }
 
-    /// Keeps the gaps that the leader of `epoch` has too, because a cut would gain nothing. Accepts those that it has accepted.
+    /// Compares this follower's gaps with those of the leader of `epoch`. If the leader lacks the same records, the follower keeps
+    /// its gaps, because truncating and refetching would gain nothing. Losses that the leader has accepted become accepted here
+    /// too.
     pub fn compare_gaps(&self, epoch: i32, leaders: &[LogGap]) {
         let (Some(last), losses) = (leaders.last(), &self.volume.losses) else { return };
         let lacks_all = |own: &[Range<i64>], is_wanted: fn(&&LogGap) -> bool| {
@@ -95,8 +99,8 @@ impl<E: Env> PartitionLog<E> {
         });
     }
 
-    /// Notes the leader's accepted gaps that this log has passed since it ended at `before`, or begins behind. A coordinator
-    /// must know where its records have a hole.
+    /// Copies the leader's accepted gaps that this follower has fetched past since its log ended at `before`, or that lie below its
+    /// start. A coordinator that later loads this log must know where records are missing.
     pub fn note_accepted(&self, leaders: &[LogGap], before: i64) {
         let state = self.state.lock();
         let (own, known) = (state.offsets, self.gap_ranges());
@@ -106,23 +110,23 @@ impl<E: Env> PartitionLog<E> {
             let is_passed = before < passed.end || offsets.end <= own.log_start;
             if is_passed && !without(std::slice::from_ref(&passed), &known).is_empty() {
                 self.volume.losses.put(self.loss(passed, true), state.wal.applied_lsn);
-                // A start takes the gaps of a log from its checkpoint on.
+                // Request a checkpoint, because recovery only applies gaps that lie within the checkpointed log.
                 self.volume.awaits_checkpoint.store(true, std::sync::atomic::Ordering::Release);
             }
         }
     }
 
-    /// Takes the offsets below `deleted_to` out of the losses, because the leader has deleted their records.
+    /// Removes the offsets below `deleted_to` from the recorded gaps, because the leader has deleted those records.
     pub fn forget_deleted(&self, deleted_to: i64) {
         if self.volume.losses.of(&self.id).iter().any(|loss| loss.offsets.start < deleted_to) {
             self.volume.losses.update(&self.id, 0, |loss| loss.keep_from(deleted_to));
         }
     }
 
-    /// Whether a batch in `offsets` has records, and is no stand-in. Blocks.
+    /// Whether any batch in `offsets` has real records, as opposed to filler batches. Blocks.
     ///
     /// # Errors
-    /// Those of a read.
+    /// If a read fails.
     pub fn has_records_in(self: &Arc<Self>, offsets: &Range<i64>) -> Result<bool, ReadError> {
         let options =
             ReadOptions { max_bytes: SEARCH_BYTES, min_one_batch: true, upper: offsets.end };
@@ -145,7 +149,7 @@ impl<E: Env> PartitionLog<E> {
     }
 }
 
-/// Whether one of these batches begins below `end`, has records, and is no stand-in.
+/// Whether one of these batches begins below `end` and has real records. Filler batches for missing records do not count.
 pub fn has_records_below(bytes: &bytes::Bytes, end: i64) -> bool {
     batches(bytes).map_while(Result::ok).any(|(header, batch)| {
         let marker = end_marker(&header, &batch).ok().flatten();

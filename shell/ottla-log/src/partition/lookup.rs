@@ -93,8 +93,8 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    /// The largest timestamp from the log start to `upper`, or -1. For segments and batches that lie wholly in this
-    /// range it is known. The others, at most one at each end, are read.
+    /// The largest timestamp from the local log start offset to `upper`, or -1. Segments and batches that lie wholly in this range
+    /// have it cached. The others, at most one at each end, are read.
     fn largest_timestamp_within(self: &Arc<Self>, upper: i64) -> Result<i64, ReadError> {
         let (mut largest, mut partly) = (-1, Vec::new());
         let log_start = {
@@ -183,7 +183,7 @@ impl<E: Env> PartitionLog<E> {
         Ok(None)
     }
 
-    /// Whether the batch at an entry's offset has the entry's timestamp. The index has no checksum.
+    /// Whether a time index entry matches the batch at its offset. This check is needed because the index has no checksum.
     fn is_true(
         &self,
         view: &SegmentView,
@@ -197,7 +197,7 @@ impl<E: Env> PartitionLog<E> {
                 SegmentPart::Whole(header, _) if header.last_offset() >= entry.offset => {
                     return Ok(header.max_timestamp == entry.timestamp);
                 }
-                // The search reports the damage.
+                // Accept the entry. The search that follows runs into the damage and reports it.
                 SegmentPart::Damaged(part) if part.offsets.end > entry.offset => return Ok(true),
                 _ => {}
             }
@@ -234,7 +234,7 @@ impl<E: Env> PartitionLog<E> {
         loop {
             let candidate = {
                 let state = self.state.lock();
-                // A flush since the last look may have let these batches leave memory.
+                // A flush since the last check may have moved these batches from memory to a segment.
                 if view_in(&state, from).is_some() {
                     drop(state);
                     return self.find_from(timestamp, from, upper);
@@ -254,7 +254,7 @@ impl<E: Env> PartitionLog<E> {
     }
 }
 
-/// The largest timestamp among the records at or after the log start.
+/// The largest timestamp among the records at or after the local log start offset.
 fn largest_of_kept(header: &BatchHeader, batch: &Bytes, log_start: i64) -> Result<i64, BatchError> {
     let mut records = records(header, batch, UNPACKED_BYTES_MAX)?;
     let mut largest = -1;

@@ -1,10 +1,9 @@
-//! Moves a replica to another data directory of the node (KIP-113). A copy there first fetches the whole log. Then the
-//! log is frozen, and the copy replaces it.
+//! Moves a replica to another data directory of the node (KIP-113). A *copy* there (Kafka's future replica) first fetches the whole
+//! log. Then the log is frozen, and the copy replaces it.
 //!
-//! One entry in the write-ahead log of the copy's directory makes the copy the replica. Later appends to the copy come
-//! after this entry. If a crash undoes the move, it also undoes these appends, so none of them was acknowledged. The old
-//! log is deleted once the entry is durable. A start between the two finds both logs, and [`CopyState`] says which one
-//! is newer.
+//! One entry in the write-ahead log of the copy's directory makes the copy the replica. Later appends to the copy come after this
+//! entry. If a crash undoes the move, it also undoes these appends, so none of them was acknowledged. The old log is deleted once
+//! the entry is durable. After a crash between the two steps, recovery finds both logs, and [`CopyState`] says which one is newer.
 
 use std::sync::Arc;
 
@@ -55,9 +54,9 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    /// Compares about `max_bytes` of a copy with its original, from the offset `from` on. Returns the offset at which to go
-    /// on, or `None` at the end. The copy ends where they differ, and sets the rest aside: either may be the one that is
-    /// right. Blocks.
+    /// Compares about `max_bytes` of a copy with its original, from the offset `from` on. Returns the offset at which to continue,
+    /// or `None` at the end. If they differ, the copy is truncated there. Its removed records are set aside, because either log may
+    /// be the correct one. Blocks.
     ///
     /// # Errors
     /// If a read or the truncation fails. The call may be repeated.
@@ -84,8 +83,9 @@ impl<E: Env> PartitionLog<E> {
         };
         let (own, other) = match (read(self, max_bytes)?, read(original, max_bytes)?) {
             (Some(own), Some(other)) => (own, other),
-            // A move may rescue a replica from a failing disk, so the copy keeps a batch that is damaged in the original.
-            // In a compacted log, the damaged batch may be a later one.
+            // One log has damage, so compare a single batch. A move may rescue a replica from a failing disk, so the copy keeps a
+            // batch that is damaged in the original. That does not hold for a compacted log, where the damaged batch may be a
+            // different, later one.
             _ => {
                 let own = read(self, 1)?.unwrap_or_default();
                 let same = if original.may_have_holes() { Bytes::new() } else { own.clone() };
@@ -132,7 +132,7 @@ impl<E: Env> PartitionLog<E> {
         let entry =
             EntryPayload::new(payload.len(), |room: &mut [u8]| room.copy_from_slice(&payload));
         let lsn = match self.stage(&mut state, &head, entry, Urgency::MustGo) {
-            // The next checkpoint has the producers.
+            // The producer state is too large for one entry. Write the entry without it; the next checkpoint has it.
             Err(StageError::TooLarge) => {
                 self.stage_control(&mut state, EntryKind::Move, offset, extra)?
             }
@@ -143,13 +143,13 @@ impl<E: Env> PartitionLog<E> {
         (state.role.is_start_guessed, state.role.may_lead) = start;
         take_producers(&mut state, log_end, producers);
         self.inherit_losses(original.volume.losses.of(&self.id), lsn);
-        // The cleaner leaves copies alone.
+        // The cleaner skips copies, so tell it that this log is a replica now.
         self.note_changed(&state);
         Ok(lsn)
     }
 }
 
-/// The log end at which a Move entry was written. `None` for other entries, and for one without producers.
+/// The log end offset at which a Move entry was written. `None` for other entries, and for one without producers.
 pub(crate) fn moved_at(entry: &WalEntry) -> Option<i64> {
     let bytes = entry.payload.first_chunk().filter(|_| entry.head.kind == EntryKind::Move)?;
     Some(i64::from_be_bytes(*bytes))

@@ -1,16 +1,17 @@
-//! A follower of a compacted log that was behind for so long that its leader may have dropped tombstones and markers.
-//! Its old records would then outlive their deletion, so it fetches the whole log again.
+//! Detects that a follower of a compacted log has lagged for so long that its leader may have dropped tombstones and markers. The
+//! follower's old records would then outlive their deletion, so it must fetch the whole log again.
 
 use ottla_env::Env;
 
 use super::PartitionLog;
 
-/// The [`PartitionLog::purged_end`] of any log with marks. A follower must not begin anew then: it may have the only good copy.
+/// The value of [`PartitionLog::purged_end`] for a log with damaged records. A follower of such a leader must not discard its log
+/// to refetch it, because it may have the only intact copy.
 pub const PURGED_AND_DAMAGED: i64 = i64::MAX;
 
 impl<E: Env> PartitionLog<E> {
-    /// The offset from which a compacted log has dropped no tombstone and no marker. A follower that has come so far lacks none,
-    /// however long it was away. `None` for other logs.
+    /// The offset from which a compacted log has dropped no tombstone and no marker. A follower that has reached this offset has
+    /// missed none, however long it was away. `None` for logs that are not compacted.
     pub fn purged_end(&self) -> Option<i64> {
         let (is_damaged, state) = (self.is_damaged(), self.state.lock());
         let end = state.config.cleanup_policy.compact.then_some(state.role.purged_end);
@@ -23,15 +24,16 @@ impl<E: Env> PartitionLog<E> {
         role.purged_end = role.purged_end.max(offset);
     }
 
-    /// Whether the log is compacted, and a tombstone behind its last record may be older than `delete.retention.ms`.
+    /// Whether the log is compacted and its last record is older than `delete.retention.ms`. The leader may then have dropped a
+    /// later tombstone that this log never got.
     pub fn may_miss_tombstones(&self) -> bool {
         let state = self.state.lock();
-        // The cleaner leaves the original of a copy alone.
+        // A future replica cannot miss any, because the cleaner is paused for its original.
         if !state.config.cleanup_policy.compact || state.role.copying.is_copy {
             return false;
         }
-        // The time of the last write only limits a timestamp in the future, because a catch-up or a recovery writes old
-        // records too. So records without a timestamp count as old.
+        // Use the records' timestamp, and the file's write time only to cap a timestamp in the future. The write time says little,
+        // because a catch-up or a recovery also writes old records. So records without a timestamp count as old.
         let last = state.segments.list.iter().rfind(|segment| segment.size > 0);
         let last = last.filter(|last| last.max_timestamp >= 0);
         let last_ms = last.map_or(i64::MIN, |last| last.max_timestamp.min(last.modified_ms));

@@ -1,4 +1,4 @@
-//! Lets background work on a log give way to appends. `pacer.rs` decides.
+//! Pauses background work on a log while it slows down appends. The directory's pacer computes the pauses.
 
 use ottla_env::Env;
 
@@ -6,12 +6,13 @@ use super::PartitionLog;
 use crate::pacer::WorkPiece;
 
 impl<E: Env> PartitionLog<E> {
-    /// Pauses after a piece of background work on this log, if appends to its directory have suffered.
+    /// Pauses after a piece of background work on this log, if appends to its directory have become slow.
     pub async fn give_way(&self, piece: WorkPiece) {
         self.volume.give_way(piece, None).await;
     }
 
-    /// The same for a piece that went from this log to its `copy` in another directory. Appends to both count.
+    /// Like [`PartitionLog::give_way`], for a piece that was copied from this log to its `copy` in another directory. Slow appends
+    /// in either directory cause a pause.
     pub async fn give_way_with(&self, copy: &PartitionLog<E>, piece: WorkPiece) {
         self.volume.give_way(piece, Some(&copy.volume)).await;
     }

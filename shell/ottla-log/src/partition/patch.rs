@@ -1,7 +1,8 @@
-//! Writes another replica's batches over the damaged bytes of a segment. All of it blocks.
+//! Repairs a segment in place, by writing another replica's batches over its damaged bytes. Everything here blocks.
 //!
-//! Replicas have the same batches until the cleaner changes them, so these fill the damaged part exactly. Only damaged
-//! bytes are overwritten, and the segment's size stays. So a crash at any moment leaves no more damage than before.
+//! Replicas have the same batches until the cleaner changes them, so the fetched batches fill the damaged part exactly. Only
+//! damaged bytes are overwritten, and the segment's size stays the same. So a crash at any moment leaves no more damage than
+//! before.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,23 +24,24 @@ pub struct SegmentPatch<E: Env> {
     log: Arc<PartitionLog<E>>,
     view: SegmentView,
     part: DamagedPart,
-    /// Checked batches that belong at `position`.
+    /// Verified batches that are not written yet. They belong at `position`.
     held: Vec<u8>,
     position: u64,
     next_offset: i64,
-    /// The cleaner may have made the replicas differ. Only the size of the whole part shows that it has not.
+    /// The cleaner may have made the replicas differ. Nothing is written then until the fetched batches are known to fill the
+    /// damaged part exactly.
     is_compacted: bool,
 }
 
-/// A larger part of a compacted log is not held in memory, so its segments are fetched anew.
+/// Limit for buffering the patch of a compacted log in memory. For a larger damaged part, whole segments are refetched instead.
 const HELD_BYTES_MAX: u64 = 32 << 20;
 
 impl<E: Env> PartitionLog<E> {
-    /// Reads the marked records at `offsets` again, and mends those that need no other replica. Returns the first part that
-    /// does. Without one, the mark has ended.
+    /// Reads the records at `offsets` again, which are marked as damaged, and fixes the damage that needs no other replica. Returns
+    /// a patch for the first part that must be fetched. If there is none, removes the damage mark and returns `None`.
     ///
     /// # Errors
-    /// Those of the disk, and [`RepairError::Outdated`] while the segment changes.
+    /// If a disk operation fails, and [`RepairError::Outdated`] while the segment changes.
     pub fn begin_patch(
         self: &Arc<Self>,
         offsets: &Range<i64>,
@@ -65,7 +67,7 @@ impl<E: Env> PartitionLog<E> {
                     is_compacted,
                 }));
             }
-            // Readers may have a file open that the operator has replaced.
+            // Close the cached handle, because the operator may have replaced the file.
             self.close_segment(view.record.base_offset);
             from = view.end;
         }
@@ -101,7 +103,8 @@ impl<E: Env> PartitionLog<E> {
         if self.is_rewritten(view) { Err(RepairError::Outdated) } else { Ok(None) }
     }
 
-    /// A cut that has kept a damaged batch could not read its time. Lookups and retention need it.
+    /// Raises the segment's largest timestamp to that of a repaired batch. A truncation that kept the batch while it was damaged
+    /// could not read its timestamp, and lookups and retention need it.
     fn note_time(&self, view: &SegmentView, header: &BatchHeader) {
         let segments = &mut self.state.lock().segments;
         let is_current = segments.rewrites == view.rewrites;
@@ -147,7 +150,8 @@ impl<E: Env> PartitionLog<E> {
         state.config.cleanup_policy.compact || state.cleaning.cleaned_end > 0
     }
 
-    /// Checks a batch from another replica. With this log's epoch at its offset, it has this log's records.
+    /// Checks the CRC and the leader epoch of a batch from another replica. If the epoch equals this log's epoch at that offset,
+    /// the batch has the same records.
     pub(crate) fn check_fetched(
         &self,
         header: &BatchHeader,
@@ -195,7 +199,8 @@ impl<E: Env> PartitionLog<E> {
             .and_then(|()| disk.sync_dir(&self.folder()))
             .map_err(DiskError::at(SYNC, &path));
         match &synced {
-            // The kernel reports lost bytes to only one of those who sync a file, and they may be the flusher's.
+            // Take the directory offline. The kernel reports a failed writeback to only one caller of sync, and the lost bytes may
+            // be the flusher's.
             Err(error)
                 if !error.passes() && error.source.kind() != std::io::ErrorKind::NotFound =>
             {
@@ -206,7 +211,7 @@ impl<E: Env> PartitionLog<E> {
         Ok(synced?)
     }
 
-    /// Whether the log still has the bytes of a view.
+    /// Whether the segment of `view` is still in the log, and was not truncated or replaced.
     pub(super) fn is_listed(&self, view: &SegmentView) -> bool {
         let state = self.state.lock();
         let list = &state.segments.list;
@@ -233,7 +238,8 @@ impl<E: Env> SegmentPatch<E> {
         self.part.bytes.end - self.position - self.held.len() as u64
     }
 
-    /// Takes another replica's batches from the first wanted offset on. Returns whether the part is whole.
+    /// Accepts another replica's batches from the first wanted offset on. Returns whether the damaged part is now completely
+    /// repaired.
     ///
     /// # Errors
     /// [`RepairError::Differs`] if these batches do not fill the part. The patch cannot go on after any error.
@@ -266,7 +272,8 @@ impl<E: Env> SegmentPatch<E> {
             self.held.extend_from_slice(&batch);
             self.next_offset = header.next_offset();
         }
-        // The size alone proves nothing: the first batches of a less compacted replica may have it by chance.
+        // Require that all offsets are covered too. The first batches of a less compacted replica may have the right size by
+        // chance.
         let is_whole = self.wanted().is_empty();
         match () {
             () if self.next_offset == before => {
@@ -278,7 +285,8 @@ impl<E: Env> SegmentPatch<E> {
         }
     }
 
-    /// A write to a part of a page reads the rest, and fails on a bad sector. So only the last write ends within a page.
+    /// Writes the buffered batches. A write to part of a page reads the rest of it, which fails on a bad sector. So only the last
+    /// write may end within a page.
     fn write(&mut self, is_last: bool) -> Result<(), RepairError> {
         let end = self.position + self.held.len() as u64;
         let end = if is_last { end } else { (end - end % PAGE_BYTES as u64).max(self.position) };
@@ -286,7 +294,7 @@ impl<E: Env> SegmentPatch<E> {
         self.log.write_patch(&self.view, self.position, &self.held[..count])?;
         self.held.drain(..count);
         self.position = end;
-        // Readers search again, and get the batches that are back.
+        // Set the mark's size to 0, so that readers scan the range again and get the batches that are already repaired.
         let first = self.part.offsets.start;
         self.log.volume.damage.update(self.log.number, |mark| {
             mark.bytes *= u64::from(!mark.offsets.contains(&first));

@@ -1,8 +1,9 @@
-//! Decides from the recent reads of a partition whether its new records need a place in the page cache. Pure.
+//! Decides from the recent reads of a partition whether its new records should stay in the page cache. It does no I/O.
 //!
-//! A consumer that keeps up gets its records from the tail, and never reads the segment. New pages of the cache are then the
-//! largest cost of a write, and nobody uses them. So the records bypass the cache while a consumer's next record is in the
-//! tail, and no reader lags. Without a consumer they are a backlog, and stay cached for their first reader (ADR 26).
+//! A consumer that keeps up gets its records from the *tail* (the newest batches, in memory), and never reads the segment.
+//! Allocating cache pages is then the largest cost of a write, and nobody uses them. So the records bypass the cache while a
+//! consumer's next record is in the tail, and no reader lags. Without a consumer they are a backlog, and stay cached for their
+//! first reader (ADR 26).
 //!
 //! A wrong guess costs only time: a consumer that falls behind reads at most one tail's worth of records from the disk.
 
@@ -42,7 +43,7 @@ impl ReaderPositions {
         }
     }
 
-    /// Whether the readers get new records from a tail that begins at `tail_start`.
+    /// Whether all readers get new records from memory, where the batches begin at offset `tail_start`.
     pub(crate) fn follow_tail(&self, tail_start: i64, now: MonoTime) -> bool {
         self.consumed_end.is_some_and(|end| end >= tail_start) && self.lagging_offset(now).is_none()
     }
@@ -53,7 +54,7 @@ impl ReaderPositions {
     }
 }
 
-/// A lagging reader counts for so long after a read. This is the default of `max.poll.interval.ms`.
+/// A lagging reader counts as active for this long after a read. This is the default of `max.poll.interval.ms`.
 const ACTIVE_FOR: Duration = Duration::from_secs(300);
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
-//! A log in the hands of a start. Only a start replays entries, takes records in from segments, makes gaps and writes stand-ins,
-//! so the live [`PartitionLog`] cannot. Each step may be repeated until a checkpoint is written.
+//! [`RecoveringLog`] wraps a partition's log during recovery, and adds the operations that only recovery may use: replaying
+//! entries, loading records from segments, recording missing offset ranges, and writing filler segments for them. Each step may be
+//! repeated after a crash, until a checkpoint is written.
 
 mod files;
 mod gaps;
@@ -31,7 +32,7 @@ impl<E: Env> Deref for RecoveringLog<E> {
 }
 
 impl<E: Env> RecoveringLog<E> {
-    /// The facts about the log for a plan.
+    /// A summary of the log, as input for the recovery plan.
     pub(crate) fn surveyed(&self) -> SurveyedLog {
         let bytes = self.size_in_bytes();
         let state = self.state.lock();

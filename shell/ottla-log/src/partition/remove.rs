@@ -1,4 +1,4 @@
-//! The only place that writes an entry which removes records. Each needs its reason (`ledger`).
+//! The only place that writes WAL entries which remove records. Each removal needs a [`RemovalReason`], and is logged and counted.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,21 +12,22 @@ use crate::ledger::RemovalReason;
 use crate::volume::DeletedFolder;
 use crate::wal::{EntryHead, EntryKind, EntryPayload, StageError, Urgency};
 
-/// The records that an entry removes.
+/// The records that a WAL entry removes.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum RemovedPart<'a> {
-    /// Those from this offset on. The second number is the cut's `LogPrefix::reached`.
+    /// The records from this offset on. The second number is the truncation's `LogPrefix::reached`.
     From(i64, i64),
-    /// Those below this offset.
+    /// The records below this offset.
     Below(i64),
-    /// The local ones below this offset. The tier has them.
+    /// The local records below this offset. Tiered storage still has them.
     Local(i64),
-    /// All. The log continues at this offset, behind a tier if it has one.
+    /// All local records. The log continues at this offset. The second value describes the records before it in tiered storage, if
+    /// any.
     All(i64, Option<&'a TierFront>),
 }
 
 impl<E: Env> PartitionLog<E> {
-    /// Stages the entry and notes the removal. The caller changes the state. Returns the entry's position.
+    /// Stages the WAL entry, and logs and counts the removal. The caller changes the state. Returns the entry's position.
     pub(super) fn stage_removal(
         self: &Arc<Self>,
         state: &mut LogState,
@@ -58,11 +59,13 @@ impl<E: Env> PartitionLog<E> {
             self.volume.shelf.note_cut((self.id.topic_id, self.id.partition));
         }
         if kind == EntryKind::Truncate && self.has_losses() {
-            // The same offsets and epochs may come back with other batches, which a copy would not notice.
+            // The refetched records may have the same offsets and epochs but other batches. A running move would not notice that,
+            // so make it start over.
             state.cleaning.restarts += 1;
         }
         self.volume.losses.update(&self.id, lsn, |loss| match part {
-            // The records would be gone by now in any case, or the tier has them.
+            // Missing records below the offset are no longer a loss: they would be deleted by now anyway, or tiered storage has
+            // them.
             RemovedPart::Below(offset) | RemovedPart::Local(offset) => loss.keep_from(offset),
             RemovedPart::From(offset, _) => offset > loss.offsets.start,
             RemovedPart::All(..) => false,
@@ -87,13 +90,14 @@ impl<E: Env> PartitionLog<E> {
         Ok(lsn)
     }
 
-    /// Ends a log whose folder is set aside. Returns the position from which a start knows this without the folder.
+    /// Ends a log whose folder was set aside. Returns the position of the Delete entry. Until that is durable, recovery needs the
+    /// set-aside folder to know that the log has ended.
     pub(super) fn end_aside(self: &Arc<Self>) -> u64 {
         let mut state = self.state.lock();
         let lsn = self.stage_end(&mut state).ok();
         self.end(&mut state, lsn.unwrap_or(0));
         state.file_work.has_folder = false;
-        // The records went to a new folder, so this one is still in its place.
+        // The log's half-made folder was not renamed, because the records went to a new one. Delete it.
         if let Some(lsn) = lsn.filter(|_| state.file_work.has_partial_folder) {
             self.volume.deleted_folders.lock().push(self.deleted_folder(lsn));
         }

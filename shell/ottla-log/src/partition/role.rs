@@ -19,31 +19,32 @@ use crate::wal::EntryKind;
 /// Role of a log among the replicas of its partition.
 pub(crate) struct LogRole {
     pub(crate) source: AppendSource,
-    /// Followers move the high watermark. Without them, this node's disk does.
+    /// If true, the followers' fetches move the high watermark. If false, it moves as soon as records are durable on this node.
     pub(crate) replicated: bool,
-    /// The high watermark that the write-ahead log has, for the next start.
+    /// The last high watermark that was written to the write-ahead log, from which the next start continues.
     pub(crate) noted_commit: i64,
-    /// A log that has begun with records and without a high watermark, like a folder that was put back, cannot tell which
-    /// are committed. Those below this offset may be.
+    /// Records below this offset may be committed, even above the high watermark, so a truncation sets them aside. This is set if
+    /// the log does not know its real high watermark, for example because its folder was restored.
     pub(crate) presumed_commit: i64,
-    /// Until a leader has compared its records with this log.
+    /// Set if the log may have diverged from its leader's history. It is cleared once a leader has compared the logs.
     pub(crate) doubt: Option<LogDoubt>,
-    /// A person has brought the log's folder, which may lack its oldest files, or a start or a truncation has left it blank. Until a
-    /// leader has confirmed its start.
+    /// The log start offset may be too high, until a leader confirms it. Either an operator has brought the folder, perhaps without
+    /// its oldest files, or recovery or a truncation has left the log without records and epochs.
     pub(crate) is_start_guessed: bool,
-    /// The replica is in sync or eligible. It must keep its log end, so its start counts as proven.
+    /// The replica is in the ISR or the ELR. It must keep its log end offset, so it cannot refetch and its start offset counts as
+    /// confirmed.
     pub(crate) may_lead: bool,
-    /// The log is not cut back for a gap that ends here or earlier.
+    /// A follower does not truncate and refetch for a gap (a missing offset range) that ends at or below this offset.
     pub(crate) kept_gaps_end: i64,
     pub(crate) copying: CopyState,
-    /// The log has every tombstone and marker from this offset on. A start knows nothing of those before its end.
+    /// The log has every tombstone and marker from this offset on. It is not stored, so after a restart it is the log end offset.
     pub(crate) purged_end: i64,
 }
 
 /// Why a log may have committed records that its leader never had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogDoubt {
-    /// An unclean election has passed it over.
+    /// An unclean election has chosen another replica.
     PassedOver,
     /// The node has missed a part of the metadata, which may have had such an election.
     Unknown,
@@ -58,7 +59,7 @@ pub(crate) enum AppendSource {
     Leading(i32),
     /// This node follows in this epoch. Only the leader's records are appended.
     Following(i32),
-    /// None, and no truncation: a copy in another directory is about to replace the log.
+    /// No appends and no truncation, because a copy in another directory is about to replace the log.
     Frozen,
 }
 
@@ -79,14 +80,14 @@ impl Default for LogRole {
     }
 }
 
-/// Whether a log has neither records nor leader epochs, as after a restart at its leader's log start.
+/// Whether a log has neither records nor leader epochs, as after a restart at its leader's local log start offset.
 fn is_blank(state: &LogState) -> bool {
     state.offsets.log_start == state.offsets.log_end && state.derived.epochs.latest().is_none()
 }
 
 impl<E: Env> PartitionLog<E> {
-    /// Makes this node the leader in `epoch`. The epoch begins at the log end, unless the log knows it already.
-    /// From here on the log cannot be truncated.
+    /// Makes this node the leader in `epoch`. The epoch begins at the log end offset, unless the log knows it already. From here on
+    /// the log cannot be truncated.
     ///
     /// # Errors
     /// If the directory is offline.
@@ -103,26 +104,27 @@ impl<E: Env> PartitionLog<E> {
     pub fn follow(&self, epoch: i32) {
         let role = &mut self.state.lock().role;
         let before = std::mem::replace(&mut role.source, AppendSource::Following(epoch));
-        // Only a fetch in this epoch can bring the replica into the ISR, so it may be cut back before that.
+        // A replica that cannot be elected may truncate to refetch its missing records. It can only join the ISR by fetching in
+        // this new epoch, so that is still safe.
         if before != role.source && !role.may_lead {
             role.kept_gaps_end = 0;
         }
     }
 
-    /// Counts all present records as committed when a follower cuts them off, so that they are set aside. The high
-    /// watermark may be older than the last acknowledgement: a follower learns it late, and a crash takes it back.
+    /// Treats all present records as committed, so that a truncation sets them aside instead of just deleting them. The high
+    /// watermark may be older than the last acknowledgement: a follower learns it late, and a crash can move it back.
     pub fn presume_committed(&self, doubt: LogDoubt) {
         let mut state = self.state.lock();
         (state.role.presumed_commit, state.role.doubt) = (state.offsets.log_end, Some(doubt));
     }
 
-    /// Why the log may have committed records that its leader never had, until a leader has compared them.
+    /// Why the log may have committed records that its leader never had. `None` once a leader has compared the logs.
     pub fn doubt(&self) -> Option<LogDoubt> {
         self.state.lock().role.doubt
     }
 
-    /// Notes that a leader with this log start has found no divergence. Returns false if that proves nothing for a log in
-    /// doubt, because the two have no offset in common. The log must then begin anew.
+    /// Call this when a leader with this log start offset has found no divergence. Returns false if the log is still in doubt,
+    /// because the two logs have no offset in common to compare. The follower must then discard its log and refetch.
     pub fn settle_doubt(&self, leaders_start: i64) -> bool {
         let mut state = self.state.lock();
         let log_end = state.offsets.log_end;
@@ -132,8 +134,11 @@ impl<E: Env> PartitionLog<E> {
         state.role.doubt.is_none()
     }
 
-    /// Whether nothing proves that the leader has deleted the records below this log's start. They would go on all replicas
-    /// once this one leads. A log in doubt has such a start unless a leader can compare its first records.
+    /// Whether it is unconfirmed that the leader has deleted the records below this log's start. If this replica became leader, all
+    /// replicas would delete them.
+    ///
+    /// That is the case if the start offset is only assumed, or if the log may have diverged and has no first records that a leader
+    /// could compare.
     pub fn has_unproven_start(&self) -> bool {
         let gap_start = self.missing().map_or(i64::MAX, |gap| gap.start);
         let state = self.state.lock();
@@ -145,14 +150,14 @@ impl<E: Env> PartitionLog<E> {
             && (state.role.is_start_guessed || is_in_doubt)
     }
 
-    /// Notes the start of the leader's log, which may confirm that of a folder that was taken in.
+    /// Confirms an assumed start offset, such as that of an imported folder, if the leader's log starts there or later.
     pub fn settle_start(&self, leaders_start: i64) {
         let gap_start = self.missing().map_or(i64::MAX, |gap| gap.start);
         let mut state = self.state.lock();
         state.role.is_start_guessed &= leaders_start < state.offsets.log_start.min(gap_start);
     }
 
-    /// Notes whether the metadata has this replica in sync or eligible.
+    /// Records whether the metadata has this replica in the ISR or the ELR.
     pub fn note_may_lead(&self, may_lead: bool) {
         let role = &mut self.state.lock().role;
         role.may_lead = may_lead;
@@ -164,14 +169,15 @@ impl<E: Env> PartitionLog<E> {
         state.role.is_start_guessed = state.offsets.log_start > 0;
     }
 
-    /// A blank log may come from a backup, and no metadata would show that an unclean election has replaced its history.
+    /// Treats the start offset of a log without records and epochs as unconfirmed. Such a log may come from a backup, and no
+    /// metadata would show that an unclean election has since replaced its history.
     pub(crate) fn guess_start_if_blank(&self) {
         if is_blank(&self.state.lock()) {
             self.note_guessed_start();
         }
     }
 
-    /// Whether the log has only a log start, of a history that an unclean election has replaced.
+    /// Whether the log has nothing but a start offset, and that offset belongs to a history that an unclean election has replaced.
     pub fn is_void(&self) -> bool {
         let state = self.state.lock();
         state.role.doubt == Some(LogDoubt::PassedOver) && is_blank(&state)
@@ -215,7 +221,7 @@ impl<E: Env> PartitionLog<E> {
         self.stage_commit(&mut state, true)
     }
 
-    /// The newest leader epoch of the records below the log end, and its first offset.
+    /// The newest leader epoch of the records below the log end offset, and its first offset.
     pub fn last_epoch(&self) -> Option<EpochEntry> {
         self.state.lock().derived.epochs.latest()
     }

@@ -1,5 +1,5 @@
-//! Reads what a truncation needs from a partition's segments: where to cut the last one, and the producers before the
-//! cut. Changes nothing.
+//! Reads what a truncation needs from a partition's segments: the byte position at which to truncate, and the producer state before
+//! that point. Changes nothing.
 
 use std::io;
 
@@ -15,19 +15,19 @@ use crate::index::FileView;
 use crate::producers::{KnownProducers, Producers, end_marker};
 use crate::segment::{CheckedWalk, DamagedPart, SegmentPart};
 
-/// State of a log below an offset.
+/// The state of a log below the truncation offset.
 pub(super) struct LogPrefix {
-    /// The offset at which the log ends. A live cut makes it lower than the wanted one if damage reaches across that:
-    /// the place of the cut is unknown, and a follower gets those records from the leader again.
+    /// The offset at which the log will end. A live truncation lowers it if damage spans the requested offset, because the byte
+    /// position is then unknown. A follower refetches those records from the leader.
     pub(super) offset: i64,
-    /// Without the batches in memory from `end` on.
+    /// The producer state from the batches below `end`. The caller adds the later batches, which are in memory.
     pub(super) producers: Producers,
     pub(super) end: i64,
-    /// The producers have seen every batch below `end`.
+    /// `producers` was built from every batch below `end`; none was deleted, cleaned or unreadable.
     pub(super) is_whole: bool,
-    /// The segment that is cut, with only the batches below the offset.
+    /// The segment that is truncated, with only the batches below the offset.
     pub(super) cut: Option<SegmentRecord>,
-    /// 1 plus the first offset of the last batch that stays in that segment; 0 if there is none.
+    /// 1 plus the base offset of the last batch that stays in that segment; 0 if there is none. The WAL entry stores it for replay.
     pub(super) reached: i64,
     /// Why the offset is lower, or why a segment could not be read.
     pub(super) damage: Option<String>,
@@ -35,12 +35,12 @@ pub(super) struct LogPrefix {
     pub(super) marks: Vec<DamageMark>,
 }
 
-/// The occasion of a cut.
+/// Whether a truncation happens now or is being replayed.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum CutKind {
     Live,
-    /// A start repeats a cut. Anything may follow it in the file, because the flusher may have written there before the
-    /// crash. Only the live cut's [`LogPrefix::reached`] tells such bytes from damaged records.
+    /// Recovery repeats a truncation. Any bytes may follow the truncation point in the file, because the flusher may have written
+    /// there before the crash. Only the [`LogPrefix::reached`] of the original truncation tells such bytes from damaged records.
     Replayed {
         reached: i64,
     },
@@ -50,13 +50,14 @@ pub(super) enum CutKind {
 struct PrefixQuestion {
     segments: Vec<SegmentRecord>,
     offset: i64,
-    /// The producers of an earlier offset. Segments below it need not be read for them.
+    /// A snapshot of the producer state at an earlier offset. The segments below that offset need not be read.
     known: KnownProducers,
-    /// No batch behind `known` was deleted or cleaned.
+    /// No batch after `known` was deleted or cleaned.
     is_whole: bool,
-    /// Gaps between segments are the cleaner's work, which keeps a marker as long as its records.
+    /// Skipped offsets between segments come from the cleaner. That loses no transaction outcome, because it keeps a marker as long
+    /// as its records.
     is_compacted: bool,
-    /// The producers at the log end.
+    /// The producers at the log end offset.
     before: Producers,
     /// The offset at which the segments end.
     flushed_end: i64,
@@ -66,7 +67,7 @@ impl<E: Env> PartitionLog<E> {
     /// Reads the log below `offset`. The caller holds `files`, so the segments do not change.
     ///
     /// # Errors
-    /// If the segment that is cut cannot be read, or for a reason that passes. Nothing may be cut then.
+    /// If the segment to truncate cannot be read, or on a transient error. Nothing may be truncated then.
     pub(super) fn read_prefix(&self, offset: i64, kind: CutKind) -> Result<LogPrefix, DiskError> {
         let question = {
             let state = self.state.lock();
@@ -75,7 +76,7 @@ impl<E: Env> PartitionLog<E> {
             let first = first.unwrap_or(state.offsets.flushed_end);
             let known = state.derived.known_producers(first..=offset);
             let is_whole = known.is_some() || (first == 0 && !state.cleaning.has_cleaned());
-            // A log without producers need not be read for them.
+            // If the log has never had producer state, there is none to rebuild, so start reading at the truncation offset.
             let at = if before.has_trace() { 0 } else { offset };
             let known = known.filter(|_| before.has_trace());
             PrefixQuestion {
@@ -126,7 +127,7 @@ impl<E: Env> PartitionLog<E> {
                 (from, &before),
                 is_cut.then_some((kind, is_compacted)),
             ) {
-                // Like damage: only producers of these records are forgotten.
+                // Treat an unreadable earlier segment like damage: only the producer state from its records is lost.
                 Err(error) if !is_cut && !error.passes() => {
                     prefix.damage = Some(error.to_string());
                     false
@@ -140,7 +141,8 @@ impl<E: Env> PartitionLog<E> {
         Ok(prefix)
     }
 
-    /// Adds the batches of a segment to the prefix. `cut` also says whether the log is compacted. Returns false if the file is gone.
+    /// Adds the batches of a segment to the prefix. `cut` is set for the segment that is truncated, and also says whether the log
+    /// is compacted. Returns false if the file is missing.
     fn read_below(
         &self,
         prefix: &mut LogPrefix,
@@ -150,7 +152,7 @@ impl<E: Env> PartitionLog<E> {
     ) -> Result<bool, DiskError> {
         let path = self.log_path(segment.base_offset);
         let file = match self.volume.handles.existing(&path) {
-            // A later entry moves the log start past this segment, and its file is gone already.
+            // During replay, the file may already be gone because a later entry moves the log start offset past it.
             Err(error) if error.source.kind() == io::ErrorKind::NotFound => return Ok(false),
             file => file?,
         };
@@ -176,12 +178,13 @@ impl<E: Env> PartitionLog<E> {
             if ends_in_damage {
                 break;
             }
-            // The replica may count as in sync, so it keeps the records behind the damage.
+            // Keep the records after the damage, because the replica may count as in sync.
             (reached, end) = (end + 1, part.offsets.end);
             prefix.pass_damage(&mut kept, part, (from, before));
         }
         let Some((kind, is_compacted)) = cut else { return Ok(true) };
-        // A whole batch may have a damaged offset. But the cleaner may have removed the last kept batch, or its file may be missing.
+        // If the scan stopped before the end of the segment, a batch with a valid CRC may have a damaged base offset. In a
+        // compacted log that proves nothing, because the cleaner may have removed the last kept batch.
         let has_doubt = ends_in_damage || !is_compacted && kept.size < segment.size;
         match kind {
             CutKind::Live if ends_in_damage => {
@@ -189,13 +192,15 @@ impl<E: Env> PartitionLog<E> {
                 prefix.damage =
                     Some(format!("{} is damaged at byte {}", path.display(), kept.size));
             }
-            // The disk has damaged the last records since the live cut, and later records follow them.
+            // The original truncation kept more records than can be read now, so they were damaged since. Keep their bytes and mark
+            // them.
             CutKind::Replayed { reached: live } if end < live && has_doubt => {
                 let len = File::len(&**file).map_err(unread)?.min(segment.size);
                 let source = FileView { size: len, ..source };
                 let mut walk = CheckedWalk::new(kept.size, end..i64::MAX, Vec::new());
                 walk.next_part(&source).map_err(unread)?;
-                // Even if the file has lost them, a byte must stand for them: a reader takes none for compaction.
+                // Keep at least one byte for them, even if the file is too short. With no bytes, a reader would mistake the skipped
+                // offsets for compaction.
                 let bytes = kept.size..walk.position().max(kept.size + 1);
                 let part = DamagedPart { bytes, offsets: end..offset, mended: None };
                 prefix.pass_damage(&mut kept, part, (from, before));
@@ -208,7 +213,7 @@ impl<E: Env> PartitionLog<E> {
 }
 
 impl LogPrefix {
-    /// Shows a batch to the producers, unless they know it because it lies below `from`.
+    /// Applies a batch to the producer state, unless it lies below `from` and so is already in the snapshot.
     fn pass_batch(&mut self, header: &BatchHeader, batch: &Bytes, known: (i64, &Producers)) {
         let (from, before) = known;
         if header.base_offset < from {

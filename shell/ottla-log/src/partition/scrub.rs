@@ -1,5 +1,5 @@
-//! Reads a whole segment from the disk, past the page cache. Marks its damage, and writes its indexes again if they do not
-//! describe it.
+//! The scrubber's check of one segment. It reads the whole file with direct I/O, marks damaged records for repair, and rewrites the
+//! indexes if they do not match the batches.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,14 +24,15 @@ pub struct SegmentScrub<E: Env> {
     segment: Segment,
 }
 
-/// Size of one read, and of one step. The disk gets no read-ahead, so smaller ones would leave it idle.
+/// Size of one read, and of one step. Direct I/O has no read-ahead, so smaller reads would leave the disk idle.
 const STEP_BYTES: usize = 2 << 20;
 
 impl<E: Env> PartitionLog<E> {
-    /// Begins with the segment that has `offset` or, if that is deleted, the log start. `None` if no segment follows. Blocks.
+    /// Begins to check the segment with `offset`, or the first segment if that offset is deleted. `None` if there is no such
+    /// segment. Blocks.
     ///
     /// # Errors
-    /// Those that pass by themselves, and [`RepairError::Outdated`] while the segment has a temporary name.
+    /// Transient disk errors, and [`RepairError::Outdated`] while the segment is a `.swap` file.
     pub fn begin_scrub(
         self: &Arc<Self>,
         offset: i64,
@@ -67,7 +68,7 @@ impl<E: Env> SegmentScrub<E> {
     /// Checks some batches. Returns their size, or `None` once the segment is done. Blocks.
     ///
     /// # Errors
-    /// Those that pass by themselves, and [`RepairError::Outdated`] if the segment has changed.
+    /// Transient disk errors, and [`RepairError::Outdated`] if the segment has changed.
     pub fn step(&mut self) -> Result<Option<u64>, RepairError> {
         let (log, from) = (Arc::clone(&self.log), self.walk.position());
         let (Some(_open), true) = (log.keep_open(), log.is_listed(&self.view)) else {
@@ -94,7 +95,8 @@ impl<E: Env> SegmentScrub<E> {
         Ok((bytes > 0).then_some(bytes))
     }
 
-    /// The indexes of the last segment are in memory, and a start checks their files.
+    /// Rewrites the index files of a sealed segment if they differ from the batches. The active segment needs no such check: its
+    /// indexes are in memory, and their files are checked when they are loaded.
     fn check_indexes(&self) -> Result<(), RepairError> {
         let (log, base_offset) = (&self.log, self.view.record.base_offset);
         let is_own = |damage: &crate::damage::Damage| {
@@ -104,7 +106,8 @@ impl<E: Env> SegmentScrub<E> {
             return Ok(());
         }
         let (_, mut files) = self.segment.clone().seal(0);
-        // The log has forgotten the transactions below its start, so only the file knows them.
+        // Check the transaction index only if the whole segment is above the local log start offset. The log has forgotten the
+        // aborted transactions below it.
         if base_offset >= log.offsets().log_start {
             files.txn = log.txn_index(base_offset, self.view.end);
         }

@@ -38,7 +38,7 @@ pub(crate) struct LogState {
     pub(crate) offsets: LogOffsets,
     /// See [`PartitionRecord::tier_start`].
     pub(crate) tier_start: Option<i64>,
-    /// Since this start, the broker has set a configuration without a tier.
+    /// Since startup, the broker has at some time set a configuration without tiered storage.
     pub(crate) was_untiered: bool,
     /// The newest batches, in memory.
     pub(crate) tail: Lazy<Tail>,
@@ -186,14 +186,14 @@ impl LogState {
         if header.base_offset > self.offsets.log_end
             || header.records_count <= header.last_offset_delta
         {
-            // The leader has compacted these records.
+            // Offsets or records are skipped, so the leader has compacted this range and may have dropped tombstones in it.
             self.role.purged_end = header.next_offset();
         }
         self.tail.push(header, location);
         self.offsets.log_end = header.next_offset();
     }
 
-    /// Adds a batch that lies in the last segment, whose record is `segment` with it.
+    /// Adds a batch that recovery has found in the last segment. `segment` describes that segment including the batch.
     pub(crate) fn take_in(
         &mut self,
         header: &BatchHeader,
@@ -214,7 +214,7 @@ impl LogState {
         self.file_work.must_cut = true;
     }
 
-    /// Moves the high watermark forward, at most to the log end. Returns whether it moved.
+    /// Moves the high watermark forward, at most to the log end offset. Returns whether it moved.
     pub(crate) fn raise_high_watermark(&mut self, offset: i64) -> bool {
         let moved = self.offsets.raise_high_watermark(offset);
         if moved && let Some(producers) = self.derived.producers.existing() {
@@ -231,8 +231,8 @@ impl LogState {
         self.raise_high_watermark(offset)
     }
 
-    /// Moves the local start forward. A deletion needs [`LogState::raise_tier_start`] first. Returns the segments that are removed
-    /// from the list, see [`LogState::remove_expired`].
+    /// Moves the local log start offset forward. To delete records, call [`LogState::raise_tier_start`] first. Returns the segments
+    /// that are removed from the list, see [`LogState::remove_expired`].
     pub(crate) fn raise_log_start(&mut self, offset: i64) -> Vec<SegmentRecord> {
         assert!(offset <= self.offsets.log_end, "the log start is at most the log end");
         if offset > self.offsets.log_start {
@@ -242,12 +242,12 @@ impl LogState {
         self.remove_expired()
     }
 
-    /// Whether segments lie wholly below the log start.
+    /// Whether segments lie wholly below the local log start offset.
     pub(crate) fn has_expired(&self) -> bool {
         self.segments.list.get(1).is_some_and(|next| next.base_offset <= self.offsets.log_start)
     }
 
-    /// Removes the segments that lie wholly below the log start from the list, and returns them. They stay while the
+    /// Removes the segments that lie wholly below the local log start offset from the list, and returns them. They stay while the
     /// cleaner works on the log.
     pub(crate) fn remove_expired(&mut self) -> Vec<SegmentRecord> {
         if self.cleaning.is_busy() {
@@ -295,7 +295,8 @@ impl LogState {
             cleaning.restarts += 1;
         }
         self.file_work.must_cut = true;
-        // Recovery needs no record of this log any more, and a new segment may get the name of an expired one.
+        // Remove expired segments without waiting for a checkpoint. Recovery no longer needs any record of this log, and a new
+        // segment may get the name of an expired one.
         let expired = self.file_work.expired.take();
         self.file_work.removed.extend(expired);
         self.segments.take()

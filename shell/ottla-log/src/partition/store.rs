@@ -1,7 +1,8 @@
-//! Writes the records of one partition straight to its segments, for the write-ahead log's writer. The log then only
-//! refers to them.
+//! Direct appends: the WAL writer writes the records of one partition straight to its segments. The write-ahead log then only gets
+//! a reference, so large appends are written once instead of twice (ADR 15).
 //!
-//! Everything below the log end is written, whoever staged it, so that a reference covers all earlier records too.
+//! All records below the log end offset are written, including those of earlier small appends. So one reference also covers all
+//! earlier records.
 
 use std::sync::atomic::Ordering;
 
@@ -15,27 +16,31 @@ use crate::options::FlushMode;
 use crate::unsynced::SyncWork;
 use crate::wal::StoreAnswer;
 
-/// A store writes at most this many times its own bytes of earlier records, or [`BACKLOG_BYTES`].
+/// A direct append must also write the earlier records that are not flushed yet. It is declined if those exceed both this multiple
+/// of its own bytes and [`BACKLOG_BYTES`].
 const BACKLOG_FACTOR: u64 = 8;
 const BACKLOG_BYTES: u64 = 1 << 20;
 
 impl<E: Env> PartitionLog<E> {
     pub(super) fn store_batches(&self) -> Result<StoreAnswer, DiskError> {
-        // The metadata quorum syncs the log, also if others do not wait for that.
+        // No direct appends for internal topics with `flush=none`. The metadata quorum still syncs the write-ahead log, so its
+        // records must be in there.
         if self.volume.options.flush == FlushMode::None && self.id.topic.starts_with("__") {
             return Ok(StoreAnswer::Refused);
         }
-        // The flusher, a truncation or retention may hold the files for long. All other partitions would wait too.
+        // Do not wait for the lock. The flusher, a truncation or retention may hold it for long, and all other partitions would
+        // wait too.
         let Some(mut written) = self.files.try_lock() else { return Ok(StoreAnswer::Refused) };
         let wal = &self.volume.wal;
         let (end, removed, may_have_strays) = {
             let state = self.state.lock();
             let is_cut =
                 state.wal.cut_lsn > wal.checkpointed_lsn() && !planted(Plant::CutForgotten);
-            // Only the flusher makes folders, because it also moves away old ones with the same name.
+            // Only the flusher creates folders, because it also moves away old folders with the same name.
             let can_store = !state.deleted && !is_cut && state.file_work.has_folder;
             if !state.file_work.has_folder && self.volume.options.flush == FlushMode::Wal {
-                // Until then these records are written twice, the second time in a burst that delays acknowledgements.
+                // Ask for a flush now. Until the folder exists, these records are written twice, the second time in a burst that
+                // delays acknowledgements.
                 self.volume.awaits_flush.store(true, Ordering::Release);
                 wal.flush_wanted.notify_one();
             }
@@ -60,7 +65,7 @@ impl<E: Env> PartitionLog<E> {
             Err(FlushError::Disk(error)) => return Err(error),
         }
         let state = self.state.lock();
-        // A deletion drops the records from memory at any time.
+        // The partition may have been deleted during the write, which drops its records from memory.
         if state.deleted || state.offsets.flushed_end < end {
             return Ok(StoreAnswer::Refused);
         }
@@ -70,7 +75,7 @@ impl<E: Env> PartitionLog<E> {
     /// Files and folders that a sync must cover. `None` if there are none.
     pub(crate) fn unsynced(&self) -> Option<SyncWork> {
         let written = self.files.lock();
-        // Later writes must be noted once more.
+        // Forget the cached file, so that the next write adds it to the unsynced files again.
         *self.recent.lock() = None;
         (!written.is_empty()).then(|| written.work())
     }
@@ -84,8 +89,8 @@ impl<E: Env> PartitionLog<E> {
     }
 }
 
-/// Whether a store would mostly write records that are durable already. All appends would wait for that, so these records
-/// are left to the flusher. A stream of large runs begins its stores after the flusher's next pass.
+/// Whether a direct append would mostly write records that are already durable in the write-ahead log. All appends would wait for
+/// that, so these records are left to the flusher. Direct appends then begin after the flusher's next pass.
 fn has_large_backlog(state: &LogState) -> bool {
     let offsets = state.offsets;
     if offsets.flushed_end >= offsets.durable_end {
@@ -95,9 +100,11 @@ fn has_large_backlog(state: &LogState) -> bool {
     piece_end(state, (BACKLOG_FACTOR * own as u64).max(BACKLOG_BYTES)) < offsets.durable_end
 }
 
-/// Whether the first batch of an epoch has yet to become durable. That batch goes to the write-ahead log, because no checksum
-/// covers the epoch in a segment, and a start must not learn it from there. The role does not matter: a leader may have staged
-/// the batch as a follower, or as the copy of a move.
+/// Whether the first batch of the latest leader epoch is not durable yet.
+///
+/// That batch must go to the write-ahead log. No checksum covers the epoch field in a segment, so recovery must not learn a new
+/// epoch from there. This holds in every role, because a leader may have staged the batch while it was a follower or a future
+/// replica.
 fn begins_epoch(state: &LogState) -> bool {
     let latest = state.derived.epochs.latest();
     latest.is_some_and(|latest| latest.start_offset >= state.offsets.durable_end)

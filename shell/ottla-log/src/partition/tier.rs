@@ -1,5 +1,5 @@
-//! The log's side of tiered storage (ADR 58): its two starts, and the removal of local records that the tier has. The log
-//! never calls a store.
+//! The log's side of tiered storage (ADR 58): its log start offset and local log start offset, and the removal of local records
+//! that were uploaded. The log never calls the object store itself.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::loss::LogGap;
 use crate::wal::{EntryHead, EntryKind, EntryPayload, Urgency};
 
 impl<E: Env> PartitionLog<E> {
-    /// `None` for a log that belongs to no tier.
+    /// A snapshot of the log for the decisions of tiered storage. `None` if the log does not use tiered storage.
     pub fn tiered(&self) -> Option<TieredLog> {
         self.state.lock().is_tiered().then_some(())?;
         let gaps = self.gaps();
@@ -46,7 +46,7 @@ impl<E: Env> PartitionLog<E> {
         })
     }
 
-    /// Asks for a flush if the local retention of the records in memory may end before the next one. The tier sees only segments.
+    /// Requests a flush if `local.retention.ms` is shorter than the flush interval. Only records in segments can be uploaded.
     pub fn hasten_flush(&self, log: &TieredLog) {
         let tier = &log.config.tier;
         let is_brief = u64::try_from(tier.local_retention_ms)
@@ -57,13 +57,14 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    /// Whether the log must still ask the bucket for its start.
+    /// Whether the log start offset is still unknown, and must be looked up in the bucket.
     pub fn lacks_start(&self) -> bool {
         let state = self.state.lock();
         state.tier_start.is_none() && state.earliest() < state.offsets.log_start
     }
 
-    /// Gives the log the start that the bucket has shown for the local start `log_start`. Does nothing if the log has changed.
+    /// Sets the log start offset and the leader epochs that were found in the bucket. `log_start` is the local log start offset for
+    /// which they were looked up. Does nothing if the log has changed since.
     ///
     /// # Errors
     /// If the log is being moved or was deleted, or the directory is offline.
@@ -77,11 +78,11 @@ impl<E: Env> PartitionLog<E> {
         self.stage_front(&mut state, front)
     }
 
-    /// Removes the local records up to the end of `last`. The caller has seen objects with all of this log's records from
-    /// `from` to there. Does nothing if the log has changed so that they prove nothing. Blocks.
+    /// Removes the local records up to the end of the object `last`. The caller has verified that the bucket has all of this log's
+    /// records from `from` to there. Does nothing if the log has changed so that this no longer holds. Blocks.
     ///
     /// # Errors
-    /// Those of [`PartitionLog::attach`].
+    /// The errors of [`PartitionLog::attach`].
     pub fn evict_to(self: &Arc<Self>, from: i64, last: &TierObject) -> Result<(), LogError> {
         let _files = self.files.lock();
         let whole_start = self.whole_start();
@@ -97,7 +98,7 @@ impl<E: Env> PartitionLog<E> {
         }
         let lsn = self.stage_removal(&mut state, RemovedPart::Local(end), RemovalReason::Tiered)?;
         let mut removed = state.raise_log_start(end);
-        // As with retention, the active segment goes too.
+        // As with retention, the active segment is removed too if all its records are covered.
         if end == state.offsets.flushed_end && !state.cleaning.is_busy() {
             removed.extend(state.segments.take_below(end));
         }
@@ -105,10 +106,10 @@ impl<E: Env> PartitionLog<E> {
         Ok(())
     }
 
-    /// Removes the segments if they all lie below the local start. Returns how many.
+    /// Removes all segments if they lie below the local log start offset. Returns how many.
     ///
-    /// A replayed eviction and the copy of a move only raise that start, which keeps the last segment. An idle log has no further
-    /// eviction that would remove it.
+    /// Replaying an eviction, or moving the log to another directory, only raises that offset and keeps the last segment. An idle
+    /// log has no later eviction that would remove it.
     pub(super) fn remove_evicted(
         self: &Arc<Self>,
         state: &mut LogState,
@@ -128,7 +129,7 @@ impl<E: Env> PartitionLog<E> {
     /// Deletes the tiered records below `offset`, and no local ones. Blocks.
     ///
     /// # Errors
-    /// Those of [`PartitionLog::attach`].
+    /// The errors of [`PartitionLog::attach`].
     pub fn expire_tiered(
         self: &Arc<Self>,
         offset: i64,
@@ -142,7 +143,8 @@ impl<E: Env> PartitionLog<E> {
         self.advance_log_start(&mut state, offset, why).map(drop)
     }
 
-    /// A deletion that reaches the local start makes the question for the start in the tier needless.
+    /// If the start in tiered storage is still unknown, sets it to the local log start offset. A deletion that reaches that offset
+    /// removes all tiered records, so the bucket need not be asked.
     pub(super) fn attach_here(self: &Arc<Self>, state: &mut LogState) -> Result<(), LogError> {
         match state.empty_front(state.offsets.log_start) {
             Some(front) if state.tier_start.is_none() => self.stage_front(state, &front),

@@ -30,20 +30,20 @@ use crate::wal::{EntryHead, EntryKind, EntryPayload, Urgency};
 const IN_RECOVERY: u64 = u64::MAX;
 
 impl<E: Env> PartitionLog<E> {
-    /// Removes all batches that reach `offset` or begin after it. The next record gets `offset`. Reads segments, so
-    /// only for callers that may block. Returns the position that must become durable.
+    /// Removes all batches that reach `offset` or begin after it. The next record gets `offset`. Reads segments, so only for
+    /// callers that may block. Returns the position that must become durable.
     ///
     /// # Errors
-    /// If the offset is below the log start, the log may not be truncated in its role, or the directory is offline.
+    /// If the offset is below the local log start offset, the log may not be truncated in its role, or the directory is offline.
     pub fn truncate_to(self: &Arc<Self>, offset: i64) -> Result<u64, LogError> {
         self.truncate_in(None, offset)
     }
 
-    /// Like [`PartitionLog::truncate_to`], for a follower in `epoch`. Rejected if the log's role has changed since.
-    /// Committed records are set aside first.
+    /// Like [`PartitionLog::truncate_to`], for a follower in `epoch`. Rejected if the log's role has changed since. Committed
+    /// records are set aside first.
     ///
     /// # Errors
-    /// Those of [`PartitionLog::truncate_to`].
+    /// The errors of [`PartitionLog::truncate_to`].
     pub fn truncate_following(self: &Arc<Self>, epoch: i32, offset: i64) -> Result<u64, LogError> {
         let offset = self.outside_gaps(offset);
         self.save_committed(epoch, offset)?;
@@ -79,7 +79,7 @@ impl<E: Env> PartitionLog<E> {
             }
             unreadable(&error)
         })?;
-        // A leader sends the records after the damage again. Nobody else may lose them.
+        // Damage forces a lower truncation offset. Only a follower may accept that, because its leader sends those records again.
         if let (Some(damage), Some(cut), true) =
             (&prefix.damage, prefix.cut, prefix.offset < offset)
         {
@@ -113,7 +113,8 @@ impl<E: Env> PartitionLog<E> {
         Ok(lsn)
     }
 
-    /// Without flush, a power cut could keep a truncation and take the records below it. Its replay would leave a hole.
+    /// With `flush=none`, syncs the segments before a truncation. Otherwise a power cut could keep the Truncate entry and lose the
+    /// records below it, and replay would leave a hole.
     fn sync_before_cut(&self, offset: i64, written: &Unsynced) -> Result<(), LogError> {
         let has_effect = {
             let state = self.state.lock();
@@ -132,15 +133,15 @@ impl<E: Env> PartitionLog<E> {
         })
     }
 
-    /// The end of the segments that `sync_before_cut` has synced, if a cut at `offset` keeps them whole; else 0. No other entry
-    /// tells a start that it must find these records.
+    /// The end of the segments that `sync_before_cut` has synced, if a truncation at `offset` keeps them all; otherwise 0. The
+    /// Truncate entry stores it, because no other entry tells recovery that these records must exist.
     fn synced_for_cut(&self, state: &LogState, offset: i64) -> i64 {
         let end = state.offsets.flushed_end;
         if self.volume.options.flush == FlushMode::None && end <= offset { end } else { 0 }
     }
 
-    /// Removes epochs without records. A new leader notes its epoch at the log end before it appends; another leader
-    /// may not know that epoch.
+    /// Removes epochs without records. A new leader notes its epoch at the log end offset before it appends; another leader may not
+    /// know that epoch.
     fn truncate_epochs(self: &Arc<Self>, state: &mut LogState) -> Result<u64, LogError> {
         let end = state.offsets.log_end;
         if state.derived.epochs.latest().is_none_or(|latest| latest.start_offset < end) {
@@ -163,22 +164,23 @@ impl<E: Env> PartitionLog<E> {
     /// Like [`PartitionLog::restart_at`], for a follower in `epoch`. Rejected if the log's role has changed since.
     ///
     /// # Errors
-    /// Those of [`PartitionLog::restart_at`].
+    /// The errors of [`PartitionLog::restart_at`].
     pub fn restart_following(self: &Arc<Self>, epoch: i32, offset: i64) -> Result<u64, LogError> {
         self.restart_behind(epoch, offset, None)
     }
 
-    /// Like [`PartitionLog::restart_following`]. With a `front`, the tier has the records before `offset`.
+    /// Like [`PartitionLog::restart_following`]. With a `front`, the records before `offset` are in tiered storage.
     ///
     /// # Errors
-    /// Those of [`PartitionLog::restart_at`].
+    /// The errors of [`PartitionLog::restart_at`].
     pub fn restart_behind(
         self: &Arc<Self>,
         epoch: i32,
         offset: i64,
         front: Option<TierFront>,
     ) -> Result<u64, LogError> {
-        // The leader has deleted or tiered the records below `offset`, unless it never had them.
+        // The leader has deleted or tiered the records below `offset`, so they need no copy. After an unclean election it may never
+        // have had them, so then all records are set aside.
         let is_passed_over = self.state.lock().role.doubt == Some(LogDoubt::PassedOver);
         self.save_committed(epoch, if is_passed_over { 0 } else { offset })?;
         self.restart_in(Some(epoch), offset, front)
@@ -208,11 +210,10 @@ impl<E: Env> PartitionLog<E> {
         Ok(lsn)
     }
 
-    /// Moves the log start to `offset`: Kafka's DeleteRecords.
+    /// Moves the log start offset to `offset`: Kafka's DeleteRecords.
     ///
     /// # Errors
-    /// If the offset is above the high watermark, the log is being moved to another directory, or the directory is
-    /// offline.
+    /// If the offset is above the high watermark, the log is being moved to another directory, or the directory is offline.
     pub fn delete_records_before(
         self: &Arc<Self>,
         offset: i64,
@@ -248,15 +249,16 @@ impl<E: Env> PartitionLog<E> {
         let is_asked = matches!(why, RemovalReason::DeleteRecords | RemovalReason::LeaderLogStart);
         if is_asked && offset <= state.tier_start.unwrap_or(state.offsets.log_start) && is_missing()
         {
-            // Missing files have raised the log start. It goes down again when they are back, but not below this entry.
+            // Missing files have raised the log start offset above `offset`, and it falls again if they are put back. Write the
+            // entry anyway, so that it cannot fall below `offset`.
             self.stage_removal(&mut state, RemovedPart::Below(offset), why)?;
         }
         self.advance_log_start(&mut state, offset, why)
     }
 
-    /// Prepares an empty log for a batch that begins before its log start. DeleteRecords can leave a leader's log start
-    /// in the middle of a batch, and followers then get the whole batch. The log restarts at the batch's first offset.
-    /// Returns the former log start, for [`PartitionLog::delete_before`] after the append.
+    /// Prepares an empty follower for a batch that begins before its log start offset. DeleteRecords can leave a leader's log start
+    /// offset in the middle of a batch, and followers then get the whole batch. The log restarts at the batch's first offset.
+    /// Returns the former log start offset, which the caller restores with [`PartitionLog::delete_before`] after the append.
     pub(super) fn begin_in_batch(
         self: &Arc<Self>,
         first: &BatchHeader,
@@ -272,7 +274,7 @@ impl<E: Env> PartitionLog<E> {
         if !is_within(&self.state.lock()) || planted(Plant::BatchBeforeStartRefused) {
             return Ok(None);
         }
-        // An append must not wait for the disk. The task that holds `files` is soon done.
+        // An append must not wait for the disk, so return `Busy`. The task that holds `files` will finish soon.
         let Some(_files) = self.files.try_lock() else { return Err(AppendError::Busy) };
         let mut state = self.state.lock();
         if !is_within(&state) {
@@ -287,8 +289,8 @@ impl<E: Env> PartitionLog<E> {
         Ok(Some(log_start))
     }
 
-    /// Moves the log start to that of the leader. If the write-ahead log has no room now, the leader's next response
-    /// repeats the request.
+    /// Moves the log start offset to that of the leader. If the write-ahead log has no room now, the leader's next response repeats
+    /// the request.
     pub(super) fn delete_before(self: &Arc<Self>, log_start: i64) {
         let mut state = self.state.lock();
         if let Err(error) =
@@ -298,7 +300,7 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    /// Begins a leader epoch at the log end. Does nothing if the log has this epoch or a newer one.
+    /// Begins a leader epoch at the log end offset. Does nothing if the log has this epoch or a newer one.
     ///
     /// # Errors
     /// If the directory is offline.
@@ -323,7 +325,7 @@ impl<E: Env> PartitionLog<E> {
         if state.deleted || !state.is_configured || state.segments.list.is_empty() {
             return Ok(0);
         }
-        // A copy takes the log start of its original, whose segments may end at other offsets.
+        // Skip a future replica. It takes the log start offset of its original, whose segments may end at other offsets.
         if state.role.copying.is_copy {
             return Ok(0);
         }
@@ -331,7 +333,7 @@ impl<E: Env> PartitionLog<E> {
             self.note_expired();
             return Ok(0);
         }
-        // Tiered records are older than all segments, and go first.
+        // Tiered records are older than all local segments and must be deleted first, which tiered storage's driver does.
         if state.tier_start.is_some_and(|start| start < whole_start) {
             return self.remove_evicted(&mut state, whole_start);
         }
@@ -346,7 +348,7 @@ impl<E: Env> PartitionLog<E> {
         if delete.is_empty() {
             return Ok(0);
         }
-        // Segments below the log start do not move it, so they need no reason.
+        // Only the last segment decides the reason. Segments that are already below the local log start offset do not move it.
         let is_by_time = delete.last() == Some(&Breach::Time);
         let why =
             if is_by_time { RemovalReason::RetentionTime } else { RemovalReason::RetentionSize };
@@ -354,7 +356,8 @@ impl<E: Env> PartitionLog<E> {
             self.advance_log_start(&mut state, new_log_start, why)?;
         }
         if roll_active || state.has_expired() {
-            // The last checkpoint may still list these segments, also if it has this log start already.
+            // Write an entry even if the start offset is unchanged. The last checkpoint may still list these segments, so their
+            // files must wait for a checkpoint after this entry.
             let lsn = self.stage_control(&mut state, EntryKind::LogStart, new_log_start, 0)?;
             let removed = if roll_active { state.segments.take() } else { state.remove_expired() };
             self.expire_segments(&mut state, &removed, lsn);
@@ -379,7 +382,7 @@ impl<E: Env> PartitionLog<E> {
         Ok(placed.lsn)
     }
 
-    /// Rolls back all state of batches at or after the prefix's offset. Returns the marks that it has added.
+    /// Rolls back all state from batches at or after the prefix's offset. Returns the damage marks that it has added.
     pub(super) fn truncate_state(
         &self,
         state: &mut LogState,
@@ -446,7 +449,8 @@ impl<E: Env> PartitionLog<E> {
         Ok(DeletedRecords { log_start: offset, lsn })
     }
 
-    /// Notes segments below the log start, whose files the flusher removes once recovery does not need them.
+    /// Queues segments below the local log start offset for deletion. The flusher removes their files once recovery no longer needs
+    /// them.
     pub(super) fn expire_segments(
         &self,
         state: &mut LogState,
@@ -461,8 +465,8 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    /// Lets the next flush remove the files of expired segments once a checkpoint does not have them. Until then,
-    /// recovery may read them: it replays entries that are older than the removal.
+    /// Lets the next flush delete the files of expired segments, once a checkpoint no longer lists them. Until then recovery may
+    /// read them, because it replays entries that are older than the removal.
     pub(super) fn release_expired(&self, state: &mut LogState) {
         if state.file_work.expired.is_empty() {
             return;
@@ -523,14 +527,14 @@ pub(super) fn check_exists(state: &LogState) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Rejects changes while the files of a cleaned segment have temporary names. The flusher changes them at once, unless the
-/// disk returns an error.
+/// Rejects changes while a cleaned segment is still a `.swap` file. The flusher renames it at once, unless the disk returns an
+/// error.
 fn check_names(state: &LogState) -> Result<(), LogError> {
     let is_named = state.segments.list.iter().all(|segment| !segment.is_swap);
     if is_named { Ok(()) } else { Err(LogError::Busy) }
 }
 
-/// Rejects changes while a copy is about to replace the log: the copy would not have them.
+/// Rejects changes while a future replica is about to replace the log, because it would not have them.
 pub(super) fn check_moving(state: &LogState) -> Result<(), LogError> {
     if state.role.source == AppendSource::Frozen {
         let message = "the partition is being moved to another log directory; retry".to_owned();
@@ -539,7 +543,7 @@ pub(super) fn check_moving(state: &LogState) -> Result<(), LogError> {
     Ok(())
 }
 
-/// The truncation may be repeated.
+/// The error for a truncation that could not read the log. The truncation may be retried.
 fn unreadable(what: &dyn std::fmt::Display) -> LogError {
     let message = format!("records before the truncation cannot be read: {what}");
     LogError::Refused { code: ErrorCode::KafkaStorageError, message }
@@ -549,7 +553,7 @@ fn out_of_range(message: String) -> LogError {
     LogError::Refused { code: ErrorCode::OffsetOutOfRange, message }
 }
 
-/// For error texts.
+/// Prints only the partition and the log number, for error texts.
 impl<E: Env> std::fmt::Debug for PartitionLog<E> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let id: &TopicIdPartition = self.id();

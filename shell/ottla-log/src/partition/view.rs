@@ -16,7 +16,7 @@ use crate::options::Offsets;
 #[derive(Debug, Clone, Copy)]
 pub struct ReadView {
     pub offsets: Offsets,
-    /// See `SegmentList::rewrites`.
+    /// The value of `SegmentList::rewrites` at the beginning of the read. If it changes, the read is stale.
     rewrites: u64,
 }
 

@@ -20,7 +20,7 @@ use crate::options::{ReadOptions, Slices};
 use crate::segment::HeaderWalk;
 use crate::tail::ChunkBounds;
 
-/// Whole batches in a file, in offset order. The first may begin before the requested offset.
+/// Adjacent complete batches in a file, in offset order. The first may begin before the requested offset.
 #[derive(Debug)]
 pub struct FileRun<F> {
     pub range: FileRange<F>,
@@ -32,14 +32,14 @@ pub struct FileRun<F> {
 pub enum Sendable<E: Env> {
     /// The records, from memory. A batch may span several chunks.
     Hot(Slices),
-    /// The records' place in a file that is in the page cache.
+    /// The range of a file that has the records, and is in the page cache.
     Warm(FileRun<<E::Disk as Disk>::File>),
     /// The records must be read: call [`ColdRead::run_for_sending`] through `Env::run_blocking`.
     Cold(ColdRead<E>),
 }
 
-/// Positions from the offset index. `start` is where the search for the first batch begins. `jump` is the beginning of
-/// a later batch that the result reaches, so that the headers between them need not be read.
+/// File positions from the offset index. `start` is where the search for the first batch begins. `jump` is a later batch that still
+/// fits into the read, so that the headers before it need not be read.
 struct Hints {
     start: u64,
     jump: OffsetEntry,
@@ -60,7 +60,7 @@ impl<E: Env> PartitionLog<E> {
             Some(start) if start <= offsets.start => {
                 state.readers.note_tail_read(offsets, is_consumer);
             }
-            // A log that has had no new records keeps no memory for its readers.
+            // Do not allocate reader state for a log that has had no new records.
             None if state.readers.existing().is_none() => {}
             _ => state.readers.note_segment_read(offsets, self.volume.env.now()),
         }
@@ -88,11 +88,12 @@ impl<E: Env> PartitionLog<E> {
         }
         let handles = &self.volume.handles;
         let Some(file) = handles.at_hand(&path) else { return Ok(cold()) };
-        // Under the same lock, because a cleaned segment may replace both files later.
+        // Get the index under the same lock as the `.log`, because a cleaned segment may replace both files later.
         let index =
             if view.is_last { None } else { handles.at_hand(&path.with_extension("index")) };
         let place = file.place(from);
-        // The look at its header would begin a read of the disk on this thread, in vain.
+        // The batch is not verified, so a cold read is needed anyway. Reading its header here would only start disk I/O on this
+        // thread.
         if place.is_some_and(|place| !file.is_checked(&(place..place + 1))) {
             return Ok(cold());
         }
@@ -109,7 +110,7 @@ impl<E: Env> PartitionLog<E> {
         let source = CachedView { file: &**file, size: view.record.size };
         let range = from..options.upper.min(view.end);
         let found = hints.and_then(|hints| find(&source, &hints, range, &options, &file));
-        // If headers are not in memory or do not fit together, the cold read decides.
+        // If the headers are not in the page cache or are inconsistent, fall back to a cold read.
         let Ok(Some(found)) = found else { return Ok(cold()) };
         match sendable::<E>(&file, &found) {
             Some(run) => Ok(Sendable::Warm(run)),
@@ -157,8 +158,8 @@ fn active_hints(
     Some(Hints { start, jump })
 }
 
-/// Finds the batches of a range of offsets. `file` knows which missing offsets were removed on purpose. `None` if the
-/// caller must use a cold read.
+/// Finds the batches for a range of offsets. `file` knows which skipped offsets were verified to be no damage. `None` if the caller
+/// must use a cold read.
 fn find<F>(
     source: &impl ReadAt,
     hints: &Hints,
@@ -169,7 +170,7 @@ fn find<F>(
     let Some((position, first)) = first_batch(source, hints.start, from)? else { return Ok(None) };
     let limit = position.saturating_add(options.max_bytes as u64);
     let mut end = position + first.size_in_bytes() as u64;
-    // A damaged header before the batch looks like a gap too.
+    // Skipped offsets before the first batch could also be a damaged header. Accept them only if this range was verified before.
     let is_explained = || file.explains_gap(position) && file.is_checked(&(hints.start..end));
     if first.last_offset() >= upper || (first.base_offset > from && !is_explained()) {
         return Ok(None);

@@ -1,5 +1,7 @@
-//! Carries out the repairs of a start, round by round. It decides nothing: before each round it shows the plan the logs and
-//! folders as they are by then.
+//! Carries out the repairs of a recovery plan. It makes no decisions itself.
+//!
+//! Recovery has three rounds: the replay, the repairs of folders, and the repairs of logs. Each round depends on the results of the
+//! one before, so the executor surveys the logs and folders again and asks the plan for the next repairs.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -31,7 +33,7 @@ pub(super) struct Executor<'a, E: Env> {
     registry: &'a LogRegistry<E>,
     plan: &'a mut StartPlan,
     node_losses: &'a [Loss],
-    /// See [`ottla_repair::survey::Survey::cut_logs`].
+    /// Numbers of the logs that a replayed entry truncates below their checkpointed end.
     cut: BTreeSet<u64>,
     written: Unsynced,
     traces: StartTraces,
@@ -70,7 +72,7 @@ impl<'a, E: Env> Executor<'a, E> {
         })
     }
 
-    /// Makes the logs of the checkpoint, which keeps only its header.
+    /// Creates the logs from the checkpoint. Their records are moved out of it, so only its header remains.
     fn restore_logs(&mut self) -> Result<(), OpenError> {
         let survey = &mut self.plan.survey;
         survey.folders.clear();
@@ -220,10 +222,10 @@ impl<'a, E: Env> Executor<'a, E> {
         )
     }
 
-    /// Checks each promise once.
+    /// Checks that each recovered log is what the plan promised. A log is checked only once, even if this is called again.
     ///
     /// # Panics
-    /// If the start has a bug. The node must not serve such a log, and no checkpoint may make it final.
+    /// If recovery has a bug. The node must not serve such a log, and no checkpoint may make it final.
     fn assert_invariants(&mut self) {
         for given in std::mem::take(&mut self.plan.given) {
             let log =
@@ -238,11 +240,11 @@ impl<'a, E: Env> Executor<'a, E> {
         }
     }
 
-    /// Reads a folder, and makes a log of it if the plan agrees. Returns whether it did.
+    /// Reads an unknown folder, and imports it as a log if the plan agrees. Returns whether it did.
     fn take_in(&mut self, name: &DirName, replaces: Option<u64>) -> Result<bool, OpenError> {
         let disk = self.volume.env.disk();
         let path = self.volume.folder(&name.topic, name.partition);
-        // This round may have taken in a copy of the folder, under another name.
+        // This round may already have imported a copy of the folder under another name.
         let is_taken = |owner: owner::FolderOwner| {
             self.registry.by_id(owner.topic_id, name.partition).is_some()
         };
@@ -273,7 +275,7 @@ impl<'a, E: Env> Executor<'a, E> {
         Ok(true)
     }
 
-    /// Reports the copy that reading a damaged folder has set aside.
+    /// Adds the `-stray` folders that were created while importing damaged folders to the list of set-aside logs.
     fn shelve_damaged(&self) -> Result<(), DiskError> {
         let disk = self.volume.env.disk();
         let root = self.volume.path();
@@ -285,7 +287,8 @@ impl<'a, E: Env> Executor<'a, E> {
         Ok(())
     }
 
-    /// This only tidies, so a folder that cannot be removed stays.
+    /// Removes an empty folder that belongs to no log. This is only cleanup, so a failure is logged and ignored, unless a sync
+    /// failed.
     fn remove_empty(&self, name: &DirName) -> Result<(), DiskError> {
         let folder = self.volume.folder(&name.topic, name.partition);
         match remove_if_empty(self.volume.env.disk(), self.volume.path(), &folder) {
@@ -308,8 +311,8 @@ impl<'a, E: Env> Executor<'a, E> {
         }
     }
 
-    /// Removes folders of interrupted deletions. Also removes log files of partitions that have no folder according to
-    /// the log: a flush wrote them, and their records are not in the write-ahead log or were truncated.
+    /// Removes the folders of interrupted deletions. Also clears the folders of logs that should have none according to their
+    /// state. A flush wrote those files, and their records were truncated or never reached the write-ahead log.
     fn remove_leftovers(&mut self) -> Result<(), DiskError> {
         let disk = self.volume.env.disk();
         let root = self.volume.path();
@@ -321,7 +324,7 @@ impl<'a, E: Env> Executor<'a, E> {
             let deleted = parse(&entry.name).is_ok_and(|name| name.role == DirRole::Deleted);
             if entry.kind == FileKind::Dir && deleted {
                 let path = root.join(&entry.name);
-                // Clearing the folder of the same partition, below, may have removed this one already.
+                // `clear_folder` below may already have removed this folder in an earlier iteration.
                 if_there(disk.remove_dir_all(&path)).map_err(DiskError::at("remove", &path))?;
                 self.written.note_folder(root);
             }

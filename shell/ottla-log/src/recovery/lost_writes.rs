@@ -1,4 +1,5 @@
-//! Reports the damage of a write-ahead log, and sets its files aside. `ottla_repair::wal_damage` has the rules of its replay.
+//! Reports that the write-ahead log has lost writes, and moves its damaged files to a `-stray` folder. `ottla-repair` has the rules
+//! for replaying such a log.
 
 use std::path::{Path, PathBuf};
 
@@ -15,8 +16,9 @@ use crate::options::DataDirOptions;
 use crate::volume::Volume;
 use crate::wal::WalFile;
 
-/// An empty file in the folder of the metadata log. The log may have lost records that this node has acknowledged to a leader, so
-/// a voter must catch up before it votes again. The quorum removes the file once its election state says so.
+/// Name of an empty marker file in the folder of the metadata log. It means that the log may have lost records that this node has
+/// acknowledged to a leader, so a voter must catch up before it votes again. The quorum removes the file once it has recorded that
+/// in its election state.
 pub const INCOMPLETE_METADATA: &str = "ottla.incomplete";
 
 /// Takes the place of a topic in the name of the set-aside folder.
@@ -25,7 +27,7 @@ const FOLDER_NAME: &str = "__write_ahead_log";
 /// Logs the damage.
 ///
 /// # Errors
-/// If the newest file of a node without peers is gone. A person may have moved it, and no other node has its records.
+/// If the newest WAL file of a node without peers is gone. An operator may have moved it, and no other node has its records.
 pub(super) fn report(survey: &Survey, options: &DataDirOptions) -> Result<(), OpenError> {
     let needs_person = survey.wal_damage.lacks_end && !options.has_peers;
     if let Some(note) = survey.lost_file().filter(|_| needs_person) {
@@ -60,7 +62,8 @@ pub(super) fn mark_metadata_incomplete<D: Disk>(disk: &D, root: &Path) -> Result
     disk.sync_dir(root).map_err(DiskError::at(SYNC, root))
 }
 
-/// Makes the set-aside folder. It must be durable before a checkpoint hides the damage, and gets the files after that.
+/// Creates the `-stray` folder for the damaged WAL files. It must be durable before a new checkpoint hides the damage. The files
+/// are moved into it after that checkpoint.
 pub(super) fn begin_folder<E: Env>(
     volume: &Volume<E>,
     files: &[WalFile],
@@ -95,7 +98,7 @@ pub(super) fn begin_folder<E: Env>(
     Ok(path)
 }
 
-/// The files may lie on bad sectors, so none of them is used again.
+/// Moves the WAL files to the `-stray` folder. None of them is recycled, because they may lie on bad sectors.
 pub(super) fn move_files<D: Disk>(disk: &D, files: &[WalFile], to: &Path) -> Result<(), DiskError> {
     for WalFile { path, .. } in files {
         let target = to.join(path.file_name().unwrap_or_default());

@@ -20,7 +20,7 @@ use crate::registry::LogRegistry;
 use crate::volume::{DeletedFolder, Volume};
 use crate::wal::{EntryKind, FoundGroup, WalEntry, WalFile, entries, read_payloads};
 
-/// Replays the first `groups` of the plan's survey, and adds the gaps that this finds to the plan.
+/// Replays the first `groups` WAL groups, and adds the missing offset ranges that this finds to the plan.
 pub(super) fn replay<E: Env>(
     volume: &Arc<Volume<E>>,
     registry: &LogRegistry<E>,
@@ -64,15 +64,15 @@ pub(crate) struct ReplayTotals {
     pub(crate) bytes: u64,
 }
 
-/// Syncs the groups that will be replayed. After a killed process they may be in the page cache only, and a power cut
-/// must not lose them once files were changed by their entries.
+/// Syncs the WAL groups that will be replayed. After a killed process they may be only in the page cache. A power cut must not lose
+/// them once their entries have changed other files.
 fn sync_groups<D: Disk>(
     disk: &D,
     root: &Path,
     files: &[WalFile],
     groups: &[FoundGroup],
 ) -> Result<(), DiskError> {
-    // A killed process may not have synced the checkpoint's name either.
+    // A killed process may also have renamed the checkpoint without syncing the directory.
     disk.sync_dir(root).map_err(DiskError::at("sync", root))?;
     let mut last = None;
     for group in groups {
@@ -98,7 +98,7 @@ struct Replay<'a, E: Env> {
     in_memory: usize,
     /// Numbers of logs that are set aside.
     ended: &'a BTreeSet<u64>,
-    /// Numbers of the logs that a later entry cuts below their checkpoint.
+    /// Numbers of the logs that a later entry truncates below their checkpointed end.
     cut: &'a BTreeSet<u64>,
     /// The offsets whose files are missing, by the number of each log that may lack files.
     gaps: BTreeMap<u64, Vec<Range<i64>>>,
@@ -106,7 +106,8 @@ struct Replay<'a, E: Env> {
 }
 
 impl<E: Env> Replay<'_, E> {
-    /// Finishes the swaps of a log, unless a later entry deletes it: its folder may belong to a newer one.
+    /// Finishes the cleaner's pending swaps of a log. Skips a log that a later entry deletes, because its folder may belong to a
+    /// newer log.
     fn adopt_swaps(&self, log: &RecoveringLog<E>) -> Result<(), DiskError> {
         if self.stored.is_doomed(log.number()) {
             return Ok(());
@@ -114,13 +115,13 @@ impl<E: Env> Replay<'_, E> {
         log.adopt_swaps(self.gaps.get(&log.number()).map_or(&[], Vec::as_slice))
     }
 
-    /// Replays the entries of groups.
+    /// Replays the entries of these WAL groups.
     fn groups(
         &mut self,
         files: &[WalFile],
         mut groups: &[FoundGroup],
     ) -> Result<ReplayTotals, OpenError> {
-        // The replay reads the last segment and goes on behind it.
+        // If the last segment is a `.swap` file, finish the swap first, because the replay reads that segment and appends after it.
         for log in
             self.registry.all().into_iter().map(RecoveringLog).filter(RecoveringLog::ends_with_swap)
         {
@@ -178,14 +179,14 @@ impl<E: Env> Replay<'_, E> {
                     self.volume.deleted_folders.lock().push(DeletedFolder { lsn: 0, id, number });
                 }
             }
-            // The partition was deleted before the checkpoint was written, or the entry belongs to no single one.
+            // The partition was deleted before the checkpoint was written, or the entry is not for a particular partition.
             (_, None) => {}
             (kind, Some(partition)) => {
                 if !self.stored.bridge_hole(&partition, entry)? {
                     return Ok(());
                 }
                 if kind == EntryKind::Truncate {
-                    // The truncation reads the segments that the checkpoint lists.
+                    // Finish pending swaps first, because the truncation reads the segments that the checkpoint lists.
                     self.adopt_swaps(&partition)?;
                 }
                 if !self.stored.replay(&partition, entry)? {
@@ -199,7 +200,7 @@ impl<E: Env> Replay<'_, E> {
         Ok(())
     }
 
-    /// Writes the records in memory to segments, after as many bytes as a running log does.
+    /// Flushes the replayed records to segments once they take as much memory as would trigger a flush in a running log.
     fn flush_if_large(&mut self) -> Result<(), OpenError> {
         if (self.in_memory as u64) < self.volume.options.flush_bytes {
             return Ok(());

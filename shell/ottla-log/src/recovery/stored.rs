@@ -1,7 +1,9 @@
-//! Replays entries of partitions whose records lie partly in segments alone.
+//! Replays the entries of partitions with direct appends, whose records are only in segments while the write-ahead log has just a
+//! reference (a `Stored` entry).
 //!
-//! Such a partition takes its records from the segments, in the order in which the entries name them. Nothing is cut or
-//! removed before that, so an interrupted recovery finds the same records again.
+//! Such a partition loads its records from the segments, in the order in which the entries refer to them. Nothing is truncated or
+//! removed before that, so an interrupted recovery finds the same records again. With `flush=none` a reference has an *open end*:
+//! it says that all later records are in the segments too.
 
 mod holes;
 
@@ -69,24 +71,25 @@ impl From<DiskError> for EntryReplayError {
     }
 }
 
-/// A partition with stored records.
+/// The replay state of a partition with direct appends.
 struct Progress {
     records: StoredRecords,
-    /// The log end after the replayed entries, if the log has yet to take their records in.
+    /// The log end offset after the replayed entries, if their records are not loaded from the segments yet.
     wanted: Option<i64>,
     /// Files are missing that the checkpoint lists.
     lacks_files: bool,
     /// Offsets whose files are missing.
     gaps: Vec<Range<i64>>,
-    /// A log start that lay behind the log's end when its entry was replayed, as within a batch that no entry names.
+    /// A replayed log start offset that was above the log end offset at that time, for example within a batch that no entry refers
+    /// to. It is applied at the end.
     owed_start: Option<i64>,
-    /// The leader epochs in the entries whose records the log has yet to take in.
+    /// The leader epochs in the entries whose records are not loaded from the segments yet.
     epochs: Vec<EpochEntry>,
-    /// The number of holes in the write-ahead log after which an entry has told the log's end.
+    /// The number of holes in the write-ahead log after which an entry has revealed this log's end offset.
     holes_bridged: usize,
 }
 
-/// The partitions with stored records, by number.
+/// Replays the partitions with direct appends, which it keeps by log number.
 pub(super) struct StoredReplay {
     partitions: BTreeMap<u64, Progress>,
     holes_passed: usize,
@@ -112,7 +115,7 @@ impl StoredReplay {
         StoredReplay { partitions: stored.into_iter().map(begin).collect(), holes_passed: 0 }
     }
 
-    /// Whether a partition has records in its segments that the log has not taken in yet.
+    /// Whether a partition has records in its segments that are not loaded into the log yet.
     pub(super) fn needs_segments<E: Env>(&self, partition: &RecoveringLog<E>) -> bool {
         let progress = self.partitions.get(&partition.number());
         progress.is_some_and(|one| {
@@ -120,7 +123,7 @@ impl StoredReplay {
         })
     }
 
-    /// Whether a later entry deletes the log.
+    /// Whether a later WAL entry deletes the log.
     pub(super) fn is_doomed(&self, number: u64) -> bool {
         self.partitions.get(&number).is_some_and(|progress| progress.records.is_deleted)
     }
@@ -139,7 +142,7 @@ impl StoredReplay {
         match entry.head.kind {
             EntryKind::Append => progress.append(partition, entry),
             EntryKind::Stored => {
-                // With an open end, later entries tell how far the log had come.
+                // An open-ended reference has no end offset. Later entries tell how far the log had grown.
                 if !progress.records.is_open {
                     progress.wanted = Some(entry.head.extra);
                 }
@@ -153,7 +156,7 @@ impl StoredReplay {
         }
     }
 
-    /// Takes in all remaining records. Adds the offsets whose files are missing to the gaps of their log.
+    /// Loads all remaining records from the segments. Adds the offsets whose files are missing to the gaps of their log.
     pub(super) fn end<E: Env>(
         &mut self,
         registry: &LogRegistry<E>,
@@ -168,7 +171,7 @@ impl StoredReplay {
             }
             if progress.records.is_open {
                 partition.take_in(progress.records.end, None)?;
-                // No entry names these records. Behind a missing segment, later files show how far the log had come.
+                // No entry refers to these records. If a segment is missing, the files after it show how far the log had grown.
                 while gaps.contains_key(number)
                     && let Some(gap) = partition.skip_missing(progress.records.end, None)?
                 {
@@ -189,8 +192,8 @@ impl StoredReplay {
 }
 
 impl Progress {
-    /// Replays an append. If the segments have later records, they have these too: the flusher or the writer has written
-    /// them.
+    /// Replays an append. If the segments have later records, they have these too, so they are loaded from there. Returns false if
+    /// the caller must replay the entry's own payload.
     fn append<E: Env>(
         &mut self,
         partition: &RecoveringLog<E>,
@@ -215,13 +218,14 @@ impl Progress {
             partition.note_applied(entry.lsn);
         } else {
             self.settle(partition)?;
-            // These records will be written again, so the segments have nothing behind them.
+            // These records are replayed from the write-ahead log, so nothing at or after them is taken from the segments.
             self.records.end = self.records.end.min(entry.head.offset);
         }
         Ok(is_stored)
     }
 
-    /// Replays an append that ends at `end`, and that may follow records without an entry of their own.
+    /// Replays an append that ends at `end` and comes after an open-ended reference. Records without an entry of their own may
+    /// precede it in the segments.
     fn append_behind_open_end<E: Env>(
         &mut self,
         partition: &RecoveringLog<E>,
@@ -238,7 +242,7 @@ impl Progress {
             self.gaps.push(gap);
             log_end = partition.take_in(first.min(self.records.end), None)?;
         }
-        // A power cut has taken earlier records. The log ends there, because a hole would go unnoticed.
+        // A power cut has lost earlier records. Drop this append and end the log there, because a hole would go unnoticed.
         if log_end < had {
             partition.note_removed(first..end, RemovalReason::TornTail);
             partition.note_applied(entry.lsn);
@@ -249,7 +253,7 @@ impl Progress {
             partition.note_applied(entry.lsn);
             return Ok(true);
         }
-        // The other records will be written again, so the segments have nothing behind them.
+        // The remaining records are replayed from the write-ahead log, so nothing after them is taken from the segments.
         self.records.end = self.records.end.min(first.max(taken));
         if taken == log_end {
             return Ok(false);
@@ -261,7 +265,7 @@ impl Progress {
         Ok(true)
     }
 
-    /// Brings the log to its state before an entry of another kind.
+    /// Before an entry that is not an append, loads the records that the log had when that entry was written.
     fn before_control<E: Env>(
         &mut self,
         partition: &RecoveringLog<E>,
@@ -271,7 +275,7 @@ impl Progress {
         let removed = if self.records.is_open {
             let log_end = partition.take_in(offset.min(self.records.end), None)?;
             match entry.head.kind {
-                // The truncation has synced the records that it kept, so no power cut has taken them.
+                // The truncation synced the records that it kept, so a power cut cannot explain their absence. Handle it as damage.
                 EntryKind::Truncate
                     if offset == self.records.end && log_end < self.records.reached =>
                 {
@@ -282,7 +286,7 @@ impl Progress {
                 EntryKind::Restart => self.owed_start = None,
                 _ => {}
             }
-            // The truncation has removed a batch that reached the offset.
+            // The truncation has removed a batch that spanned the offset.
             (entry.head.kind == EntryKind::Truncate && log_end < offset).then_some(offset + 1)
         } else {
             let wanted = self.wanted;
@@ -294,21 +298,22 @@ impl Progress {
         Ok(())
     }
 
-    /// Takes in the records of the replayed entries, except those that a later entry has removed.
+    /// Loads the records of the replayed entries from the segments, except those that a later entry has removed.
     fn settle<E: Env>(&mut self, partition: &RecoveringLog<E>) -> Result<(), EntryReplayError> {
         let Some(wanted) = self.wanted.take() else { return Ok(()) };
         let epochs = std::mem::take(&mut self.epochs);
         let epochs = (!self.records.is_open).then_some(&epochs[..]);
         let synced = SyncedRecords { end: self.records.end, epochs };
         let upto = wanted.min(synced.end);
-        // The log end at which damage was cleared last.
+        // The log end offset at which damage was last cleared, so that the loop does not try the same place twice.
         let mut cleared_at = None;
         loop {
             let log_end = partition.take_in(upto, Some(synced))?;
             if log_end >= upto {
                 return Ok(());
             }
-            // A later truncation explains only the absence of batches that it has not kept.
+            // The records must exist, unless a later truncation removed them. It cannot explain the absence of batches that it
+            // kept.
             let is_complete = wanted <= synced.end || log_end < self.records.reached;
             if cleared_at != Some(log_end) && partition.clear_damage(synced, is_complete)? {
                 cleared_at = Some(log_end);

@@ -1,4 +1,4 @@
-//! Rejected batches and their error codes, batches that pass unchanged, and rewritten ones.
+//! Tests validation: rejected batches and their error codes, batches that pass unchanged, and rewritten ones.
 
 use ottla_protocol::records::compression::repair_header_checksum;
 use ottla_protocol::records::{

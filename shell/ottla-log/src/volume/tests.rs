@@ -1,4 +1,4 @@
-//! Goal: no sync vouches for bytes that an earlier sync has reported as lost.
+//! Goal: no sync reports success for bytes that an earlier sync has reported as lost.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::options::DataDirOptions;
 use crate::unsynced::Unsynced;
 use crate::wal::{Wal, WalSession};
 
-/// The writer and the flusher have both taken a segment to sync it, and the first sync fails. Returns the second's error.
+/// The WAL writer and the flusher both sync the same segment, and the first sync fails. Returns the error of the second.
 fn second_sync_after(errno: Errno) -> Option<String> {
     let sim = Sim::new(1);
     let (env, disk) = (sim.node("n"), sim.disk("n"));
@@ -30,7 +30,7 @@ fn second_sync_after(errno: Errno) -> Option<String> {
     let (of_writer, of_flusher) = (written.work(), written.work());
     disk.plan(DiskFault::new(errno).on_all(Op::Sync).times(1));
     assert!(volume.sync(&of_writer).is_err());
-    // A new descriptor would not get the error either.
+    // Close the file, because the kernel would not report the error to a new descriptor either.
     volume.handles.forget(path);
     volume.sync(&of_flusher).err().filter(|error| !error.passes()).map(|error| error.to_string())
 }

@@ -9,8 +9,8 @@ use super::{StageError, Urgency, Wal};
 use crate::fault::Failed;
 use crate::options::{DataDirOptions, FlushMode};
 
-/// Large appends of clients wait if more groups than this wait for the disk. This is enough to have the next group
-/// ready when one is written, and few enough to make a small append between them durable soon.
+/// Large appends of clients wait if more WAL groups than this are queued for the disk. That is enough to keep the disk busy, and
+/// few enough that a small append between them becomes durable soon.
 const GROUPS_AHEAD: usize = 16;
 
 /// Limits of the write-ahead log, and the appends that wait because of them.
@@ -28,7 +28,7 @@ pub(super) struct Admission {
     ahead_bytes: u64,
     /// Appends that were refused because of `ahead_bytes` and have not called [`Wal::wait_for_space`] yet.
     yielded: AtomicU64,
-    /// Wakes the first append that waits for the disk to catch up. It wakes the next one.
+    /// Wakes the first append that waits for the disk to catch up. That append then wakes the next one.
     turn: Notify,
     /// Wakes all other appends that were refused as busy.
     pub(super) space_freed: Notify,
@@ -87,7 +87,8 @@ impl<E: Env> Wal<E> {
         Ok(())
     }
 
-    /// The same check for records that another log has. They do not wait for the disk to catch up.
+    /// The part of [`Wal::admit`] that also applies to records fetched from another replica. Those never wait for the disk to catch
+    /// up.
     pub(crate) fn admit_copy(&self) -> Result<(), StageError> {
         if self.trouble.lasts() {
             return Err(StageError::Unfit);

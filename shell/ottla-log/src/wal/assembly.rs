@@ -1,7 +1,9 @@
-//! Builds one group for runs that cannot be written as they were staged: their records lie in segments, or in the buffers of
-//! their requests. The group has [`EntryKind::Stored`] entries in place of the records in segments, and a copy of all others.
+//! Builds a WAL group (one write of the write-ahead log) when the staged bytes cannot be written as they are. That is the case if
+//! some records were appended directly to segments, or are still in the buffers of their requests. The group gets
+//! [`EntryKind::Stored`] references for the records in segments, and a copy of all other entries.
 //!
-//! Positions do not change: the group covers the same range of the stream as its runs.
+//! A *run* is a set of entries that were staged together. Positions do not change: the group covers the same range of the stream as
+//! its runs.
 
 use ottla_env::buffer::AlignedBuffer;
 use ottla_protocol::records::BatchHeader;
@@ -11,41 +13,42 @@ use super::entry::{EntryHead, EntryKind, HEAD_BYTES, OPEN_END};
 use super::group::{GroupHeader, HEADER_BYTES, WalSession};
 use super::run::{RunEntry, StagedRun};
 
-/// Size of a stored entry.
+/// Size of a `Stored` entry, which refers to directly appended records.
 const STORED_BYTES: usize = HEAD_BYTES + 8;
-/// In `flush=none`, a group is written at least once in so many bytes of the stream.
+/// With `flush=none`, WAL groups can be skipped. One is still written at least once in this many bytes of the stream.
 const UNWRITTEN_BYTES_MAX: u64 = 1 << 30;
-/// A group takes further runs while it has at most this many bytes. Its buffer is used again, because new memory costs more than
+/// A WAL group takes further runs while it has at most this many bytes. Its buffer is reused, because new memory costs more than
 /// the copy.
 const GROUP_BYTES_MAX: usize = 2 << 20;
 
-/// How the log refers to the records of a partition that lie in segments.
+/// How the write-ahead log refers to a partition's directly appended records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reference {
-    /// An entry names the offset after the last of them.
+    /// An entry has the offset after the last of these records.
     Exact,
-    /// An entry says that these and all later ones are there (`flush=none`).
+    /// An entry says that these records and all later ones are in the segments (`flush=none`).
     OpenEnd,
-    /// An earlier entry has said so.
+    /// An earlier open-ended entry already covers these records.
     Known,
-    /// The same in a group that is retried. A checkpoint may have passed that entry since, so later groups cannot rely on it.
+    /// Like `Known`, in a WAL group that is retried. A checkpoint may have passed the earlier entry since, so later groups cannot
+    /// rely on it.
     KnownOnce,
 }
 
-/// A partition whose records lie in segments.
+/// A partition whose records were appended directly to its segments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct StoredPartition {
     pub(super) number: u64,
     pub(super) reference: Reference,
 }
 
-/// An entry that takes the place of appends which follow each other.
+/// A `Stored` entry that is being built. It replaces consecutive appends of one partition.
 struct Pending {
     head: EntryHead,
     bytes: u64,
 }
 
-/// Builds groups in a buffer of its own.
+/// Builds WAL groups in a buffer of its own.
 pub(super) struct Assembler {
     session: WalSession,
     boundary: usize,
@@ -53,7 +56,7 @@ pub(super) struct Assembler {
     /// The end of the entries in `group`, and their checksum.
     end: usize,
     checksum: Checksum,
-    /// The position after the last written group, if later runs were skipped.
+    /// Set if runs were skipped without a write: the position after the last WAL group that was written.
     unwritten_from: Option<u64>,
 }
 
@@ -69,7 +72,7 @@ impl Assembler {
         }
     }
 
-    /// The group of a run, if it can be written as it was staged.
+    /// The bytes of a run as a WAL group, if they can be written straight from the staging buffer.
     pub(super) fn staged_group<'a>(
         &self,
         run: &'a StagedRun,
@@ -80,7 +83,7 @@ impl Assembler {
         run.group().filter(|_| !has_stored && self.unwritten_from.is_none())
     }
 
-    /// Skips runs that need no group: the log already refers to all of their records. Returns whether it did.
+    /// Skips runs that need no write, because earlier references already cover all their records. Returns whether it did.
     pub(super) fn skip(&mut self, runs: &[StagedRun], stored: &[StoredPartition]) -> bool {
         let (Some(first), Some(last)) = (runs.first(), runs.last()) else { return true };
         let from = self.unwritten_from.unwrap_or(first.start_lsn);
@@ -97,7 +100,8 @@ impl Assembler {
         true
     }
 
-    /// Builds the group for `runs`. `stored` is sorted by number. Returns the group and its start position.
+    /// Builds the WAL group for `runs`. `stored` has the partitions with direct appends, sorted by log number. Returns the group
+    /// and its start position.
     pub(super) fn assemble(
         &mut self,
         runs: &[StagedRun],
@@ -145,7 +149,7 @@ impl Assembler {
         (&self.group[..length], start_lsn)
     }
 
-    /// The built group was written.
+    /// Call this after the built WAL group was written.
     pub(super) fn written(&mut self) {
         self.unwritten_from = None;
         if self.group.len() > 2 * GROUP_BYTES_MAX {
@@ -174,7 +178,8 @@ impl Assembler {
         }
     }
 
-    /// Adds the slices of one entry. It ends with the `checked` batches.
+    /// Adds one entry, given as slices. It ends with the `checked` batches, whose verified CRCs are reused for the group's
+    /// checksum.
     fn push(&mut self, slices: &[&[u8]], checked: &[BatchHeader]) {
         let start = self.end;
         let needed = start + slices.iter().map(|slice| slice.len()).sum::<usize>();
@@ -192,7 +197,7 @@ impl Assembler {
     }
 }
 
-/// The number of runs at the front that go into one assembled group; at least one.
+/// How many of the first runs fit into one assembled WAL group; at least one.
 pub(super) fn runs_of_group(runs: &[StagedRun], stored: &[StoredPartition]) -> usize {
     let mut bytes = 0;
     let fits = |run: &&StagedRun| {
@@ -208,12 +213,13 @@ fn find(stored: &[StoredPartition], number: u64) -> Option<Reference> {
     Some(stored[at].reference)
 }
 
-/// The head of an entry for partitions to which the log already refers.
+/// The head of a `Stored` entry that names no partition. It only accounts for the positions of records that an earlier reference
+/// covers.
 fn anonymous() -> EntryHead {
     EntryHead { kind: EntryKind::Stored, number: 0, offset: 0, extra: 0 }
 }
 
-/// The entry that takes the place of an append whose records lie in a segment. `None` for all other entries.
+/// The `Stored` entry that replaces an append whose records went directly to a segment. `None` for all other entries.
 fn stored_entry(entry: &RunEntry<'_>, stored: &[StoredPartition]) -> Option<Pending> {
     let (head, bytes) = match entry {
         RunEntry::Copied(head, bytes) => (head, bytes.len()),

@@ -1,5 +1,5 @@
-//! The file `wal/epoch` names the newest session. Each start replaces it before the first group is written, so that
-//! groups of earlier sessions are ignored.
+//! Reads and writes the file `wal/epoch`, which has the current WAL epoch. Each start raises the epoch before its first write.
+//! Every WAL group (one write) carries the epoch, so old groups in a recycled file are ignored.
 
 use std::path::{Path, PathBuf};
 
@@ -12,8 +12,8 @@ use crate::twin;
 
 const PATH: &str = "wal/epoch";
 
-/// Reads the file of a directory, or else its copy. `None` if there is none. If both are damaged, that is an error: with a
-/// wrong epoch, recovery would ignore valid groups.
+/// Reads `wal/epoch`, or else its second copy. `None` if there is none. If both are damaged, that is an error: with a wrong epoch,
+/// recovery would ignore valid WAL groups.
 pub(crate) fn read_epoch<D: Disk>(disk: &D, root: &Path) -> Result<Option<EpochFile>, OpenError> {
     twin::read(
         &root.join(PATH),
@@ -30,7 +30,7 @@ pub(crate) fn read_epoch<D: Disk>(disk: &D, root: &Path) -> Result<Option<EpochF
     )
 }
 
-/// Replaces the file of a directory, and its copy.
+/// Replaces `wal/epoch` and its second copy.
 pub(crate) fn write_epoch<D: Disk>(
     disk: &D,
     root: &Path,
@@ -39,20 +39,20 @@ pub(crate) fn write_epoch<D: Disk>(
     twin::replace(disk, &root.join(PATH), &file.encode())
 }
 
-/// Whether a directory has the file or its copy.
+/// Whether a directory has `wal/epoch` or its second copy.
 pub(crate) fn has_epoch<D: Disk>(disk: &D, root: &Path) -> Result<bool, DiskError> {
     let path = root.join(PATH);
     let has = |path: &Path| disk.try_exists(path).map_err(DiskError::at("look at", path));
     Ok(has(&path)? || has(&twin::copy_of(&path))?)
 }
 
-/// The file of a directory or its copy, if only the other is whole.
+/// The path of `wal/epoch` or of its second copy, if that file is damaged and the other one is intact.
 pub(crate) fn damaged_epoch<D: Disk>(disk: &D, root: &Path) -> Result<Option<PathBuf>, DiskError> {
     let path = root.join(PATH);
     twin::damaged(disk, &path, EPOCH_BYTES as u64, |bytes| EpochFile::decode(bytes).is_ok())
 }
 
-/// Makes the file of a directory and its copy equal.
+/// Makes `wal/epoch` and its second copy equal again if they differ.
 pub(crate) fn mend_epoch<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
     twin::mend(disk, &root.join(PATH), EPOCH_BYTES as u64, |bytes| EpochFile::decode(bytes).is_ok())
 }

@@ -1,11 +1,11 @@
 //! Files of the write-ahead log. They are preallocated, written from front to back, and recycled under a new name.
 //!
-//! The first file of a new directory is short, because the first acknowledgement waits while its zeroes are written. Later
-//! files are larger, up to the configured size, so that a node with little load writes few zeroes. They are made in the
-//! background, before the previous one is full.
+//! The first file of a new directory is short, because the first acknowledgement waits while its zeroes are written. Later files
+//! are larger, up to the configured size, so that a node with little load writes few zeroes. They are made in the background,
+//! before the previous one is full.
 //!
-//! A file is named after the position of its first group. The caller writes one group at a time. After an error that
-//! passes by itself, it must write the same group again, which then goes to the same place.
+//! A file is named after the position of its first WAL group (one write of the log). The caller writes one group at a time. After a
+//! transient error it must write the same group again, which then goes to the same place.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -17,16 +17,16 @@ use super::newest::NewestWriter;
 use crate::error::{DiskError, SYNC};
 use crate::options::FlushMode;
 
-/// The first file of a new directory has one part in this many of the full size.
+/// The first file of a new directory has the full size divided by this.
 const FIRST_PARTS: u64 = 16;
 /// Each new file is this many times as large as the one before it, up to the full size.
 const GROWTH: u64 = 4;
 /// Name of a file that is prepared for later.
 pub(crate) const SPARE: &str = "spare";
-/// Alignment of direct writes.
+/// Alignment that `O_DIRECT` writes need.
 const ALIGNMENT: u64 = 4096;
 
-/// Name of the file whose first group begins at `start_lsn`.
+/// Name of the file whose first WAL group begins at `start_lsn`.
 pub(crate) fn file_name(start_lsn: u64) -> String {
     format!("{start_lsn:020}.wal")
 }
@@ -58,7 +58,7 @@ struct FreeFile {
     bytes: u64,
 }
 
-/// The files of one session.
+/// The files of one WAL epoch.
 pub(crate) struct WalFiles<D: Disk> {
     disk: D,
     folder: PathBuf,
@@ -79,7 +79,7 @@ pub(crate) struct WalFiles<D: Disk> {
 }
 
 impl<D: Disk> WalFiles<D> {
-    /// A new session without files.
+    /// Begins a WAL epoch without any files.
     pub(crate) fn new(
         disk: D,
         folder: &Path,
@@ -102,21 +102,21 @@ impl<D: Disk> WalFiles<D> {
         }
     }
 
-    /// Notes each file that the session of this `epoch` begins.
+    /// Turns on the marker file that names the newest file of this WAL `epoch`; see `newest.rs`.
     pub(crate) fn noting(self, epoch: u64) -> WalFiles<D> {
         WalFiles { newest: Some(NewestWriter::new(epoch)), ..self }
     }
 
-    /// Takes over files of earlier sessions. Recycles those of a usual size and removes the others.
+    /// Takes over the files of earlier WAL epochs. Recycles those of a usual size and removes the others.
     pub(crate) fn adopt(&mut self, leftover: Vec<PathBuf>) -> Result<(), DiskError> {
-        // The crash may have interrupted the writing of its zeroes.
+        // Do not reuse the spare file, because a crash may have interrupted the writing of its zeroes.
         let spare = self.spare_path();
         if self.disk.try_exists(&spare).map_err(DiskError::at("look at", &spare))? {
             self.disk.remove_file(&spare).map_err(DiskError::at("remove", &spare))?;
         }
         for path in leftover {
             let metadata = match self.disk.metadata(&path) {
-                // A start on a full disk may have removed it.
+                // On a full disk, recovery may have removed the file to free space.
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
                 found => found.map_err(DiskError::at("look at", &path))?,
             };
@@ -150,7 +150,7 @@ impl<D: Disk> WalFiles<D> {
         }
     }
 
-    /// Writes one group. It is on stable storage afterwards (`flush=wal`), or in the page cache (`flush=none`).
+    /// Writes one WAL group. It is on stable storage afterwards (`flush=wal`), or in the page cache (`flush=none`).
     pub(crate) fn write(&mut self, group: &[u8], start_lsn: u64) -> Result<(), DiskError> {
         let length = group.len() as u64;
         self.make_room(length, start_lsn)?;
@@ -178,7 +178,7 @@ impl<D: Disk> WalFiles<D> {
         self.grow(bytes);
     }
 
-    /// A file of this size was made.
+    /// Raises the size of the next file, after a file of `bytes` was created.
     fn grow(&mut self, bytes: u64) {
         self.next_bytes = (bytes * GROWTH).clamp(self.next_bytes, self.file_bytes);
     }
@@ -187,7 +187,7 @@ impl<D: Disk> WalFiles<D> {
         self.folder.join(SPARE)
     }
 
-    /// Syncs all written groups, for `flush=none`.
+    /// Syncs all written WAL groups, for `flush=none`.
     pub(crate) fn sync(&mut self) -> Result<(), DiskError> {
         for (file, path) in self.unsynced.drain(..) {
             file.sync_data().map_err(DiskError::at(SYNC, &path))?;
@@ -200,7 +200,8 @@ impl<D: Disk> WalFiles<D> {
 
     /// Recycles or removes the files whose entries are all below `lsn`.
     pub(crate) fn recycle(&mut self, lsn: u64) -> Result<(), DiskError> {
-        // If the next file could not be made, the newest one is full and may go too. A start must not miss it.
+        // If the next file could not be created, the newest file is full and may be recycled too. Remove its marker first, or
+        // recovery would report the file as lost.
         let frees_all =
             self.current.is_none() && self.full.back().is_some_and(|last| last.end_lsn <= lsn);
         if frees_all && let Some(newest) = &mut self.newest {
@@ -209,7 +210,7 @@ impl<D: Disk> WalFiles<D> {
         while let Some(FullFile { path, bytes, .. }) =
             self.full.front().filter(|full| full.end_lsn <= lsn)
         {
-            // Files that are much smaller than new ones would only be changed more often.
+            // Do not reuse files that are much smaller than new ones, because the log would have to switch files more often.
             let is_usual = bytes * GROWTH >= self.next_bytes && *bytes <= self.file_bytes;
             if is_usual && self.free.len() < self.free_max {
                 self.free.push(FreeFile { path: path.clone(), bytes: *bytes });
@@ -255,10 +256,10 @@ impl<D: Disk> WalFiles<D> {
         }
     }
 
-    /// Makes sure that the file `path` exists and has room for a group of `padded` bytes. Returns its size.
+    /// Makes sure that the file `path` exists and has room for a write of `padded` bytes. Returns its size.
     fn obtain(&mut self, path: &Path, padded: u64) -> Result<u64, DiskError> {
-        // An earlier attempt or session may have made this file. It leaves the list even if it is too short, because a
-        // later use of its name would destroy the file that replaces it.
+        // An earlier attempt or WAL epoch may have created a file of this name. Take it off the free list even if it is too short,
+        // because recycling that name later would destroy the file that replaces it.
         if let Some(at) = self.free.iter().position(|free| free.path == path) {
             let made = self.free.remove(at);
             if made.bytes >= padded {
@@ -287,7 +288,7 @@ impl<D: Disk> WalFiles<D> {
     fn begin(&self, path: &Path) -> Result<D::File, DiskError> {
         let options = self.open_options();
         let file = self.disk.open(path, &options).map_err(DiskError::at("open", path))?;
-        // The file's name must be durable before a group in it counts as durable.
+        // The file's name must be durable before any write to it counts as durable.
         if !planted(Plant::WalFolderNotSynced) {
             self.disk.sync_dir(&self.folder).map_err(DiskError::at(SYNC, &self.folder))?;
         }
@@ -308,7 +309,8 @@ pub(crate) fn allocate<D: Disk>(
     bytes: u64,
     flush: FlushMode,
 ) -> Result<(), DiskError> {
-    // From the page cache, the sync would give the disk the whole file at once, and acknowledgements would wait behind it.
+    // Bypass the page cache. Otherwise the sync would send the whole file to the disk at once, and acknowledgements would have to
+    // wait for it.
     let direct = flush == FlushMode::Wal;
     let options = OpenOptions { truncate: true, direct, ..OpenOptions::read_write_create() };
     let file = disk.open(path, &options).map_err(DiskError::at("create", path))?;

@@ -1,20 +1,22 @@
-//! Finds the partitions of a step whose records are worth a sync of their segment.
+//! Decides which partitions get a direct append in one step of the WAL writer. A partition is *large* in a step if it has enough
+//! bytes to be worth a sync of its own segment.
 //!
-//! The steps of one stream of records differ in size: the first request after an answer often has a step of its own. Such
-//! a step would be written twice. So a partition that has just had a large step needs fewer bytes in the next ones.
+//! The steps of one steady stream of records differ in size: the first request after a response often has a step of its own. The
+//! records of such a small step would be written twice. So a partition that has just been large has a lower threshold for a while.
 
 use smallvec::SmallVec;
 
 use super::run::{LargePartitions, RunPartition, StagedRun};
 
-/// After a large step, a partition needs only this part of the bytes, until the log has grown by this many times the bytes.
+/// After a large step, a partition's threshold is divided by this. That lasts until the write-ahead log has grown by this many
+/// times the normal threshold.
 const STREAM_FACTOR: usize = 4;
 
-/// The partitions with large steps.
+/// Remembers the partitions that recently had enough bytes for a direct append.
 #[derive(Debug)]
 pub(super) struct LargeSteps {
     bytes_min: usize,
-    /// Numbers of partitions with a large step, in order, and the position of the log up to which they need fewer bytes.
+    /// The log numbers of those partitions, sorted, each with the WAL position up to which its threshold is lowered.
     streams: Vec<(u64, u64)>,
 }
 
@@ -23,7 +25,7 @@ impl LargeSteps {
         LargeSteps { bytes_min, streams: Vec::new() }
     }
 
-    /// Whether a partition with so many bytes in a step that ends at `lsn` is large.
+    /// Whether a partition with `bytes` in a step that ends at `lsn` gets a direct append.
     pub(super) fn judge(&mut self, number: u64, bytes: usize, lsn: u64) -> bool {
         if bytes < self.least() {
             return false;
@@ -41,23 +43,24 @@ impl LargeSteps {
         true
     }
 
-    /// Whether some partition needs fewer bytes in a step that begins at `lsn`.
+    /// Whether any partition has a lowered threshold in a step that begins at `lsn`.
     pub(super) fn has_streams(&self, lsn: u64) -> bool {
         self.streams.iter().any(|(_, until)| *until >= lsn)
     }
 
-    /// No partition with fewer bytes is large.
+    /// The lowered threshold. No partition with fewer bytes gets a direct append.
     pub(super) fn least(&self) -> usize {
         least_bytes(self.bytes_min)
     }
 }
 
-/// The fewest bytes with which a partition is large in a step, if `bytes_min` are always enough.
+/// The lowered threshold for a direct append, given the normal threshold `bytes_min`.
 pub(super) fn least_bytes(bytes_min: usize) -> usize {
     bytes_min / STREAM_FACTOR
 }
 
-/// The partitions of these runs for which `is_large` holds, by number. It gets the number and the bytes in all runs.
+/// The partitions in these runs for which `is_large` returns true, sorted by log number. `is_large` gets the log number and the
+/// partition's bytes in all runs.
 pub(super) fn large<'a>(
     runs: impl Iterator<Item = &'a StagedRun>,
     mut is_large: impl FnMut(u64, usize) -> bool,
@@ -80,7 +83,7 @@ mod tests {
     #[test]
     fn a_stream_keeps_its_smaller_steps_for_a_while() {
         let (mut steps, mut lsn) = (LargeSteps::new(128), 0);
-        // partition, bytes | large
+        // Each row: (partition, bytes), then whether it gets a direct append.
         let table = [
             ((1, 64), false),
             ((1, 128), true),

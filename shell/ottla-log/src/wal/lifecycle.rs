@@ -1,4 +1,4 @@
-//! The end of a write-ahead log: closed in order, abandoned, or offline after a disk error.
+//! How a write-ahead log ends: closed cleanly, abandoned, or offline after a disk error.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +10,7 @@ use super::Wal;
 use crate::error::DiskError;
 use crate::fault::Failed;
 
-/// An orderly stop first seals the log, then closes it. A disk error takes it offline at once.
+/// A clean shutdown first seals the log, then closes it. A disk error takes it offline at once.
 #[derive(Default)]
 pub(super) struct WalLifecycle {
     /// The log accepts no new entries.

@@ -1,28 +1,28 @@
-//! Decides whether the writer waits for more records before a step that syncs a segment. Pure.
+//! Decides whether the WAL writer waits for more records before a step that syncs a segment. It does no I/O.
 //!
-//! Producers keep a fixed number of requests in flight. If the writer begins at once, they split into two halves that
-//! take turns, and each half pays for the syncs. So the writer waits for as many bytes as were in flight during the last
-//! step, but no longer than these syncs would take. If the bytes do not come, it tries ever more rarely.
+//! Producers keep a fixed number of requests in flight. If the writer begins at once, the requests split into two halves that
+//! alternate, and each half pays for the syncs. So the writer waits for as many bytes as were in flight during the last step, but
+//! no longer than these syncs would take. If the bytes do not arrive, it backs off and waits less and less often.
 
 use std::time::Duration;
 
-/// With this many bytes in a step, its syncs hardly count.
+/// With this many bytes in a step, the cost of its syncs hardly matters, so the writer never waits for more.
 const STEP_BYTES_ENOUGH: u64 = 1 << 20;
-/// Requests differ in size, so this part of the bytes may be missing.
+/// Requests differ in size, so the wait ends when the missing bytes are at most the expected bytes divided by this.
 const MISSING_PARTS: u64 = 16;
-/// A step with a store waits for the disk about this many times as long as a write of the log, whatever its size.
+/// A step with a direct append takes about this many times as long as a plain write of the write-ahead log, whatever its size.
 const WRITES_OF_A_STEP: u32 = 3;
 const WAIT_MAX: Duration = Duration::from_millis(2);
-/// Most steps without a wait after one that was in vain.
+/// Limit for the back-off: the most steps that skip the wait after a wait has timed out.
 const SKIPS_MAX: u32 = 64;
 
-/// The writer's knowledge of the producers.
+/// What the writer has learned about the producers' bytes in flight.
 #[derive(Debug, Default)]
 pub(super) struct Linger {
-    /// Bytes that were not durable at the end of the last step. 0 unless it has synced a segment.
+    /// Bytes that were not durable at the end of the last step. 0 unless that step synced a segment.
     in_flight: u64,
     skips_left: u32,
-    /// Steps without a wait after the next one that is in vain.
+    /// How many steps will skip the wait if the next wait times out.
     skips: u32,
 }
 
@@ -31,7 +31,8 @@ impl Linger {
         self.in_flight = in_flight;
     }
 
-    /// The bytes to wait for, and the longest wait. `write_time` is the usual time of a write of the log.
+    /// The bytes to wait for and the longest wait, or `None` to write at once. `write_time` is the usual time of a write of the
+    /// log.
     pub(super) fn wait(&mut self, staged: u64, write_time: Duration) -> Option<(u64, Duration)> {
         let in_flight = std::mem::take(&mut self.in_flight).min(STEP_BYTES_ENOUGH);
         let wanted = in_flight - in_flight / MISSING_PARTS;
@@ -66,7 +67,7 @@ mod tests {
 
     #[test]
     fn the_writer_waits_for_the_bytes_of_the_last_step() {
-        // in flight, staged, time of a write | wait
+        // Each row: (bytes in flight, bytes staged, time of a write), then the expected wait.
         let table = [
             ((0, 64_000, WRITE), None),
             ((64_000, 63_000, WRITE), None),

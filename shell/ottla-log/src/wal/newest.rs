@@ -1,8 +1,8 @@
-//! A small file beside the newest file of the write-ahead log, which names it, its session and its length. Without that note, a
-//! start could not tell the loss of that file, or of its end, from the end of the log.
+//! A small marker file next to the newest file of the write-ahead log. It names that file, its WAL epoch and its length. Without
+//! the marker, recovery could not tell a lost or shortened last file from the normal end of the log.
 //!
-//! The note follows once the file's name is durable, and is not synced. So it may be late, but it is never early. It
-//! goes before the last file does.
+//! The marker is written after the file's name is durable, and is not synced. So it may name an older file, but never one that does
+//! not exist yet. It is removed before the last file is.
 
 use std::path::{Path, PathBuf};
 
@@ -13,7 +13,7 @@ use super::files::{file_name, parse_file_name};
 use crate::error::{DiskError, SYNC, if_there};
 use crate::small_file::read_small_file;
 
-/// The notes in a folder. A crash may leave more than one.
+/// The marker files in a folder. A crash may leave more than one.
 pub(crate) fn list_notes<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<NewestNote>, DiskError> {
     let entries = match disk.read_dir(folder) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -34,8 +34,8 @@ pub(crate) fn list_notes<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<NewestN
     Ok(notes)
 }
 
-/// The line has the position, because a renamed note still has the length of the file before. It stands twice, so that damage in the
-/// note does not pass for a cut file.
+/// The content of a marker. It has the position, because a marker that was just renamed still has the length of the previous file.
+/// The line is written twice, so that damage in the marker is not mistaken for a shortened file.
 fn content(start_lsn: u64, file_bytes: u64) -> String {
     format!("{start_lsn:020} {file_bytes:020}\n").repeat(2)
 }
@@ -46,7 +46,7 @@ fn parse_length(text: &[u8], start_lsn: u64) -> Option<u64> {
     (text == content(start_lsn, file_bytes)).then_some(file_bytes)
 }
 
-/// Removes notes durably, before a start removes or reuses the files that they name.
+/// Removes marker files durably. Recovery must do this before it removes or reuses the files that they name.
 pub(crate) fn remove_notes<D: Disk>(disk: &D, notes: &[NewestNote]) -> Result<(), DiskError> {
     for NewestNote { path, .. } in notes {
         if_there(disk.remove_file(path)).map_err(DiskError::at("remove", path))?;
@@ -55,7 +55,7 @@ pub(crate) fn remove_notes<D: Disk>(disk: &D, notes: &[NewestNote]) -> Result<()
     disk.sync_dir(folder).map_err(DiskError::at(SYNC, folder))
 }
 
-/// Writes the notes of one session.
+/// Writes the marker files of one WAL epoch.
 pub(super) struct NewestWriter {
     epoch: u64,
     path: Option<PathBuf>,
@@ -66,17 +66,18 @@ impl NewestWriter {
         NewestWriter { epoch, path: None }
     }
 
-    /// Removes the notes durably, also those that a failed call has left. The call may be repeated.
+    /// Removes all marker files durably, including those that a failed call has left. The call may be repeated.
     pub(super) fn withdraw<D: Disk>(&mut self, disk: &D, folder: &Path) -> Result<(), DiskError> {
         self.path = None;
         for NewestNote { path, .. } in list_notes(disk, folder)? {
             if_there(disk.remove_file(&path)).map_err(DiskError::at("remove", &path))?;
         }
-        // An earlier call may have failed only here.
+        // Sync even if there was nothing to remove, because an earlier call may have failed only at the sync.
         disk.sync_dir(folder).map_err(DiskError::at(SYNC, folder))
     }
 
-    /// Names the file that begins at `start_lsn`. A failure only leaves the note late, and must not stop the writes.
+    /// Points the marker at the file that begins at `start_lsn`. A failure only leaves the marker outdated, and must not stop the
+    /// writes.
     pub(super) fn note<D: Disk>(
         &mut self,
         disk: &D,

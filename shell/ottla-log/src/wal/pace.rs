@@ -1,27 +1,27 @@
-//! Speed of the disk's writes.
+//! Measures how long the writes of the write-ahead log take.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_env::Distribution;
 
-/// Network workers do not write to a disk whose writes take longer than this on average.
+/// Network threads write the log themselves only if its writes take at most this long on average.
 const INLINE_NANOS_MAX: u64 = 4_000_000;
-/// Weight of the newest write in the average: one part of this many.
+/// In the moving average, the newest write has a weight of one divided by this.
 const AVERAGE_PARTS: u64 = 8;
 
-/// Counts and times the writes of whole groups, successful or not.
+/// Counts and times the writes of WAL groups, successful or not.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
-    /// Since the start.
+    /// Number of writes since startup.
     writes: AtomicU64,
     /// Total time of all writes.
     nanos: AtomicU64,
-    /// Total time that entries have waited for a step that wrote to segments.
+    /// Total time that entries have waited for the direct appends of an earlier step.
     waited_nanos: AtomicU64,
     /// Moving average of the time that one write takes.
     average_nanos: AtomicU64,
-    /// The time of the last step with its segments, and the shorter time of the last two.
+    /// The duration of the last step, including its direct appends. `recent_nanos` is the shorter of the last two durations.
     last_nanos: AtomicU64,
     recent_nanos: AtomicU64,
     pub(super) micros: Distribution,
@@ -51,24 +51,25 @@ impl Pace {
         self.recent_nanos.store(before.min(nanos), Ordering::Relaxed);
     }
 
-    /// Entries were staged while a step wrote to segments for so long. On average they have waited half of that.
+    /// Records that entries were staged while a step of this duration wrote to segments. On average they have waited for half of
+    /// it.
     pub(super) fn note_wait(&self, step: Duration) {
         let nanos = u64::try_from(step.as_nanos() / 2).unwrap_or(u64::MAX);
         self.waited_nanos.fetch_add(nanos, Ordering::Relaxed);
     }
 
-    /// Like [`Pace::sums`], with the waits before the writes.
+    /// Like [`Pace::sums`], and adds the time that entries have waited for direct appends.
     pub(super) fn delays(&self) -> (u64, Duration) {
         let (writes, time) = self.sums();
         (writes, time + Duration::from_nanos(self.waited_nanos.load(Ordering::Relaxed)))
     }
 
-    /// Whether the disk is quick enough for network workers to write themselves.
+    /// Whether the disk is fast enough for network threads to write the log themselves.
     pub(super) fn is_quick(&self) -> bool {
         self.average_nanos.load(Ordering::Relaxed) <= INLINE_NANOS_MAX
     }
 
-    /// Each of the last two steps has taken at least this long.
+    /// The shorter duration of the last two steps.
     pub(super) fn recent(&self) -> Duration {
         Duration::from_nanos(self.recent_nanos.load(Ordering::Relaxed))
     }
@@ -78,7 +79,7 @@ impl Pace {
         Duration::from_nanos(self.average_nanos.load(Ordering::Relaxed))
     }
 
-    /// Number of writes since the start, and their total time.
+    /// Number of writes since startup, and their total time.
     pub(crate) fn sums(&self) -> (u64, Duration) {
         let nanos = self.nanos.load(Ordering::Relaxed);
         (self.writes.load(Ordering::Relaxed), Duration::from_nanos(nanos))

@@ -1,4 +1,5 @@
-//! A run: the entries that were staged together for one group, and the partitions that they belong to.
+//! A *run* is a set of entries that were staged together, and that become one WAL group (one write of the write-ahead log). This
+//! file also has the interface through which the writer calls the partitions of a run.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use super::group::HEADER_BYTES;
 use crate::error::DiskError;
 use crate::retained::RetainedRecords;
 
-/// A closed run. Without retained entries it is a whole group, ready for the file.
+/// A run that takes no more entries. If all its records were copied to the staging buffer, it is a complete WAL group, ready to be
+/// written.
 pub(crate) struct StagedRun {
     pub(super) buffer: SharedBuffer,
     /// Place of the header, the copied entries and the padding in the buffer.
@@ -24,7 +26,7 @@ pub(crate) struct StagedRun {
     pub(crate) end_lsn: u64,
     /// The partitions with entries in this run, each once.
     pub(crate) partitions: Vec<RunPartition>,
-    /// All entries add records.
+    /// Whether all its entries are appends.
     pub(crate) is_records_only: bool,
 }
 
@@ -48,7 +50,8 @@ pub(super) enum RunEntry<'a> {
 }
 
 impl StagedRun {
-    /// The group's bytes. `None` if the run has retained entries, so that its group must be assembled.
+    /// The run as a WAL group. `None` if some records are still in their request buffers, so that the group must be assembled
+    /// first.
     pub(super) fn group(&self) -> Option<&[u8]> {
         self.retained.is_empty().then(|| self.buffer.as_written(self.range.clone()))
     }
@@ -83,37 +86,37 @@ impl StagedRun {
     }
 }
 
-/// Runs for one step of the writer, oldest first. There is mostly one.
+/// The runs for one step of the writer, oldest first. Usually there is only one.
 pub(crate) type TakenRuns = SmallVec<[StagedRun; 1]>;
 
-/// Partitions with many bytes, by number.
+/// The partitions with enough bytes for a direct append, sorted by log number.
 pub(crate) type LargePartitions = SmallVec<[(u64, Arc<dyn Staged>); 1]>;
 
 /// A partition with staged entries.
 pub(crate) trait Staged: Send + Sync {
-    /// Writes all records to segments, so that the write-ahead log need not hold them.
+    /// Makes a direct append: writes all records to segments, so that the write-ahead log need not hold them.
     ///
     /// # Errors
-    /// Those of the disk. The records are still in memory then.
+    /// If a disk operation fails. The records are still in memory then.
     fn store(&self) -> Result<StoreAnswer, DiskError>;
 
     /// Makes everything that `store` and earlier flushes have written survive a power cut.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If a disk operation fails.
     fn sync(&self) -> Result<(), DiskError>;
 
-    /// All entries below `lsn` are durable (`flush=wal`) or written (`flush=none`). If `is_stored`, the records lie in
-    /// segments alone.
+    /// Tells the partition that all entries below `lsn` are durable (`flush=wal`) or written (`flush=none`). `is_stored` means that
+    /// its records were appended directly to segments.
     fn became_durable(&self, lsn: u64, is_stored: bool);
 }
 
 /// Answer of [`Staged::store`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StoreAnswer {
-    /// The records are in segments. `stored_lsn` is the position after the partition's last entry without records.
+    /// The records are in segments. `stored_lsn` is the position after the partition's previous reference to a direct append.
     Stored { stored_lsn: u64 },
-    /// The write-ahead log must hold the records.
+    /// A direct append is not possible now, so the write-ahead log must hold the records.
     Refused,
 }
 
@@ -125,13 +128,14 @@ pub(crate) struct RunPartition {
     pub(crate) bytes: usize,
 }
 
-/// The place of a partition among the staged entries.
+/// Remembers which run a partition last joined, so that staging its next entry needs no search.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RunMark {
     /// The last run that the partition has joined.
     pub(super) run: u64,
     /// Index of the partition in [`StagedRun::partitions`].
     pub(super) index: u32,
-    /// Bytes that the partition has staged since the writer last took runs, or since a worker was asked to write them.
+    /// Bytes that the partition has staged since the writer last took runs, or since a worker was asked to write them to the
+    /// segment.
     pub(super) unwritten_bytes: usize,
 }

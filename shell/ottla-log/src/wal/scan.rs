@@ -1,7 +1,7 @@
-//! Reads the files of the write-ahead log: all valid groups of a session, in order of position.
+//! Reads the files of the write-ahead log for recovery.
 //!
-//! There may be gaps between the groups. `ottla-repair` decides whether a gap is harmless or has cost acknowledged
-//! records.
+//! Valid WAL groups (writes) may have holes between them. `ottla-repair` decides whether a hole is harmless or has lost
+//! acknowledged records.
 
 use std::io;
 use std::path::Path;
@@ -37,7 +37,7 @@ pub(crate) fn files<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<WalFile>, Di
     Ok(files)
 }
 
-/// Reads a whole file of at most [`FILE_BYTES_MAX`]. It takes the memory of `last`, because new pages cost more than the
+/// Reads a whole file of at most [`FILE_BYTES_MAX`]. It reuses the buffer `last`, because allocating new pages costs more than the
 /// read.
 pub(crate) fn read<D: Disk>(disk: &D, path: &Path, last: Bytes) -> Result<WalBytes, DiskError> {
     let failed = |error| DiskError::at("read", path)(error);
@@ -74,7 +74,7 @@ fn read_pages<F: File>(file: &F, bytes: &mut [u8], path: &Path) -> Result<usize,
     Ok(unreadable_end)
 }
 
-/// Reads the first of `groups` once more, and those that follow it closely in the same file. Returns their payloads.
+/// Reads the first of the WAL `groups` again, together with those that directly follow it in the same file. Returns their payloads.
 pub(crate) fn read_payloads<D: Disk>(
     disk: &D,
     files: &[WalFile],
@@ -82,7 +82,7 @@ pub(crate) fn read_payloads<D: Disk>(
 ) -> Result<Vec<Bytes>, DiskError> {
     let Some(first) = groups.first() else { return Ok(Vec::new()) };
     let (start, path) = (first.position, &files[first.file].path);
-    // The bytes between two groups may be unreadable.
+    // Read only adjacent groups together, because the bytes between two groups may be unreadable.
     let is_near = |pair: &&[FoundGroup]| {
         pair[1].file == first.file
             && pair[1].position as u64 == pair[0].end()
@@ -99,7 +99,7 @@ pub(crate) fn read_payloads<D: Disk>(
     Ok(near.iter().zip(stored).map(|(group, stored)| group.restore(stored)).collect())
 }
 
-/// One read takes the groups that begin within this many bytes. The allocator reuses memory of that size.
+/// One read covers the WAL groups that begin within this many bytes. The allocator reuses memory of that size.
 const WINDOW_BYTES: usize = 1 << 20;
 /// Largest file that is read.
 pub(crate) const FILE_BYTES_MAX: u64 = 4 << 30;

@@ -1,12 +1,12 @@
-//! Staging buffers: small appends copy their bytes here once. The write-ahead log is written from them, segments are written
-//! from them, and recent records are read from them. A large append retains the buffer of its request for the same uses.
+//! Staging buffers: small appends copy their bytes here once. The write-ahead log is written from them, segments are written from
+//! them, and recent records are read from them. A large append instead *retains* the buffer of its request for the same uses.
 //!
-//! A buffer is filled from front to back and then retired. A retained buffer counts as retired from the start. The memory of
-//! both is released once all their entries are in segments and no tail refers to them.
+//! A buffer is filled from front to back and then retired. A retained buffer counts as retired from the beginning. The memory of
+//! both is released once all their entries are in segments and no partition refers to them.
 //!
-//! One write takes one run: a whole group as it will be in the file, with header and padding. A run lies in one buffer
-//! and has at most `group_bytes` of entries, unless a single entry is larger. Its header is filled in when the run is
-//! closed.
+//! Entries are collected in a *run*, which is laid out like a WAL group (one write) in the file, with header and padding. A run
+//! lies in one buffer and has at most `group_bytes` of entries, unless a single entry is larger. Its header is filled in when the
+//! run is closed.
 //!
 //! All buffers together stay within the budget, except for urgent entries and for those that are too large for it.
 
@@ -26,7 +26,7 @@ use crate::retained::RetainedRecords;
 /// The run that new entries join.
 struct OpenRun {
     number: u64,
-    /// Where the group begins in the current buffer.
+    /// Where the run's WAL group begins in the current buffer.
     position: usize,
     header: Hole,
     checksum: Checksum,
@@ -44,18 +44,19 @@ pub(crate) struct StagedEntry {
     pub(crate) lsn: u64,
     /// Number of the staging buffer. Newer buffers have higher numbers.
     pub(crate) buffer: u64,
-    /// The buffer. `None` if the author already refers to it, or if the records are retained.
+    /// A reference to the buffer. `None` if the partition already holds one, or if the records stay in their request's buffer.
     pub(crate) memory: Option<SharedBuffer>,
     /// Place of the payload in the buffer, or in the retained records.
     pub(crate) range: std::ops::Range<usize>,
 }
 
-/// The bytes of an entry behind its head.
+/// The payload of an entry, which follows its head.
 pub(crate) struct EntryPayload<'a, F: FnOnce(&mut [u8])> {
     pub(crate) len: usize,
     /// Writes the bytes.
     pub(crate) fill: F,
-    /// The batches that they consist of, if their CRCs were checked. Otherwise empty.
+    /// The headers of the batches in the payload, if their CRCs were verified; otherwise empty. The WAL group's checksum reuses
+    /// those CRCs.
     pub(crate) checked: &'a [BatchHeader],
     /// If set, the bytes stay where they are, and `fill` is not called.
     pub(crate) retained: Option<RetainedPayload<'a>>,
@@ -71,7 +72,7 @@ pub(crate) struct RetainedPayload<'a> {
 }
 
 impl<F: FnOnce(&mut [u8])> EntryPayload<'_, F> {
-    /// Bytes that are no batches.
+    /// A payload that is not made of record batches.
     pub(crate) fn new(len: usize, fill: F) -> Self {
         EntryPayload { len, fill, checked: &[], retained: None }
     }
@@ -94,10 +95,10 @@ const SMALL_BYTES: usize = 4 << 10;
 /// Whether an entry may be refused as busy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Urgency {
-    /// Yes, and if there is little room, small entries go first. For entries of clients.
+    /// It may be refused, and if there is little room, small entries go first. For entries of clients.
     Client,
     MayWait,
-    /// No: it is staged even if the budget is used up. For small and rare entries.
+    /// It is staged even if the budget is used up. For small and rare entries.
     MustGo,
 }
 
@@ -108,19 +109,19 @@ impl Urgency {
     }
 }
 
-/// Format of the groups, and sizes in bytes.
+/// The format of WAL groups, and size limits in bytes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StagingLimits {
     pub(crate) session: WalSession,
-    /// Groups begin at multiples of this.
+    /// WAL groups begin at multiples of this.
     pub(crate) boundary: usize,
     pub(crate) group_bytes: usize,
     pub(crate) buffer_bytes: usize,
     pub(crate) budget_bytes: usize,
 }
 
-/// The batches of one request are appended right after each other, so their buffer is among this many newest ones. If it is
-/// not, it counts twice, which is safe.
+/// How many of the newest buffers are searched for a request that is already retained. The batches of one request are appended
+/// right after each other, so this is enough. A buffer that is not found counts twice, which is safe.
 const RECENT_BUFFERS: usize = 32;
 
 /// A buffer that gets no more bytes.
@@ -253,7 +254,8 @@ impl Staging {
     /// Takes the oldest runs, at most `bytes_max` unless the first is larger. No entries join them after that.
     /// `durable_lsn` is the position that is known to be durable.
     pub(crate) fn take_runs(&mut self, durable_lsn: u64, bytes_max: usize) -> TakenRuns {
-        // A copied run costs a write of its own, so it stays open while others wait. Retained records only add a reference.
+        // Leave the open run open while others are queued, so that it grows: a run of copied entries costs a write of its own.
+        // Close it if it has retained records, which only add a reference to the current write.
         if self.queue.is_empty() || self.open.as_ref().is_some_and(|open| !open.retained.is_empty())
         {
             self.close_run(durable_lsn);
@@ -275,8 +277,8 @@ impl Staging {
         runs.into_iter().rev().for_each(|run| self.queue.push_front(run));
     }
 
-    /// Finds out which retired buffers must be freed to keep at most `target_bytes`, if all their entries are below
-    /// `flushed_lsn`. Returns the number of the newest. Tails must drop their batches in these buffers first.
+    /// Finds out which retired buffers must be freed to keep at most `target_bytes`. Only buffers whose entries are all below
+    /// `flushed_lsn` qualify. Returns the number of the newest one. The partitions must first drop their batches in these buffers.
     pub(crate) fn excess(&self, flushed_lsn: u64, target_bytes: usize) -> Option<u64> {
         let mut live = self.live_bytes;
         let mut last = None;
@@ -337,7 +339,7 @@ impl Staging {
             None if self.exceeds_budget(buffer.len(), total, urgency) => return Err(NoRoom),
             None => self.live_bytes += buffer.len(),
         }
-        // Unused staging buffers would otherwise come on top of a budget that requests fill.
+        // Drop an unused staging buffer, or it would come on top of a budget that request buffers already fill.
         if self.live_bytes + self.free.len() * self.limits.buffer_bytes > self.limits.budget_bytes {
             self.free.pop();
         }
@@ -353,7 +355,7 @@ impl Staging {
 
     /// Whether an entry of `total` bytes must wait, if it needs `size` bytes of further memory.
     fn exceeds_budget(&self, size: usize, total: usize, urgency: Urgency) -> bool {
-        // Large entries of clients leave one buffer to the entries that must not wait behind them.
+        // Large entries of clients leave one buffer free for small entries, which must not wait for them.
         let kept = if urgency.yields(total) { self.limits.buffer_bytes } else { 0 };
         self.live_bytes + size + kept > self.limits.budget_bytes && urgency != Urgency::MustGo
     }
@@ -386,7 +388,7 @@ impl Staging {
         let padding = end.next_multiple_of(self.limits.boundary) - end;
         writer.append_with(padding, |room| room.fill(0)).expect("a buffer ends at a boundary");
         let range = open.position..writer.published();
-        // With retained entries this header is never written: the assembler builds another one.
+        // If the run has retained entries, this header is never written, because the assembler builds another one.
         let header = GroupHeader {
             start_lsn: open.start_lsn,
             durable_lsn: durable_lsn.min(open.start_lsn),
@@ -428,7 +430,7 @@ impl Staging {
         let reused = if size == self.limits.buffer_bytes { self.free.pop() } else { None };
         let writer = reused.unwrap_or_else(|| {
             let (writer, _) = SharedBuffer::new(size);
-            // A node with little load never fills its first buffer.
+            // Use huge pages only from the second buffer on, because a node with little load never fills its first.
             if self.live_bytes > 0 {
                 writer.prefer_huge_pages();
             }

@@ -1,8 +1,9 @@
-//! One step of the writer: writes staged runs, then tells their partitions and wakes the tasks that wait for them.
+//! One step of the WAL writer: writes the staged runs of entries, then tells their partitions and wakes the tasks that wait for
+//! them.
 //!
-//! If a partition has many bytes in the step, its records go straight to its segment, which is synced before the group
-//! with the reference to them is written. A valid group thus proves that its records are durable. With `flush=none`, all
-//! records go to segments, and neither they nor the group are synced.
+//! If a partition has many bytes in the step, it gets a direct append: its records go straight to its segment. The segment is
+//! synced before the WAL group with the reference to them is written, so a valid group proves that its records are durable. With
+//! `flush=none`, all records go to segments, and neither they nor the group are synced.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,8 +26,8 @@ const STEP_BYTES_MAX: usize = 8 << 20;
 
 type StoredPartitions = SmallVec<[StoredPartition; 4]>;
 
-/// The content of a group whose write failed. The file may have the group all the same, so the retry must not differ: a
-/// larger group could go to the next file, and a recovery would find both.
+/// The content of a WAL group whose write failed. The write may still have reached the file, so the retry must be identical. A
+/// larger group could go to the next file, and recovery would then find two groups for one position.
 pub(super) struct FailedGroup {
     /// Size of its runs in the staging buffers.
     staged_bytes: usize,
@@ -36,7 +37,8 @@ pub(super) struct FailedGroup {
 impl<E: Env> Wal<E> {
     /// Writes the oldest staged entries.
     pub(super) fn write_step(self: &Arc<Self>, files: &mut WalFiles<E::Disk>) -> WriteOutcome {
-        // This check comes first: a failed write has taken its run out of the queue, so the next run would leave a gap.
+        // This check comes first. A write that failed for good has taken its entries out of the queue, so writing the next ones
+        // would leave a hole.
         if self.has_ended() {
             return WriteOutcome::Failed;
         }
@@ -72,7 +74,8 @@ impl<E: Env> Wal<E> {
         }
     }
 
-    /// Writes the entries of runs to the log, except for the records of `stored` partitions.
+    /// Writes the entries of runs to the write-ahead log. The `stored` partitions get only references, because their records were
+    /// appended directly.
     fn write_runs(
         &self,
         files: &mut WalFiles<E::Disk>,
@@ -96,7 +99,7 @@ impl<E: Env> Wal<E> {
         WriteOutcome::Done
     }
 
-    /// Writes one group for the first runs. Returns their number, and why the write failed, if it did.
+    /// Writes one WAL group for as many of the first runs as fit. Returns their number, and why the write failed, if it did.
     fn write_first_group(
         &self,
         files: &mut WalFiles<E::Disk>,
@@ -128,7 +131,7 @@ impl<E: Env> Wal<E> {
         *self.failed_group.lock() = Some(FailedGroup { staged_bytes, stored });
     }
 
-    /// Writes a group to the log's files. Returns why that failed, if it did.
+    /// Writes a WAL group to the log's files. Returns why that failed, if it did.
     fn write_group(
         &self,
         files: &mut WalFiles<E::Disk>,
@@ -140,7 +143,7 @@ impl<E: Env> Wal<E> {
         self.pace.note(self.env.now().since(began).as_nanos(), group.len());
         self.note_files(files);
         if files.wants_spare() {
-            // The flusher makes the next file.
+            // Wake the flusher, which prepares the next file.
             self.flush_wanted.notify_one();
         }
         match written {
@@ -191,8 +194,8 @@ impl<E: Env> Wal<E> {
         large(runs.iter(), |number, bytes| steps.judge(number, bytes, lsn))
     }
 
-    /// Writes the records of partitions to segments. Returns these partitions, sorted by number. If a disk error passes
-    /// by itself, the log takes the records, and the flusher writes them later.
+    /// Makes the direct appends of these partitions. Returns those that succeeded, sorted by log number. After a transient disk
+    /// error the write-ahead log takes the records instead, and the flusher writes them to segments later.
     fn store(self: &Arc<Self>, large: &LargePartitions) -> Result<StoredPartitions, DiskError> {
         let results = match self.flush {
             FlushMode::Wal => self.store_and_sync_all(large),
@@ -213,7 +216,7 @@ impl<E: Env> Wal<E> {
         Ok(stored)
     }
 
-    /// How the next group refers to the records of a partition whose last reference ends at `stored_lsn`.
+    /// How the next WAL group refers to a partition's directly appended records. Its last reference ends at `stored_lsn`.
     fn reference(&self, stored_lsn: u64) -> Reference {
         match self.flush {
             FlushMode::Wal => Reference::Exact,

@@ -1,4 +1,4 @@
-//! Groups and entries: exact bytes, round trips, and damaged input. Also the admission of appends.
+//! Tests the encoding of WAL groups and entries: exact bytes, round trips, and damaged input. Also tests the admission of appends.
 
 use bytes::Bytes;
 use ottla_env::sim::{Sim, SimEnv};
@@ -49,7 +49,7 @@ fn a_group_with_a_flipped_bit_is_invalid() {
             let mut flipped = bytes.clone();
             flipped[at] ^= 1 << bit;
             if flipped[4..6] == [0, 2] {
-                // Version 2 has the same fields.
+                // This flip turns version 3 into version 2, which has the same fields and is valid.
                 continue;
             }
             assert_eq!(GroupHeader::parse(&SESSION, &flipped), None, "byte {at} bit {bit}");
@@ -65,7 +65,7 @@ fn a_group_with_a_flipped_bit_is_invalid() {
 #[test]
 fn invalid_groups_are_skipped_and_later_ones_found() {
     let mut file = [group(100, b"one"), group(103, b"two")].concat();
-    // A torn group, a group from an earlier use of the file, and a valid later group.
+    // A torn WAL group, a stale one from an earlier use of the file, and a valid later one.
     file.extend(vec![0xee; 64]);
     file.extend(group(50, b"stale"));
     file.extend(group(110, b"later"));

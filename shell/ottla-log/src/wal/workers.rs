@@ -1,10 +1,10 @@
-//! The threads that write and sync the segments of different partitions in parallel.
+//! The threads that write and sync the segments of different partitions in parallel, for direct appends.
 //!
-//! They do two kinds of work. While the log's writer is busy with one step, they write the large appends of the next step to
-//! their segments. And in a step with several large partitions, they share the writes and syncs with the writer.
+//! They do two kinds of work. While the WAL writer is busy with one step, they write the large appends of the next step to their
+//! segments. And in a step with direct appends of several partitions, they share the writes and syncs with the writer.
 //!
-//! Workers only save time. The writer does every part of its step that no worker has begun, so a step never waits for a
-//! thread to be started or scheduled. The simulator depends on that: it has one thread, and runs no worker during a step.
+//! Workers only save time. The writer does every part of its step that no worker has begun, so a step never waits for a thread to
+//! be started or scheduled. The simulator depends on that: it has one thread, and runs no worker during a step.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::Wal;
 use super::run::{LargePartitions, Staged, StoreAnswer};
 use crate::error::DiskError;
 
-/// Most workers of a data directory. They mostly wait for the disk, so the number of processors does not limit them. A
+/// Limit for the workers of a data directory. They mostly wait for the disk, so the number of processors does not limit them. A
 /// worker is started when there is work and no idle one.
 const WORKERS_MAX: usize = 32;
 
@@ -46,11 +46,11 @@ struct WorkersState {
 enum SegmentJob {
     /// Writes the records of the partition with this number, without a sync.
     WriteAhead(u64, Arc<dyn Staged>),
-    /// Joins the work of a step.
+    /// Helps with the direct appends of the writer's current step.
     JoinStep(Arc<StepWork>),
 }
 
-/// The large partitions of one step. Each thread takes the next partition until none is left.
+/// The direct appends of one step. Each thread takes the next partition until none is left.
 struct StepWork {
     partitions: LargePartitions,
     /// One for each partition. A thread holds the lock while it works on that partition.
@@ -105,17 +105,17 @@ impl<E: Env> Wal<E> {
             if state.is_stopped {
                 break;
             }
-            // Acknowledgements wait for a step, so it goes before the writes for the next one.
+            // Put the job first, because acknowledgements wait for the current step and not for the early writes of the next.
             state.jobs.push_front(SegmentJob::JoinStep(Arc::clone(&work)));
             let idle = self.take_worker(&mut state);
             drop(state);
             idle.inspect(|worker| worker.notify_one());
         }
         work.take_part();
-        // The last partition was begun last. After the wait for it, the others are mostly done.
+        // Wait in reverse order. The last partition was begun last, so once it is done, the others usually are too.
         (0..partitions.len()).rev().for_each(|index| work.complete(index));
         self.workers.state.lock().jobs.retain(|job| matches!(job, SegmentJob::WriteAhead(..)));
-        // The slot stays filled, or a late worker would do its partition again.
+        // Leave a value in the slot. If it were empty, a late worker would write that partition again.
         let take = |result: &Mutex<Option<_>>| result.lock().replace(Ok(StoreAnswer::Refused));
         work.results.iter().map(|result| take(result).expect("each is complete")).collect()
     }
@@ -125,7 +125,7 @@ impl<E: Env> Wal<E> {
         self.workers.stop();
         let tasks = std::mem::take(&mut self.workers.state.lock().tasks);
         for task in tasks {
-            // A worker that has panicked has failed the node.
+            // Ignore the result: a worker that panicked has already failed the node.
             let _stopped = task.await;
         }
     }
@@ -168,7 +168,7 @@ impl<E: Env> Wal<E> {
             match job {
                 Some(SegmentJob::JoinStep(work)) => work.take_part(),
                 Some(SegmentJob::WriteAhead(number, partition)) => {
-                    // After an error that passes by itself, the writer meets the same problem and deals with it.
+                    // Ignore a transient error. The writer runs into the same problem and handles it.
                     if let Err(error) = partition.store()
                         && !error.passes()
                     {

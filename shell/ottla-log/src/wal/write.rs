@@ -1,11 +1,11 @@
 //! Decides who writes staged entries to the disk and when, and lets tasks wait for them. `step.rs` writes them.
 //!
-//! The task that holds `files` writes. Entries staged meanwhile belong to the next group. On unlocking `files`, the
-//! task wakes the writer's thread if there are such entries. A task that finds `files` locked can therefore leave its
+//! The task that holds `files` writes. Entries staged meanwhile belong to the next WAL group (the next write). On unlocking
+//! `files`, the task wakes the writer's thread if there are such entries. A task that finds `files` locked can therefore leave its
 //! entries to the others.
 //!
-//! The task that staged a small group also writes it, if the disk is quick. Waking the writer's thread would cost two
-//! switches between processors, and no other group could be written meanwhile anyway.
+//! The task that staged a small group also writes it, if the disk is fast. Waking the writer's thread would cost two switches
+//! between processors, and no other group could be written meanwhile anyway.
 
 use std::fmt::Display;
 use std::future::poll_fn;
@@ -28,10 +28,11 @@ use crate::fault::Failed;
 use crate::options::FlushMode;
 use crate::trouble::DiskTask;
 
-/// The writer's thread writes larger groups, so that the task can stage the next group meanwhile.
+/// Size limit for a WAL group that the appending task writes itself. The writer's thread writes larger ones, so that the task can
+/// stage the next group meanwhile.
 const INLINE_BYTES_MAX: u64 = 128 << 10;
-/// The same while some partition has large steps. A larger group may then need the sync of a segment, which takes too long for a
-/// network thread.
+/// Replaces [`INLINE_BYTES_MAX`] while some partition makes direct appends. A larger group may then need the sync of a segment,
+/// which takes too long for a network thread.
 const SMALL_STEP_BYTES_MAX: u64 = 32 << 10;
 
 /// Wakes the writer's thread.
@@ -41,9 +42,9 @@ pub(super) struct WriterSignals {
     pub(super) wake: Notify,
     /// Ends the pause before the next attempt of a failed write.
     pub(super) retry: Notify,
-    /// The last write failed with an error that passes by itself. Only the writer's thread retries.
+    /// The last write failed with a transient error. Only the writer's thread retries.
     stalled: AtomicBool,
-    /// The writer lingers until the log reaches this position. Commits before it need not wake the writer.
+    /// The writer waits for more appends until the log reaches this position. Commits below it need not wake the writer.
     awaited_lsn: AtomicU64,
 }
 
@@ -75,7 +76,8 @@ impl<E: Env> Wal<E> {
             self.pace.note_step(self.env.now().since(began));
             if let WriteOutcome::Later(wait) = outcome {
                 if closing {
-                    // The flusher has retried for as long as a stop may take. The next start replays the log.
+                    // The flusher has already retried for as long as a shutdown may take, so give up. The next start replays the
+                    // log.
                     return self.abandon();
                 }
                 tokio::select! {
@@ -152,8 +154,7 @@ impl<E: Env> Wal<E> {
         drop(WakeIfBehind(self));
     }
 
-    /// Writes all staged entries on the caller's thread. After an error that passes by itself, the writer's thread
-    /// retries.
+    /// Writes all staged entries on the caller's thread. After a transient error, the writer's thread retries.
     ///
     /// # Errors
     /// If the directory is offline, or a disk error takes it offline.
@@ -166,7 +167,7 @@ impl<E: Env> Wal<E> {
         self.check()
     }
 
-    /// All entries below `lsn` are durable. Wakes the tasks that wait for them.
+    /// Records that all entries below `lsn` are durable, and wakes the tasks that wait for them.
     pub(super) fn note_durable(&self, lsn: u64) {
         self.positions.durable.store(lsn, Ordering::SeqCst);
         self.waiters.wake_to(lsn);
@@ -175,7 +176,7 @@ impl<E: Env> Wal<E> {
         }
     }
 
-    /// A write has succeeded.
+    /// Clears the stalled state after a write has succeeded.
     pub(super) fn end_stall(&self) {
         if self.is_stalled() {
             self.writer.stalled.store(false, Ordering::SeqCst);
@@ -197,7 +198,7 @@ impl<E: Env> Wal<E> {
         wait
     }
 
-    /// Notes an error that passes by itself. Returns the pause before the next attempt.
+    /// Notes a transient error. Returns the pause before the next attempt.
     pub(crate) fn note_error(&self, task: DiskTask, error: &DiskError) -> Duration {
         if error.wants_room() {
             self.trouble.ask_for_room();
@@ -205,8 +206,8 @@ impl<E: Env> Wal<E> {
         self.note_trouble(task, error)
     }
 
-    /// Notes a problem that passes by itself. Returns the pause before the next attempt. If the problem lasts, waiting
-    /// appends are woken, and the clients are told to retry later.
+    /// Notes a transient problem. Returns the pause before the next attempt. If the problem lasts, waiting appends are woken, and
+    /// the clients are told to retry later.
     pub(crate) fn note_trouble(&self, task: DiskTask, what: &dyn Display) -> Duration {
         let wait = self.trouble.note(task, what, self.env.now());
         if self.trouble.lasts() {
@@ -220,7 +221,7 @@ impl<E: Env> Wal<E> {
         self.writer.stalled.load(Ordering::SeqCst)
     }
 
-    /// Number of writes since the start, and their total time.
+    /// Number of writes since startup, and their total time.
     pub(crate) fn writes(&self) -> (u64, Duration) {
         self.pace.sums()
     }
@@ -229,17 +230,17 @@ impl<E: Env> Wal<E> {
         self.pace.recent()
     }
 
-    /// Number of writes since the start, and the total time that their entries have waited for the disk.
+    /// Number of writes since startup, and the total time that their entries have waited for the disk.
     pub(crate) fn delays(&self) -> (u64, Duration) {
         self.pace.delays()
     }
 
-    /// The writes since the start by their time in microseconds, and by their size in bytes.
+    /// Histograms of the writes since startup: by duration in microseconds, and by size in bytes.
     pub(crate) fn write_spread(&self) -> (BucketCounts, BucketCounts) {
         (self.pace.micros.read(), self.pace.bytes.read())
     }
 
-    /// The durable position for the header of the next group.
+    /// The position that is known to survive a power cut, which goes into the header of the next WAL group.
     pub(super) fn known_durable(&self) -> u64 {
         match self.flush {
             FlushMode::Wal => self.durable(),
@@ -247,8 +248,8 @@ impl<E: Env> Wal<E> {
         }
     }
 
-    /// Gives `work` the files, for anything but writing a group. Then wakes the writer's thread if entries were staged
-    /// meanwhile.
+    /// Calls `work` with the locked files, for anything but writing a WAL group. Then wakes the writer's thread if entries were
+    /// staged meanwhile.
     pub(super) fn with_files<T>(&self, work: impl FnOnce(&mut WalFiles<E::Disk>) -> T) -> T {
         let _writer = WakeIfBehind(self);
         let mut files: MutexGuard<'_, _> = self.files.lock();
@@ -257,7 +258,7 @@ impl<E: Env> Wal<E> {
         done
     }
 
-    /// Publishes the state of the files, so that others need not wait for a step to end.
+    /// Publishes the state of the files in atomics, so that readers of that state need not wait for the writer's lock.
     pub(super) fn note_files(&self, files: &WalFiles<E::Disk>) {
         self.admission.set_used_bytes(files.used_bytes());
         self.file_facts.total_bytes.store(files.total_bytes(), Ordering::Relaxed);
@@ -298,8 +299,8 @@ impl<E: Env> Wal<E> {
         if self.durable() >= lsn { Ok(()) } else { Err(self.failure()) }
     }
 
-    /// Like [`Wal::wait_durable`], but returns early if a write fails and must be retried. Returns how far below `lsn`
-    /// the entries are durable.
+    /// Like [`Wal::wait_durable`], but returns early if a write fails and must be retried. Returns the durable position, at most
+    /// `lsn`.
     ///
     /// # Errors
     /// If the directory goes offline first.

@@ -1,4 +1,5 @@
-//! Goal: a log that is set aside keeps all its records at every moment, and goes only by time or for space.
+//! Goal: a log that is set aside (moved to a `-stray` folder) keeps all its records through a crash at any moment. It is deleted
+//! only when its retention ends or the disk is short of space.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -52,7 +53,7 @@ pub(crate) fn numbers_aside(disk: &SimDisk, log: &AsideLog) -> Vec<u8> {
     found
 }
 
-/// A new log takes the name at once. It is of the same topic, or of another one.
+/// A new log reuses the partition's name at once. It belongs to the same topic, or to a recreated one with another id.
 #[test]
 fn a_power_cut_leaves_each_record_in_the_log_or_aside() {
     for (count, incarnation, stored_bytes_min) in
@@ -79,7 +80,7 @@ fn a_power_cut_leaves_each_record_in_the_log_or_aside() {
                 LossPlan::seeded(prefix as u64).in_flight(),
             ] {
                 let (sim, disk) = (Sim::new(1), recording.state_at(prefix, &plan));
-                // The operator reads it before a start has finished the folder.
+                // The operator can read the set-aside log even before recovery has finished its folder.
                 for aside in inspect::aside_logs(&disk, &options.path).unwrap() {
                     let mut offsets = Vec::new();
                     inspect::read_aside(&disk, &aside, |header, _| {
@@ -107,7 +108,7 @@ fn a_power_cut_leaves_each_record_in_the_log_or_aside() {
                 );
                 assert_eq!(numbers_aside(&disk, aside), all, "{case}");
                 let later: Vec<u8> = (100..112).collect();
-                // Until its Delete entry is durable, a log that the write-ahead log has whole stays too.
+                // Until its Delete entry is durable, the old log is also recovered, if the write-ahead log has all its records.
                 let is_kept = live == all && prefix < written;
                 assert!(
                     is_kept || later.starts_with(&live) && (prefix < written || live == later),
@@ -194,7 +195,7 @@ fn set_aside_logs_go_after_their_time_or_for_space() {
     assert_eq!(state(), ("k".to_owned(), 1, 1));
 }
 
-/// A partition's folder may be a link, and a person may link its target again.
+/// A partition's folder may be a symbolic link. Its target must survive, because an operator may link to it again.
 #[test]
 fn a_set_aside_link_expires_without_its_target() {
     let root = std::env::temp_dir().join(format!("ottla-log-link-{}", std::process::id()));

@@ -1,4 +1,4 @@
-//! A data directory on the real disk: appends and reads, over orderly and other stops.
+//! Tests appends and reads of a data directory, mostly on the real disk, across clean shutdowns and kills.
 
 use std::path::PathBuf;
 
@@ -25,7 +25,7 @@ pub(crate) fn values<E: ottla_env::Env>(
         let options = ReadOptions { max_bytes: 3000, min_one_batch: true, upper: offsets.log_end };
         let slices = partition.read_blocking(from, &options).unwrap();
         if slices.bytes == 0 {
-            // A truncation may leave a gap at the end of the log.
+            // A truncation may leave offsets without records at the end of the log.
             assert_eq!(slices.next_offset, from);
             break;
         }
@@ -100,7 +100,7 @@ fn none_mode_survives_a_kill() {
     run(FlushMode::None, false, "none-killed");
 }
 
-/// Goal: an append of any size that was refused as busy gets room in the end.
+/// Goal: an append of any size that was refused as busy eventually succeeds.
 #[test]
 fn large_appends_get_room() {
     let sim = ottla_env::sim::Sim::new(4);
@@ -162,7 +162,7 @@ fn a_first_flush_keeps_other_files() {
     let _ = std::fs::remove_dir_all(&path);
 }
 
-/// Goal: if the disk is too slow, large appends wait after a few groups. Small appends do not wait for them, and find
+/// Goal: if the disk is too slow, large appends wait once a few writes are queued. Small appends do not wait for them, and find
 /// room.
 #[test]
 fn small_appends_go_before_large_ones_that_wait() {
@@ -170,7 +170,7 @@ fn small_appends_go_before_large_ones_that_wait() {
         let sim = ottla_env::sim::Sim::new(5);
         let env = sim.node("n");
         sim.block_on(async move {
-            // The limit is the number of waiting groups in flush=wal, and the size of the buffers in flush=none.
+            // With flush=wal the limit is the number of queued WAL groups. With flush=none it is the size of the buffers.
             let (buffer_budget_bytes, wal_cap_bytes) = (256 << 10, 1 << 20);
             let path = std::path::Path::new("/data");
             let options = ottla_log::DataDirOptions {
@@ -254,8 +254,8 @@ fn a_failed_node_accepts_no_records_and_loses_none() {
     }
 }
 
-/// Goal: every large append is acknowledged, although commits do not wake a writer that lingers for more. Method: the
-/// producers end one after the other, so the writer also waits for bytes that never come.
+/// Goal: every large append is acknowledged, although a commit does not wake a writer that is waiting for more bytes. Method: the
+/// producers finish one after the other, so the writer also waits for bytes that never come.
 #[test]
 fn producers_with_large_appends_all_get_their_answers() {
     let path = folder("linger");

@@ -1,5 +1,5 @@
-//! Goal: a compacted log keeps the last value of each key, whatever happens to it meanwhile, and readers find all that
-//! is left.
+//! Goal: a compacted log keeps the last value of each key, whatever happens to it during cleaning, and readers find all remaining
+//! records.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -24,7 +24,7 @@ pub(crate) type Log = Arc<PartitionLog<SimEnv>>;
 
 const LIMITS: CleaningLimits = CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 };
 
-/// Every sealed segment is cleaned at once, and tombstones go in the second round.
+/// A configuration in which every sealed segment is cleaned at once, and tombstones are removed in the second round.
 pub(crate) fn compacted() -> LogConfig {
     LogConfig {
         segment_bytes: 1 << 10,
@@ -129,11 +129,11 @@ fn with_log<F: Future<Output = ()> + Send + 'static>(
     let sim = Sim::new(seed);
     let env = sim.node("n");
     sim.block_on(async move {
-        // The producers' timestamps are old.
+        // Keep the producers from expiring, because the test's timestamps are old.
         let config = LogConfig { producer_id_expiration_ms: i64::MAX, ..config };
         let (dir, _) = DataDir::open(env.clone(), small(Path::new("/data"))).unwrap();
         let log = dir.create_partition(&id("t", 1, 0), config).unwrap();
-        // The test may have no use for the directory, which must stay open.
+        // Keep the directory open even if the test drops its handle.
         let _open = dir.clone();
         test(env, dir, log).await;
     });
@@ -143,8 +143,8 @@ fn append(log: &Log, records: Bytes) {
     log.append(records, &AppendOptions::client(0, 1000)).unwrap();
 }
 
-/// Goal: a log that gets no more records is compacted by the clock: after `max.compaction.lag.ms`, or after `segment.ms` if
-/// its first record has no timestamp. It goes on behind its last offset, also after a restart.
+/// Goal: a log that gets no more records is still compacted: after `max.compaction.lag.ms`, or after `segment.ms` if its first
+/// record has no timestamp. Later appends continue after its last offset, also after a restart.
 #[test]
 fn a_quiet_log_is_compacted_in_time() {
     let lag = LogConfig { max_compaction_lag_ms: 60_000, ..compacted() };
@@ -199,7 +199,7 @@ fn only_the_last_values_stay() {
         assert!(headers.len() < 30, "{}", headers.len());
         assert_eq!(log.cleaning_need(1000), CleaningNeed::None);
 
-        // The files say the same after a restart.
+        // The log has the same content after a restart.
         dir.close().await;
         let (dir, _) = DataDir::open(env.clone(), small(Path::new("/data"))).unwrap();
         let log = dir.partitions().remove(0);
@@ -232,7 +232,8 @@ fn a_small_map_needs_more_rounds() {
     });
 }
 
-/// Goal: readers pass the gaps from each offset, and from no offset does a read return older records or skip any.
+/// Goal: a read from any offset of a compacted log returns the next remaining record. It neither returns older records nor skips
+/// any.
 #[test]
 fn a_fetch_from_each_offset_finds_the_next_record() {
     with_log(3, compacted(), |env, _dir, log| async move {
@@ -281,7 +282,7 @@ fn a_reader_keeps_the_old_file() {
     });
 }
 
-/// Goal: on a busy node the newest records stay in memory. Removed ones among them must go with their segment.
+/// Goal: records that the cleaner has removed are not served from memory, where a busy node keeps the newest records.
 #[test]
 fn removed_records_leave_the_memory() {
     with_log(6, compacted(), |env, dir, log| async move {
@@ -337,7 +338,8 @@ fn a_change_to_old_segments_ends_the_round() {
     }
 }
 
-/// Goal: expired segments do not end a round, or a large log would never be cleaned to its end. They go after it.
+/// Goal: expired segments do not cancel a round of cleaning, or a large log would never be cleaned to its end. They are deleted
+/// after the round.
 #[test]
 fn expired_segments_wait_for_the_cleaner() {
     let config = LogConfig {
@@ -355,7 +357,7 @@ fn expired_segments_wait_for_the_cleaner() {
             let (mut cleaning, segments) = (log.clean(&LIMITS).unwrap(), log.segments_count());
             let log_start = if by_size { 0 } else { 30 };
             if by_size {
-                // Retention looks every five minutes.
+                // Retention runs every five minutes.
                 env.sleep(Duration::from_secs(400)).await;
             } else {
                 log.delete_records_before(log_start).unwrap();
@@ -374,7 +376,7 @@ fn expired_segments_wait_for_the_cleaner() {
     }
 }
 
-/// Goal: the cleaner takes no disk space that the node or its clients need, and goes on once there is more.
+/// Goal: the cleaner takes no disk space that the node or its clients need, and continues once there is more.
 #[test]
 fn the_cleaner_leaves_room_for_the_node() {
     with_log(8, compacted(), |env, _dir, log| async move {
@@ -383,7 +385,7 @@ fn the_cleaner_leaves_room_for_the_node() {
         }
         settle(&env).await;
         let (free, total) = env.disk().space(Path::new("/data")).unwrap();
-        // Twice the reserve.
+        // Leave free space of only twice the reserve, all of which the cleaner must keep free.
         env.disk().set_capacity(total - free + (32 << 10));
         let mut cleaning = log.clean(&LIMITS).unwrap();
         assert!(matches!(cleaning.step(), Err(CleaningError::NoRoom(_))));
@@ -524,7 +526,7 @@ fn follow(log: &Log, copy: &Log) {
     }
 }
 
-/// Goal: an operator removes a file of the cleaner, and the log keeps the segments that it was to replace.
+/// Goal: if an operator removes a `.cleaned` file, the log keeps the segments that this file was going to replace.
 #[test]
 fn a_round_whose_file_has_vanished_is_repeated() {
     with_log(1, compacted(), |env, _dir, log| async move {

@@ -1,9 +1,10 @@
-//! Goal: after a crash at any moment, a start finds the state after some operation of the test. All acknowledged
-//! operations are in it, no matter which unsynced writes the disk has lost.
+//! Goal: after a crash at any moment, recovery finds the state after some operation of the test. That state includes all
+//! acknowledged operations, no matter which unsynced writes the disk has lost.
 //!
-//! Method: one scenario runs on a recording disk. After each operation, the test notes a fingerprint of the live state.
-//! Then it opens the disk as it was after each effect, with random losses. The fingerprint must be that of an operation
-//! that is possible at this moment. Recovery is also interrupted and repeated.
+//! Method: one scenario runs on a simulated disk that records every *effect* (write, sync, rename and so on). After each operation,
+//! the test saves a fingerprint of the live state. Then it opens the disk as it was after each effect, with random losses of
+//! unsynced writes. The fingerprint must be that of an operation that is possible at this moment. Recovery is also interrupted and
+//! repeated.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -29,7 +30,7 @@ mod replay;
 
 type Dir = DataDir<SimEnv>;
 
-/// The state that a recovery must restore, for error texts.
+/// A readable description of the directory's state, for failure messages.
 fn described(dir: &Dir) -> String {
     let each = dir.partitions().into_iter().map(|partition| {
         let aborted = partition.aborted_transactions(0, i64::MAX);
@@ -67,11 +68,11 @@ pub(crate) fn fingerprint(dir: &Dir) -> u64 {
 /// One operation of the scenario.
 struct Step {
     name: String,
-    /// Number of effects before the operation. After an earlier crash it cannot be visible.
+    /// Number of disk effects before the operation began. It cannot be visible after an earlier crash.
     begun: usize,
-    /// Number of effects when the operation was acknowledged. After a later crash it must be visible.
+    /// Number of disk effects when the operation was acknowledged. It must be visible after a later crash.
     acknowledged: usize,
-    /// The live state after it.
+    /// The fingerprint of the live state after the operation.
     fingerprint: u64,
 }
 
@@ -183,8 +184,8 @@ fn producer_batch(producer_id: i64, sequence: i32, transactional: bool) -> bytes
     builder.build()
 }
 
-/// The scenario: appends to several partitions, rolls, flushes, checkpoints, recycled files, DeleteRecords, deletion
-/// and new creation of a topic, truncation, transactions, orderly and other stops.
+/// The scenario: appends to several partitions, rolls, flushes, checkpoints, recycled files, DeleteRecords, deleting and recreating
+/// a topic, truncation, transactions, clean shutdowns and kills.
 fn script(seed: u64, flush: FlushMode, way: DiskWay) -> Script {
     let mut at = Scenario::new(seed, flush, way);
     let (a, b, c) = (id("alpha", 1, 0), id("beta", 1, 3), id("alpha", 2, 0));
@@ -293,12 +294,12 @@ fn check_files(dir: &Dir, disk: &SimDisk) -> Result<(), String> {
     Ok(())
 }
 
-/// Opens the disk after one crash. Returns the operation whose state was found.
+/// Opens the disk as it is after a crash at effect `prefix`. Returns the index of the operation whose state was found.
 fn check(script: &Script, prefix: usize, plan: &LossPlan, seed: u64) -> Result<usize, String> {
     let least = script.steps.iter().rposition(|step| step.acknowledged <= prefix).unwrap_or(0);
     let most = script.steps.iter().rposition(|step| step.begun <= prefix).unwrap_or(0);
     let disk = script.recording.state_at(prefix, plan);
-    // Recovery is recorded, interrupted and repeated too.
+    // Record the recovery too, so that it can be interrupted and repeated.
     let again = disk.record();
     let files = disk.clone();
     let (_sim, dir) = open(disk, &script.options)?;
@@ -328,9 +329,10 @@ fn check(script: &Script, prefix: usize, plan: &LossPlan, seed: u64) -> Result<u
     };
     let (_sim, dir) = open(again.state_at(second, &plan), &script.options)
         .map_err(|error| format!("after recovery's effect {second}: {error}"))?;
-    // Until recovery has synced what a killed process has left, a power cut may still undo an unacknowledged operation.
+    // Until recovery has synced what a killed process has left in the page cache, a power cut may still undo an unacknowledged
+    // operation.
     let has_synced = |from| (from..second).any(|at| again.effect(at).starts_with("sync"));
-    // Recovery also keeps whole batches that no entry names. Only its checkpoint makes those final.
+    // Recovery also keeps intact batches in segments that no WAL entry refers to. Those are final only after its checkpoint.
     let renames_checkpoint = |at: &usize| again.effect(*at).contains("to ottla.checkpoint in");
     let is_final = match script.steps[step].name.starts_with("append") {
         true => (0..second).find(renames_checkpoint).is_some_and(has_synced),
@@ -347,7 +349,7 @@ fn check(script: &Script, prefix: usize, plan: &LossPlan, seed: u64) -> Result<u
     ))
 }
 
-/// Checks a crash after each effect, with `seeds` random losses each. Returns the number of opened disks.
+/// Checks a crash after each disk effect, with `seeds` random sets of lost writes each. Returns the number of recoveries.
 fn sweep(script: &Script, plans: impl Fn(u64) -> LossPlan + Sync, seeds: u64) -> usize {
     let opened = AtomicUsize::new(0);
     let effects = script.recording.len();
@@ -377,7 +379,7 @@ fn sweep(script: &Script, plans: impl Fn(u64) -> LossPlan + Sync, seeds: u64) ->
     opened.into_inner()
 }
 
-/// The way of records to the disk; see [`DataDirOptions`].
+/// Whether records go through the write-ahead log or straight to their segments; see [`DataDirOptions`].
 #[derive(Clone, Copy)]
 struct DiskWay {
     stored_bytes_min: usize,
@@ -387,7 +389,7 @@ struct DiskWay {
 const IN_LOG: DiskWay = DiskWay { stored_bytes_min: usize::MAX };
 /// All records go straight to segments.
 const IN_SEGMENTS: DiskWay = DiskWay { stored_bytes_min: 1 };
-/// The size of each write decides.
+/// Large writes go straight to segments, and small ones through the write-ahead log.
 const MIXED: DiskWay = DiskWay { stored_bytes_min: 600 };
 
 fn cut_power_everywhere(script: &Script) {
@@ -409,13 +411,13 @@ fn a_power_cut_at_any_moment_keeps_records_that_only_segments_have() {
     cut_power_everywhere(&script(14, FlushMode::Wal, IN_SEGMENTS));
 }
 
-/// Goal: small and large appends of one partition take different ways, and a recovery finds both.
+/// Goal: small and large appends of one partition take different paths to the disk, and recovery finds both.
 #[test]
 fn a_power_cut_at_any_moment_keeps_records_in_both_places() {
     cut_power_everywhere(&script(15, FlushMode::Wal, MIXED));
 }
 
-/// Number of random losses after each effect. The lane `long` asks for 75, which gives more than 100,000 disks.
+/// Number of random sets of lost writes for each crash point. The long CI run sets 75, which gives more than 100,000 recoveries.
 pub(crate) fn seeds() -> u64 {
     std::env::var("OTTLA_CRASH_SEEDS").map_or(2, |text| text.parse().unwrap())
 }
@@ -430,8 +432,7 @@ fn a_killed_process_keeps_records_that_only_segments_have() {
     sweep(&script(16, FlushMode::None, IN_SEGMENTS), |_| LossPlan::kill(), 1);
 }
 
-/// Goal: without flush, a power cut does lose acknowledged records. This proves that the simulated disk loses data. The
-/// directory can be opened all the same.
+/// Goal: with `flush=none`, a power cut does lose acknowledged records. This proves that the simulated disk loses data.
 #[test]
 fn a_power_cut_without_flush_loses_records() {
     for way in [IN_LOG, IN_SEGMENTS] {

@@ -1,5 +1,5 @@
-//! Goal: a flipped bit in any file is found, and damaged records are never returned. A failing disk takes the directory
-//! offline, and no acknowledged record is lost.
+//! Goal: a flipped bit in any file is detected, and damaged records are never returned. A failing disk takes the directory offline,
+//! and no acknowledged record is lost.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -117,7 +117,8 @@ fn damaged_records_are_never_returned() {
             let partition = dir.partitions().pop().unwrap();
             match read_all(&partition) {
                 Ok(seen) => {
-                    // A header is served as it was, and marked.
+                    // If a segment was hit and the read succeeds, the bit was in a header that the log can correct. It is still
+                    // marked as damaged.
                     let is_marked = partition.is_damaged();
                     assert_eq!(is_marked, name.ends_with(".log"), "{name}: byte {byte} bit {bit}");
                     assert_eq!(seen, expected, "{name}: byte {byte} bit {bit}");
@@ -217,8 +218,9 @@ fn a_failing_disk_takes_the_directory_offline() {
     }
 }
 
-/// Goal: a start takes no whole batch for damaged. A replica fetches the first batch of an epoch, and leads before that batch
-/// is durable: in a later epoch after an election, or in the same one after a move between directories.
+/// Goal: recovery does not mistake an intact batch for a damaged one because of its leader epoch. A follower fetches the first
+/// batch of an epoch, and becomes leader before that batch is durable. That happens in a later epoch after an election, or in the
+/// same epoch after a move between directories.
 #[test]
 fn a_start_keeps_the_epoch_of_a_batch_that_was_fetched_just_before_leading() {
     for leads_in in [3, 2] {

@@ -1,5 +1,5 @@
-//! Goal: damage never looks like a hole that a truncation or the cleaner has left. Method: each byte of some headers is
-//! damaged in turn, at a moment when the log has already read them.
+//! Goal: damage is never mistaken for offsets that a truncation or the cleaner has removed. Method: damages each byte of some batch
+//! headers in turn, after the log has already read them once.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -61,7 +61,7 @@ impl Follower {
         self.disk.after(&LossPlan::kill())
     }
 
-    /// The offsets and epochs of the batches that a reader gets, who goes on behind marked damage.
+    /// The offsets and epochs of the batches that a reader gets if it skips the ranges that are marked as damaged.
     fn read(&self, max_bytes: usize) -> Vec<(i64, i32)> {
         let (mut from, mut seen, upper) = (0, Vec::new(), self.log.offsets().log_end);
         let options = ReadOptions { max_bytes, min_one_batch: true, upper };
@@ -80,7 +80,7 @@ impl Follower {
         seen
     }
 
-    /// Each of the `expected` batches is read or marked, and no other is read.
+    /// Asserts that each `expected` batch is either read or marked as damaged, and that no other batch is read.
     fn assert_has(&self, expected: &[(i64, i32)], max_bytes: usize, case: &str) {
         let (seen, damage) = (self.read(max_bytes), self.log.damage());
         let is_marked = |offset| damage.iter().any(|one| one.offsets.contains(&offset));
@@ -94,7 +94,8 @@ fn of_epoch(epoch: i32, offsets: impl IntoIterator<Item = i64>) -> Vec<(i64, i32
     offsets.into_iter().map(|offset| (offset, epoch)).collect()
 }
 
-/// The disk of a follower that was killed after it had cut its log at 7, and fetched 7 to 11. The flusher may have cut the file.
+/// The disk of a follower that was killed after it had truncated its log at 7, and fetched 7 to 11. `file_len` simulates a flusher
+/// that had already truncated the file.
 fn killed_after_cut(offsets: impl IntoIterator<Item = i64>, file_len: Option<u64>) -> SimDisk {
     let follower = Follower::with(offsets);
     follower.log.truncate_following(2, 7).unwrap();
@@ -113,7 +114,7 @@ fn a_start_that_repeats_a_cut_keeps_the_records_behind_damage() {
     for file_len in [None, Some(7 * BATCH_BYTES)] {
         let killed = killed_after_cut(0..10, file_len);
         for offset in [2, 6] {
-            // The bytes 12 to 15 have the epoch, which a cut does not look at.
+            // Skip the bytes 12 to 15. They have the leader epoch, which a truncation does not check.
             for byte in (0..12).chain(16..28).chain([100]) {
                 for bit in [0, 1] {
                     let case = format!("{file_len:?}, offset {offset}, byte {byte}, bit {bit}");
@@ -131,7 +132,7 @@ fn a_start_that_repeats_a_cut_keeps_the_records_behind_damage() {
 #[test]
 fn a_start_that_repeats_a_cut_takes_no_hole_before_it_for_damage() {
     let expected = [of_epoch(1, [0, 2, 4]), of_epoch(2, 7..12)].concat();
-    // Half a header is what a torn write leaves.
+    // A torn write may leave half a header.
     let torn = 3 * BATCH_BYTES + BATCH_HEADER_SIZE as u64 / 2;
     for file_len in [None, Some(3 * BATCH_BYTES), Some(torn)] {
         let follower = Follower::start(&killed_after_cut([0, 2, 4, 8, 9], file_len), 2);
@@ -141,7 +142,7 @@ fn a_start_that_repeats_a_cut_takes_no_hole_before_it_for_damage() {
 
 #[test]
 fn a_reader_passes_over_no_batch_whose_header_is_damaged_after_an_earlier_read() {
-    // The hole makes the first read check the segment.
+    // The skipped offset makes the first read verify the segment.
     let offsets = || (0..12).filter(|offset| *offset != 1);
     let expected = of_epoch(1, offsets());
     let stopped = Follower::with(offsets()).kill();

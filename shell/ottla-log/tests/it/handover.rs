@@ -1,5 +1,5 @@
-//! Goal: a data directory passes from Apache Kafka to Ottla and back without loss, wherever the process or the power
-//! fails. Kafka 4.4.0 wrote the directories (`cargo xtask migration --save`).
+//! Goal: a data directory migrates from Apache Kafka to Ottla (adoption) and back (export) without loss, wherever the process or
+//! the power fails. Kafka 4.4.0 wrote the directories (`cargo xtask migration --save`).
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,10 +18,10 @@ const FENCE: &str =
     "/metadata/__cluster_metadata-0/run-ottla-storage-export-before-starting-kafka.snapshot";
 
 type Dirs = DataDirs<SimEnv>;
-/// See [`state`].
+/// For each partition: a description of its state, and the bytes of its batches. See [`state`].
 type States = BTreeMap<String, (String, Vec<u8>)>;
 
-/// The disk of a node that was "killed" or "stopped".
+/// The disk of a Kafka node. `ending` is "killed" or "stopped".
 fn kafkas_disk(ending: &str) -> SimDisk {
     static DISKS: [OnceLock<SimDisk>; 2] = [OnceLock::new(), OnceLock::new()];
     let unpack = || {
@@ -72,7 +72,7 @@ pub(crate) fn export(disk: &SimDisk, options: Vec<DataDirOptions>) -> Result<usi
     sim.block_on(DataDirs::export(&sim.node_on("n", disk.clone()), options))
 }
 
-/// All that Kafka's files keep of each log, and its batches.
+/// For each log: all the state that Kafka's files can represent, and its batches.
 pub(crate) fn state(logs: &[Log]) -> States {
     let each = logs.iter().map(|log| {
         let offsets = log.offsets();
@@ -100,7 +100,7 @@ pub(crate) fn state(logs: &[Log]) -> States {
     each.collect()
 }
 
-/// The state that a start finds on a copy of the disk.
+/// The state that recovery finds on a copy of the disk.
 fn found(disk: &SimDisk) -> Result<States, String> {
     let (_sim, dirs) = open(&disk.after(&LossPlan::kill())).map_err(|error| error.to_string())?;
     Ok(state(&dirs.partitions()))
@@ -128,7 +128,7 @@ fn read(disk: &SimDisk, path: &Path) -> Vec<u8> {
     disk.read_file(path, 1 << 24).unwrap()
 }
 
-/// Runs `work`, and starts after a crash at each of its effects.
+/// Runs `work`, then recovers from a crash after each of its disk effects and compares the state with `expected`.
 fn crash_everywhere(disk: &SimDisk, expected: &States, work: impl FnOnce()) {
     let recording = disk.record();
     work();
@@ -146,7 +146,7 @@ fn crash_everywhere(disk: &SimDisk, expected: &States, work: impl FnOnce()) {
     }
 }
 
-/// Adds a torn batch, a swap that has begun, a swap that has not, and a move between directories.
+/// Adds what a killed Kafka can leave: a torn batch, a cleaner's swap that has begun, one that has not, and a future replica.
 fn interrupt_kafka(disk: &SimDisk) {
     let write = |path: &Path, parts: &[&[u8]]| disk.replace_file(path, &parts.concat()).unwrap();
     let logs = files(disk, "trimmed-0", ".log");
@@ -170,7 +170,7 @@ fn a_crash_during_an_adoption_loses_nothing() {
     crash_everywhere(&disk, &expected, || assert_eq!(open(&disk).unwrap().1.intact_run(), None));
 }
 
-/// The disk of an adopted node that was killed with records in its write-ahead logs, and its state.
+/// The disk and the state of an adopted node that was killed with records in its write-ahead logs.
 fn used_by_ottla() -> (SimDisk, States) {
     let disk = kafkas_disk("killed");
     let (sim, dirs) = open(&disk).unwrap();
@@ -256,7 +256,7 @@ fn a_directory_that_ottla_cannot_serve_is_refused() {
         disk.replace_file(Path::new("/data/meta.properties"), b"version=0\nbroker.id=1\n")
     });
     refused("before Kafka 0.11", &|disk| {
-        // Format 0, without a key and a value.
+        // A message of format 0 with a null key and a null value.
         let message = [0, 0, 255, 255, 255, 255, 255, 255, 255, 255];
         let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, &message) as u32;
         let entry = [&[0; 11][..], &[14], &crc.to_be_bytes(), &message].concat();

@@ -98,7 +98,7 @@ fn a_batch_larger_than_a_write_ahead_file_is_kept() {
     let env = sim.node("n");
     sim.block_on(async move {
         let options = small(Path::new("/data"));
-        // Larger than a file. Together with the buffer before it, it exceeds the budget for all buffers.
+        // The batch is larger than a WAL file. Together with the previous buffer, it also exceeds the memory budget.
         let large = vec![7; 57_000];
         let config = || LogConfig { segment_bytes: 1 << 20, retention_ms: -1, ..config() };
         let mut expected = Vec::new();
@@ -123,8 +123,8 @@ fn a_batch_larger_than_a_write_ahead_file_is_kept() {
     });
 }
 
-/// Goal: a roll writes the saved indexes once more. If a crash leaves the time index empty, lookups still find the first
-/// record of a time.
+/// Goal: if a crash leaves the time index empty, lookups by timestamp still find the right record. That can happen because a roll
+/// rewrites the saved indexes.
 #[test]
 fn a_time_index_that_a_crash_has_emptied_is_made_again() {
     let sim = Sim::new(7);

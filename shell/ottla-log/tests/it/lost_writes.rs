@@ -1,5 +1,5 @@
-//! Goal: a start keeps every record that the write-ahead log or a segment still has, and names the others. Method: each write of a
-//! killed node is erased in turn, and the result is compared with the files before the damage.
+//! Goal: if the write-ahead log has lost a write, recovery keeps every record that it or a segment still has, and reports the
+//! others as missing. Method: erases each write of a killed node in turn, and compares the result with the files before the damage.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use crate::world::{batch, config, id, small};
 const TOPICS: [&str; 2] = ["a", "b"];
 const PAGE: usize = 4096;
 
-/// Only time causes a flush, and nothing a checkpoint.
+/// Options with which only time triggers a flush, and no checkpoint is written.
 fn options() -> DataDirOptions {
     DataDirOptions {
         wal_file_bytes: 4 << 20,
@@ -43,7 +43,7 @@ async fn write(dir: &DataDir<SimEnv>, topic: &str, count: i64) {
     dir.wait_durable(appended.lsn).await.unwrap();
 }
 
-/// The disk of a node that was killed after `life`.
+/// The disk of a node that was killed after running `life`.
 fn killed_after(
     options: DataDirOptions,
     life: impl AsyncFnOnce(&SimEnv, &DataDir<SimEnv>),
@@ -71,7 +71,7 @@ fn paths(disk: &SimDisk, folder: &str, suffix: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-/// The file and the position of each group, with its page.
+/// For each WAL group (one write of the write-ahead log): its file, its position, and its first page.
 fn groups(disk: &SimDisk) -> Vec<(PathBuf, u64, Vec<u8>)> {
     let mut found = Vec::new();
     for path in paths(disk, "/data/wal", ".wal") {
@@ -106,7 +106,7 @@ fn segments_end(disk: &SimDisk, topic: &str) -> i64 {
     batches(&bytes.into()).last().map_or(0, |last| last.unwrap().0.next_offset())
 }
 
-/// The offsets that a log serves, each with its right value.
+/// The offsets that a log serves. Asserts that each has the right value.
 fn served(dir: &DataDir<SimEnv>, topic: &str) -> BTreeSet<i64> {
     let Some(log) = dir.partition(id(topic, 1, 0).topic_id, 0) else { return BTreeSet::new() };
     let seen = read_all(&log).unwrap();
@@ -151,7 +151,7 @@ fn a_lost_write_costs_only_the_records_that_no_segment_has() {
                         "{place}"
                     );
                     gaps += named.len();
-                    // The end of the write-ahead log cannot be told from a write that never happened.
+                    // The last write is exempt, because its loss cannot be told from a write that never happened.
                     if last + 1 < end && number + 1 < groups.len() {
                         assert_eq!(dir.aside()[0].reason, AsideReason::LostWrites, "{place}");
                     }

@@ -1,5 +1,8 @@
-//! Goal: after an operator has removed, moved or put back files of a stopped node, a start serves what is there, says what
-//! is missing, gives no offset twice, and deletes nothing.
+//! Goal: recovery copes with an operator who has removed, moved or put back files of a stopped node. It serves the records that are
+//! there, reports the missing offsets, never reuses an offset, and deletes nothing.
+//!
+//! Records that fit no log are *set aside* in a `-stray` folder. An *effect* is one change to the simulated disk; tests record them
+//! to simulate a crash after each.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -59,7 +62,7 @@ impl Node {
 
     fn start_with(disk: &SimDisk, change: impl Fn(DataDirOptions) -> DataDirOptions) -> Node {
         let options = options().into_iter().map(change).collect();
-        // A start must not draw the name of a folder that an earlier one has set aside.
+        // Use a new seed, so that this run does not pick the random folder name of a log that an earlier run has set aside.
         let seed = disk.read_dir(Path::new("/a")).map_or(1, |entries| entries.len() as u64);
         let (sim, disk) = (Sim::new(seed), disk.clone());
         let dirs = DataDirs::open(&sim.node_on("n", disk.clone()), options, false).unwrap();
@@ -128,7 +131,7 @@ fn all_but(end: u8, lost: &[(i64, i64)]) -> Vec<u8> {
         .collect()
 }
 
-/// The records 12 to 20 are behind the checkpoint of a killed node, and only the segments have them.
+/// In the killed case, the records 12 to 20 come after the checkpoint, and only the segments have them.
 #[test]
 fn a_start_serves_the_segments_that_are_left() {
     type Gaps = [(i64, i64)];
@@ -154,7 +157,7 @@ fn a_start_serves_the_segments_that_are_left() {
             disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
         }
         let checked = inspect::check(&disk, Path::new("/a")).unwrap().losses;
-        // The recovery is interrupted after each of its effects.
+        // Also interrupt the recovery after each of its disk effects.
         let recording = disk.record();
         let mut node = Node::start(&disk);
         assert_eq!(node.dirs.losses(), checked, "{case}");
@@ -282,13 +285,13 @@ fn a_folder_may_move_to_another_directory() {
         let node = Node::filled();
         node.log().delete_records_before(1).unwrap();
         node.write(12..14);
-        // Only the write-ahead log has this one.
+        // Only the write-ahead log has this record.
         let appended = node.log().append(batch(&[&[14]], 1), &AppendOptions::client(0, 1)).unwrap();
         node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
         let disk = node.stop(stop);
         disk.rename(Path::new("/a/t-0"), Path::new("/b/t-0")).unwrap();
         let node = Node::start(&disk);
-        // The old directory may make the end of its log durable at any time from here on.
+        // The new directory must be synced already, because the old one may make the deletion of its log durable at any time now.
         let new = node.dirs.iter().nth(1).unwrap();
         assert_eq!(new.stable(), new.staged(), "{stop:?}");
         node.write(15..16);
@@ -389,8 +392,8 @@ fn the_cleaner_passes_damage_in_deleted_records() {
     assert_eq!(crate::cleaner::consume(&log).0.len(), 9);
 }
 
-/// Goal: the checkpoint lists a cleaned segment of a log that was deleted since. A newer log of the same topic has the
-/// folder, with segments in the range of the cleaned one.
+/// Goal: recovery does not finish the swap of a deleted log in the folder of a newer one. The checkpoint lists a cleaned segment of
+/// the deleted log, and the newer log of the same topic has segments in that range.
 #[test]
 fn a_start_leaves_the_folder_of_a_newer_log_alone() {
     let node = Node::start(&SimDisk::new(1));
@@ -424,7 +427,7 @@ fn a_start_leaves_the_folder_of_a_newer_log_alone() {
     assert_eq!((numbers(&node.log()), node.lost()), (all_but(10, &[]), vec![]));
 }
 
-/// The checkpoint ends at 13, within the segment 12.
+/// The checkpoint has the log end offset 13, in the segment with base offset 12. The folder also has later records.
 #[test]
 fn segments_behind_the_log_end_are_set_aside() {
     let node = Node::filled();
@@ -455,7 +458,8 @@ fn segments_behind_the_log_end_are_set_aside() {
     );
 }
 
-/// Goal: the gap keeps its size, and a file that comes back hides no record of the cleaned segment around it.
+/// Goal: if the cleaner joins the segments around a missing range, that range stays recorded. A file that is put back later hides
+/// no record of the joined segment.
 #[test]
 fn the_cleaner_may_join_the_segments_around_a_gap() {
     let node = Node::start(&SimDisk::new(1));
@@ -483,7 +487,7 @@ fn the_cleaner_may_join_the_segments_around_a_gap() {
     let node = Node::start(&disk);
     let log = node.log();
     log.set_config(ottla_log::LogConfig { segment_bytes: 1 << 20, ..compacted() });
-    // After a start, the first round waits for a checkpoint.
+    // After a restart, the first round waits for a checkpoint.
     for _ in 0..2 {
         clean(&log, &CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 });
         node.sim.advance(Duration::from_secs(5));
@@ -535,7 +539,8 @@ fn no_move_hides_a_loss() {
     begin(&Node::start(&disk)).unwrap();
 }
 
-/// Goal: the replica had moved to `/b`. That disk was given up, and a new log in `/a` has taken records.
+/// Goal: a disk that comes back does not make recovery delete a newer log. The replica had moved to `/b`, that disk was declared
+/// lost, and a new log in `/a` has accepted records since.
 #[test]
 fn a_disk_that_returns_deletes_no_newer_log() {
     let (node, of) = (Node::start(&SimDisk::new(1)), id("t", 1, 0));

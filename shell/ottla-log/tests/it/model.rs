@@ -26,7 +26,7 @@ enum Operation {
     DeleteRecords {
         percent: i64,
     },
-    /// To the beginning of the batch at this percentage of the log.
+    /// Truncates to the beginning of the batch at this percentage of the log.
     Truncate {
         percent: usize,
     },
@@ -279,7 +279,7 @@ proptest! {
     }
 }
 
-/// Goal: the shared function `batch` makes one batch.
+/// Goal: the test helper `batch` makes exactly one batch.
 #[test]
 fn the_shared_function_makes_one_batch() {
     assert_eq!(batches(&batch(&[b"a"], 1)).count(), 1);

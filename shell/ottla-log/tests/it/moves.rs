@@ -1,8 +1,8 @@
-//! Goal: after a power cut at any moment of a move to another directory, a start finds the replica exactly once, with
-//! all acknowledged records. Any unsynced write may be lost.
+//! Goal: after a power cut at any moment of a move to another directory, recovery finds the replica exactly once, with all
+//! acknowledged records. Any unsynced write may be lost.
 //!
-//! Method: a recording disk, with moves in both directions and appends before, during and after them. Then the test
-//! opens the disk as it was after each effect, with random losses.
+//! Method: runs moves in both directions, with appends before, during and after them, on a disk that records every effect (write,
+//! sync, rename). Then the test opens the disk as it was after each effect, with random losses.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ fn options() -> Vec<DataDirOptions> {
 
 struct Script {
     recording: Recording,
-    /// For each acknowledged append: the number of effects, and the number of records, at that time.
+    /// For each acknowledged append: the number of disk effects, and the number of records, at that time.
     acknowledged: Vec<(usize, usize)>,
     appended: usize,
 }
@@ -105,7 +105,7 @@ fn script(seed: u64) -> Script {
             log = relocate(&mut script, &dirs, &log).await;
             sim.sleep(Duration::from_millis(2500)).await;
         }
-        // One copy is given up, and another one is unfinished when the node stops.
+        // One move is cancelled, and another one is unfinished when the node stops.
         let other = dirs.iter().find(|dir| dir.directory_id() != log.directory_id()).unwrap();
         let target = dirs.begin_copy(&log, other.directory_id()).unwrap();
         target.follow(0);
@@ -171,7 +171,7 @@ fn a_power_cut_at_any_moment_of_a_move_loses_nothing() {
     println!("{opened} states, {} effects", script.recording.len());
 }
 
-/// Goal: a copy keeps its records until it replaces the replica. With another log start, it could not do so.
+/// Goal: retention does not run on a future replica. With another log start offset than its original, it could not replace that.
 #[test]
 fn retention_leaves_a_copy_alone() {
     let sim = Sim::new(22);
@@ -196,7 +196,7 @@ fn retention_leaves_a_copy_alone() {
     });
 }
 
-/// Goal: an idle replica keeps no segment whose records its original gave to the tier during the move.
+/// Goal: after a move, an idle replica removes a segment whose records the original evicted to tiered storage during the move.
 #[test]
 fn a_moved_replica_removes_a_last_segment_that_the_tier_has() {
     let sim = Sim::new(24);
@@ -240,8 +240,8 @@ fn a_moved_replica_removes_a_last_segment_that_the_tier_has() {
     });
 }
 
-/// Goal: a start succeeds if a replica has left a directory and come back just before a crash. Then the directory has its
-/// deleted folder, and a new folder that no checkpoint knows.
+/// Goal: recovery succeeds if a replica has left a directory and come back just before a crash. The directory then has the
+/// replica's `-delete` folder, and a new folder that no checkpoint lists.
 #[test]
 fn a_start_removes_both_folders_of_a_replica_that_came_back() {
     let sim = Sim::new(23);

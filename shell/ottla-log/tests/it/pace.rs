@@ -1,4 +1,4 @@
-//! How records reach their segments. No append waits behind a burst of writes for earlier records.
+//! Tests how records reach their segments. Goal: no append has to wait for a burst of writes of earlier records.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -71,7 +71,7 @@ fn a_flush_is_spread_over_time() {
     assert!(at.file_bytes() > 40_000_000, "{} bytes are flushed", at.file_bytes());
 }
 
-/// Goal: a piece of a flush may end in a gap between offsets, as a follower of a compacted topic has them.
+/// Goal: a piece of a flush may end at skipped offsets, such as a follower of a compacted topic has.
 #[test]
 fn a_flush_in_pieces_passes_gaps() {
     let at = written();
@@ -92,7 +92,7 @@ fn a_flush_in_pieces_passes_gaps() {
 /// Goal: a large append goes straight to its segment only if few earlier records must go there with it.
 #[test]
 fn a_large_append_leaves_a_backlog_to_the_flusher() {
-    // small appends before it | it is in the segment
+    // Each row: the number of small appends before the large one, and whether the large one goes straight to the segment.
     for (count, is_stored) in [(0, true), (20, true), (100, false)] {
         let at = written();
         let before = at.file_bytes();
@@ -102,7 +102,7 @@ fn a_large_append_leaves_a_backlog_to_the_flusher() {
     }
 }
 
-/// Goal: sizes alone choose the way, and the first reader of a heavy load needs neither the disk nor a copy.
+/// Goal: large appends always go straight to the segment, and their first reader needs neither the disk nor a copy.
 #[test]
 fn a_heavy_load_is_written_once_and_stays_ready_for_sending() {
     let at = written();
@@ -111,12 +111,12 @@ fn a_heavy_load_is_written_once_and_stays_ready_for_sending() {
         assert_eq!(at.file_bytes(), at.log.size_in_bytes(), "after {count} appends");
     }
     let options = ReadOptions { max_bytes: 1 << 20, min_one_batch: true, upper: i64::MAX };
-    // The simulated page cache denies each page by chance.
+    // Try often, because the simulated page cache reports pages as missing at random.
     let is_warm = |_| matches!(at.log.read_for_sending(1, &options), Ok(Sendable::Warm(_)));
     assert!((0..100).any(is_warm));
 }
 
-/// Goal: release 02c45b33 filled the last page of a busy segment with zeroes. A start after its crash cuts them off.
+/// Goal: recovery truncates zeroes after the last batch. Release 02c45b33 padded the last page of a busy segment with zeroes.
 #[test]
 fn a_recovery_cuts_off_zeroes_behind_the_last_batch() {
     for bytes in [1_000, 200_000] {
@@ -133,7 +133,8 @@ fn a_recovery_cuts_off_zeroes_behind_the_last_batch() {
     }
 }
 
-/// Goal: large runs of a new log do not pile up in the write-ahead log for want of a folder. Small ones need none yet.
+/// Goal: a large append makes the flusher create a new log's folder at once, so that later ones can go straight to the segment. A
+/// small append does not.
 #[test]
 fn the_first_large_run_gets_its_log_a_folder() {
     for (bytes, has_folder) in [(10, false), (200_000, true)] {

@@ -1,4 +1,4 @@
-//! Goal: an error that passes by itself (ADR 1) only costs time. Acknowledged records are there afterwards, and the
+//! Goal: a transient disk error (ADR 1), such as a full disk, only costs time. Acknowledged records are there afterwards, and the
 //! directory continues without a restart.
 
 use std::path::Path;
@@ -132,8 +132,8 @@ fn a_directory_continues_after_its_disk_was_full() {
     }
 }
 
-/// Errors that pass by themselves, and the calls that can meet them. A failed sync is final, except if the folder could
-/// not be opened. Interrupted calls are missing here, because the environment repeats them.
+/// Transient errors, each with the system calls that can return it. A failed sync is final, except if the folder could not be
+/// opened. `EINTR` is not listed, because the environment retries those calls itself.
 const CONDITIONS: [(Errno, &[Call]); 5] = [
     (Errno::NoMemory, &[Call::Open, Call::MakeDir, Call::ReadDir, Call::Allocate, Call::Write]),
     (Errno::SystemFiles, &[Call::Open, Call::ReadDir, Call::Remove, Call::SyncDir]),
@@ -142,7 +142,7 @@ const CONDITIONS: [(Errno, &[Call]); 5] = [
     (Errno::Quota, &[Call::Open, Call::MakeDir, Call::Allocate, Call::SetLength, Call::Write]),
 ];
 
-/// Goal: all steps may be repeated: those of appends, flushes, checkpoints, rolls, truncations, retention and
+/// Goal: every step can be retried after a transient error: appends, flushes, checkpoints, rolls, truncations, retention and
 /// deletions.
 #[test]
 fn any_step_may_be_repeated() {
@@ -158,7 +158,7 @@ fn any_step_may_be_repeated() {
     assert!(struck > 50, "only {struck} of the faults were met by a call");
 }
 
-/// Uses a directory with a fault in its disk. Returns how many calls met the fault.
+/// Runs a workload on a disk with an injected fault. Returns how many calls hit the fault.
 fn live_through(fault: DiskFault) -> u64 {
     let text = format!("{fault:?}");
     let sim = Sim::new(3);
@@ -187,7 +187,7 @@ fn live_through(fault: DiskFault) -> u64 {
                 .unwrap();
             }
             if number == 45 {
-                // Rejected records have no offsets, so the high watermark decides.
+                // Rejected records have no offsets, so take the offset from the high watermark and not from the record's number.
                 let committed = partition.offsets().high_watermark;
                 partition.delete_records_before(committed - 10).unwrap();
             }
@@ -270,8 +270,9 @@ fn a_failed_sync_of_a_segment_prevents_the_checkpoint() {
     assert!(reopened(&disk, &options) == [value(0)], "the record is lost");
 }
 
-/// Goal: a write of the log reports an error although it was carried out, and more records come before its retry. With
-/// those, the group would not fit its file, and a recovery would find two groups for one position.
+/// Goal: a retried write of the write-ahead log has the same bytes. Here the write reports an error although it was carried out,
+/// and more records arrive before the retry. With those, the write would go to the next file, and recovery would find two WAL
+/// groups for one position.
 #[test]
 fn a_retried_write_of_the_log_has_the_same_group() {
     for earlier in 0..12 {
@@ -290,7 +291,7 @@ fn a_retried_write_of_the_log_has_the_same_group() {
             while disk.struck_calls() == 0 {
                 env.sleep(Duration::from_micros(100)).await;
             }
-            // This partition has no folder yet, so the log must hold its records.
+            // This partition has no folder yet, so the write-ahead log must hold its records.
             let other = dir.create_partition(&id("u", 2, 0), config()).unwrap();
             for _ in 0..3 {
                 other.append(batch(&[&[7; 3000]], 1), &AppendOptions::client(0, 1)).unwrap();
@@ -302,8 +303,8 @@ fn a_retried_write_of_the_log_has_the_same_group() {
     }
 }
 
-/// Goal: with `flush=none`, a checkpoint comes between a failed write of the log and its retry. The log refers to the
-/// segments once more after it, so a killed process keeps the later records.
+/// Goal: with `flush=none`, a killed process keeps later records if a checkpoint came between a failed write of the write-ahead log
+/// and its retry. The write-ahead log must refer to the segments again after that checkpoint.
 #[test]
 fn a_checkpoint_before_a_retried_write_loses_no_later_records() {
     let sim = Sim::new(3);
@@ -323,7 +324,7 @@ fn a_checkpoint_before_a_retried_write_loses_no_later_records() {
         disk.plan(DiskFault::new(Errno::NoMemory).on(&[Call::Write]).at("/wal/").times(4));
         let deferred = AppendOptions { defer_write: true, ..AppendOptions::client(0, 1) };
         partition.append(batch(&[b"retried"], 1), &deferred).unwrap();
-        // This entry keeps the group from being skipped.
+        // Add an entry that is not an append. Without it, `flush=none` would skip the write altogether.
         partition.assign_leader_epoch(1).unwrap();
         dir.wait_durable(dir.staged()).await.unwrap();
         let later = partition.append(batch(&[b"later"], 1), &AppendOptions::client(1, 1));
@@ -335,8 +336,8 @@ fn a_checkpoint_before_a_retried_write_loses_no_later_records() {
     assert!(values(&found.partitions()[0]) == values(&partition));
 }
 
-/// Goal: a log ends after its first flush has made only a part of its folder. That folder goes too: the replica may have moved,
-/// and Apache Kafka does not start with a partition in two directories.
+/// Goal: if a log ends after its first flush has created only a part of its folder, that folder is removed too. The replica may
+/// have moved, and Apache Kafka does not start with a partition in two directories.
 #[test]
 fn a_partly_made_folder_goes_with_its_log() {
     for is_set_aside in [false, true] {

@@ -1,8 +1,8 @@
-//! Goal: rebuilt equals live. After truncations, deletions, compactions, moves and crashes, a log has the producers and
-//! shows the records of a log that got the remaining batches once and in order.
+//! Goal: rebuilt state equals live state. After truncations, deletions, compactions, moves and crashes, a log has the same
+//! producers and records as a log that got the remaining batches once and in order.
 //!
-//! Method: a follower's log in the simulator beside a list of its batches. Seeds choose the operations; the tests at the
-//! end force one order each.
+//! Method: runs a follower's log in the simulator next to a plain list of its batches. Seeds choose the operations; the tests at
+//! the end of the file each force one order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -21,7 +21,7 @@ use crate::cleaner::{Log, compacted};
 use crate::world::{id, small};
 
 const LIMITS: CleaningLimits = CleaningLimits { map_bytes: 1 << 16, map_load: 0.9 };
-/// Gaps around the largest one that a segment can span, and beyond 32 bits.
+/// Jumps in offsets: a small one, some around the largest that a segment can span, and some beyond 32 bits.
 const GAPS: [i64; 6] = [3, (1 << 31) - 2, (1 << 31) - 1, 1 << 31, 3_000_000_000, 1 << 33];
 /// Producers from this id on write transactions.
 const TRANSACTIONAL: i64 = 2;
@@ -39,7 +39,8 @@ struct Replica {
     history: Vec<Bytes>,
     /// The log has lost batches to a deletion or to the cleaner.
     has_holes: bool,
-    /// Producers whose sequence the log cannot tell: a truncation has removed batches of theirs from a log with holes.
+    /// Producers whose last sequence the log cannot know, because a truncation removed their batches and earlier ones were deleted
+    /// or cleaned.
     vague: BTreeSet<i64>,
 }
 
@@ -100,7 +101,7 @@ impl Replica {
         self.settle();
     }
 
-    /// The producers of a log that got the batches once.
+    /// The expected producer state: that of a log that got the remaining batches once.
     fn live(&self) -> Producers {
         let mut producers = Producers::new();
         for batch in &self.history {
@@ -189,7 +190,7 @@ impl Replica {
     }
 
     fn relocate(&mut self) {
-        // A copy cannot learn of a gap at the end.
+        // Write a record first, because a copy cannot learn of skipped offsets at the end of the log.
         self.write(0, 0, 0, true);
         let (log, offsets) = (self.log.clone(), self.log.offsets());
         let other = self.dirs.iter().find(|dir| dir.directory_id() != log.directory_id()).unwrap();
@@ -341,7 +342,7 @@ fn rebuilt_equals_live() {
     }
 }
 
-/// Goal: a gap of any size, before the first batch or a later one, survives flushes and crashes.
+/// Goal: a jump in offsets of any size, before the first batch or a later one, survives flushes and crashes.
 #[test]
 fn a_log_passes_any_gap() {
     for (gap, batches_before) in GAPS.into_iter().flat_map(|gap| [(gap, 0), (gap, 1)]) {
@@ -361,8 +362,8 @@ fn a_log_passes_any_gap() {
     }
 }
 
-/// Goal: a truncation into a gap leaves offsets without records. Readers pass them, and a recovery finds the segment
-/// behind them.
+/// Goal: a truncation into skipped offsets leaves offsets without records at the end. Readers skip them, and recovery finds the
+/// segment after them.
 #[test]
 fn a_log_may_end_in_a_gap() {
     for batches_before in [0, 3] {
@@ -384,8 +385,8 @@ fn a_log_may_end_in_a_gap() {
     }
 }
 
-/// Goal: with `flush=none`, the write-ahead log refers to the records in the segments, also if the first entry after a
-/// checkpoint is no append.
+/// Goal: with `flush=none`, the write-ahead log refers to the records in the segments, even if the first entry after a checkpoint
+/// is not an append.
 #[test]
 fn records_behind_an_entry_of_another_kind_survive_a_kill() {
     let mut replica = Replica::new(1, plain(), FlushMode::None, 1);
@@ -397,7 +398,7 @@ fn records_behind_an_entry_of_another_kind_survive_a_kill() {
     assert_eq!(replica.log.offsets().log_end, 2);
 }
 
-/// Goal: a checkpoint falls into a transaction, and its marker is deleted. A truncation must not open it again.
+/// Goal: a truncation does not reopen a transaction that was open at a checkpoint, and whose marker was deleted since.
 #[test]
 fn a_truncation_reopens_no_transaction_whose_marker_is_gone() {
     let mut replica = Replica::usual(plain());
@@ -414,8 +415,8 @@ fn a_truncation_reopens_no_transaction_whose_marker_is_gone() {
     replica.check("after its replay");
 }
 
-/// Goal: a transaction whose first records are deleted stays open over a truncation and a move, also if the truncation
-/// removes its abort marker.
+/// Goal: a transaction whose first records are deleted is open after a truncation removes its abort marker, and stays open through
+/// a move.
 #[test]
 fn a_transaction_stays_open_without_its_first_records() {
     let mut replica = Replica::usual(plain());
@@ -451,7 +452,7 @@ fn a_read_is_not_confirmed_after_a_change() {
     assert!(matches!(log.confirm(&view, 0..2, true), Err(ReadError::OffsetOutOfRange { .. })));
 }
 
-/// Goal: a hold ends the running round of the cleaner, and no other begins before the hold ends.
+/// Goal: a `CleaningHold` cancels the running round of the cleaner, and no other round begins until the hold is dropped.
 #[test]
 fn a_hold_keeps_the_cleaner_away() {
     let mut replica = Replica::usual(compacted());
@@ -465,7 +466,7 @@ fn a_hold_keeps_the_cleaner_away() {
     assert!(replica.log.clean(&LIMITS).is_some());
 }
 
-/// Goal: a transaction is open again when its marker is cut off, also if its producer has expired meanwhile.
+/// Goal: a transaction is open again when its marker is truncated, even if its producer has expired meanwhile.
 #[test]
 fn a_truncation_reopens_the_transaction_of_an_expired_producer() {
     for (is_committed, commits) in [(false, false), (false, true), (true, false)] {
@@ -482,7 +483,7 @@ fn a_truncation_reopens_the_transaction_of_an_expired_producer() {
     }
 }
 
-/// Goal: producers expire by the setting in force, and by a timer of their own that retention does not shorten.
+/// Goal: producers expire by the current setting, and on a timer of their own that is independent of retention.
 #[test]
 fn producers_expire_by_the_current_setting() {
     let mut replica = Replica::usual(plain());

@@ -1,4 +1,4 @@
-//! Logs of leaders and followers: roles, durable offsets, fetched batches, truncation, and their state after a kill.
+//! Tests the logs of leaders and followers: roles, durable offsets, fetched batches, truncation, and their state after a kill.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -115,7 +115,7 @@ fn a_followers_log_equals_its_leaders() {
     });
 }
 
-/// Checks that both logs are equal up to the follower's log end.
+/// Checks that both logs are equal up to the follower's log end offset.
 fn assert_same(leader: &Arc<PartitionLog<OsEnv>>, follower: &Arc<PartitionLog<OsEnv>>) {
     let upper = follower.offsets().log_end;
     assert!(upper > 0);
@@ -172,15 +172,15 @@ fn each_role_accepts_only_its_own_changes() {
         assert_eq!(code(log.append(at(1, 4), &replica(3))), corrupt);
         assert_eq!(code(log.append(at(1, 1), &replica(3))), corrupt);
         assert_eq!(code(log.append(at(0, 3), &replica(3))), Some(ErrorCode::OffsetOutOfRange));
-        // A gap between offsets is valid, because compaction leaves some.
+        // Skipped offsets are valid, because compaction leaves them.
         log.append(at(5, 3), &replica(3)).unwrap();
         assert_eq!(log.offsets().log_end, 6);
         dir.close().await;
     });
 }
 
-/// Goal: DeleteRecords can leave a leader's log start in the middle of a batch. A new follower then gets the whole
-/// batch, shows the same records as the leader, and still does after a kill.
+/// Goal: DeleteRecords can leave a leader's log start offset in the middle of a batch. A new follower then gets the whole batch,
+/// shows the same records as the leader, and still does after a kill.
 #[test]
 fn a_follower_begins_in_the_middle_of_a_batch() {
     scenario("middle", async |env, path| {
@@ -222,8 +222,8 @@ fn a_follower_begins_in_the_middle_of_a_batch() {
     });
 }
 
-/// Goal: a truncation to the log end removes an epoch without records. Otherwise the follower would always differ from
-/// the next leader.
+/// Goal: a truncation to the log end offset removes an epoch without records. Otherwise the follower would always differ from the
+/// next leader.
 #[test]
 fn truncation_removes_an_epoch_without_records() {
     scenario("epochs", async |env, path| {
@@ -262,8 +262,8 @@ impl ProgressListener for RecordedCalls {
     }
 }
 
-/// Goal: followers move the high watermark of a replicated log, and the disk that of other logs. A log may change from
-/// one to the other at any time, and still knows it after a kill.
+/// Goal: the followers move the high watermark of a replicated log, and durability moves that of other logs. A log may switch
+/// between the two at any time, and remembers its mode after a kill.
 #[test]
 fn a_log_may_become_replicated_and_back() {
     scenario("switch", async |env, path| {
@@ -306,8 +306,8 @@ fn a_log_may_become_replicated_and_back() {
     });
 }
 
-/// Goal: a truncation never leaves a gap or removed records, although a file has a flipped bit. The damaged batch is
-/// marked, and those behind it stay. The last one before the cut is set aside if nothing shows where it ends.
+/// Goal: a truncation of a file with a flipped bit neither skips records nor leaves truncated ones. The damaged batch is marked,
+/// and the batches after it stay. If the damage hides where the last kept batch ends, that batch is set aside and truncated too.
 #[test]
 fn a_truncation_bears_damage() {
     scenario("damaged", async |env, path| {
@@ -336,7 +336,7 @@ fn a_truncation_bears_damage() {
             let mut bytes = std::fs::read(file).unwrap();
             let batch = sequenced(0, 1).len();
             let first: i64 = file.file_stem().unwrap().to_str().unwrap().parse().unwrap();
-            // The second batch of the segment, or those on both sides of the cut.
+            // Damage the second batch of the segment, or the batches on both sides of the truncation offset.
             let hit = if damaged == "both" { wanted - 1..wanted + 1 } else { first + 1..first + 2 };
             for offset in hit.clone() {
                 bytes[usize::try_from(offset - first).unwrap() * batch + at] ^= 1;

@@ -1,4 +1,4 @@
-//! Large batches stay in the buffers of their requests.
+//! Goal: large batches stay in the buffers of their requests instead of being copied, within the memory budget.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,7 +123,7 @@ fn padded_requests_stay_within_the_budget() {
     assert_eq!(fixture.log.offsets().log_end, 12);
 }
 
-/// A new log has no folder, so its first large batches go through the write-ahead log, in several groups.
+/// A new log has no folder yet, so its first large batches go through the write-ahead log, in several writes.
 #[test]
 fn retained_and_copied_batches_keep_their_order_in_a_replay() {
     let fixture = Fixture::new();

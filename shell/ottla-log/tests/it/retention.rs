@@ -36,7 +36,7 @@ fn an_idle_log_expires() {
     });
 }
 
-/// Goal: `segment.ms` also ends a segment that began before the start, so that its records can expire.
+/// Goal: `segment.ms` also rolls a segment that began before a restart, so that its records can expire.
 #[test]
 fn a_busy_log_expires_after_a_restart() {
     let sim = Sim::new(7);

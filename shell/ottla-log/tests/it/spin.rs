@@ -1,4 +1,4 @@
-//! A loop that makes no progress ends the node.
+//! Goal: a loop that makes no progress (a livelock) fails the node.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,7 +9,8 @@ use ottla_log::{DataDir, DataDirOptions};
 
 use crate::world::small;
 
-/// No setting allows a threshold of 0 bytes. With it a flush is always due, and has nothing to write.
+/// The test sets a flush threshold of 0 bytes, which no real configuration allows. A flush is then always due, and has nothing to
+/// write.
 #[test]
 fn a_flusher_that_spins_ends_the_node_and_takes_its_directory_offline() {
     let sim = Sim::new(1);

@@ -1,5 +1,5 @@
-//! Goal: if a call fails while a directory is opened, only this start fails. The error is never mistaken for a missing
-//! or damaged file, and the next start has all acknowledged records.
+//! Goal: if a disk call fails while a directory is opened, only that attempt fails. The error is never mistaken for a missing or
+//! damaged file, and the next start has all acknowledged records.
 
 use ottla_env::sim::{DiskFault, Errno, LossPlan, SimDisk};
 use ottla_log::OpenError;
@@ -21,7 +21,7 @@ fn fail_each_call(
     fault: impl Fn(Errno) -> DiskFault,
 ) -> usize {
     for call in 0.. {
-        // Each turn gives a call another error.
+        // Each value of `turn` pairs the calls with different errors.
         let errno = Errno::ALL[(call + turn) % Errno::ALL.len()];
         let case = format!("turn {turn}: {errno:?} at call {call}");
         let copy = disk.after(&LossPlan::kill());
@@ -41,7 +41,7 @@ fn fail_each_call(
             }
             Err(error) => panic!("{case}: {error}"),
         }
-        // The environment repeats some interrupted calls, so an interrupted one does not end the test.
+        // The environment retries some `EINTR` calls itself, so such a fault may go uncounted. Do not end the loop on it.
         if !was_struck && errno != Errno::Interrupted {
             return call;
         }

@@ -1,4 +1,4 @@
-//! Shared by the tests: batches, names and options.
+//! Test helpers that build batches, partition ids and options.
 
 use bytes::Bytes;
 use ottla_log::{DataDirOptions, LogConfig, TopicIdPartition};

@@ -1,4 +1,4 @@
-//! Reads while the log changes.
+//! Tests of reads from segment files: while the log changes, and near damaged batches.
 
 use ottla_env::sim::{Sim, SimEnv};
 use ottla_protocol::Uuid;
@@ -46,8 +46,7 @@ fn a_batch_that_leaves_memory_during_a_read_is_not_skipped() {
     assert_eq!(by_time.map(|found| found.offset), Some(0));
 }
 
-/// Goal: a gap between offsets makes a read check its surroundings, not the whole segment. Damage behind them is found by
-/// the reads there.
+/// Goal: skipped offsets make a read verify the nearby batches, not the whole segment. Damage further on is found when it is read.
 #[test]
 fn a_gap_does_not_make_a_read_check_the_whole_segment() {
     let sim = Sim::new(2);
@@ -95,7 +94,7 @@ fn with_damaged_end(sim: &Sim) -> (DataDir<SimEnv>, Arc<PartitionLog<SimEnv>>) {
     (dir, partition)
 }
 
-/// Goal: a large read for a socket is a range of the file with the same bytes, and only if all of them are intact.
+/// Goal: a large read for a socket returns a file range with the right bytes, but only if all of them are intact.
 #[test]
 fn a_large_read_stays_in_its_file() {
     let sim = Sim::new(3);
@@ -117,7 +116,7 @@ fn bytes_behind_a_read_from_the_disk_are_checked_again() {
     let sim = Sim::new(4);
     let (_dir, partition) = with_damaged_end(&sim);
     let options = ReadOptions { max_bytes: 1000, min_one_batch: true, upper: 3 };
-    // The simulated page cache denies each page by chance.
+    // Repeat often, because the simulated page cache reports pages as missing at random.
     for _ in 0..100 {
         partition.read_blocking(0, &options).unwrap();
     }

@@ -1,4 +1,5 @@
-//! The folder of a log at a start: its owner, its swaps, and its files that are gone.
+//! Recovery's work on a log's folder: finishing the cleaner's `.swap` files, marking missing files, and writing the log's identity
+//! into `partition.metadata`.
 
 use std::ops::Range;
 
@@ -13,13 +14,13 @@ use crate::segment::names::{FileStage, SegmentFileKind, parse, staged};
 use crate::volume::DeletedFolder;
 
 impl<E: Env> RecoveringLog<E> {
-    /// Whether the last segment has the name of a swap, because the files behind it are missing.
+    /// Whether the last segment is still a `.swap` file. That happens only if the files after it are missing.
     pub(crate) fn ends_with_swap(&self) -> bool {
         self.state.lock().segments.list.last().is_some_and(|last| last.is_swap)
     }
 
-    /// Finishes the swaps of a checkpoint, at a start that has found them in the log's own folder. A cleaned segment stands
-    /// for all segments up to the next one, except those in the `gaps`.
+    /// Finishes the swaps that the checkpoint lists: removes the old segments, and renames the `.swap` files. A cleaned segment
+    /// replaces all segments up to the next listed one, except those in the `gaps` (missing offset ranges).
     pub(crate) fn adopt_swaps(&self, gaps: &[Range<i64>]) -> Result<(), DiskError> {
         let mut written = self.files.lock();
         let swapped: Vec<(i64, i64)> = {
@@ -35,7 +36,7 @@ impl<E: Env> RecoveringLog<E> {
         let disk = self.volume.env.disk();
         let folder = self.folder();
         let entries = disk.read_dir(&folder).map_err(DiskError::at("list", &folder))?;
-        // In the flusher's order: the first old segment goes first, which shows that a swap has begun.
+        // Remove files in ascending order, like the flusher. A missing first old segment shows that the swap has begun.
         for entry in &entries {
             let Some((found, kind, FileStage::Live)) = parse(&entry.name) else { continue };
             let is_first = || {
@@ -61,7 +62,7 @@ impl<E: Env> RecoveringLog<E> {
         Ok(())
     }
 
-    /// Marks the segment with these offsets, because a start has found that its file is gone or cut short.
+    /// Marks the segment with these offsets as damaged, because recovery has found its file missing or too short.
     pub(crate) fn mark_absent(&self, offsets: Range<i64>) {
         tracing::error!(
             path = %self.log_path(offsets.start).display(),
@@ -89,7 +90,8 @@ impl<E: Env> RecoveringLog<E> {
         Ok(found.is_some_and(|found| found.admits(self.owner())))
     }
 
-    /// Names this log in its folder, if Kafka, an export or an earlier release has left the name out.
+    /// Writes this log's directory id and number into `partition.metadata`, if Kafka, an export or an earlier release left them
+    /// out.
     pub(crate) fn claim_folder(&self) -> Result<(), DiskError> {
         let disk = self.volume.env.disk();
         let folder = self.folder();

@@ -1,4 +1,5 @@
-//! Gives a log its gaps. It starts at its first segment, and keeps its end.
+//! Recovery of a log whose segment files are partly missing. The missing offsets become *gaps*. The log starts at its first
+//! remaining segment, and keeps its log end offset so that no offset is reused.
 
 use std::ops::Range;
 
@@ -14,8 +15,8 @@ use crate::segment::{CheckedWalk, SegmentPart};
 use crate::tail::BatchLocation;
 
 impl<E: Env> RecoveringLog<E> {
-    /// In a replay, moves the log end to the next segment's file below `wanted`, or else to `otherwise`. Returns the
-    /// offsets that it has skipped. `None` if there are none, or if the last segment is damaged and not missing.
+    /// During replay, skips missing files: moves the log end offset to the next segment file below `wanted`, or else to
+    /// `otherwise`. Returns the skipped offsets. `None` if there are none, or if the last segment is damaged rather than missing.
     pub(crate) fn skip_missing(
         &self,
         wanted: i64,
@@ -48,28 +49,29 @@ impl<E: Env> RecoveringLog<E> {
         Ok(Some(from..to))
     }
 
-    /// Ends a recovery of a log with gaps. The log starts at its first segment. If its last records are missing, it ends
-    /// with an empty batch, so that readers and followers reach its end.
+    /// Finishes the recovery of a log with gaps. Moves the local log start offset to the first remaining segment. If the last
+    /// records are missing, appends an empty batch, so that readers and followers can reach the log end offset.
     pub(crate) fn close_gaps(&self) -> Result<(), FlushError> {
         self.roll_behind_gaps()?;
         self.flush(None)?;
         let gaps = self.gap_ranges();
         let (last, log_end) = {
             let mut state = self.state.lock();
-            // Files that are back may lie below the log start.
+            // Files that were put back may lie below the local log start offset.
             let deleted = state.remove_expired();
             self.expire_segments(&mut state, &deleted, 0);
             let list = &state.segments.list;
             let log_end = state.offsets.log_end;
             let last = list.iter().rfind(|one| one.size > 0).copied();
-            // A start beyond a segment that the cleaner has emptied would pass for a deletion of the gaps before it.
+            // Start at the first existing segment, even if the cleaner has emptied it. A later start would look as if the gaps
+            // before it had been deleted.
             let is_there = |base: i64| !gaps.iter().any(|gap| gap.contains(&base));
             let first = last
                 .and(list.iter().find(|one| one.size > 0 || is_there(one.base_offset)))
                 .copied();
             let expired = state.raise_log_start(first.map_or(log_end, |first| first.base_offset));
             self.expire_segments(&mut state, &expired, 0);
-            // If only emptied segments are left, none of them may take appends across the gap.
+            // If only empty segments are left, drop them. An append to one of them would make it span the gap.
             let is_emptied = |one: &mut SegmentRecord| last.is_none() && one.base_offset < log_end;
             while state.segments.list.pop_if(is_emptied).is_some() {
                 state.segments.active = None;
@@ -80,7 +82,8 @@ impl<E: Env> RecoveringLog<E> {
         let path = self.log_path(last.base_offset);
         let file = self.volume.handles.existing(&path)?;
         let source = FileView { file: &**file, size: last.size };
-        // A damaged header must not pass for missing records. Readers report the damage.
+        // Count damaged records as present, so that a damaged header is not mistaken for a gap. The damage is reported when it is
+        // read.
         let mut walk = CheckedWalk::new(0, last.base_offset..log_end, Vec::new());
         let mut end = last.base_offset;
         while let Some(part) = walk.next_part(&source).map_err(DiskError::at("read", &path))? {
@@ -92,8 +95,8 @@ impl<E: Env> RecoveringLog<E> {
         if end < log_end { self.append_empty_batch(log_end - 1) } else { Ok(()) }
     }
 
-    /// Begins a segment for the replayed records that follow each gap. In the segment before it, they would leave no place for a
-    /// stand-in or for the missing file.
+    /// Begins a new segment after each gap for the replayed records that follow it. If they went into the segment before the gap,
+    /// neither a filler segment nor the missing file would fit in between.
     fn roll_behind_gaps(&self) -> Result<(), FlushError> {
         for gap in self.gap_ranges() {
             let offsets = self.state.lock().offsets;
@@ -101,7 +104,8 @@ impl<E: Env> RecoveringLog<E> {
                 continue;
             }
             if offsets.flushed_end < gap.end {
-                // The write-ahead log has lost these records, so the batches in memory lie on both sides.
+                // The write-ahead log has lost the records of this gap, so there are batches in memory on both sides of it. Flush
+                // the earlier ones first.
                 self.flush_below(gap.start)?;
                 let mut state = self.state.lock();
                 let is_empty =
@@ -119,7 +123,7 @@ impl<E: Env> RecoveringLog<E> {
         Ok(())
     }
 
-    /// The batch gets a segment of its own, which gives way if the missing file comes back.
+    /// Appends an empty batch at `offset`. It gets a segment of its own, which can be dropped if the missing file is put back.
     fn append_empty_batch(&self, offset: i64) -> Result<(), FlushError> {
         let now_ms = self.volume.env.wall_ms();
         let batch = self.empty_batch(offset);

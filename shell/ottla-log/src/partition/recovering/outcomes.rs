@@ -1,7 +1,9 @@
-//! Keeps the outcomes of transactions right after a start has found that segments are gone or back.
+//! Keeps the outcomes of transactions correct when recovery finds that segments are missing or were put back.
 //!
-//! The log's state says how each transaction before a gap has ended, and a stand-in gets that marker. The state is then
-//! rebuilt from the batches, so it equals that of any copy. Each step may be repeated until a checkpoint is written.
+//! A missing segment (a *gap*) may have held transaction markers. The log's state says how each transaction before the gap ended,
+//! so recovery writes those markers into a small *filler segment* at the end of the gap. It then rebuilds the state from the
+//! batches, so that it equals the state of any replica that fetches this log. Each step may be repeated until a checkpoint is
+//! written.
 
 use std::ops::Range;
 
@@ -12,8 +14,9 @@ use super::{FlushError, RecoveringLog};
 use crate::survey::DiskReader;
 
 impl<E: Env> RecoveringLog<E> {
-    /// Writes the stand-ins of all gaps anew. The log's state has never seen the batches in the `unseen` gaps. Reads all
-    /// headers, unless only the oldest segments are gone.
+    /// Rewrites the filler segments of all gaps, and rebuilds the producer state. The log's state has never seen the batches in the
+    /// `unseen` gaps, and `returned` are the offsets of files that were put back. Reads all batch headers, unless only the oldest
+    /// segments are missing.
     pub(crate) fn settle_outcomes(
         &self,
         unseen: &[Range<i64>],
@@ -25,7 +28,7 @@ impl<E: Env> RecoveringLog<E> {
         if is_plain && unseen.is_empty() {
             return Ok(());
         }
-        // This flush also removes stand-ins whose gap is filled.
+        // This flush also removes the filler segments of gaps whose files were put back.
         self.mark_dirty(&mut self.state.lock());
         self.flush(None)?;
         let known = {
@@ -39,7 +42,7 @@ impl<E: Env> RecoveringLog<E> {
             ChangedFolder { reader: &reader, path: &self.folder(), gaps: &gaps, known: &known };
         let listed = self.state.lock().segments.list.to_vec();
         let (mut list, old) = folder.part_stand_ins(&listed)?;
-        // Readers report the damage.
+        // `None` means that a segment is damaged. The damage is reported when it is read.
         let Some(found) = folder.find_holes(&list)? else { return Ok(()) };
         let must_read = found.has_transactions || !known.returned.is_empty();
         for GapPart { before, offsets, endings, unmarked, is_crossed } in found.end() {
@@ -66,8 +69,8 @@ impl<E: Env> RecoveringLog<E> {
         if gaps.is_empty() { self.flush(None).map(drop) } else { self.close_gaps() }
     }
 
-    /// Whether a leader epoch begins in a gap. A copy learns that only from a batch there, and would take the records of a
-    /// deposed leader at these offsets for its own.
+    /// Whether a leader epoch begins in a gap. The gap then needs a filler batch, because a follower learns of epochs only from
+    /// batches. Without it, the follower would keep a deposed leader's records at these offsets.
     fn has_new_epoch(&self, gap: &Range<i64>) -> bool {
         let state = self.state.lock();
         state.derived.epochs.entries().iter().any(|entry| gap.contains(&entry.start_offset))

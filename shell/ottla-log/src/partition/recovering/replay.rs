@@ -1,5 +1,5 @@
-//! Replays entries of the write-ahead log at a start. The state changes are the same as in a live log, without staging.
-//! Entries that the checkpoint covers are skipped, so replay may be repeated.
+//! Replays entries of the write-ahead log into one partition during recovery. The state changes are the same as in a live log, but
+//! nothing is written to the write-ahead log. Entries that the checkpoint covers are skipped, so replay may be repeated.
 
 use ottla_env::Env;
 use ottla_format::wal::entry::TIERED;
@@ -22,7 +22,7 @@ use crate::wal::{EntryKind, WalEntry};
 pub(crate) enum EntryError {
     /// It contradicts the log. Its checksum is valid, so a bug wrote it.
     Contradiction(String),
-    /// A segment that it is about cannot be read.
+    /// A segment that the entry refers to cannot be read.
     Disk(DiskError),
 }
 
@@ -82,14 +82,15 @@ impl<E: Env> RecoveringLog<E> {
         Ok(entry.payload.len())
     }
 
-    /// Forgets the epochs that begin behind the log's end. Without flush, a power cut may keep their entries and take the
-    /// records before them, and a follower would then reject those records.
+    /// Finishes the replay. Drops the leader epochs that begin after the log end offset: with `flush=none`, a power cut may keep
+    /// their entries and lose the records before them. A follower would then reject those records when it refetches them.
     pub(crate) fn end_replay(&self) {
         let mut state = self.state.lock();
         let behind = state.offsets.log_end.saturating_add(1);
         state.derived.epochs.truncate_from_end(behind);
         state.role.purged_end = state.offsets.log_end;
-        // Likewise, it may keep a deletion and take its records.
+        // A power cut may also keep the entry of a deletion and lose the deleted records, which leaves the log start offset too
+        // high.
         state.tier_start = state.tier_start.map(|start| start.min(state.offsets.log_start));
         let is_found =
             |mark: &&DamageMark| mark.bytes > 0 && mark.offsets.end > state.offsets.log_start;
@@ -103,7 +104,7 @@ impl<E: Env> RecoveringLog<E> {
             .ok_or_else(|| EntryError::Contradiction(malformed()))
     }
 
-    /// Raises the local start, at most to the log end.
+    /// Raises the local log start offset, at most to the log end offset.
     pub(crate) fn replay_start(&self, offset: i64) {
         let mut state = self.state.lock();
         let offset = offset.min(state.offsets.log_end);
@@ -118,7 +119,7 @@ impl<E: Env> RecoveringLog<E> {
         lsn <= self.state.lock().wal.applied_lsn && !planted(Plant::ReplayedTwice)
     }
 
-    /// The log has all entries up to position `lsn`.
+    /// Records that the log has all entries up to position `lsn`.
     pub(crate) fn note_applied(&self, lsn: u64) {
         self.state.lock().wal.applied_lsn = lsn;
     }
@@ -127,7 +128,8 @@ impl<E: Env> RecoveringLog<E> {
         let _files = self.files.lock();
         if offset < self.state.lock().offsets.log_end {
             let prefix = self.read_prefix(offset, CutKind::Replayed { reached })?;
-            // A later entry may have changed the files, so only the marks that outlast the replay are damage.
+            // Do not log the damage marks yet. A later entry may explain the unexpected bytes, so only marks that remain after the
+            // replay are real damage.
             self.truncate_state(&mut self.state.lock(), prefix, 0);
             self.mark_dirty(&mut self.state.lock());
         } else {

@@ -1,7 +1,7 @@
-//! Gets a start past damage in records that it must take from a segment (`take_in`).
+//! Lets recovery continue past damage in directly appended records, which exist only in a segment and not in the write-ahead log.
 //!
-//! The log's state has never seen the damaged batches, so bytes that come back later would not bring their producers and
-//! markers. The segment is therefore split around the damage, which then counts as missing files. Each step may be repeated.
+//! The log's state has never seen the damaged batches, so patching their bytes later would not restore their producers and markers.
+//! The segment is therefore split around the damage, which then counts as a missing file. Each step may be repeated after a crash.
 
 use ottla_env::{Disk, Env, File, OpenOptions};
 
@@ -12,8 +12,8 @@ use crate::index::{FileView, ReadAt};
 use crate::segment::{DamagedPart, SegmentPart};
 
 impl<E: Env> RecoveringLog<E> {
-    /// Mends or cuts out the damage at which [`RecoveringLog::take_in`] has stopped. Unless the segments must be `is_complete`
-    /// there, a later truncation explains other bytes. Returns whether there was damage.
+    /// Fixes or cuts out the damage at which [`RecoveringLog::take_in`] has stopped, and returns whether there was any. Invalid
+    /// bytes at the very end of the log count as damage only with `is_complete`. Otherwise a later truncation explains them.
     pub(crate) fn clear_damage(
         &self,
         synced: SyncedRecords,

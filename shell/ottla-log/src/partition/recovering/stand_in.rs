@@ -1,5 +1,5 @@
-//! Writes stand-ins: small segments with the transaction markers that a gap has swallowed. A stand-in has the last offsets of its
-//! gap, and those still count as missing.
+//! Writes *filler segments*: small segments with the transaction markers that were lost in a gap (a range of missing segment
+//! files). A filler uses the last offsets of its gap, and those offsets still count as missing.
 
 use std::ops::Range;
 
@@ -13,7 +13,7 @@ use crate::error::DiskError;
 use crate::segment::{Incoming, Segment};
 
 impl<E: Env> RecoveringLog<E> {
-    /// Markers at the last offsets of `gap`, as many as fit.
+    /// Builds the markers for `endings` at the last offsets of `gap`, as many as fit.
     pub(crate) fn stand_in_markers(
         &self,
         gap: &Range<i64>,
@@ -29,7 +29,7 @@ impl<E: Env> RecoveringLog<E> {
             .collect()
     }
 
-    /// Logs the `endings` whose outcome is lost with `gap`.
+    /// Logs an error for each transaction in `endings` whose outcome was lost with `gap`.
     pub(super) fn report_unknown(&self, gap: &Range<i64>, endings: &[LostMarker]) {
         for ending in endings.iter().filter(|ending| ending.outcome == Outcome::Unknown) {
             tracing::error!(
@@ -41,15 +41,15 @@ impl<E: Env> RecoveringLog<E> {
         }
     }
 
-    /// Writes the stand-in of a gap behind the segment `before`. Without endings it has an empty batch, which tells a start
-    /// in another directory that no marker is missing.
+    /// Writes the filler segment for a gap that follows the segment `before`. If no transaction ends in the gap, the filler has one
+    /// empty batch. If the folder is later moved to another directory, that batch tells recovery there that no marker is missing.
     pub(super) fn write_stand_in(
         &self,
         before: &SegmentRecord,
         gap: &Range<i64>,
         endings: Vec<LostMarker>,
     ) -> Result<SegmentRecord, DiskError> {
-        // With the age of the segment before it, it does not hold up retention.
+        // Use the timestamp of the previous segment, so that the filler does not delay retention.
         let bytes = match endings.is_empty() {
             true => self.empty_batch(gap.end - 1),
             false => self.stand_in_markers(gap, endings, before.max_timestamp).into(),

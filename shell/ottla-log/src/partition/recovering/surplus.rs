@@ -1,4 +1,4 @@
-//! Sets the records in a log's own folder aside that a start cannot take in.
+//! Moves unexpected records from a log's own folder to a `-stray` folder, if recovery cannot fit them into the log.
 
 use std::io;
 use std::path::Path;
@@ -15,7 +15,8 @@ use crate::segment::HeaderWalk;
 use crate::segment::names::{SegmentFileKind, name};
 
 impl<E: Env> RecoveringLog<E> {
-    /// Sets the [`Surplus`] aside.
+    /// Sets the unexpected records aside: whole files that the log does not list, and the extra bytes of segments that are too
+    /// long.
     pub(crate) fn set_surplus_aside(
         &self,
         Surplus { files, longer }: Surplus,
@@ -29,7 +30,8 @@ impl<E: Env> RecoveringLog<E> {
             self.shelve_surplus(folder, &whole, files.is_empty())
         })?;
         let Some(note) = shelved else { return Ok(()) };
-        // The files move last, because a start removes the folder under its first name.
+        // Move the files only once the new folder's `-stray` name is durable. Under its temporary name, the next start would delete
+        // it.
         self.sync_root()?;
         for (base_offset, _) in files {
             let from = self.log_path(base_offset);
@@ -43,7 +45,8 @@ impl<E: Env> RecoveringLog<E> {
         longer.iter().try_for_each(|segment| self.cut_to(segment, &mut self.files.lock()))
     }
 
-    /// Sets `folder` aside with a note that also covers the `files` that are no segments in it. Removes it if there are no records.
+    /// Writes `ottla.aside` into `folder` and renames it to `-stray`. The note also counts `files`, which are not segments of that
+    /// folder yet. Removes the folder instead if there are no records.
     fn shelve_surplus(
         &self,
         folder: &Path,
@@ -60,7 +63,7 @@ impl<E: Env> RecoveringLog<E> {
                 .map_err(DiskError::at("remove", folder));
         };
         let bytes = all.iter().map(|(_, size)| size).sum();
-        // The copy of a segment that was cut short has a part of the first missing batch.
+        // If this is the copy of a segment that was cut short, it has a part of the first missing batch. Report it as damaged.
         let gap =
             self.gaps().into_iter().map(|gap| gap.offsets.start).find(|start| *start >= last.0);
         let is_cut = |start: &i64| {
@@ -76,8 +79,8 @@ impl<E: Env> RecoveringLog<E> {
         aside::shelve(disk, folder, &note).map(|()| Some(note))
     }
 
-    /// Copies the batches behind a segment's end to `folder`, and the whole file if no whole batches follow there: it may be a
-    /// compacted one. Returns the base offset and size of that copy.
+    /// Copies the batches after a segment's recorded end to `folder`. If the bytes there are no valid batches, the file may be a
+    /// differently compacted version, so it is copied whole. Only then does this return its base offset and size.
     fn copy_behind(
         &self,
         segment: &SegmentRecord,

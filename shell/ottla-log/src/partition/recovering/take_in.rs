@@ -1,6 +1,7 @@
-//! Takes records into the log that lie in its segments alone. Only recovery does this.
+//! Loads records into the log's state that are only in its segments, because they were appended directly and the write-ahead log
+//! has just a reference. Only recovery does this.
 //!
-//! Nothing is cut or removed before all entries of the write-ahead log are replayed: the segments have the only copy.
+//! Nothing is truncated or removed before all entries of the write-ahead log are replayed, because the segments have the only copy.
 
 use std::io;
 use std::path::PathBuf;
@@ -21,7 +22,7 @@ use crate::segment::names::{self, SegmentFileKind};
 use crate::segment::{CheckedWalk, scan};
 use crate::unsynced::Unsynced;
 
-/// The knowledge that the write-ahead log has of records which were synced in their segments.
+/// What the write-ahead log says about records that were synced in their segments.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SyncedRecords<'a> {
     /// The segments have all records below this offset.
@@ -31,10 +32,10 @@ pub(crate) struct SyncedRecords<'a> {
 }
 
 impl<E: Env> RecoveringLog<E> {
-    /// Adds the batches below `upto` that follow the log's end in its segments. Returns the log end.
+    /// Loads the batches below `upto` that follow the log's end in its segments. Returns the new log end offset.
     ///
-    /// It stops at the first damaged batch. Without a sync, the log ends there. Otherwise see
-    /// [`RecoveringLog::clear_damage`].
+    /// It stops at the first damaged batch. If the records were never synced, that is a torn write and the log ends there.
+    /// Otherwise the caller uses [`RecoveringLog::clear_damage`].
     pub(crate) fn take_in(
         &self,
         upto: i64,
@@ -46,7 +47,8 @@ impl<E: Env> RecoveringLog<E> {
                 let state = self.state.lock();
                 (state.segments.list.last().copied(), state.offsets)
             };
-            // Batches in memory come from the write-ahead log. The segments have nothing behind them.
+            // Also stop if there are batches in memory. They come from the write-ahead log, and the segments have nothing after
+            // them.
             if offsets.log_end >= upto || offsets.flushed_end < offsets.log_end {
                 return Ok(offsets.log_end);
             }
@@ -68,8 +70,8 @@ impl<E: Env> RecoveringLog<E> {
         last.map_or_else(|| self.folder(), |base_offset| self.log_path(base_offset))
     }
 
-    /// Sets the log end behind records that are not there, because a later entry has removed them. That entry is
-    /// replayed next.
+    /// Moves the log end offset past records that the segments lack, because a later entry has removed them. That entry is replayed
+    /// next.
     pub(crate) fn pass_over(&self, end: i64) {
         let mut state = self.state.lock();
         let end = state.offsets.log_end.max(end);
@@ -79,7 +81,7 @@ impl<E: Env> RecoveringLog<E> {
         }
     }
 
-    /// The files of expired segments may be removed, because the new checkpoint is durable.
+    /// Removes the files of expired segments. Call it only once the checkpoint of this recovery is durable.
     pub(crate) fn end_recovery(&self) -> Result<(), FlushError> {
         let has_expired = {
             let mut state = self.state.lock();
@@ -89,7 +91,8 @@ impl<E: Env> RecoveringLog<E> {
         if has_expired { self.flush(None).map(drop) } else { Ok(()) }
     }
 
-    /// Marks the partition for a flush if its segments have more than the log: records that were never acknowledged.
+    /// Schedules a flush that truncates the segment files if they are longer than the log. The extra records were never
+    /// acknowledged.
     pub(crate) fn note_ahead(&self) -> Result<(), DiskError> {
         let (last, log_end, has_folder) = {
             let state = self.state.lock();
@@ -110,7 +113,8 @@ impl<E: Env> RecoveringLog<E> {
             Some(last) => length(last.base_offset)?.is_some_and(|length| length > last.size),
             None => false,
         };
-        // Files behind a gap go too. After an orderly stop, a start would take them for the operator's.
+        // Also look for files after skipped offsets. If they stayed until a clean shutdown, the next start would think that the
+        // operator had added them.
         let folder = self.folder();
         let entries =
             self.volume.env.disk().read_dir(&folder).map_err(DiskError::at("list", &folder))?;
@@ -128,7 +132,7 @@ impl<E: Env> RecoveringLog<E> {
         Ok(())
     }
 
-    /// Adds batches from the last segment. Returns the log end.
+    /// Loads batches from the last segment. Returns the new log end offset.
     fn take_from(
         &self,
         known: SegmentRecord,
@@ -145,7 +149,7 @@ impl<E: Env> RecoveringLog<E> {
         };
         let size = file.len().map_err(DiskError::at("look at", &path))?;
         let source = FileView { file: &**file, size };
-        // Records without a timestamp age from this write, which the checkpoint does not know.
+        // Records without a timestamp age from the file's last write, which is newer than the time in the checkpoint.
         let found =
             self.volume.env.disk().metadata(&path).map_err(DiskError::at("look at", &path))?;
         let modified_ms = known.modified_ms.max(found.modified_ms);
@@ -156,7 +160,7 @@ impl<E: Env> RecoveringLog<E> {
             if header.base_offset < state.offsets.log_end || header.last_offset() >= upto {
                 return Err(Corruption::new(position, "the log ends before this batch"));
             }
-            // The last batch of a file has no neighbour to vouch for its offset but the next file.
+            // The CRC does not cover the base offset. For the last batch of a file, only the name of the next file can confirm it.
             let is_last = position + batch.len() as u64 == size;
             if synced.is_some()
                 && is_last
@@ -171,7 +175,7 @@ impl<E: Env> RecoveringLog<E> {
             state.take_in(header, marker, record);
             Ok(())
         };
-        // The reason for the end is no error: the caller decides whether the log is long enough.
+        // Stopping early is not an error here. The caller decides whether the log is long enough.
         let read = match walk {
             Some(walk) => take_whole(walk, &source, take),
             None => scan(&source, known.size, &mut take).map(drop),
@@ -183,7 +187,7 @@ impl<E: Env> RecoveringLog<E> {
         Ok(state.offsets.log_end)
     }
 
-    /// A walk through the batches that follow the log's end, at `position` of its last segment.
+    /// Begins a scan of the batches that follow the log's end, at `position` of its last segment.
     pub(super) fn walk_unseen(&self, position: u64, synced: SyncedRecords) -> CheckedWalk {
         let state = self.state.lock();
         let latest = state.derived.epochs.latest().into_iter();
@@ -191,13 +195,13 @@ impl<E: Env> RecoveringLog<E> {
         CheckedWalk::new(position, state.offsets.log_end..synced.end, epochs.unwrap_or_default())
     }
 
-    /// Whether a segment behind the one at `own` begins within `offsets`, above the first.
+    /// Whether a segment file other than the one at `own` begins within `offsets`, after their first offset.
     fn has_file_within(&self, offsets: std::ops::Range<i64>, own: i64) -> bool {
         let files = log_files(self.volume.env.disk(), &self.folder()).unwrap_or_default();
         files.iter().any(|(base, _)| *base > own.max(offsets.start) && *base < offsets.end)
     }
 
-    /// Goes on to the segment that begins at the log end. Returns whether there is one.
+    /// Goes on to the segment that begins at the log end offset. Returns whether there is one.
     fn enter_next_segment(
         &self,
         has_segment: bool,

@@ -1,7 +1,7 @@
 //! Results of the log cleaner that are not in use yet.
 //!
-//! A checkpoint decides which segments a log has. So a cleaned segment replaces the older ones only once a durable
-//! checkpoint lists it. Until then the log reads the older ones, and any change to them drops the results.
+//! The checkpoint decides which segments a log has. So a cleaned segment replaces the old ones only once a durable checkpoint lists
+//! it. Until then the log reads the old segments, and any change to them drops the results.
 
 use super::LogState;
 use crate::checkpoint::{PartitionRecord, SegmentRecord};
@@ -12,15 +12,15 @@ use crate::lazy::Empty;
 /// A cleaned segment and the ones that it replaces.
 #[derive(Debug, Clone)]
 pub(crate) struct Replacement {
-    /// As they are in the log's list, one after the other.
+    /// The replaced segments, which are adjacent in the log's list.
     pub(crate) old: Vec<SegmentRecord>,
-    /// Has the base offset of the first old one.
+    /// The cleaned segment. It has the base offset of the first old one.
     pub(crate) new: SegmentRecord,
     /// The base offset of the segment after the old ones.
     pub(crate) end: i64,
     /// The aborted transactions that readers of the new segment must know, if their marker is in it.
     pub(crate) aborted: Vec<AbortedTransaction>,
-    /// The end of the round, if this is its last segment.
+    /// The offset up to which the round has cleaned. Set only for the round's last segment.
     pub(crate) cleaned_end: Option<i64>,
     pub(crate) stage: ReplacementStage,
 }
@@ -40,8 +40,8 @@ pub(crate) enum ReplacementStage {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DroppedFiles {
     pub(crate) base_offset: i64,
-    /// A checkpoint before this one may list the files, so they must stay until it is done. `None` until a flush has
-    /// seen them.
+    /// The number of the checkpoint that must be durable before the files are removed, because an earlier one may list them. `None`
+    /// until a flush sets it.
     pub(crate) until: Option<u64>,
 }
 
@@ -56,13 +56,15 @@ pub(crate) struct CleaningState {
     /// In the order of their offsets.
     pub(crate) replacements: Vec<Replacement>,
     pub(crate) dropped: Vec<DroppedFiles>,
-    /// An older checkpoint may list a segment by a name that the next round would use again.
+    /// The next round may begin once the checkpoint with this number is durable. An older one may list a `.swap` file whose name
+    /// that round would reuse.
     pub(crate) free_after: u64,
-    /// Number of copies that need the log as it is; see `CleaningHold`.
+    /// Number of running copies that have paused the cleaner; see `CleaningHold`.
     pub(crate) holds: u32,
-    /// Number of restarts of the log, and of truncations at a gap. A copy from before one may lack tombstones or markers.
+    /// Counts restarts of the log, rewrites by a repair, and truncations of a log with missing records. A copy that began before
+    /// one of these may lack tombstones or markers.
     pub(crate) restarts: u64,
-    /// The offset at which finished rounds began.
+    /// Detects a cleaner whose rounds keep beginning at the same offset.
     pub(crate) headway: Headway<i64>,
 }
 
@@ -81,8 +83,8 @@ impl Empty for CleaningState {
 }
 
 impl CleaningState {
-    /// Whether a round runs, or its results are not in use yet. Expired segments stay until then, as in Kafka: if each
-    /// of them ended the round, a large log would never be cleaned to its end.
+    /// Whether a round is running, or its results are not in use yet. Expired segments are not deleted until then, as in Kafka. If
+    /// each deletion cancelled the round, a large log would never be cleaned to its end.
     pub(crate) fn is_busy(&self) -> bool {
         self.is_running || !self.replacements.is_empty()
     }
@@ -92,8 +94,8 @@ impl CleaningState {
         self.cleaned_end > 0 || self.free_after > 0
     }
 
-    /// Ends the running round and drops all results. One of them alone would not be enough: a later segment may lack a
-    /// tombstone because an earlier one lacks the record that it has deleted.
+    /// Cancels the running round and drops all its results. Dropping only some would be wrong: a later cleaned segment may lack a
+    /// tombstone because an earlier one no longer has the record that it deleted.
     fn cancel(&mut self) {
         self.round += 1;
         self.headway.excuse();
@@ -105,7 +107,7 @@ impl CleaningState {
 }
 
 impl LogState {
-    /// Older segments are about to change, so results of the cleaner would not fit them.
+    /// Drops the cleaner's results. Call it before sealed segments change, because the results would no longer match them.
     pub(crate) fn cancel_cleaning(&mut self) {
         if let Some(cleaning) = self.cleaning.existing() {
             cleaning.cancel();
@@ -126,9 +128,8 @@ impl LogState {
         }
     }
 
-    /// Uses the replacements that a durable checkpoint lists. `begun` and `done` are the numbers of the newest
-    /// checkpoints. The flusher then removes the old files and renames the new ones.
-    /// Returns whether there were any.
+    /// Switches to the replacements that a durable checkpoint lists. `begun` and `done` are the numbers of the newest begun and the
+    /// newest durable checkpoint. The flusher then removes the old files and renames the new ones. Returns whether there were any.
     pub(crate) fn use_replacements(&mut self, begun: u64, done: u64) -> bool {
         let Some(cleaning) = self.cleaning.existing() else { return false };
         let is_ready = |one: &Replacement| matches!(one.stage, ReplacementStage::Listed(number) if number <= done);
@@ -160,7 +161,8 @@ fn replace_segments(list: &mut Vec<SegmentRecord>, one: &Replacement) {
     list.splice(from..to, [one.new]);
 }
 
-/// The log start may have risen since the replacement was written.
+/// Replaces the aborted transactions in the range of a cleaned segment. Skips those below `log_start`, which may have risen since
+/// the segment was written.
 fn replace_aborted(list: &mut Vec<AbortedTransaction>, one: &Replacement, log_start: i64) {
     let from = list.partition_point(|aborted| aborted.last_offset < one.new.base_offset);
     let to = list.partition_point(|aborted| aborted.last_offset < one.end);

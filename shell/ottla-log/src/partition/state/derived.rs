@@ -9,17 +9,17 @@ use crate::index::{AbortedTransaction, TxnIndex};
 use crate::lazy::Lazy;
 use crate::producers::{EndMarker, KnownProducers, Producers};
 
-/// Each is a function of the batches that went through [`DerivedState::apply`].
+/// Every field is computed from the batches that were passed to [`DerivedState::apply`].
 pub(crate) struct DerivedState {
     pub(crate) epochs: EpochCache,
     pub(crate) producers: Lazy<Producers>,
     pub(crate) aborted: Lazy<TxnIndex>,
-    /// The producers at the last checkpoints, oldest first, so that a truncation need not read the whole log.
+    /// Snapshots of the producer state at the last checkpoints, oldest first, so that a truncation need not read the whole log.
     earlier: Lazy<Vec<KnownProducers>>,
 }
 
-/// Number of checkpoints whose producers are kept. A truncation removes what was written in the last moments before a
-/// leader died, and the newest checkpoint may have some of that.
+/// Number of checkpoints whose producer state is kept. A truncation removes what was written just before a leader died. The newest
+/// checkpoint may already include some of that, so one more is kept.
 const EARLIER_MAX: usize = 2;
 
 impl DerivedState {
@@ -47,7 +47,7 @@ impl DerivedState {
         Some(state)
     }
 
-    /// Keeps the producers for a later truncation. The log ends at `log_end`.
+    /// Takes a snapshot of the producer state for a later truncation. The log ends at `log_end`.
     pub(super) fn note_checkpoint(&mut self, log_end: i64) {
         if self.producers.is_empty() || self.earlier.last().is_some_and(|last| last.at == log_end) {
             return;
@@ -59,13 +59,13 @@ impl DerivedState {
         self.earlier.push(KnownProducers { at: log_end, producers });
     }
 
-    /// The newest known producers of an offset in `readable`, the offsets whose batches can be read. Older ones are of
-    /// no use: a batch that is gone may have ended one of their transactions.
+    /// The newest snapshot of the producer state whose offset is in `readable`, the range of batches that can still be read. An
+    /// older snapshot is useless, because a deleted batch may have ended one of its transactions.
     pub(crate) fn known_producers(&self, readable: RangeInclusive<i64>) -> Option<KnownProducers> {
         self.earlier.iter().rev().find(|known| readable.contains(&known.at)).cloned()
     }
 
-    /// Drops the earlier producers of offsets below `offset`, because the cleaner has removed batches there.
+    /// Drops the snapshots of the producer state below `offset`, because the cleaner has removed batches there.
     pub(super) fn forget_producers_below(&mut self, offset: i64) {
         if let Some(earlier) = self.earlier.existing() {
             earlier.retain(|known| known.at >= offset);
@@ -80,8 +80,8 @@ impl DerivedState {
 
     /// Adds a batch to a log that ends at `log_end`. `marker` is the content of a transaction marker.
     pub(super) fn apply(&mut self, header: &BatchHeader, marker: Option<EndMarker>, log_end: i64) {
-        // Compaction may have removed the epoch's first batches. With a later start, a deposed leader would keep its own
-        // records in their place.
+        // Begin the epoch at the previous log end offset, because compaction may have removed its first batches. If it began later,
+        // a deposed leader would not be told to truncate its own records at those offsets.
         if header.partition_leader_epoch >= 0 {
             self.epochs.assign(header.partition_leader_epoch, log_end.min(header.base_offset));
         }
@@ -106,8 +106,8 @@ impl DerivedState {
         }
     }
 
-    /// Drops aborted transactions that end below the local start. The epochs of tiered records stay, because they tell this log's
-    /// objects from those of another history.
+    /// Drops aborted transactions that end below the local log start offset. The leader epochs of tiered records stay, because they
+    /// tell this log's objects from those of a diverged replica.
     pub(super) fn truncate_from_start(&mut self, log_start: i64, tier_start: i64) {
         self.epochs.truncate_from_start(tier_start.min(log_start));
         if let Some(aborted) = self.aborted.existing() {
@@ -115,7 +115,7 @@ impl DerivedState {
         }
     }
 
-    /// Replaces the aborted transactions after the cleaner or a person has changed the segments.
+    /// Replaces the aborted transactions after the cleaner or an operator has changed the segments.
     pub(crate) fn set_aborted(&mut self, aborted: &[AbortedTransaction]) {
         let mut index = TxnIndex::new();
         aborted.iter().for_each(|one| index.append(*one));

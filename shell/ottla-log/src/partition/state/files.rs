@@ -8,12 +8,12 @@ use crate::segment::Segment;
 pub(crate) struct SegmentList {
     /// Oldest first.
     pub(crate) list: Lazy<Vec<SegmentRecord>>,
-    /// The last segment with its indexes. `None` after a start, until a read needs them.
+    /// The last segment with its indexes. `None` after a restart, until a read needs them.
     pub(crate) active: Option<Box<Segment>>,
     /// The index files of the last segment match its log.
     pub(crate) index_saved: bool,
-    /// Number of truncations, restarts and swaps of cleaned segments. After each, an offset may have other records than
-    /// before, and a file's name other bytes.
+    /// Counts truncations, restarts and swaps of cleaned segments. After each, an offset may have other records and a file other
+    /// bytes, so readers compare this number before and after a read.
     pub(crate) rewrites: u64,
 }
 
@@ -40,8 +40,8 @@ impl SegmentList {
         self.list.split_off(keep)
     }
 
-    /// Removes and returns all segments, which end at `end`. An empty one that begins there stays: the next records get its
-    /// name, and would go with its file.
+    /// Removes and returns all segments below `end`, which is the end of the flushed records. An empty segment that begins at `end`
+    /// stays: the next records go into a file of that name, and would be deleted with it.
     pub(crate) fn take_below(&mut self, end: i64) -> Vec<SegmentRecord> {
         let has_next = self.list.last().is_some_and(|last| last.base_offset >= end);
         if has_next { self.remove_below(end) } else { self.take() }
@@ -60,18 +60,18 @@ pub(crate) struct FileWork {
     pub(crate) barrier_lsn: u64,
     /// The first flush makes the partition's folder.
     pub(crate) has_folder: bool,
-    /// A flush has begun to make the folder, and has not finished. The folder has no records, and goes with the log.
+    /// A flush has begun to create the folder, and has not finished. The folder has no records, and must be deleted with the log.
     pub(crate) has_partial_folder: bool,
-    /// The volume's list of partitions to flush has this one.
+    /// This partition is on the flusher's dirty list.
     pub(crate) is_dirty: bool,
     /// Base offsets of removed segments whose files still exist.
     pub(crate) removed: Lazy<Vec<i64>>,
-    /// Likewise, for segments below the log start. They stay until a checkpoint covers `expired_lsn`.
+    /// Base offsets of segments below the local log start offset. Their files stay until a checkpoint covers `expired_lsn`.
     pub(crate) expired: Lazy<Vec<i64>>,
     pub(crate) expired_lsn: u64,
     /// The file of the last segment may be longer than its record says.
     pub(crate) must_cut: bool,
-    /// The folder may have segment files that the log does not know. The first flush after a start removes them.
+    /// The folder may have segment files that the log does not list. The first flush after a restart removes them.
     pub(crate) may_have_strays: bool,
 }
 

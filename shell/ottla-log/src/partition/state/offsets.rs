@@ -26,7 +26,7 @@ impl LogOffsets {
         }
     }
 
-    /// Moves the high watermark forward, at most to the log end. Returns whether it moved.
+    /// Moves the high watermark forward, at most to the log end offset. Returns whether it moved.
     pub(super) fn raise_high_watermark(&mut self, offset: i64) -> bool {
         let target = offset.min(self.log_end);
         let moved = target > self.high_watermark;
@@ -36,14 +36,14 @@ impl LogOffsets {
         moved
     }
 
-    /// Moves the log start forward, and the high watermark with it.
+    /// Moves the local log start offset forward, and the high watermark with it.
     pub(super) fn raise_log_start(&mut self, offset: i64) {
         self.log_start = offset;
         self.high_watermark = self.high_watermark.max(offset);
         self.check();
     }
 
-    /// Moves the log end back to `offset`, and the other offsets at most to it.
+    /// Moves the log end offset back to `offset`, and the other offsets at most to it.
     pub(super) fn truncate(&mut self, offset: i64) {
         self.log_end = offset;
         self.durable_end = self.durable_end.min(offset);

@@ -1,4 +1,4 @@
-//! The part of a log's state that reaches into the tier. The rest of the log knows only its local records.
+//! The part of a log's state that describes its records in tiered storage. The rest of the log knows only its local records.
 
 use bytes::{Buf, BufMut, Bytes};
 
@@ -7,13 +7,13 @@ use crate::checkpoint::SegmentRecord;
 use crate::epochs::EpochCache;
 use crate::producers::Producers;
 
-/// The records before a log's local start.
+/// Describes the records below the local log start offset, which are only in tiered storage.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct TierFront {
-    /// Their first offset.
+    /// The first offset in tiered storage.
     pub start: i64,
     pub epochs: EpochCache,
-    /// The producers behind them. Only a log that restarts there takes these.
+    /// The producer state after those records. It is used only by a log that restarts empty at their end.
     pub producers: Producers,
 }
 
@@ -36,10 +36,10 @@ impl TierFront {
 }
 
 impl LogState {
-    /// The start that clients and followers see.
+    /// The log start offset, which clients and followers see.
     ///
-    /// A log of a tiered topic that does not know its start in the tier claims 0. With its local start, it would make its
-    /// followers delete the tier after a lost checkpoint or a move by hand.
+    /// A log of a tiered topic may not know its start in tiered storage, after a lost checkpoint or a move by hand. It then reports
+    /// 0. If it reported its local log start offset, its followers would delete the tiered records.
     pub(crate) fn earliest(&self) -> i64 {
         match self.tier_start {
             Some(start) => start.min(self.offsets.log_start),
@@ -48,18 +48,18 @@ impl LogState {
         }
     }
 
-    /// Whether the log belongs to a tier. A copy gets the tier of its original when it replaces that.
+    /// Whether the log uses tiered storage. A future replica does not, until it replaces its original.
     pub(crate) fn is_tiered(&self) -> bool {
         (self.tier_start.is_some() || self.config.tier.is_on) && !self.role.copying.is_copy
     }
 
-    /// The log's own front, without producers.
+    /// The log's tiered start offset and leader epochs, without producer state. `None` if the start offset is unknown.
     pub(crate) fn front(&self) -> Option<TierFront> {
         let epochs = self.derived.epochs.clone();
         Some(TierFront { start: self.tier_start?, epochs, producers: Producers::new() })
     }
 
-    /// The front of a tiered log whose records below `start` are deleted.
+    /// For a log that uses tiered storage: a description that says that no tiered records exist below `start`.
     pub(crate) fn empty_front(&self, start: i64) -> Option<TierFront> {
         self.is_tiered().then(|| TierFront { start, ..TierFront::default() })
     }
@@ -80,7 +80,7 @@ impl LogState {
         }
     }
 
-    /// [`LogState::restart`], behind a tier if there is one.
+    /// Like [`LogState::restart`]. With a `front`, the records before `offset` are in tiered storage.
     pub(crate) fn restart_behind(
         &mut self,
         offset: i64,

@@ -9,15 +9,16 @@ use crate::wal::RunMark;
 pub(crate) struct WalProgress {
     /// The position after the last entry of this partition.
     pub(crate) applied_lsn: u64,
-    /// The last run of the write-ahead log that this partition joined; see [`crate::wal::Author`].
+    /// The last run (set of entries for one WAL group) in which this partition has an entry; see [`crate::wal::Author`].
     pub(crate) run_mark: RunMark,
-    /// The position after the last entry for records that lie in a segment alone.
+    /// The position after the last entry for a direct append, whose records are only in a segment.
     pub(crate) stored_lsn: u64,
-    /// The position after the last entry that removed records at the end of the log, or that left a gap which no segment
-    /// can span. Until a checkpoint covers it, the write-ahead log gets all records: recovery could not tell those in the
-    /// segments from removed ones, nor find the segment behind the gap.
+    /// The position after the last entry that truncated the log, or that skipped more offsets than one segment can span.
+    ///
+    /// Until a checkpoint covers this position, direct appends are off and the write-ahead log gets all records. Recovery could not
+    /// tell new records in the segments from truncated ones, nor find the segment after the skipped offsets.
     pub(crate) cut_lsn: u64,
-    /// For each append that is not durable yet: the position after it, and the log end after it.
+    /// For each append that is not durable yet: the position after it, and the log end offset after it.
     appends: Lazy<VecDeque<(u64, i64)>>,
 }
 
@@ -32,13 +33,13 @@ impl WalProgress {
         }
     }
 
-    /// Adds an append that ends at position `lsn` and moved the log end to `log_end`.
+    /// Adds an append that ends at position `lsn` and moved the log end offset to `log_end`.
     pub(crate) fn push(&mut self, lsn: u64, log_end: i64) {
         self.appends.push_back((lsn, log_end));
     }
 
-    /// Removes appends up to position `lsn`, which are durable. Returns the log end after the last of them, or `None`
-    /// if there are none.
+    /// Removes appends up to position `lsn`, which are durable. Returns the log end offset after the last of them, or `None` if
+    /// there are none.
     pub(crate) fn take_durable(&mut self, lsn: u64) -> Option<i64> {
         let mut durable_end = None;
         while self.appends.front().is_some_and(|(position, _)| *position <= lsn) {

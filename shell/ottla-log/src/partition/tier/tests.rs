@@ -1,4 +1,4 @@
-//! Evictions of all local records.
+//! Tests the eviction of all local records of a log whose records are in tiered storage.
 
 use std::path::Path;
 
@@ -11,7 +11,8 @@ use crate::config::LogConfig;
 use crate::data_dir::DataDir;
 use crate::options::{AppendOptions, DataDirOptions, ReadOptions, TopicIdPartition};
 
-/// Goal: the next record is not removed with the file of an empty segment, such as the one that follows damage.
+/// Goal: an eviction keeps an empty last segment, such as the one rolled after damage. Otherwise the next record would be deleted
+/// with that segment's file.
 #[test]
 fn an_eviction_keeps_an_empty_last_segment() {
     let sim = Sim::new(1);

@@ -1,8 +1,8 @@
 //! Replays across the holes of a damaged write-ahead log.
 //!
-//! The first entry of a log after a hole tells how far the log had come. The records up to there come from the segments, and
-//! those that the segments lack become a gap. The metadata log gets no gap, because each of its records builds on all earlier
-//! ones. It ends before the lost records instead.
+//! A log's first entry after a hole tells how far that log had grown. The records up to there are loaded from the segments, and
+//! those that the segments lack become a gap (a recorded range of missing offsets). The metadata log gets no gap, because each of
+//! its records builds on all earlier ones. It ends before the lost records instead.
 
 use ottla_env::Env;
 use ottla_protocol::Uuid;
@@ -16,7 +16,8 @@ impl StoredReplay {
         self.holes_passed += 1;
     }
 
-    /// Brings a log to the end that it had before `entry`, if a hole lies before that. Returns whether the entry can be replayed.
+    /// If a hole in the write-ahead log precedes `entry`, advances the log to the end offset that it had before that entry. Returns
+    /// whether the entry can be replayed.
     pub(in crate::recovery) fn bridge_hole<E: Env>(
         &mut self,
         partition: &RecoveringLog<E>,
@@ -47,7 +48,8 @@ impl StoredReplay {
         };
         progress.settle(partition)?;
         let log_end = partition.take_in(reached.min(progress.records.end), None)?;
-        // If a later entry says that the segments have these records, their absence is found when it is replayed.
+        // Record a gap only if no later entry says that the segments have these records. Otherwise replaying that entry finds their
+        // absence.
         if log_end < reached && progress.records.end < reached {
             if partition.id().topic_id == Uuid::ONE {
                 return Ok(false);
@@ -55,7 +57,7 @@ impl StoredReplay {
             progress.gaps.push(log_end..reached);
             partition.pass_over(reached);
         }
-        // The other kinds only say that the log had come at least so far.
+        // These four kinds do not give the exact log end offset, at most a lower limit. The next entry must try again.
         if !matches!(
             head.kind,
             EntryKind::LogStart | EntryKind::Commit | EntryKind::Tier | EntryKind::Move

@@ -1,4 +1,4 @@
-//! Number and sizes of the files.
+//! Tests the number, the sizes and the recycling of the write-ahead log's files.
 
 use std::path::{Path, PathBuf};
 
@@ -51,7 +51,7 @@ fn files_grow_with_the_load() {
     assert_eq!(files.total_bytes(), 4 * SHORT + 3 * FILE);
 }
 
-/// Goal: a new file has room for a group that is larger than usual files.
+/// Goal: a new file has room for a write that is larger than the usual files.
 #[test]
 fn a_file_has_room_for_a_large_group() {
     let disk = SimDisk::new(1);
@@ -63,7 +63,7 @@ fn a_file_has_room_for_a_large_group() {
     assert_eq!(sizes(&disk), [SHORT + PAGE as u64, 2 * FILE]);
 }
 
-/// Goal: files of usual sizes from earlier sessions are recycled, others are removed.
+/// Goal: files of usual sizes from earlier WAL epochs are recycled, and others are removed.
 #[test]
 fn files_of_an_earlier_session_are_recycled() {
     let disk = SimDisk::new(1);
@@ -80,8 +80,8 @@ fn files_of_an_earlier_session_are_recycled() {
     assert_eq!(files.used_bytes(), FILE);
 }
 
-/// Goal: a free file has the name of the next one, but is too short for its first group. The file that replaces it is in
-/// use, so it must not be removed or recycled as the free one.
+/// Goal: a file in use is never removed or recycled. Here a free file has the name of the next one, but is too short for the first
+/// write, so a new file replaces it under the same name.
 #[test]
 fn a_file_in_use_never_counts_as_free() {
     for lengths in [&[SHORT][..], &[SHORT, FILE]] {
@@ -99,7 +99,8 @@ fn a_file_in_use_never_counts_as_free() {
     }
 }
 
-/// Goal: the next file cannot be made, and a checkpoint frees the newest one. A note of that file would refuse the next start.
+/// Goal: if the next file cannot be created and a checkpoint frees the newest one, the marker that names it is removed too. A
+/// leftover marker would make the next start fail.
 #[test]
 fn the_note_goes_with_the_last_file() {
     let noted = |disk: &SimDisk| -> Vec<u64> {
@@ -110,7 +111,7 @@ fn the_note_goes_with_the_last_file() {
     disk.sync_dir(Path::new("/")).unwrap();
     files.write(&vec![1; SHORT as usize], 0).unwrap();
     disk.sync_dir(Path::new("/wal")).unwrap();
-    // The whole file fails, and then the short one.
+    // Allocating the full-size file fails, and then the short fallback too.
     disk.plan(DiskFault::new(Errno::NoSpace).on(&[Call::Allocate]).times(2));
     files.write(&[1; PAGE], SHORT).unwrap_err();
     files.recycle(SHORT - 1).unwrap();

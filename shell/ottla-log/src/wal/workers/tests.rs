@@ -14,10 +14,10 @@ use crate::error::{DiskError, SYNC};
 use crate::options::DataDirOptions;
 
 const STORED: StoreAnswer = StoreAnswer::Stored { stored_lsn: 0 };
-/// Only a failing test waits so long.
+/// A timeout that only a failing test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Stands for all partitions of a step. A sync ends only when `together` syncs have begun.
+/// A fake that plays all partitions of a step. A sync returns only once `together` syncs have begun.
 #[derive(Default)]
 struct Partitions {
     together: usize,
@@ -47,7 +47,7 @@ impl Staged for Partitions {
     fn became_durable(&self, _: u64, _: bool) {}
 }
 
-/// Stores a step of `count` partitions, and ends the workers. Returns the answers and the number of syncs.
+/// Runs the direct appends of `count` partitions, and stops the workers. Returns the results and the number of syncs.
 async fn store_step<E: Env>(env: E, count: u64, together: usize) -> (Vec<StoreAnswer>, usize) {
     let session = WalSession { directory: Uuid([5; 16]), epoch: 1 };
     let wal = Arc::new(Wal::new(env, &DataDirOptions::new("/unused"), session, 0));

@@ -1,4 +1,4 @@
-//! Goal: the cleaner removes nothing once its settings or its input are in doubt.
+//! Goal: the cleaner removes nothing once compaction is turned off, or if its input is damaged.
 
 use super::*;
 
@@ -30,7 +30,7 @@ fn a_round_leaves_no_result_once_compact_has_left_the_policy() {
     }
 }
 
-/// No checksum covers a batch's base offset.
+/// No checksum covers a batch's base offset, so the cleaner must notice the damage by itself.
 #[test]
 fn a_flipped_bit_in_a_base_offset_ends_the_round() {
     for (batch, bit) in [(5, 4), (5, 64), (0, 2), (7, 8)] {
@@ -45,7 +45,7 @@ fn a_flipped_bit_in_a_base_offset_ends_the_round() {
             let (dir, _) = DataDir::open(env.clone(), small(Path::new("/data"))).unwrap();
             let log = dir.partitions().remove(0);
             log.set_config(compacted());
-            // The first round after a start waits for a checkpoint.
+            // The first round after a restart waits for a checkpoint.
             drop(log.clean(&LIMITS));
             settle(&env).await;
             let step = log.clean(&LIMITS).unwrap().step();

@@ -34,7 +34,8 @@ impl Scenario {
     }
 }
 
-/// Appends, cleans and changes a compacted log. Its name tells `fingerprint` to compare only the last values.
+/// Appends to a compacted log, cleans it and truncates it. The topic name `latest` tells `fingerprint` to compare only the last
+/// values.
 pub(super) fn script(seed: u64, flush: FlushMode, way: DiskWay) -> Script {
     let mut at = Scenario::new(seed, flush, way);
     let id = id("latest", 1, 0);
@@ -55,7 +56,7 @@ pub(super) fn script(seed: u64, flush: FlushMode, way: DiskWay) -> Script {
         at.write(&log, number % 3, Some(&[number; 300]), false);
     }
     at.pass(1500);
-    // A result that is about to be used does not fit a shorter log.
+    // Truncate while the cleaner's result is not swapped in yet. That result no longer matches the log.
     at.step("clean", |dir| {
         clean(&log, &LIMITS);
         dir.staged()
@@ -91,7 +92,7 @@ pub(super) fn script(seed: u64, flush: FlushMode, way: DiskWay) -> Script {
     at.script
 }
 
-/// Opens the disk after a crash, cleans all logs there, and compares.
+/// Opens the disk after a crash, cleans all logs, and checks that the last value of each key is unchanged.
 fn clean_after(script: &Script, prefix: usize, plan: &LossPlan) {
     let disk = script.recording.state_at(prefix, plan);
     let (sim, dir) = open(disk, &script.options).unwrap();
@@ -113,7 +114,7 @@ fn cut_everywhere(script: &Script, plans: impl Fn(u64) -> LossPlan + Sync, seeds
     for prefix in (0..script.recording.len()).step_by(7) {
         clean_after(script, prefix, &plans(prefix as u64));
     }
-    // The sweep has proved nothing if the log was never cleaned.
+    // Check that the scenario really swapped in cleaned segments. Otherwise the crashes above would prove nothing.
     let last = script.recording.len();
     assert!(check(script, last, &plans(1), 1).is_ok());
     let swaps = (0..last).filter(|at| script.recording.effect(*at).contains(".swap"));

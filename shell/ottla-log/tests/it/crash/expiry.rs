@@ -7,7 +7,7 @@ use ottla_log::FlushMode;
 use super::{IN_LOG, Scenario, producer_batch, sweep};
 use crate::world::{batch, id};
 
-/// The truncation and the deletion are behind the last checkpoint.
+/// A scenario in which a truncation and a deletion both come after the last checkpoint.
 fn truncated_and_expired() -> Scenario {
     let mut at = Scenario::new(1, FlushMode::Wal, IN_LOG);
     let id = id("alpha", 1, 0);

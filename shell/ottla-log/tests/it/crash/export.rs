@@ -1,4 +1,4 @@
-//! Goal: every directory that a crash leaves can be exported, and Kafka's files then say the same as the checkpoint did.
+//! Goal: every directory that a crash leaves can be exported for Kafka, and adopting the export gives the same state again.
 
 use ottla_env::sim::LossPlan;
 use ottla_log::{DataDirOptions, FlushMode, TopicIdPartition};

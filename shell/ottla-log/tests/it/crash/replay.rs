@@ -1,5 +1,5 @@
-//! Goal: a replay that is long enough to write segments on its way finds the right state too. The files may be ahead of
-//! it: the flusher has cut and removed them for entries that the replay has yet to reach.
+//! Goal: a replay that is long enough to flush segments along the way also finds the right state. The files may be ahead of the
+//! replay: before the crash, the flusher truncated and removed them for entries that the replay has not reached yet.
 
 use ottla_env::sim::{LossPlan, Random};
 use ottla_log::{FlushMode, RemovalReason};
@@ -7,7 +7,7 @@ use ottla_log::{FlushMode, RemovalReason};
 use super::{DiskWay, IN_LOG, IN_SEGMENTS, MIXED, Scenario, Script, open, seeds, sweep, values};
 use crate::world::{batch, id};
 
-/// Random appends and removals behind one checkpoint. Each log has several segments in that checkpoint.
+/// Random appends and removals after one checkpoint. Each log has several segments in that checkpoint.
 fn script(seed: u64, flush: FlushMode, way: DiskWay) -> Script {
     let mut at = Scenario::new(seed, flush, way);
     let mut ids = [id("alpha", 1, 0), id("beta", 1, 0)];
@@ -57,7 +57,7 @@ fn a_long_replay_passes_removals_that_the_files_have_already() {
     }
 }
 
-/// Goal: without flush a power cut may take the end of a log, but nothing from its middle.
+/// Goal: with `flush=none`, a power cut may lose the end of a log, but nothing from its middle.
 #[test]
 fn a_power_cut_without_flush_leaves_no_hole() {
     // With the last two seeds, the segments also lack a record that the write-ahead log has.

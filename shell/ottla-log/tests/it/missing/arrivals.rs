@@ -1,4 +1,7 @@
-//! Goal: nothing that an earlier log has left behind applies to a folder that a person brings, and its start proves nothing.
+//! Tests folders that an operator has moved or restored, and that recovery imports.
+//!
+//! Goal: no state of an earlier log applies to such a folder, and its log start offset counts as unconfirmed until a leader
+//! confirms it. The folder may lack its oldest files.
 
 use ottla_log::LogDoubt;
 
@@ -79,7 +82,7 @@ fn a_log_in_doubt_has_an_unproven_start_without_its_first_segment() {
         disk.remove_file(&segment(removed)).unwrap();
         let node = Node::start(&disk);
         assert!(!node.log().has_unproven_start());
-        // A leader compares this epoch before it counts on the records below the gap.
+        // This is the epoch that a leader compares before it trusts the records below the missing range.
         assert_eq!(node.log().epoch_before(removed), (removed == 6).then_some(0));
         node.log().presume_committed(LogDoubt::PassedOver);
         assert_eq!(node.log().has_unproven_start(), is_unproven);
@@ -93,7 +96,7 @@ fn only_an_unclean_election_makes_the_start_of_an_empty_log_void() {
         node.log().restart_at(30).unwrap();
         node.log().presume_committed(doubt);
         assert_eq!((node.log().is_void(), node.log().has_unproven_start()), (is_void, true));
-        // A replica that may be elected must not begin anew below its end.
+        // A replica that may be elected must not discard its log to refetch it.
         node.log().note_may_lead(true);
         assert!(!node.log().has_unproven_start() && node.log().settle_doubt(0));
     }
@@ -206,7 +209,7 @@ fn an_unknown_folder_may_be_restored_beside_a_log_that_waits_with_a_later_start(
     inspect::check_unrivalled(&disk, Path::new("/a"), &aside).unwrap();
 }
 
-/// Goal: an adopted folder does not pass for that of its cancelled copy, which a recovery deletes again.
+/// Goal: an adopted folder is not mistaken for that of its cancelled future replica, whose deletion recovery replays.
 #[test]
 fn an_adopted_folder_may_be_moved_by_hand_to_the_place_of_its_copy() {
     let disk = Node::filled().stop(Stop::InOrder);
@@ -224,7 +227,8 @@ fn an_adopted_folder_may_be_moved_by_hand_to_the_place_of_its_copy() {
     assert_eq!((numbers(&node.log()), node.lost()), (Vec::from_iter(0..12), vec![]));
 }
 
-/// Goal: the file begins before the copy's first offset, and goes on behind its end.
+/// Goal: a segment file that an operator moves over that of a partial future replica keeps all its records. The file begins before
+/// that replica's first offset, and continues after its end.
 #[test]
 fn a_file_that_replaces_that_of_a_partial_copy_keeps_its_later_records() {
     let node = Node::filled();
@@ -244,7 +248,8 @@ fn a_file_that_replaces_that_of_a_partial_copy_keeps_its_later_records() {
     assert_eq!(aside.filter(|number| *number == 11).count(), 1);
 }
 
-/// Goal: no checkpoint tells the ranges of the swaps in a moved folder, so only those count that have begun.
+/// Goal: in a moved folder, only the cleaner's swaps that have begun are finished. No checkpoint says which segments the others
+/// would replace.
 #[test]
 fn a_moved_folder_keeps_the_segments_of_swaps_that_have_not_begun() {
     for (has_begun, cleaned) in [(false, (0, 0)), (true, (1, 3))] {

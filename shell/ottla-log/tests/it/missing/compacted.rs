@@ -1,5 +1,6 @@
-//! Goal: a compacted log has all its values once the files are back that an operator has taken away. The cleaner has emptied
-//! segments and their ends, transactions cross them, and the node may have been killed in the middle of its swaps.
+//! Goal: a compacted log has all its values again once an operator puts back the files that were taken away. The hard cases: the
+//! cleaner has emptied segments or their ends, transactions span segments, and the node was killed while it swapped in cleaned
+//! segments.
 
 use bytes::Bytes;
 use ottla_env::sim::Random;
@@ -16,13 +17,13 @@ const FOLDER: &str = "/a/t-0";
 
 /// A log in its second round of cleaning.
 struct CleanedLog {
-    /// The disk after each step of the round at which the folder has a swap.
+    /// The disk after each effect of the round at which the folder has a `.swap` file.
     in_swaps: Vec<SimDisk>,
     stopped: SimDisk,
     records: Vec<Seen>,
 }
 
-/// The work of clients while files are away.
+/// What clients do while the files are missing.
 #[derive(Debug, Clone, Copy)]
 enum Meanwhile {
     Nothing,
@@ -34,7 +35,8 @@ impl CleanedLog {
     fn new(random: &mut Random) -> CleanedLog {
         let node = Node::start(&SimDisk::new(1));
         let log = node.dirs.main().create_partition(&id("t", 1, 0), compacted()).unwrap();
-        // With records of one size, a cleaned segment often has the size of an old one.
+        // If all records have the same size, a cleaned segment often has the size of an old one, which makes them hard to tell
+        // apart.
         let spread = [1, 300][random.below(2) as usize];
         let mut clean_after_writes = |producer_id| {
             log.set_config(compacted());
@@ -57,7 +59,7 @@ impl CleanedLog {
         CleanedLog { in_swaps, records: consume(&log).0, stopped: node.stop(Stop::InOrder) }
     }
 
-    /// Starts the node once without each set of paths in turn; each later set is a part of the one before it.
+    /// Starts the node once for each set of paths, with those files missing. Each set is a subset of the one before it.
     fn check(&self, disk: &SimDisk, sets: &[&[PathBuf]], meanwhile: Meanwhile, case: &str) {
         let case = format!("{case}, {meanwhile:?} without {sets:?}");
         let (mut disk, mut records) = (disk.after(&LossPlan::kill()), self.records.clone());
@@ -102,7 +104,7 @@ fn append(node: &Node, batch: Bytes, origin: BatchOrigin) {
     node.sim.advance(Duration::from_millis(500));
 }
 
-/// Writes values and tombstones of a few keys, and one transaction across them.
+/// Writes values and tombstones of a few keys, and one transaction that spans them.
 fn write_values(node: &Node, random: &mut Random, producer_id: i64, spread: u64) {
     let (begin, end) = (random.below(4), 6 + random.below(6));
     for step in 0..14 {

@@ -1,4 +1,5 @@
-//! Goal: no failed call, damaged file or work by hand after an export revives a deleted record or hides a loss.
+//! Goal: after an export for Kafka, no failed disk call, damaged file or manual change brings back a deleted record or hides
+//! missing records.
 
 use ottla_env::sim::{DiskFault, Errno};
 use ottla_log::{OpenError, RemovalReason};
@@ -15,7 +16,7 @@ fn trimmed() -> SimDisk {
     node.stop(Stop::InOrder)
 }
 
-/// The same after an export, with a metadata log.
+/// Like [`trimmed`], after an export that Kafka has not used. It has a metadata log.
 fn unused() -> SimDisk {
     let disk = trimmed();
     export(&disk);
@@ -24,7 +25,7 @@ fn unused() -> SimDisk {
     disk
 }
 
-/// The same with only Kafka's files.
+/// Like [`unused`], with only Kafka's files and without Ottla's exported checkpoint.
 fn exported() -> SimDisk {
     without_checkpoints(unused())
 }
@@ -34,7 +35,7 @@ fn without_checkpoints(disk: SimDisk) -> SimDisk {
     disk
 }
 
-/// An unused export with the log in `/b`, from where it was moved to `/a` afterwards.
+/// An unused export that has the log in `/b`. Its folder was then moved to `/a` by hand.
 fn moved_back() -> SimDisk {
     let disk = unused();
     move_by_hand(&disk);
@@ -43,7 +44,7 @@ fn moved_back() -> SimDisk {
     disk
 }
 
-/// The offsets that a start serves.
+/// The offsets that the node serves after starting on this disk. `lost` is the value of `ottla.log.dirs.lost`.
 fn served(disk: &SimDisk, lost: &[&str]) -> Result<Option<Vec<i64>>, OpenError> {
     let lost_directories: Vec<String> = lost.iter().map(|id| (*id).to_owned()).collect();
     let with = |one| DataDirOptions {
@@ -155,7 +156,8 @@ fn a_node_that_has_lost_files_since_the_export_says_so() {
     assert!(adopt(&disk).has_confessed());
 }
 
-/// The two directories have a write-ahead log each, so the old log could end before the new one has its start.
+/// Each directory has its own write-ahead log. Without a sync, the deletion of the old log could become durable before the new
+/// log's start offset.
 #[test]
 fn a_moved_folder_has_its_log_start_on_the_disk_when_the_start_returns() {
     let disk = trimmed();
@@ -209,7 +211,7 @@ fn an_export_keeps_the_batches_behind_the_damage_in_a_returned_file() {
     assert_eq!(numbers(&node.log()), all_but(12, &[(4, 6)]));
 }
 
-/// All that an operator sees of a node after work by hand.
+/// Everything that an operator can observe after starting a node on this disk.
 fn outcome(disk: &SimDisk) -> String {
     let checked = inspect::check(disk, Path::new("/a")).unwrap();
     let node = adopt(disk);
@@ -257,7 +259,7 @@ fn work_by_hand_has_the_same_outcome_after_an_unused_export() {
     }
 }
 
-/// Kafka removes the mark before it opens a partition, but writes to the metadata log earlier.
+/// Kafka removes the export's clean shutdown file before it opens a partition, but may write to the metadata log before that.
 #[test]
 fn an_export_hides_no_record_that_another_program_has_written_since() {
     let node = adopt(&unused());
@@ -329,7 +331,8 @@ fn a_loss_at_the_end_of_an_exported_log_is_accepted_after_a_start() {
     assert_eq!(adopt(&disk).lost(), []);
 }
 
-/// Only the directory with the gap forgets the last run. The note of the other one must not speak for both.
+/// Only the directory with the missing file removes its `ottla.run`. The file in the other directory must not make the restart
+/// count as clean.
 #[test]
 fn a_loss_after_an_export_costs_the_node_its_claim_to_all_records() {
     for is_removed in [false, true] {

@@ -1,4 +1,4 @@
-//! Goal: a follower gets back what it lacks, and removes no record that the leader may lack.
+//! Goal: a follower with missing segment files refetches those records, and removes no record that the leader may lack.
 
 use ottla_log::{LogDoubt, LogGap};
 
@@ -8,7 +8,7 @@ fn gap(offsets: Range<i64>, is_accepted: bool) -> Vec<LogGap> {
     vec![LogGap { offsets, is_accepted }]
 }
 
-/// A follower with the records 0 to 11. It has lost the segments `removed` while it was the only replica, so it has gaps.
+/// A follower with the records 0 to 11. It lost the segments `removed` while it was the only replica, so they are recorded as gaps.
 fn follower(removed: &[i64]) -> Node {
     let disk = Node::filled().stop(Stop::InOrder);
     removed.iter().for_each(|base| disk.remove_file(&segment(*base)).unwrap());
@@ -63,7 +63,7 @@ fn a_start_marks_the_missing_segments_of_a_replicated_log_and_a_repair_fills_the
             Some(len) => disk.replace_file(&segment(base), &bytes[..len]).unwrap(),
             None => disk.remove_file(&segment(base)).unwrap(),
         }
-        // The mark outlasts appends and another start.
+        // The damage mark survives appends and another restart.
         let node = Node::start(&disk);
         node.write(end as u8..end as u8 + 1);
         node.dirs.main().save_marks().unwrap();
@@ -109,7 +109,8 @@ fn a_truncation_leaves_no_part_of_a_gap() {
     assert_eq!(node.log().offsets().log_end, 3);
 }
 
-/// Without a batch of the new epoch in the gap, a copy would take a deposed leader's records there for its own.
+/// Without a batch of the new epoch in the missing range, a follower would not learn of that epoch, and would keep a deposed
+/// leader's records there.
 #[test]
 fn a_leader_epoch_that_begins_in_a_gap_has_a_batch_there() {
     let node = Node::filled();
@@ -197,7 +198,7 @@ fn a_log_in_doubt_begins_anew_unless_its_leader_has_some_of_its_offsets() {
     }
 }
 
-/// A deposed leader may have other records at the offsets 12 to 19, and must be told to cut them off.
+/// A deposed leader may have other records at the offsets 12 to 19, and must be told to truncate them.
 #[test]
 fn a_copy_of_a_compacted_log_lets_an_epoch_begin_with_the_hole_before_it() {
     let node = follower(&[]);
@@ -210,7 +211,8 @@ fn a_copy_of_a_compacted_log_lets_an_epoch_begin_with_the_hole_before_it() {
     assert_eq!(Node::start(&node.stop(Stop::Killed)).log().end_offset_for_epoch(0), (0, 12));
 }
 
-/// Goal: the leader's start may only be behind a gap, so the follower keeps its own gap until a deletion ends it.
+/// Goal: a follower keeps a missing range below the leader's log start offset on record until a deletion covers it. The leader may
+/// only start later because it lacks those files too.
 #[test]
 fn a_gap_below_the_start_of_the_leader_ends_only_by_a_deletion() {
     let node = follower(&[3, 9]);

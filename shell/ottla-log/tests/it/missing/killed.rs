@@ -1,4 +1,4 @@
-//! Goal: a start after a kill has every entry of the write-ahead log, or refuses.
+//! Goal: recovery after a kill restores every entry of the write-ahead log, or refuses to start.
 
 use ottla_env::{Env, File, OpenOptions};
 use ottla_log::{FlushMode, LogConfig, RunStage};
@@ -21,7 +21,7 @@ fn a_log_start_within_a_batch_survives_a_kill() {
     }
 }
 
-/// Only the segments have the leader epochs of a follower's large batches.
+/// Only the segments have the leader epochs of a follower's large batches, so the files matter even if their records are deleted.
 #[test]
 fn a_replica_confesses_if_its_replay_misses_the_files_of_removed_records() {
     for is_removed in [false, true] {
@@ -57,7 +57,8 @@ fn a_missing_write_ahead_log_refuses_the_start_only_after_a_kill() {
     }
 }
 
-/// A folder that came from Apache Kafka names no log, like one that an earlier release has flushed.
+/// A folder from Apache Kafka has no log number in `partition.metadata`, just like one that an earlier release has flushed.
+/// Recovery must still tell them apart.
 #[test]
 fn a_folder_that_comes_back_after_a_kill_is_no_leftover_of_the_new_log() {
     let old = Node::filled().stop(Stop::InOrder);
@@ -74,7 +75,8 @@ fn a_folder_that_comes_back_after_a_kill_is_no_leftover_of_the_new_log() {
     assert_eq!((numbers(&node.log()), aside), (vec![100], vec![Vec::from_iter(0..12)]));
 }
 
-/// The next start may be killed between its adoption and its first write to `wal`.
+/// The next start may be killed between its adoption and its first write to `wal`. A stale `ottla.run` would then make it look as
+/// if `wal` was lost.
 #[test]
 fn an_export_leaves_no_note_of_a_killed_run() {
     let node = Node::filled();
@@ -119,7 +121,7 @@ fn a_kill_does_not_age_records_without_a_timestamp() {
     }
 }
 
-/// Goal: no start has seen the last batch before its file is back.
+/// Goal: a producer's retry is recognized as a duplicate, even if recovery first sees the batch when its file is put back.
 #[test]
 fn the_retry_of_a_batch_in_a_returned_file_is_stored_once() {
     let send = |node: &Node, base_sequence: i32| {
@@ -145,7 +147,7 @@ fn the_retry_of_a_batch_in_a_returned_file_is_stored_once() {
     assert_eq!([1, 0, 2].map(|sequence| send(&node, sequence)), [13, 12, 14]);
 }
 
-/// Goal: a recovery writes records anew, which must not make a follower look recent.
+/// Goal: a follower does not count as recently caught up just because recovery has rewritten its old records.
 #[test]
 fn a_compacted_log_without_timestamps_may_always_miss_tombstones() {
     for (is_dated, may_miss) in [(true, false), (false, true)] {
@@ -182,7 +184,8 @@ fn start_without_flush(disk: &SimDisk) -> Node {
     Node::start_with(disk, |one| DataDirOptions { flush: FlushMode::None, ..one })
 }
 
-/// Goal: only the write-ahead log has the last record, and only the folder has those before it.
+/// Goal: a folder that is moved after a kill keeps all records. Only the write-ahead log has the last record, and only the folder
+/// has those before it.
 #[test]
 fn a_folder_may_be_moved_by_hand_after_a_kill_without_flush() {
     for start in [1, 13] {
@@ -205,7 +208,8 @@ fn cut_power_but_keep_the_write_ahead_log(node: &Node) -> SimDisk {
     node.disk.after(&LossPlan::lose_all())
 }
 
-/// Goal: a follower can fetch the lost records again, although they are of an earlier epoch.
+/// Goal: after a power cut, no leader epoch begins after the log end offset. Otherwise a follower would reject the lost records,
+/// which have an earlier epoch, when it refetches them.
 #[test]
 fn a_power_cut_without_flush_leaves_no_epoch_behind_the_end() {
     let node = start_without_flush(&Node::filled().stop(Stop::InOrder));
@@ -217,7 +221,7 @@ fn a_power_cut_without_flush_leaves_no_epoch_behind_the_end() {
     assert_eq!((log.offsets().log_end, log.leader_epoch()), (12, before));
 }
 
-/// Goal: the kill comes while the flusher writes the batches of one append to a segment.
+/// Goal: recovery completes an append if the kill came while the flusher had written only some of its batches to the segment.
 #[test]
 fn a_start_completes_an_append_of_which_a_segment_has_a_part() {
     let node = start_without_flush(&Node::filled().stop(Stop::InOrder));
@@ -238,7 +242,8 @@ fn a_start_completes_an_append_of_which_a_segment_has_a_part() {
     assert_eq!(numbers(&start_without_flush(&disk).log()), Vec::from_iter(1..15));
 }
 
-/// Goal: a power cut keeps the write-ahead log and takes records that only a segment had. Later entries leave no hole.
+/// Goal: if a power cut keeps the write-ahead log and loses records that only a segment had, replaying later entries leaves no
+/// hole.
 #[test]
 fn a_log_without_flush_ends_at_its_first_lost_record() {
     for (is_truncated, kept) in [(false, 1..12), (true, 0..16)] {
@@ -276,8 +281,8 @@ fn the_loss_of_the_newest_write_ahead_file_of_a_single_node_is_refused_with_a_cu
     assert_eq!(node.dirs.aside()[0].reason, ottla_log::AsideReason::LostWrites);
 }
 
-/// The segments alone have the records 12 to 20. A follower cuts them at 17, or only an epoch behind them. Then the disk damages
-/// one of those that stay.
+/// Only the segments have the records 12 to 20. A follower truncates at 17, or at 21, which only removes an empty epoch. Then one
+/// of the remaining records is damaged.
 #[test]
 fn a_start_that_repeats_a_cut_names_the_damaged_records_before_it() {
     for flush in [FlushMode::Wal, FlushMode::None] {

@@ -1,4 +1,5 @@
-//! Goal: the manifest keeps all that it knows through its migration and through damage, and no older release overlooks a gap.
+//! Goal: the manifest keeps its content when it is converted from the older files, and when it is damaged. An older release never
+//! starts without seeing that records are missing.
 
 use super::*;
 
@@ -16,7 +17,8 @@ fn has(disk: &SimDisk, path: &str) -> bool {
     disk.try_exists(Path::new(path)).unwrap()
 }
 
-/// Release 0.3.0 reads its list of gaps from the guard's file, or refuses it.
+/// Asserts that `ottla.losses` exists while the manifest lists missing records. Release 0.3.0 either reads its list of missing
+/// ranges from that file, or refuses to start.
 fn assert_guarded(disk: &SimDisk) {
     let has_gap = has(disk, MANIFEST) && !noted_in_manifest(disk, "loss=").is_empty();
     assert!(!has_gap || has(disk, GUARD));

@@ -1,4 +1,4 @@
-//! Goal: a start destroys no record of a folder that is damaged, or of another age than its directory.
+//! Goal: recovery destroys no record of a folder that is damaged, or that is older or newer than the rest of its data directory.
 
 use ottla_env::sim::{Call, DiskFault, Errno};
 
@@ -52,10 +52,10 @@ fn a_newer_folder_of_a_log_that_was_empty_is_taken_in() {
     assert_eq!(numbers(&Node::start(&backup).log()), all_but(5, &[]));
 }
 
-/// The restored directory gives the number of the set-aside log again, to the same topic or to another one.
+/// A directory that is restored from a backup reuses the log number of the set-aside log, for the same topic or for another one.
 #[test]
 fn a_set_aside_folder_ends_no_log_of_a_restored_directory() {
-    // Without Stored entries, a killed node has its records only in the write-ahead log.
+    // Without direct appends, a killed node has its records only in the write-ahead log.
     let start = |disk: &SimDisk| {
         Node::start_with(disk, |options| DataDirOptions {
             stored_bytes_min: Some(usize::MAX),
@@ -196,7 +196,7 @@ fn an_older_folder_in_another_directory_gives_no_offset_twice() {
     }
 }
 
-/// The old log has been moved once, so it looks like the successor of the one that has replaced it.
+/// The old log has a higher count of moves, so it looks like the successor of the log that has really replaced it.
 #[test]
 fn a_disk_that_was_given_up_brings_no_deleted_records_back() {
     let node = Node::filled();
@@ -208,7 +208,8 @@ fn a_disk_that_was_given_up_brings_no_deleted_records_back() {
     assert_eq!(numbers(&node.log()), (4..12).collect::<Vec<_>>());
 }
 
-/// The log in `/b` has moved once, has a later epoch and ends later, but never had the records of the one in `/a`.
+/// The log in `/b` has moved once, has a later epoch and a higher end offset. But it never had the records of the log in `/a`, so
+/// those must be set aside and not deleted.
 #[test]
 fn a_later_log_that_has_moved_does_not_replace_that_of_a_disk_that_was_given_up() {
     let node = Node::start(&SimDisk::new(1));
@@ -238,7 +239,7 @@ fn a_set_aside_log_with_a_changed_note_never_expires() {
     assert_eq!(Node::start(&disk).dirs.aside()[0].reason, AsideReason::Unexplained);
 }
 
-/// The session after the restore has the epoch of the abandoned one.
+/// The first run after the restore gets the same WAL epoch as the abandoned run, whose WAL files are still there.
 #[test]
 fn a_backup_may_be_unpacked_over_its_directory() {
     let disk = Node::filled().stop(Stop::InOrder);
@@ -403,7 +404,7 @@ fn a_new_replica_sets_the_copy_of_a_lost_one_aside() {
         let node = Node::filled();
         super::put_back::copied(&node);
         let disk = node.stop(Stop::InOrder);
-        // The node needs its first directory, so the one with the copy takes that place.
+        // The node cannot start without its first directory, so list the one with the future replica first.
         let [a, b] = <[_; 2]>::try_from(options()).unwrap();
         let c = DataDirOptions { path: "/c".into(), ..b.clone() };
         for root in ["/a", "/b"] {

@@ -1,4 +1,5 @@
-//! Goal: a folder that is put back or moved hides no loss, revives no record, and keeps its records from a truncation.
+//! Goal: if an operator puts back or moves a partition's folder, no missing record goes unreported and no deleted record comes
+//! back. A later truncation sets its records aside instead of deleting them.
 
 use ottla_env::sim::{DiskFault, Errno};
 use ottla_log::{AppendError, FlushMode, RemovalReason};
@@ -15,7 +16,7 @@ pub(super) fn move_by_copy(node: &Node) {
     node.dirs.delete_replaced(&old).unwrap();
 }
 
-/// Copies the log to `/b` with the calls of a follower.
+/// Copies the log to a future replica in `/b`, with the calls that a follower makes.
 pub(super) fn copied(node: &Node) -> Log {
     let (old, b) = (node.log(), node.dirs.iter().nth(1).unwrap());
     let (new, offsets) = (node.dirs.begin_copy(&old, b.directory_id()).unwrap(), old.offsets());
@@ -57,7 +58,7 @@ fn put(node: &Node, key: u8) {
     node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
 }
 
-/// The replica has the records 0 to 11 from a folder, and its leader has none.
+/// Checks that a replica with the records 0 to 11 from an imported folder sets them all aside when it follows an empty leader.
 fn check_follower_keeps_all(disk: &SimDisk) {
     let node = Node::start(&Node::start(disk).stop(Stop::InOrder));
     assert_eq!((numbers(&node.log()), node.dirs.aside()), (all_but(12, &[]), vec![]));
@@ -138,7 +139,7 @@ fn the_holes_of_compaction_are_no_loss() {
     assert_eq!(node.log().epochs(), [(0, 0), (1, 17)]);
 }
 
-/// A start cannot see that a compacted folder lacks a segment.
+/// Recovery cannot detect that a moved, compacted folder lacks a segment, so it has no record of that gap.
 #[test]
 fn a_segment_that_comes_back_into_an_unknown_gap_is_set_aside() {
     let node = with_keys((0..40).map(|number| if number % 4 == 0 { number } else { 255 }));
@@ -157,7 +158,7 @@ fn a_segment_that_comes_back_into_an_unknown_gap_is_set_aside() {
     assert_eq!(numbers_aside(&disk, &node.dirs.aside()[0]), [8]);
 }
 
-/// Goal: a file that is back is read, although another loss is accepted before the next start.
+/// Goal: a file that was put back is read, even if the operator accepts another loss before the next start.
 #[test]
 fn accepting_one_loss_does_not_hide_a_file_that_is_back() {
     for (back, lost) in [(0, 6), (3, 9), (9, 3), (3, 6)] {
@@ -180,7 +181,7 @@ fn accepting_one_loss_does_not_hide_a_file_that_is_back() {
     }
 }
 
-/// Goal: the end of a missing segment is noted, also if its loss is accepted before any start has seen it.
+/// Goal: the manifest records the extent of a missing segment, even if the operator accepts the loss before any start has seen it.
 #[test]
 fn accepting_a_new_loss_notes_its_segment() {
     let noted = |disk: &SimDisk| {
@@ -244,7 +245,7 @@ pub(super) fn export(disk: &SimDisk) {
     crate::handover::export(disk, options()).unwrap();
 }
 
-/// Leaves only Kafka's files of an export, as Kafka and earlier releases do.
+/// Removes Ottla's exported checkpoints, so that only Kafka's files remain, as after Kafka or an earlier release.
 pub(super) fn forget_checkpoints(disk: &SimDisk) {
     for path in ["/a/ottla.exported", "/b/ottla.exported"].map(Path::new) {
         if disk.try_exists(path).unwrap() {
@@ -318,7 +319,8 @@ fn a_folder_that_is_moved_after_a_kill_revives_no_deleted_record() {
     }
 }
 
-/// The files still have the records from `cut` on; only the write-ahead log has their truncation and their successors.
+/// The files still have the records from `cut` on. Only the write-ahead log has their truncation, and the records that replace
+/// them.
 #[test]
 fn a_folder_that_is_moved_after_a_kill_revives_no_truncated_record() {
     for (cut, end) in [(10, 11), (10, 14), (7, 12), (6, 9)] {
@@ -338,7 +340,7 @@ fn a_folder_that_is_moved_after_a_kill_revives_no_truncated_record() {
         let node = Node::start(&disk);
         assert_eq!(numbers(&node.log()), expected, "cut at {cut}");
         assert_eq!(node.log().epochs(), [(0, 0), (1, cut.into())]);
-        // After an interrupted start, the folder may be set aside.
+        // If recovery is interrupted, the next one may set the folder aside, but must not lose a record.
         for effects in 0..=recording.len() {
             let node = Node::start(&recording.state_at(effects, &LossPlan::kill()));
             let (mut seen, case) = (numbers(&node.log()), format!("cut {cut}, effect {effects}"));
@@ -349,7 +351,7 @@ fn a_folder_that_is_moved_after_a_kill_revives_no_truncated_record() {
     }
 }
 
-/// A slow disk delays the end of a move, while the replica leaves the node and comes back.
+/// A slow disk delays the deletion of the old log after a move. Meanwhile the replica leaves the node and comes back.
 #[test]
 fn the_late_end_of_a_move_spares_a_newer_log() {
     let node = Node::filled();
@@ -468,9 +470,9 @@ fn a_folder_from_before_a_compaction_keeps_its_records() {
     copy_folder((&backup, "/a/t-0"), (&disk, "/a/t-0"));
     let node = Node::start(&Node::start(&disk).stop(Stop::InOrder));
     assert_eq!((numbers(&node.log()), node.lost()), (all, vec![]));
-    // The cleaner takes the files for dirty, and so finds their replaced values.
+    // The restored files count as dirty, so the cleaner removes their superseded values again.
     node.log().set_config(compacted());
-    // The first call after a start only asks for a checkpoint.
+    // The first call after a restart only requests a checkpoint.
     for _ in 0..2 {
         clean(&node.log(), &CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 });
         node.sim.advance(Duration::from_secs(5));
@@ -487,7 +489,8 @@ fn a_cancelled_copy_does_not_replace_its_replica() {
     assert!(copy.become_replica(&old).is_err() && copy.is_copy());
 }
 
-/// Goal: compaction has emptied the last offsets of these segments. Each fills its own part of the gap, and no more.
+/// Goal: a compacted segment that is put back fills exactly its own part of the missing range, although compaction has removed its
+/// last offsets.
 #[test]
 fn a_cleaned_segment_that_is_back_leaves_no_gap() {
     let node = with_keys((0..40).map(|number| if number % 2 == 0 { number } else { 255 }));

@@ -1,8 +1,9 @@
-//! Goal: whatever has happened to the files of a stopped node, a start gives no offset twice and hides no loss. Method: a
-//! seed makes a history and harms its files. The node starts, the operator tries a cure, and the node starts again.
+//! Goal: whatever has happened to the files of a stopped node, recovery never reuses an offset and reports all missing records.
+//! Method: each seed generates a history, and then damages, moves or removes files. The node starts, the operator tries a fix, and
+//! the node starts again.
 //!
-//! `OTTLA_DIRECTORIES=0..20000` takes these seeds, and prints what each start serves and reports. Two builds that print the same
-//! lines repair alike.
+//! `OTTLA_DIRECTORIES=0..20000` runs these seeds, and prints what each start serves and reports. Two builds that print the same
+//! lines recover in the same way.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -18,7 +19,7 @@ mod history;
 
 use history::History;
 
-/// So many seeds harm the files of one history.
+/// Number of seeds that share one history, each with different damage.
 const SEEDS_PER_HISTORY: u64 = 20;
 const QUICK_SEEDS: Range<u64> = 0..140;
 
@@ -138,7 +139,7 @@ impl Trial<'_> {
         self.tell(format_args!("node: {aside:?} {marks:?} {:?}", node.dirs.intact_run()));
     }
 
-    /// Compares a start with the logs before the harm.
+    /// Compares the recovered node with its logs before the damage.
     fn judge(&mut self, node: &Node) {
         for (id, before) in &self.history.logs {
             let Some(log) = node.dirs.partition(id.topic_id, id.partition) else {
@@ -151,14 +152,15 @@ impl Trial<'_> {
             let now = served(&log);
             let gaps = log.gaps();
             let aside = node.dirs.aside();
-            // Readers get an error for damaged records.
+            // An offset is accounted for if it is reported as missing, set aside, or served. A read error for damaged records
+            // counts as served.
             let is_named = |offset: &i64| {
                 gaps.iter().any(|gap| gap.offsets.contains(offset))
                     || aside.iter().any(|log| log.offsets.contains(offset))
                     || now.contains_key(offset)
             };
             let hidden: Vec<_> = before.batches.keys().filter(|one| !is_named(one)).collect();
-            // A compacted folder that is moved does not show which of its segments are missing.
+            // Compacted logs are exempt, because a moved compacted folder does not show which of its segments are missing.
             if !hidden.is_empty() && !self.history.is_compacted {
                 self.faults.push(format!("{id} hides the loss of {hidden:?}"));
             }

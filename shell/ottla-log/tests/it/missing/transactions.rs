@@ -1,5 +1,7 @@
-//! Goal: whichever segments are missing, no aborted record counts as committed, and no committed one is hidden while its
-//! outcome is known. This also holds in every copy of the log.
+//! Goal: whichever segments are missing, no aborted record counts as committed, and no committed one is hidden while its outcome is
+//! known. This also holds in every replica that copies the log.
+//!
+//! Recovery achieves this with *gap fillers*: small segments with the transaction markers of the missing files.
 
 use ottla_env::sim::{DiskFault, Errno, Random};
 use ottla_protocol::records::control;
@@ -63,7 +65,7 @@ impl History {
         disk.replace_file(Path::new(&format!("{root}/t-0/{base:020}.log")), &bytes).unwrap();
     }
 
-    /// With its indexes, an adoption does not read the segment.
+    /// Puts a segment back together with its indexes, so that an adoption trusts them and does not read the batches.
     fn put_back_indexed(&self, base: i64, disk: &SimDisk) {
         for kind in ["log", "index", "timeindex", "txnindex"] {
             let path = segment(base).with_extension(kind);
@@ -85,7 +87,7 @@ impl History {
     }
 }
 
-/// The offsets that a `read_committed` consumer gets. No transaction may hold it up.
+/// The offsets that a `read_committed` consumer gets. Asserts that no open transaction blocks it.
 #[track_caller]
 fn committed(node: &Node) -> Vec<i64> {
     let log = node.log();
@@ -165,7 +167,7 @@ fn files_that_are_back_restore_each_outcome() {
     }
 }
 
-/// No checkpoint knows that the files are new.
+/// After the export there is no checkpoint that would show that the files were put back.
 #[test]
 fn files_that_are_back_after_an_export_restore_each_outcome() {
     for (seed, history) in histories(Stop::InOrder) {
@@ -229,7 +231,7 @@ fn a_gap_follows_a_folder_that_is_moved_after_an_export() {
     }
 }
 
-/// The last batch may be a marker, so no record of the file is new.
+/// The last batch may be a marker, so the file that is put back adds no data record, only an outcome.
 #[test]
 fn a_file_that_lacked_only_its_last_batch_may_come_back_after_an_export() {
     for (seed, history) in histories(Stop::InOrder) {
@@ -271,7 +273,8 @@ fn a_stand_in_is_not_trusted_in_another_directory_if_its_gap_has_changed() {
     }
 }
 
-/// After a kill, no checkpoint has seen the markers. In another directory, none describes the folder.
+/// The outcome is unknown in two cases: after a kill, when no checkpoint has seen the markers, and in another directory, whose
+/// checkpoint does not describe the folder.
 #[test]
 fn an_unknown_outcome_counts_as_aborted_until_the_file_is_back() {
     for (stop, root) in [(Stop::Killed, "/a"), (Stop::InOrder, "/b")] {
@@ -312,7 +315,7 @@ fn a_start_that_writes_markers_may_be_interrupted() {
     }
 }
 
-/// The write-ahead log has a small record that would fit into the segment before the gap.
+/// The write-ahead log has a small record that would fit into the segment before the missing one.
 #[test]
 fn a_replay_appends_to_no_segment_before_a_gap() {
     let history = History::new(1, Stop::InOrder);
@@ -329,7 +332,7 @@ fn a_replay_appends_to_no_segment_before_a_gap() {
     assert_eq!(committed(&Node::start(&disk)), [history.committed, vec![33]].concat());
 }
 
-/// A start reads the outcome from the segment, and one bit tells a commit from an abort.
+/// Recovery reads the outcome from the segment, and a single bit distinguishes a commit from an abort.
 #[test]
 fn a_damaged_marker_that_only_a_segment_has_is_a_loss_of_its_offset() {
     let node = Node::filled();
@@ -375,7 +378,7 @@ fn a_damaged_segment_commits_no_record_of_a_set_aside_log() {
     }
 }
 
-/// The first segment is moved, the second is lost, and the others stay.
+/// The operator moves only the first segment to another directory. The second is lost, and the others stay.
 #[test]
 fn half_a_move_aborts_no_transaction_whose_marker_is_there() {
     for seed in 0..8 {
@@ -414,7 +417,7 @@ fn segments_that_were_no_neighbours_commit_no_record_of_a_set_aside_folder() {
     }
 }
 
-/// Goal: the stand-in has the name and the size of the last missing segment, and does not pass for it.
+/// Goal: a gap filler is not mistaken for the last missing segment, even if it has the same name and size.
 #[test]
 fn a_stand_in_fills_no_gap() {
     let node = Node::start(&SimDisk::new(1));

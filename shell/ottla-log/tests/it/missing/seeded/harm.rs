@@ -1,8 +1,8 @@
-//! The things that disks and operators do to the files of a stopped node.
+//! Random damage and manual changes to the files of a stopped node, as disks and operators cause them.
 
 use super::*;
 
-/// Harms a folder or a file. Returns what it has done. `backup` is the disk at an earlier time.
+/// Damages, moves or removes a folder or a file. Returns a description of what it did. `backup` is the disk at an earlier time.
 pub(super) fn strike(disk: &SimDisk, backup: &SimDisk, random: &mut Random) -> String {
     let folders = folders(disk);
     let Some(folder) = pick(&folders, random) else { return "none".to_owned() };
@@ -85,7 +85,7 @@ fn copy(from: (&SimDisk, &Path), to: (&SimDisk, &Path)) {
     copy_folder((from.0, from.1.to_str().unwrap()), (to.0, to.1.to_str().unwrap()));
 }
 
-/// The folders of the partitions of users.
+/// The folders of all partitions except the metadata log.
 fn folders(disk: &SimDisk) -> Vec<PathBuf> {
     let mut all = ROOTS.map(|root| files(disk, Path::new(root), "-0")).concat();
     all.retain(|folder| !folder.ends_with("__cluster_metadata-0"));

@@ -1,4 +1,5 @@
-//! The life of a node before its files are harmed: appends, transactions, new leaders, deletions, cleaning, moves and restarts.
+//! Generates the history of a node before its files are damaged: appends, transactions, new leaders, deletions, cleaning, moves and
+//! restarts.
 
 use bytes::Bytes;
 use ottla_log::{AppendError, LogConfig, RemovalReason, RunStage};
@@ -10,7 +11,8 @@ pub(super) struct History {
     pub(super) is_synced: bool,
     pub(super) is_exported: bool,
     pub(super) is_compacted: bool,
-    /// The directory knows all its records. Kafka's files do not, and without a flush no entry names the newest ones.
+    /// Whether the test may require that all missing records are reported. That is impossible after an export, because Kafka's
+    /// files know too little, and with `flush=none`, where no entry refers to the newest records.
     pub(super) is_judged: bool,
     pub(super) stored_bytes_min: usize,
     /// The disk after the last stop.
@@ -106,7 +108,7 @@ impl Writer {
             }
             17 if self.below(2) == 0 => self.end_log(node, &name),
             18 if self.incarnation == 1 && log.dir_index().is_first() && self.below(2) == 0 => {
-                // The copy follows the leader of epoch 1.
+                // The future replica fetches with leader epoch 1, so it would reject later epochs.
                 if log.epoch_of_last_record() <= Some(1) || offsets.log_start == offsets.log_end {
                     put_back::move_by_copy(node);
                 }

@@ -1,4 +1,5 @@
-//! Goal: an accepted loss takes only the damaged batches. Every other record keeps its outcome.
+//! Goal: when the operator accepts the loss of damaged batches, only those are dropped. Every other record keeps the outcome of its
+//! transaction.
 
 use ottla_protocol::records::batches;
 
@@ -19,7 +20,7 @@ fn give_up(node: &Node, offset: i64) -> Vec<Range<i64>> {
     let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: 33 };
     assert!(log.read_blocking(offset, &read).is_err());
     let accepted = log.accept_losses().unwrap();
-    // The last segment must end first.
+    // Retry until the flusher has rolled the active segment, because only sealed segments can be rewritten.
     let rewrite = (0..3).find_map(|_| {
         log.begin_rewrite(offset, false)
             .inspect_err(|_| node.sim.advance(Duration::from_secs(5)))
