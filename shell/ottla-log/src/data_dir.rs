@@ -11,26 +11,27 @@ use ottla_protocol::{ErrorCode, Uuid};
 use ottla_repair::manifest::DirManifest;
 use parking_lot::Mutex;
 
-use crate::checkpoint::{CopyState, encode_name};
+use self::topic_names::TopicNames;
 use crate::config::LogConfig;
 use crate::error::DiskError;
 use crate::fault::{Failed, LogError, OpenError};
-use crate::flusher::{Flusher, expire_producers, run_retention};
-use crate::handover;
 use crate::kafka_dir::meta_properties::MetaProperties;
-use crate::names::TopicNames;
+use crate::migration;
 use crate::options::{DataDirOptions, TopicIdPartition};
 use crate::partition::PartitionLog;
 use crate::registry::LogRegistry;
-use crate::removal::remove_leftovers;
+use crate::upkeep::flusher::{Flusher, expire_producers, run_retention};
+use crate::upkeep::removal::remove_leftovers;
 use crate::volume::Volume;
-use crate::wal::WalSession;
+use crate::write::checkpoint::{CopyState, encode_name};
+use crate::write::wal::WalSession;
 
 mod identity;
 mod opening;
 mod removing;
 mod repairing;
 mod tier_claims;
+mod topic_names;
 
 pub(crate) use identity::check_owner;
 pub use identity::{damaged_identity, random_id, read_identity, restore_identity, write_identity};
@@ -150,7 +151,7 @@ impl<E: Env> DataDir<E> {
     /// If a disk operation fails.
     pub fn is_on_trial(&self) -> Result<bool, DiskError> {
         Ok(self.inner.volume.options.expects_kafka
-            && handover::is_on_trial(self.env().disk(), self.path(), &self.manifest())?)
+            && migration::is_on_trial(self.env().disk(), self.path(), &self.manifest())?)
     }
 
     /// The cluster that the directory belongs to.

@@ -15,23 +15,24 @@ use parking_lot::Mutex;
 use crate::config::LogConfig;
 use crate::data_dir::{DataDir, PlannedDir};
 use crate::fault::{Failed, LogError, OpenError};
-use crate::last_run::refuse_lost_session;
-use crate::ledger::RemovalReason;
+use crate::migration;
 use crate::options::{DataDirOptions, DirIndex, TopicIdPartition};
 use crate::partition::PartitionLog;
-use crate::{handover, manifest};
+use crate::repair::last_run::refuse_lost_session;
+use crate::repair::manifest;
+use crate::repair::removal_log::RemovalReason;
 
 mod aside;
-mod by_hand;
-mod hand_back;
-mod remember;
-mod roll_call;
-mod twins;
+mod manual_moves;
+mod export;
+mod run_state;
+mod log_dir_check;
+mod duplicates;
 
+use duplicates::{finish_moves, settle_duplicates};
+use log_dir_check::{call_roll, read_runs_again, settle_owner};
+pub use log_dir_check::{check_roll, metadata_home};
 pub use ottla_repair::last_run::{IntactRun, RunStage};
-use roll_call::{call_roll, read_runs_again, settle_owner};
-pub use roll_call::{check_roll, metadata_home};
-use twins::{finish_moves, settle_duplicates};
 
 /// Limit for the number of partitions that have a preferred directory and do not exist yet.
 const PREFERRED_MAX: usize = 100_000;
@@ -174,7 +175,7 @@ impl<E: Env> DataDirs<E> {
                 Err(error) => go_on_without(&path, error, dirs.is_empty())?,
             }
         }
-        by_hand::settle_hand_moves(&dirs, &traces)?;
+        manual_moves::settle_hand_moves(&dirs, &traces)?;
         finish_moves(&dirs, &traces, has_offline_dirs);
         settle_duplicates(&dirs)?;
         dirs.iter().flat_map(DataDir::partitions).for_each(|log| log.guess_start_if_blank());
@@ -504,10 +505,10 @@ fn follow_folders<D: Disk>(
     roots: &[&Path],
     offline: Option<&Path>,
 ) -> Result<(), OpenError> {
-    handover::refuse_strangers(disk, roots, offline)?;
-    let may_have_moved = roots.len() > 1 && handover::forget_unfit_exports(disk, roots)?;
+    migration::refuse_strangers(disk, roots, offline)?;
+    let may_have_moved = roots.len() > 1 && migration::forget_unfit_exports(disk, roots)?;
     let mut origins = roots.iter().filter(|_| may_have_moved);
-    origins.try_for_each(|from| handover::carry_starts(disk, from, roots))
+    origins.try_for_each(|from| migration::carry_starts(disk, from, roots))
 }
 
 fn report_offline(path: &Path, error: &OpenError) {

@@ -12,9 +12,9 @@ use ottla_protocol::Uuid;
 use ottla_protocol::records::crc32c;
 use ottla_repair::session::{RecoveryPlan, plan};
 
-use crate::checkpoint::{self, Builder, Checkpoint, encode_name};
-use crate::survey::survey;
-use crate::wal::{
+use crate::repair::survey::survey;
+use crate::write::checkpoint::{self, Builder, Checkpoint, encode_name};
+use crate::write::wal::{
     Checksum, EntryKind, EpochFile, GroupHeader, PAGE_BYTES, WalSession, entries, file_name, groups,
 };
 

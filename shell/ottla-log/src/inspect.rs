@@ -18,22 +18,24 @@ pub use ottla_repair::plan::StartRepair;
 use ottla_repair::session::{RecoveryCase, case_of};
 use ottla_repair::survey::SurveyedLog;
 
-use crate::aside::{self, AsideLog, AsideReason, log_files};
 use crate::data_dir::read_identity;
 use crate::error::{DiskError, SYNC, if_there};
 use crate::fault::OpenError;
-use crate::index::FileView;
 use crate::kafka_dir::METADATA_FOLDER;
 use crate::kafka_dir::dir_name::{self, DirRole};
-use crate::ledger::{Ledger, RemovalReason};
-use crate::loss::Loss;
-use crate::owner;
-use crate::owner::{FolderOwner, LogIdentity};
+use crate::migration;
 use crate::producers::{Producers, end_marker};
+use crate::read::index::FileView;
+use crate::repair::aside::{self, AsideLog, AsideReason, log_files};
+use crate::repair::last_run;
+use crate::repair::loss::Loss;
+use crate::repair::manifest;
+use crate::repair::owner;
+use crate::repair::owner::{FolderOwner, LogIdentity};
+use crate::repair::removal_log::{Ledger, RemovalReason};
+use crate::repair::survey::{self, DiskReader, list_folders, survey};
 use crate::segment::names::{SegmentFileKind, name};
 use crate::segment::scan;
-use crate::survey::{self, DiskReader, list_folders, survey};
-use crate::{handover, last_run, manifest};
 
 /// The content of a data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -62,7 +64,7 @@ pub struct Inventory {
 /// # Errors
 /// If the node runs, if recovery would reject the directory, or if a disk operation fails.
 pub fn check<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
-    let _lock = handover::lock(disk, root)?;
+    let _lock = migration::lock(disk, root)?;
     let (mut inventory, _) = take_stock(disk, root)?;
     inventory.losses.retain(Loss::is_awaited);
     Ok(inventory)
@@ -73,8 +75,11 @@ pub fn check<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
 /// # Errors
 /// If the node runs, or if a disk operation fails.
 pub fn damaged_copies<D: Disk>(disk: &D, root: &Path) -> Result<Vec<PathBuf>, OpenError> {
-    let _lock = handover::lock(disk, root)?;
-    let found = [crate::checkpoint::damaged(disk, root)?, crate::wal::damaged_epoch(disk, root)?];
+    let _lock = migration::lock(disk, root)?;
+    let found = [
+        crate::write::checkpoint::damaged(disk, root)?,
+        crate::write::wal::damaged_epoch(disk, root)?,
+    ];
     Ok(found.into_iter().flatten().collect())
 }
 
@@ -87,7 +92,7 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Option<Start
     let mut found = survey(disk, root, directory)?;
     last_run::refuse_lost_session(disk, root)?;
     if found.checkpoint.is_none() {
-        found.checkpoint = handover::unused_export(disk, root)?;
+        found.checkpoint = migration::unused_export(disk, root)?;
     }
     let aside = found.aside.iter().map(|note| note.log.clone()).collect();
     let mut inventory =
@@ -143,7 +148,7 @@ fn is_damage(error: &io::Error) -> bool {
 /// # Errors
 /// If the node runs, or if a disk operation fails.
 pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec<Loss>, OpenError> {
-    let _lock = handover::lock(disk, root)?;
+    let _lock = migration::lock(disk, root)?;
     let is_meant = |loss: &Loss| topic.is_none_or(|topic| topic == &*loss.id.topic);
     let (Inventory { losses: mut accepted, .. }, plan) = take_stock(disk, root)?;
     accepted.retain(|loss| is_meant(loss) && loss.is_awaited());
@@ -177,7 +182,7 @@ pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec
 /// # Errors
 /// If the node runs, or if a disk operation fails.
 pub fn accept_lost_wal<D: Disk>(disk: &D, root: &Path) -> Result<Option<PathBuf>, OpenError> {
-    let _lock = handover::lock(disk, root)?;
+    let _lock = migration::lock(disk, root)?;
     let found = survey(disk, root, Uuid::ZERO)?;
     let Some(note) = found.lost_file().filter(|_| found.wal_damage.lacks_end) else {
         return Ok(None);
@@ -195,7 +200,7 @@ fn refuse_open_end<D: Disk>(
     losses: &[Loss],
     recorded: &[Loss],
 ) -> Result<(), OpenError> {
-    let Some(exported) = handover::unused_export(disk, root)? else { return Ok(()) };
+    let Some(exported) = migration::unused_export(disk, root)? else { return Ok(()) };
     let ends: BTreeSet<_> = exported.partitions.iter().map(|log| (&log.id, log.log_end)).collect();
     let known: BTreeSet<_> = recorded.iter().map(|loss| (&loss.id, loss.offsets.end)).collect();
     let mut gaps = losses.iter().map(|loss| (&loss.id, loss.offsets.end));
@@ -219,7 +224,7 @@ pub fn give_up_metadata<E: Env>(
 ) -> Result<AsideLog, OpenError> {
     let disk = env.disk();
     let folder = root.join(METADATA_FOLDER);
-    let _lock = handover::lock(disk, root)?;
+    let _lock = migration::lock(disk, root)?;
     let directory =
         read_identity(disk, root)?.and_then(|found| found.directory_id).unwrap_or(Uuid::ZERO);
     let found = survey(disk, root, directory)?;
@@ -281,7 +286,7 @@ const TAKEN: &str = "its partition has another topic id, other records or later 
 /// operation fails.
 pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError> {
     let root = log.path.parent().unwrap_or(&log.path);
-    let _lock = handover::lock(disk, root)?;
+    let _lock = migration::lock(disk, root)?;
     let refuse =
         |what: &str| Err(OpenError::Foreign { path: log.path.clone(), what: what.to_owned() });
     if log.topic_id == Uuid::ONE {
@@ -346,7 +351,7 @@ pub fn check_unrivalled<D: Disk>(disk: &D, root: &Path, log: &AsideLog) -> Resul
         || aside::has_records(disk, &root.join(&name))?
         || found.checkpoint.is_none()
             && log_files(disk, &root.join(&name))?.iter().any(|(base_offset, _)| *base_offset > 0)
-        || handover::log_start(disk, root, &name)? > 0
+        || migration::log_start(disk, root, &name)? > 0
     {
         let hint = ". After an export, try again after `ottla storage stay`, a start and a stop";
         let what = [TAKEN, if found.checkpoint.is_none() { hint } else { "" }].concat();
@@ -371,7 +376,7 @@ fn is_outrun<D: Disk>(
     let end = files.last().map_or(0, |(base_offset, _)| *base_offset);
     let start = gaps.map(|loss| loss.offsets.start).fold(end, i64::min);
     let start =
-        start.max(handover::log_start(disk, root, &dir_name::current(&log.topic, log.partition))?);
+        start.max(migration::log_start(disk, root, &dir_name::current(&log.topic, log.partition))?);
     Ok(owner.is_some_and(|owner| owner.topic_id != log.topic_id) || start > log.offsets.start)
 }
 

@@ -7,43 +7,18 @@ use ottla_format::{cleaner, lazy};
 pub use ottla_format::{config, epochs, error, kafka_dir, producers, retention, segment};
 
 pub mod validate;
-pub mod index;
 pub mod options;
 pub mod fault;
-mod small_file;
-mod twin;
-mod manifest;
-mod damage;
-mod ledger;
-mod owner;
-mod aside;
-mod loss;
-mod trouble;
-pub mod headway;
-mod open_file;
-mod salvage;
-mod handles;
-mod freeing;
-mod pacer;
-mod unsynced;
-mod retained;
-mod wal;
-mod checkpoint;
-mod last_run;
-mod survey;
-mod space;
-mod tail;
+pub mod livelock;
+mod disk;
+mod read;
+mod write;
+mod repair;
 mod volume;
 pub mod partition;
-mod removal;
-mod segment_writer;
-mod cleaning;
-mod rewrite;
 mod registry;
-mod names;
-mod review;
-mod flusher;
-pub mod handover;
+mod upkeep;
+pub mod migration;
 mod recovery;
 pub mod data_dir;
 pub mod data_dirs;
@@ -52,29 +27,31 @@ pub mod verify;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 
-pub use aside::{AsideLog, AsideReason};
-pub use cleaning::{Cleaning, CleaningError, CleaningLimits, CleaningStep, CleaningTotals};
 pub use config::LogConfig;
-pub use damage::{Damage, RepairCounts};
 pub use data_dir::{DataDir, RecoveryReport};
 pub use data_dirs::{DataDirs, IntactRun, Mark, RunStage};
+pub use disk::pacer::WorkPiece;
+pub use disk::small_file::read_small_file;
 pub use fault::{AppendError, Failed, LogError, OpenError, ReadError, RepairError};
-pub use headway::Headway;
-pub use ledger::RemovalReason;
-pub use loss::{LogGap, Loss};
-pub use open_file::FileRange;
+pub use livelock::Headway;
+pub use migration as handover;
 pub use options::{
     AppendOptions, Appended, DataDirOptions, DeletedRecords, DirIndex, FlushMode, Offsets,
     ReadOptions, RecordsBuffer, Slices, TimestampedOffset, TopicIdPartition,
 };
 pub use ottla_repair::manifest::ScrubPlace;
-pub use pacer::WorkPiece;
 pub use partition::{
     CleaningHold, CleaningNeed, ColdRead, ColdRecords, FileRun, FormerRole, LogDoubt, MovedOffset,
     PURGED_AND_DAMAGED, PartitionLog, ProgressListener, ReadOutcome, ReadView, SegmentPatch,
     SegmentScrub, Sendable, TierFront, has_records_below,
 };
+pub use read::index;
+pub use read::open_file::FileRange;
 pub use recovery::INCOMPLETE_METADATA;
-pub use rewrite::SegmentRewrite;
-pub use small_file::read_small_file;
+pub use repair::aside::{AsideLog, AsideReason};
+pub use repair::damage::{Damage, RepairCounts};
+pub use repair::loss::{LogGap, Loss};
+pub use repair::removal_log::RemovalReason;
+pub use upkeep::cleaning::{Cleaning, CleaningError, CleaningLimits, CleaningStep, CleaningTotals};
+pub use upkeep::rewrite::SegmentRewrite;
 pub use validate::BatchOrigin;

@@ -9,7 +9,7 @@
 mod executor;
 mod lost_writes;
 mod replay;
-mod stored;
+mod direct_appends;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -28,15 +28,17 @@ use replay::ReplayTotals;
 
 use crate::error::{DiskError, if_there};
 use crate::fault::OpenError;
-use crate::loss::Loss;
-use crate::manifest::ManifestFile;
+use crate::migration;
 use crate::options::DataDirOptions;
 use crate::partition::FlushError;
 use crate::registry::LogRegistry;
-use crate::survey::{self, DiskReader, survey};
+use crate::repair::loss::Loss;
+use crate::repair::manifest::ManifestFile;
+use crate::repair::survey::{self, DiskReader, survey};
 use crate::volume::Volume;
-use crate::wal::{self, EpochFile, WalFile};
-use crate::{checkpoint, handover, space};
+use crate::write::checkpoint;
+use crate::write::space;
+use crate::write::wal::{self, EpochFile, WalFile};
 
 /// What recovery has learned that the logs do not keep. The node needs it once, to resolve logs that are in several directories.
 #[derive(Debug, Default)]
@@ -67,11 +69,11 @@ pub(crate) fn prepare<D: Disk>(
         tracing::warn!(%error, "cannot compare a file with its copy; the scrubber retries it");
     }
     let mut found = survey(disk, root, directory)?;
-    if case_of(&found) == RecoveryCase::New && handover::adopt(disk, options, directory)? {
+    if case_of(&found) == RecoveryCase::New && migration::adopt(disk, options, directory)? {
         found = survey(disk, root, directory)?;
     }
     if let Some(checkpoint) = found.checkpoint.as_ref().filter(|_| options.expects_kafka) {
-        handover::settle(disk, root, checkpoint)?;
+        migration::settle(disk, root, checkpoint)?;
     }
     if let RecoveryPlan::Refuse { case, why } = plan(&found) {
         tracing::error!(

@@ -9,16 +9,16 @@ use ottla_env::{Disk, File, OpenOptions};
 use ottla_protocol::Uuid;
 use ottla_repair::session::{RecoveryCase, case_of};
 
-use crate::checkpoint::{PartitionRecord, SegmentRecord};
 use crate::error::DiskError;
 use crate::fault::OpenError;
-use crate::handover;
-use crate::open_file::OpenFile;
+use crate::migration;
 use crate::options::TopicIdPartition;
-use crate::salvage::SalvagedFile;
+use crate::read::open_file::OpenFile;
+use crate::read::salvage::SalvagedFile;
+use crate::repair::survey::survey;
 use crate::segment::names::{SegmentFileKind, name};
 use crate::segment::{CheckedWalk, SegmentPart};
-use crate::survey::survey;
+use crate::write::checkpoint::{PartitionRecord, SegmentRecord};
 
 /// Bytes of a segment that are not valid batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub fn verify<D: Disk>(
     root: &Path,
     mut progress: impl FnMut(u64, u64),
 ) -> Result<Vec<DamagedBytes>, OpenError> {
-    let _lock = handover::lock(disk, root)?;
+    let _lock = migration::lock(disk, root)?;
     let found = survey(disk, root, Uuid::ZERO)?;
     let is_clean = case_of(&found) == RecoveryCase::Clean;
     let logs = found.records();

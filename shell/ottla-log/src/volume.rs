@@ -12,20 +12,20 @@ use ottla_protocol::{ErrorCode, Uuid};
 pub(crate) use ottla_repair::folders::DeletedFolder;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
-use crate::aside::Shelf;
-use crate::damage::DamageMarks;
+use crate::disk::freeing::Freeing;
+use crate::disk::pacer::{Pacer, WorkPiece, WriteTotals};
+use crate::disk::unsynced::SyncWork;
 use crate::error::{DiskError, SYNC};
 use crate::fault::LogError;
-use crate::freeing::Freeing;
-use crate::handles::Handles;
-use crate::ledger::Ledger;
-use crate::loss::Losses;
-use crate::manifest::ManifestFile;
 use crate::options::DataDirOptions;
-use crate::owner::FolderOwner;
-use crate::pacer::{Pacer, WorkPiece, WriteTotals};
-use crate::unsynced::SyncWork;
-use crate::wal::Wal;
+use crate::read::handles::Handles;
+use crate::repair::aside::Shelf;
+use crate::repair::damage::DamageMarks;
+use crate::repair::loss::Losses;
+use crate::repair::manifest::ManifestFile;
+use crate::repair::owner::FolderOwner;
+use crate::repair::removal_log::Ledger;
+use crate::write::wal::Wal;
 
 /// Numbers of checkpoints since startup, from 1 on.
 #[derive(Debug, Default)]
@@ -184,7 +184,8 @@ impl<E: Env> Volume<E> {
     /// During recovery: whether this folder was set aside, and an operator has renamed it back. It still names its old log, but the
     /// Delete entry of that log must not delete it.
     pub(crate) fn was_put_back(&self, folder: &Path) -> Result<bool, DiskError> {
-        Ok(self.is_recovering() && crate::aside::read_note(self.env.disk(), folder)?.is_some())
+        Ok(self.is_recovering()
+            && crate::repair::aside::read_note(self.env.disk(), folder)?.is_some())
     }
 
     /// Syncs files, then the folders that name them.

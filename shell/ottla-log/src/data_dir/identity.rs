@@ -5,14 +5,16 @@ use std::path::Path;
 use ottla_env::{Disk, Env};
 use ottla_protocol::Uuid;
 
+use crate::disk::small_file::read_small_file;
 use crate::error::DiskError;
 use crate::fault::OpenError;
-use crate::handover::added_id;
 use crate::kafka_dir::META_PROPERTIES;
 use crate::kafka_dir::meta_properties::{self, MetaProperties};
+use crate::migration;
+use crate::migration::added_id;
 use crate::options::DataDirOptions;
-use crate::small_file::read_small_file;
-use crate::{checkpoint, handover, manifest};
+use crate::repair::manifest;
+use crate::write::checkpoint;
 
 const BYTES_MAX: u64 = 1 << 16;
 /// While a restore from a backup is unfinished, `meta.properties` begins with this text.
@@ -113,7 +115,7 @@ pub fn read_identity<D: Disk>(disk: &D, root: &Path) -> Result<Option<MetaProper
 /// If another process uses the directory, or if a disk operation fails.
 pub fn restore_identity<E: Env>(env: &E, root: &Path, node_id: i32) -> Result<bool, OpenError> {
     let Some(known) = damaged_identity(env.disk(), root, node_id)? else { return Ok(false) };
-    let _lock = handover::lock(env.disk(), root)?;
+    let _lock = migration::lock(env.disk(), root)?;
     write_identity(env, root, &known)?;
     tracing::warn!(path = %root.display(), "restored a damaged or missing meta.properties from ottla.manifest; check the disk");
     Ok(true)

@@ -10,15 +10,15 @@ use super::identity::identify;
 use super::{DataDir, RecoveryReport};
 use crate::error::DiskError;
 use crate::fault::OpenError;
-use crate::handover;
 use crate::kafka_dir::meta_properties::MetaProperties;
-use crate::loss::Loss;
-use crate::manifest::ManifestFile;
+use crate::migration;
 use crate::options::{DataDirOptions, DirIndex};
 use crate::recovery::{self, StartTraces};
 use crate::registry::LogRegistry;
+use crate::repair::loss::Loss;
+use crate::repair::manifest::ManifestFile;
 use crate::volume::Volume;
-use crate::wal::{Wal, WalSession};
+use crate::write::wal::{Wal, WalSession};
 
 /// A locked directory with its recovery plan.
 pub(crate) struct PlannedDir<E: Env> {
@@ -36,7 +36,7 @@ impl<E: Env> PlannedDir<E> {
         let disk = env.disk().clone();
         let prepare = || -> Result<_, OpenError> {
             disk.create_dir_all(&options.path).map_err(DiskError::at("create", &options.path))?;
-            let lock = handover::lock(&disk, &options.path)?;
+            let lock = migration::lock(&disk, &options.path)?;
             // If the disk does not report its size, assume a large one.
             let total = disk.space(&options.path).map_or(u64::MAX, |(_, total)| total);
             let options = options.checked().on_disk_of(total);
@@ -73,7 +73,7 @@ impl<E: Env> PlannedDir<E> {
         let applied = recovery::apply(&volume, &registry, plan, node_losses);
         let traces = applied.map_err(|error| error.advised(disk))?;
         if volume.options.expects_kafka && volume.options.dir_index.is_first() {
-            handover::fence(disk, volume.path())
+            migration::fence(disk, volume.path())
                 .map_err(|error| OpenError::from(error).advised(disk))?;
         }
         let report = RecoveryReport {

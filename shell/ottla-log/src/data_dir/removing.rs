@@ -8,12 +8,12 @@ use ottla_env::Env;
 use ottla_protocol::Uuid;
 
 use super::DataDir;
-use crate::aside::{AsideLog, AsideReason};
 use crate::fault::LogError;
-use crate::ledger::RemovalReason;
-use crate::loss::Loss;
 use crate::options::TopicIdPartition;
 use crate::partition::PartitionLog;
+use crate::repair::aside::{AsideLog, AsideReason};
+use crate::repair::loss::Loss;
+use crate::repair::removal_log::RemovalReason;
 
 impl<E: Env> DataDir<E> {
     /// Deletes a partition or copy. The flusher removes its folder later. Returns the position that must become

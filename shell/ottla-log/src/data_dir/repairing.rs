@@ -8,13 +8,13 @@ use ottla_protocol::records::BatchHeader;
 use ottla_repair::manifest::ScrubPlace;
 
 use super::DataDir;
-use crate::aside::{AsideLog, last_batch};
-use crate::damage::{Damage, RepairCounts};
 use crate::error::DiskError;
-use crate::ledger::RemovalReason;
 use crate::partition::PartitionLog;
-use crate::removal::remove_aside;
-use crate::wal::mend_epoch;
+use crate::repair::aside::{AsideLog, last_batch};
+use crate::repair::damage::{Damage, RepairCounts};
+use crate::repair::removal_log::RemovalReason;
+use crate::upkeep::removal::remove_aside;
+use crate::write::wal::mend_epoch;
 
 impl<E: Env> DataDir<E> {
     /// The logs with damaged records, except copies for moves. Also removes the damage marks of records that were deleted.

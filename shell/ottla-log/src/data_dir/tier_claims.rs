@@ -6,9 +6,9 @@ use ottla_repair::tier_claims::{StoredClaims, TIER_CLAIMS_FILE};
 use ottla_tier::IssuedClaims;
 
 use super::DataDir;
+use crate::disk::second_copy;
+use crate::disk::small_file::read_small_file;
 use crate::error::DiskError;
-use crate::small_file::read_small_file;
-use crate::twin;
 
 const BYTES_MAX: u64 = 1 << 20;
 
@@ -22,7 +22,7 @@ impl<E: Env> DataDir<E> {
         let path = self.path().join(TIER_CLAIMS_FILE);
         // Prefer the second copy. It is written first, so it is never older, and a claim goes to the bucket only after both files
         // are written.
-        for path in [twin::copy_of(&path), path] {
+        for path in [second_copy::copy_of(&path), path] {
             let bytes = read_small_file(self.env().disk(), &path, BYTES_MAX)?.unwrap_or_default();
             if let Some(stored) = StoredClaims::parse(&String::from_utf8_lossy(&bytes)) {
                 let is_original = stored.born == self.birth()?;
@@ -43,7 +43,11 @@ impl<E: Env> DataDir<E> {
         let mut is_written = false;
         self.while_open(|| {
             is_written = true;
-            twin::replace(self.env().disk(), &self.path().join(TIER_CLAIMS_FILE), text.as_bytes())
+            second_copy::replace(
+                self.env().disk(),
+                &self.path().join(TIER_CLAIMS_FILE),
+                text.as_bytes(),
+            )
         })?;
         Ok(is_written)
     }

@@ -5,12 +5,12 @@ use ottla_env::Env;
 use ottla_protocol::Uuid;
 
 use super::DataDirs;
-use crate::aside::{AsideLog, AsideReason};
 use crate::data_dir::DataDir;
 use crate::fault::LogError;
-use crate::ledger::RemovalReason;
-use crate::loss::Loss;
 use crate::options::TopicIdPartition;
+use crate::repair::aside::{AsideLog, AsideReason};
+use crate::repair::loss::Loss;
+use crate::repair::removal_log::RemovalReason;
 
 impl<E: Env> DataDirs<E> {
     /// Sets a partition aside and deletes its copies. See [`DataDir::set_aside`].
@@ -51,7 +51,7 @@ impl<E: Env> DataDirs<E> {
     }
 
     /// The records that are marked as damaged. Reads no file.
-    pub fn damage(&self) -> Vec<crate::damage::Damage> {
+    pub fn damage(&self) -> Vec<crate::repair::damage::Damage> {
         self.iter().flat_map(DataDir::damage).collect()
     }
 }

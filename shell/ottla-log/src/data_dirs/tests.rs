@@ -8,11 +8,11 @@ use ottla_protocol::records::{BatchBuilder, BatchOptions};
 use ottla_protocol::{Str, Uuid};
 
 use super::{DataDirs, IntactRun, Mark, RunStage};
-use crate::aside::AsideReason;
 use crate::config::LogConfig;
 use crate::fault::OpenError;
-use crate::ledger::RemovalReason;
 use crate::options::{AppendOptions, DataDirOptions, DirIndex, FlushMode, TopicIdPartition};
+use crate::repair::aside::AsideReason;
+use crate::repair::removal_log::RemovalReason;
 
 fn options(folder: &str) -> DataDirOptions {
     DataDirOptions {

@@ -15,11 +15,11 @@ use crate::config::LogConfig;
 use crate::fault::{AppendError, LogError};
 use crate::options::{AppendOptions, Appended, DirIndex, FlushMode, RecordsBuffer};
 use crate::producers::{BatchMemory, EndMarker, Producers, SequenceCheck, end_marker};
-use crate::retained::RetainedRecords;
 use crate::segment::is_out_of_reach;
-use crate::tail::{BatchLocation, TailBytes};
 use crate::validate::{BatchOrigin, BatchRules, Depth, Validated, assign, validate};
-use crate::wal::{
+use crate::write::retained::RetainedRecords;
+use crate::write::tail::{BatchLocation, TailBytes};
+use crate::write::wal::{
     Author, EntryHead, EntryKind, EntryPayload, RetainedPayload, StageError, Staged, StagedEntry,
     Urgency,
 };

@@ -14,13 +14,15 @@ use ottla_protocol::records::batches;
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::PartitionLog;
-use crate::aside::{self, AsideLog, AsideNote, AsideReason, AsideWriter, KeptSegment, TAIL};
 use crate::error::{DiskError, SYNC, if_there};
 use crate::fault::{LogError, ReadError};
 use crate::kafka_dir::dir_name::DirRole;
-use crate::ledger::RemovalReason;
 use crate::options::ReadOptions;
-use crate::owner;
+use crate::repair::aside::{
+    self, AsideLog, AsideNote, AsideReason, AsideWriter, KeptSegment, TAIL,
+};
+use crate::repair::owner;
+use crate::repair::removal_log::RemovalReason;
 use crate::segment::names::{FileStage, SegmentFileKind, staged};
 
 /// Bytes that a copy reads at once.

@@ -15,16 +15,16 @@ use ottla_plant::{Plant, planted};
 use super::flush::FlushError;
 use super::state::{DroppedFiles, Replacement, ReplacementStage};
 use super::{LogState, PartitionLog};
-use crate::checkpoint::SegmentRecord;
 use crate::cleaner::{CleanableRange, LastBatch, LogFacts, next_look_ms, roll_due_ms};
 use crate::config::LogConfig;
+use crate::disk::unsynced::Unsynced;
 use crate::error::DiskError;
-use crate::index::AbortedTransaction;
 use crate::lazy::Lazy;
-use crate::open_file::OpenOf;
+use crate::read::index::AbortedTransaction;
+use crate::read::open_file::OpenOf;
 use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
-use crate::space::{Needs, has_room_to_clean};
-use crate::unsynced::Unsynced;
+use crate::write::checkpoint::SegmentRecord;
+use crate::write::space::{Needs, has_room_to_clean};
 
 /// Kinds of files that the cleaner writes, in the order in which they are renamed. The `.log` is last, so once it has its new name,
 /// all the others have too.
@@ -352,7 +352,7 @@ impl<E: Env> PartitionLog<E> {
             let offsets = state.offsets.log_start..state.cleaning.cleaned_end;
             // A repair also replaces segments of logs that are not compacted. Do not count that as compaction.
             if state.config.cleanup_policy.compact || !offsets.is_empty() {
-                self.note_removed(offsets, crate::ledger::RemovalReason::Compacted);
+                self.note_removed(offsets, crate::repair::removal_log::RemovalReason::Compacted);
             }
             self.note_changed(state);
         }

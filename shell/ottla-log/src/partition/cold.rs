@@ -10,18 +10,18 @@ use ottla_plant::{Plant, planted};
 use smallvec::smallvec;
 
 use super::{FileRun, LogState, PartitionLog};
-use crate::checkpoint::SegmentRecord;
 use crate::error::{Corruption, DiskError};
 use crate::fault::ReadError;
-use crate::index::{FileView, OffsetEntry, OffsetIndex, ReadAt};
-use crate::open_file::{FileRange, OpenFile, OpenOf, OrderedBatches};
 use crate::options::{ReadOptions, Slices};
+use crate::read::index::{FileView, OffsetEntry, OffsetIndex, ReadAt};
+use crate::read::open_file::{FileRange, OpenFile, OpenOf, OrderedBatches};
 use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
 use crate::segment::{
     BatchRun, BatchRunLimits, BatchWalk, CheckedWalk, HeaderWalk, IndexFiles, Segment,
     contradicted_epoch, find_batch, read_batches,
 };
-use crate::tail::ChunkBounds;
+use crate::write::checkpoint::SegmentRecord;
+use crate::write::tail::ChunkBounds;
 
 /// A read that must wait for the disk.
 pub struct ColdRead<E: Env> {

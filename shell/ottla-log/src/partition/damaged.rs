@@ -11,15 +11,15 @@ use smallvec::smallvec;
 
 use super::cold::{SegmentView, io_error};
 use super::{LogState, PartitionLog};
-use crate::checkpoint::SegmentRecord;
-use crate::damage::{Damage, DamageMark};
 use crate::error::DiskError;
 use crate::fault::ReadError;
-use crate::open_file::OpenFile;
 use crate::options::Slices;
-use crate::salvage::SalvagedFile;
+use crate::read::open_file::OpenFile;
+use crate::read::salvage::SalvagedFile;
+use crate::repair::damage::{Damage, DamageMark};
 use crate::segment::names::SegmentFileKind;
 use crate::segment::{BatchRunLimits, CheckedWalk, DamagedPart, HeaderWalk, Segment, SegmentPart};
+use crate::write::checkpoint::SegmentRecord;
 
 pub(super) type SalvagedOf<E> = SalvagedFile<<<E as Env>::Disk as Disk>::File>;
 

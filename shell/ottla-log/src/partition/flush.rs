@@ -18,14 +18,14 @@ use smallvec::SmallVec;
 use super::cold::SegmentView;
 use super::role::AppendSource;
 use super::{LogState, PartitionLog};
-use crate::checkpoint::{Builder, PartitionRecord, SegmentRecord};
+use crate::disk::unsynced::Unsynced;
 use crate::error::DiskError;
-use crate::headway::Headway;
 use crate::lazy::Lazy;
-use crate::open_file::{OpenFile, OpenOf};
+use crate::livelock::Headway;
+use crate::read::open_file::{OpenFile, OpenOf};
 use crate::segment::{Incoming, IndexFiles, Segment, is_out_of_reach};
-use crate::tail::TailBytes;
-use crate::unsynced::Unsynced;
+use crate::write::checkpoint::{Builder, PartitionRecord, SegmentRecord};
+use crate::write::tail::TailBytes;
 
 /// Why a flush did not finish.
 #[derive(Debug)]
@@ -397,7 +397,7 @@ impl<E: Env> PartitionLog<E> {
 
     /// The transaction index of a segment: aborted transactions that end at an offset in `from..to`.
     pub(super) fn txn_index(&self, from: i64, to: i64) -> Vec<u8> {
-        let mut index = crate::index::TxnIndex::new();
+        let mut index = crate::read::index::TxnIndex::new();
         let state = self.state.lock();
         let inside = |last: i64| (from..to).contains(&last);
         state

@@ -13,19 +13,19 @@ use ottla_repair::folders::FolderCase;
 use ottla_repair::listing::FolderListing;
 
 use super::PartitionLog;
-use crate::aside::{self, AsideReason, NOTE, TAIL};
-use crate::checkpoint::SegmentRecord;
+use crate::disk::unsynced::Unsynced;
 use crate::error::{DiskError, SYNC, if_there};
 use crate::kafka_dir::dir_name::{DirName, DirRole, suffixed};
 use crate::kafka_dir::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::lazy::Lazy;
-use crate::ledger::RemovalReason;
-use crate::loss::{Loss, offsets_where};
-use crate::owner::FolderOwner;
+use crate::repair::aside::{self, AsideReason, NOTE, TAIL};
+use crate::repair::loss::{Loss, offsets_where};
+use crate::repair::owner::FolderOwner;
+use crate::repair::removal_log::RemovalReason;
+use crate::repair::survey::list_folder;
 use crate::segment::names::{self, FileStage, SegmentFileKind, name};
-use crate::survey::list_folder;
-use crate::unsynced::Unsynced;
 use crate::volume::{DeletedFolder, Volume};
+use crate::write::checkpoint::SegmentRecord;
 
 impl<E: Env> PartitionLog<E> {
     /// Deletes the files of removed segments. The caller has checked that the WAL entries that removed them are durable.
@@ -253,7 +253,7 @@ impl<E: Env> PartitionLog<E> {
 /// Removes the log files in a folder. Removes the folder too if it has no other files.
 fn clear_folder<D: Disk>(
     disk: &D,
-    handles: &crate::handles::Handles<D>,
+    handles: &crate::read::handles::Handles<D>,
     root: &Path,
     folder: &Path,
     id: &crate::options::TopicIdPartition,
@@ -280,7 +280,7 @@ fn is_of_a_log(name: &str) -> bool {
 /// Removes a folder.
 fn remove_folder<D: Disk>(
     disk: &D,
-    handles: &crate::handles::Handles<D>,
+    handles: &crate::read::handles::Handles<D>,
     root: &Path,
     folder: &Path,
     id: &crate::options::TopicIdPartition,
@@ -293,7 +293,7 @@ fn remove_folder<D: Disk>(
 /// its new path.
 pub(crate) fn mark_deleted<D: Disk>(
     disk: &D,
-    handles: &crate::handles::Handles<D>,
+    handles: &crate::read::handles::Handles<D>,
     root: &Path,
     folder: &Path,
     id: &crate::options::TopicIdPartition,

@@ -13,9 +13,9 @@ use super::PartitionLog;
 use super::cold::{SegmentView, io_error, look_ahead, view_in};
 use super::damaged::{SalvagedOf, unreadable};
 use crate::fault::ReadError;
-use crate::index::{FileView, TimeEntry, TimeIndex};
 use crate::options::{ReadOptions, TimestampedOffset};
-use crate::salvage::SalvagedFile;
+use crate::read::index::{FileView, TimeEntry, TimeIndex};
+use crate::read::salvage::SalvagedFile;
 use crate::segment::names::SegmentFileKind;
 use crate::segment::{SegmentPart, TimestampOffset, find_timestamp};
 

@@ -13,12 +13,12 @@ use ottla_protocol::records::batches;
 
 use super::role::AppendSource;
 use super::{LogState, PartitionLog};
-use crate::checkpoint::CopyState;
 use crate::error::Corruption;
 use crate::fault::{LogError, ReadError};
 use crate::options::ReadOptions;
 use crate::producers::Producers;
-use crate::wal::{EntryHead, EntryKind, EntryPayload, StageError, Urgency, WalEntry};
+use crate::write::checkpoint::CopyState;
+use crate::write::wal::{EntryHead, EntryKind, EntryPayload, StageError, Urgency, WalEntry};
 
 /// Role of a log before [`PartitionLog::freeze`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

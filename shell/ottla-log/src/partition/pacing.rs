@@ -3,7 +3,7 @@
 use ottla_env::Env;
 
 use super::PartitionLog;
-use crate::pacer::WorkPiece;
+use crate::disk::pacer::WorkPiece;
 
 impl<E: Env> PartitionLog<E> {
     /// Pauses after a piece of background work on this log, if appends to its directory have become slow.

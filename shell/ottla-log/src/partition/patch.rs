@@ -16,7 +16,7 @@ use super::PartitionLog;
 use super::cold::{SegmentView, view_in};
 use crate::error::{DiskError, SYNC};
 use crate::fault::RepairError;
-use crate::salvage::PAGE_BYTES;
+use crate::read::salvage::PAGE_BYTES;
 use crate::segment::{DamagedPart, SegmentPart, contradicted_epoch};
 
 /// The repair of one damaged part.
@@ -130,7 +130,7 @@ impl<E: Env> PartitionLog<E> {
         });
         self.note_changed(&state);
         drop(state);
-        let is_lost = |loss: &crate::loss::Loss| {
+        let is_lost = |loss: &crate::repair::loss::Loss| {
             loss.is_accepted && loss.offsets.start < offsets.end && offsets.start < loss.offsets.end
         };
         if has_ended && !self.volume.losses.of(&self.id).iter().any(is_lost) {

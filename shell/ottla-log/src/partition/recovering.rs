@@ -7,17 +7,17 @@ mod gaps;
 mod outcomes;
 mod replay;
 mod split;
-mod stand_in;
-mod surplus;
-mod take_in;
+mod gap_filler;
+mod extra_records;
+mod load;
 
 use std::ops::Deref;
 use std::sync::Arc;
 
+pub(crate) use load::SyncedRecords;
 use ottla_env::Env;
 use ottla_repair::survey::SurveyedLog;
 pub(crate) use replay::EntryError;
-pub(crate) use take_in::SyncedRecords;
 
 use super::{FlushError, LogState, PartitionLog};
 

@@ -7,10 +7,10 @@ use ottla_env::Env;
 use ottla_format::wal::entry::TIERED;
 
 use super::{LogState, PartitionLog, TierFront};
-use crate::checkpoint::encode_name;
-use crate::ledger::RemovalReason;
+use crate::repair::removal_log::RemovalReason;
 use crate::volume::DeletedFolder;
-use crate::wal::{EntryHead, EntryKind, EntryPayload, StageError, Urgency};
+use crate::write::checkpoint::encode_name;
+use crate::write::wal::{EntryHead, EntryKind, EntryPayload, StageError, Urgency};
 
 /// The records that a WAL entry removes.
 #[derive(Debug, Clone, Copy)]

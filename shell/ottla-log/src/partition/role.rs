@@ -10,11 +10,11 @@ use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 
 use super::{LogState, MovedOffset, PartitionLog};
-use crate::checkpoint::CopyState;
 use crate::epochs::EpochEntry;
 use crate::fault::LogError;
 use crate::validate::BatchOrigin;
-use crate::wal::EntryKind;
+use crate::write::checkpoint::CopyState;
+use crate::write::wal::EntryKind;
 
 /// Role of a log among the replicas of its partition.
 pub(crate) struct LogRole {

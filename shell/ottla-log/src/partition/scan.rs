@@ -8,12 +8,12 @@ use ottla_env::{Env, File};
 use ottla_protocol::records::BatchHeader;
 
 use super::PartitionLog;
-use crate::checkpoint::SegmentRecord;
-use crate::damage::DamageMark;
 use crate::error::DiskError;
-use crate::index::FileView;
 use crate::producers::{KnownProducers, Producers, end_marker};
+use crate::read::index::FileView;
+use crate::repair::damage::DamageMark;
 use crate::segment::{CheckedWalk, DamagedPart, SegmentPart};
+use crate::write::checkpoint::SegmentRecord;
 
 /// The state of a log below the truncation offset.
 pub(super) struct LogPrefix {

@@ -99,7 +99,7 @@ impl<E: Env> SegmentScrub<E> {
     /// indexes are in memory, and their files are checked when they are loaded.
     fn check_indexes(&self) -> Result<(), RepairError> {
         let (log, base_offset) = (&self.log, self.view.record.base_offset);
-        let is_own = |damage: &crate::damage::Damage| {
+        let is_own = |damage: &crate::repair::damage::Damage| {
             (base_offset..self.view.end).contains(&damage.offsets.start)
         };
         if log.damage().iter().any(is_own) {

@@ -11,9 +11,9 @@ use super::remove::RemovedPart;
 use super::truncate::{check_exists, check_moving, facts};
 use super::{LogState, PartitionLog, TierFront};
 use crate::fault::LogError;
-use crate::ledger::RemovalReason;
-use crate::loss::LogGap;
-use crate::wal::{EntryHead, EntryKind, EntryPayload, Urgency};
+use crate::repair::loss::LogGap;
+use crate::repair::removal_log::RemovalReason;
+use crate::write::wal::{EntryHead, EntryKind, EntryPayload, Urgency};
 
 impl<E: Env> PartitionLog<E> {
     /// A snapshot of the log for the decisions of tiered storage. `None` if the log does not use tiered storage.

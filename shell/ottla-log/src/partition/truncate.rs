@@ -16,15 +16,15 @@ use super::remove::RemovedPart;
 use super::role::{AppendSource, LogDoubt};
 use super::scan::{CutKind, LogPrefix};
 use super::{LogState, PartitionLog, TierFront};
-use crate::checkpoint::{CopyState, SegmentRecord};
-use crate::damage::DamageMark;
+use crate::disk::unsynced::Unsynced;
 use crate::fault::{AppendError, LogError};
-use crate::ledger::RemovalReason;
 use crate::options::{DeletedRecords, FlushMode, TopicIdPartition};
 use crate::producers::{RollbackFacts, end_marker};
+use crate::repair::damage::DamageMark;
+use crate::repair::removal_log::RemovalReason;
 use crate::retention::{Bounds, Breach, RetentionPlan, SegmentFacts, plan};
-use crate::unsynced::Unsynced;
-use crate::wal::{EntryHead, EntryKind, EntryPayload, Urgency};
+use crate::write::checkpoint::{CopyState, SegmentRecord};
+use crate::write::wal::{EntryHead, EntryKind, EntryPayload, Urgency};
 
 /// Value of `expired_lsn` until recovery has written its checkpoint.
 const IN_RECOVERY: u64 = u64::MAX;
@@ -89,7 +89,7 @@ impl<E: Env> PartitionLog<E> {
             self.save_damaged(
                 cut.base_offset,
                 prefix.offset..offset,
-                crate::aside::AsideReason::Truncated,
+                crate::repair::aside::AsideReason::Truncated,
             )?;
         }
         let mut state = self.state.lock();

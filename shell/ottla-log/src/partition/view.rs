@@ -9,8 +9,8 @@ use ottla_env::Env;
 
 use super::PartitionLog;
 use crate::fault::ReadError;
-use crate::index::AbortedTransaction;
 use crate::options::Offsets;
+use crate::read::index::AbortedTransaction;
 
 /// A log as it was before a read.
 #[derive(Debug, Clone, Copy)]

@@ -14,11 +14,11 @@ use ottla_protocol::records::BatchHeader;
 use super::cold::SegmentView;
 use super::{ColdRead, LogState, PartitionLog};
 use crate::fault::ReadError;
-use crate::index::{CachedView, OffsetEntry, OffsetIndex, ReadAt};
-use crate::open_file::{FileRange, OpenFile, OpenOf};
 use crate::options::{ReadOptions, Slices};
+use crate::read::index::{CachedView, OffsetEntry, OffsetIndex, ReadAt};
+use crate::read::open_file::{FileRange, OpenFile, OpenOf};
 use crate::segment::HeaderWalk;
-use crate::tail::ChunkBounds;
+use crate::write::tail::ChunkBounds;
 
 /// Adjacent complete batches in a file, in offset order. The first may begin before the requested offset.
 #[derive(Debug)]

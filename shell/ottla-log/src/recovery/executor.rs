@@ -14,19 +14,22 @@ use ottla_repair::plan::{NumberedLog, StartPlan, StartRepair, SurveyedLogs};
 
 use super::replay::replay;
 use super::{StartTraces, flushed, lost_writes};
-use crate::checkpoint::{Builder, CheckpointHeader};
+use crate::disk::unsynced::Unsynced;
 use crate::error::{DiskError, SYNC, if_there};
 use crate::fault::OpenError;
-use crate::flusher::{sync_all, write_checkpoint};
 use crate::kafka_dir::dir_name::{DirName, DirRole, parse};
-use crate::loss::Loss;
+use crate::migration;
 use crate::partition::{PartitionLog, RecoveringLog, remove_if_empty, set_unknown_aside};
 use crate::registry::LogRegistry;
-use crate::removal::remove_deleted_folders;
-use crate::survey::{DiskReader, list_folders};
-use crate::unsynced::Unsynced;
+use crate::repair::aside;
+use crate::repair::last_run;
+use crate::repair::loss::Loss;
+use crate::repair::owner;
+use crate::repair::survey::{DiskReader, list_folders};
+use crate::upkeep::flusher::{sync_all, write_checkpoint};
+use crate::upkeep::removal::remove_deleted_folders;
 use crate::volume::Volume;
-use crate::{aside, handover, last_run, owner};
+use crate::write::checkpoint::{Builder, CheckpointHeader};
 
 pub(super) struct Executor<'a, E: Env> {
     volume: &'a Arc<Volume<E>>,
@@ -167,7 +170,7 @@ impl<'a, E: Env> Executor<'a, E> {
                 }
             }
             StartRepair::Reindex { log, base_offset } => {
-                handover::reindex(disk, &self.log(&log).folder(), base_offset)?
+                migration::reindex(disk, &self.log(&log).folder(), base_offset)?
             }
             StartRepair::RemoveLeftovers => self.remove_leftovers()?,
             StartRepair::CloseGaps { log } => {
@@ -251,7 +254,7 @@ impl<'a, E: Env> Executor<'a, E> {
         if replaces.is_none() && owner::read(disk, &path)?.is_some_and(is_taken) {
             return Ok(false);
         }
-        let mut record = match handover::read_folder(disk, self.volume.path(), name) {
+        let mut record = match migration::read_folder(disk, self.volume.path(), name) {
             Ok(Some(record)) => record,
             Err(error @ OpenError::Disk { .. }) => return Err(error),
             Ok(None) | Err(_) => return Ok(false),

@@ -7,14 +7,14 @@ use ottla_env::{Disk, Env};
 use ottla_protocol::Uuid;
 use ottla_repair::survey::Survey;
 
-use crate::aside::{self, AsideLog, AsideNote, AsideReason};
 use crate::error::{DiskError, SYNC};
 use crate::fault::OpenError;
 use crate::kafka_dir::METADATA_FOLDER;
 use crate::kafka_dir::dir_name::DirRole;
 use crate::options::DataDirOptions;
+use crate::repair::aside::{self, AsideLog, AsideNote, AsideReason};
 use crate::volume::Volume;
-use crate::wal::WalFile;
+use crate::write::wal::WalFile;
 
 /// Name of an empty marker file in the folder of the metadata log. It means that the log may have lost records that this node has
 /// acknowledged to a leader, so a voter must catch up before it votes again. The quorum removes the file once it has recorded that

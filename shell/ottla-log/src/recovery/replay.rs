@@ -9,16 +9,16 @@ use ottla_env::{Disk, Env, File};
 use ottla_repair::plan::StartPlan;
 use ottla_repair::wal_damage::WalDamage;
 
+use super::direct_appends::{EntryReplayError, StoredReplay};
 use super::flushed;
-use super::stored::{EntryReplayError, StoredReplay};
-use crate::checkpoint::{CheckpointError, decode_name};
 use crate::config::LogConfig;
 use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::partition::{PartitionLog, RecoveringLog};
 use crate::registry::LogRegistry;
 use crate::volume::{DeletedFolder, Volume};
-use crate::wal::{EntryKind, FoundGroup, WalEntry, WalFile, entries, read_payloads};
+use crate::write::checkpoint::{CheckpointError, decode_name};
+use crate::write::wal::{EntryKind, FoundGroup, WalEntry, WalFile, entries, read_payloads};
 
 /// Replays the first `groups` WAL groups, and adds the missing offset ranges that this finds to the plan.
 pub(super) fn replay<E: Env>(

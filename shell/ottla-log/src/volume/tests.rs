@@ -8,10 +8,10 @@ use ottla_env::{Disk, File};
 use ottla_protocol::Uuid;
 
 use super::Volume;
-use crate::manifest::ManifestFile;
+use crate::disk::unsynced::Unsynced;
 use crate::options::DataDirOptions;
-use crate::unsynced::Unsynced;
-use crate::wal::{Wal, WalSession};
+use crate::repair::manifest::ManifestFile;
+use crate::write::wal::{Wal, WalSession};
 
 /// The WAL writer and the flusher both sync the same segment, and the first sync fails. Returns the error of the second.
 fn second_sync_after(errno: Errno) -> Option<String> {

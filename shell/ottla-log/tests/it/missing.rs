@@ -17,7 +17,7 @@ use ottla_log::{
 };
 use ottla_protocol::records::BatchOptions;
 
-mod arrivals;
+mod imports;
 mod compacted;
 mod exported;
 mod followers;

@@ -6,10 +6,10 @@ use std::ops::Range;
 use ottla_env::{Disk, Env};
 
 use super::RecoveringLog;
-use crate::damage::DamageMark;
 use crate::error::DiskError;
-use crate::owner;
-use crate::owner::FolderOwner;
+use crate::repair::damage::DamageMark;
+use crate::repair::owner;
+use crate::repair::owner::FolderOwner;
 use crate::segment::names::{FileStage, SegmentFileKind, parse, staged};
 use crate::volume::DeletedFolder;
 

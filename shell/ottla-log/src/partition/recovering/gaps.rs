@@ -7,12 +7,12 @@ use ottla_env::Env;
 use ottla_protocol::records::BatchHeader;
 
 use super::{FlushError, RecoveringLog};
-use crate::aside::log_files;
-use crate::checkpoint::SegmentRecord;
 use crate::error::DiskError;
-use crate::index::FileView;
+use crate::read::index::FileView;
+use crate::repair::aside::log_files;
 use crate::segment::{CheckedWalk, SegmentPart};
-use crate::tail::BatchLocation;
+use crate::write::checkpoint::SegmentRecord;
+use crate::write::tail::BatchLocation;
 
 impl<E: Env> RecoveringLog<E> {
     /// During replay, skips missing files: moves the log end offset to the next segment file below `wanted`, or else to

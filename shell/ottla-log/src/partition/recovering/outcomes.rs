@@ -11,7 +11,7 @@ use ottla_env::Env;
 use ottla_repair::outcomes::{ChangedFolder, GapPart, KnownOutcomes};
 
 use super::{FlushError, RecoveringLog};
-use crate::survey::DiskReader;
+use crate::repair::survey::DiskReader;
 
 impl<E: Env> RecoveringLog<E> {
     /// Rewrites the filler segments of all gaps, and rebuilds the producer state. The log's state has never seen the batches in the

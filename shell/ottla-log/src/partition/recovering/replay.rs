@@ -7,15 +7,15 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::records::batches;
 
 use super::{LogState, RecoveringLog};
-use crate::checkpoint::CopyState;
-use crate::damage::DamageMark;
 use crate::error::DiskError;
 use crate::partition::TierFront;
 use crate::partition::moving::replay_producers;
 use crate::partition::scan::CutKind;
 use crate::producers::end_marker;
-use crate::tail::BatchLocation;
-use crate::wal::{EntryKind, WalEntry};
+use crate::repair::damage::DamageMark;
+use crate::write::checkpoint::CopyState;
+use crate::write::tail::BatchLocation;
+use crate::write::wal::{EntryKind, WalEntry};
 
 /// Why an entry cannot be replayed.
 #[derive(Debug)]

@@ -6,9 +6,9 @@
 use ottla_env::{Disk, Env, File, OpenOptions};
 
 use super::{RecoveringLog, SyncedRecords};
-use crate::aside::log_files;
 use crate::error::{DiskError, SYNC};
-use crate::index::{FileView, ReadAt};
+use crate::read::index::{FileView, ReadAt};
+use crate::repair::aside::log_files;
 use crate::segment::{DamagedPart, SegmentPart};
 
 impl<E: Env> RecoveringLog<E> {

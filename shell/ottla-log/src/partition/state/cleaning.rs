@@ -4,10 +4,10 @@
 //! it. Until then the log reads the old segments, and any change to them drops the results.
 
 use super::LogState;
-use crate::checkpoint::{PartitionRecord, SegmentRecord};
-use crate::headway::Headway;
-use crate::index::AbortedTransaction;
 use crate::lazy::Empty;
+use crate::livelock::Headway;
+use crate::read::index::AbortedTransaction;
+use crate::write::checkpoint::{PartitionRecord, SegmentRecord};
 
 /// A cleaned segment and the ones that it replaces.
 #[derive(Debug, Clone)]

@@ -5,9 +5,9 @@ use std::ops::RangeInclusive;
 use ottla_protocol::records::BatchHeader;
 
 use crate::epochs::{EpochCache, EpochEntry};
-use crate::index::{AbortedTransaction, TxnIndex};
 use crate::lazy::Lazy;
 use crate::producers::{EndMarker, KnownProducers, Producers};
+use crate::read::index::{AbortedTransaction, TxnIndex};
 
 /// Every field is computed from the batches that were passed to [`DerivedState::apply`].
 pub(crate) struct DerivedState {

@@ -1,8 +1,8 @@
 //! Segments of a log, and the changes to its files that the flusher still has to make.
 
-use crate::checkpoint::SegmentRecord;
 use crate::lazy::Lazy;
 use crate::segment::Segment;
+use crate::write::checkpoint::SegmentRecord;
 
 /// Segments of a log. The flusher appends to the last one.
 pub(crate) struct SegmentList {

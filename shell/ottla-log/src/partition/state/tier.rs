@@ -3,9 +3,9 @@
 use bytes::{Buf, BufMut, Bytes};
 
 use super::LogState;
-use crate::checkpoint::SegmentRecord;
 use crate::epochs::EpochCache;
 use crate::producers::Producers;
+use crate::write::checkpoint::SegmentRecord;
 
 /// Describes the records below the local log start offset, which are only in tiered storage.
 #[derive(Debug, Clone, Default, PartialEq)]

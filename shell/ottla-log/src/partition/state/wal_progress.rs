@@ -3,13 +3,13 @@
 use std::collections::VecDeque;
 
 use crate::lazy::Lazy;
-use crate::wal::RunMark;
+use crate::write::wal::RunMark;
 
 /// The last entry of the partition, and its appends that are not durable yet.
 pub(crate) struct WalProgress {
     /// The position after the last entry of this partition.
     pub(crate) applied_lsn: u64,
-    /// The last run (set of entries for one WAL group) in which this partition has an entry; see [`crate::wal::Author`].
+    /// The last run (set of entries for one WAL group) in which this partition has an entry; see [`crate::write::wal::Author`].
     pub(crate) run_mark: RunMark,
     /// The position after the last entry for a direct append, whose records are only in a segment.
     pub(crate) stored_lsn: u64,

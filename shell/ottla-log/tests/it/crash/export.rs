@@ -5,7 +5,7 @@ use ottla_log::{DataDirOptions, FlushMode, TopicIdPartition};
 use ottla_protocol::Uuid;
 
 use super::{IN_LOG, IN_SEGMENTS, cleaning, open, script};
-use crate::handover::{assert_same, export, state};
+use crate::migration::{assert_same, export, state};
 use crate::world::config;
 
 #[test]

@@ -130,7 +130,7 @@ fn a_move_out_of_the_only_exported_directory_is_refused() {
     let disk = node.stop(Stop::InOrder);
     disk.rename(Path::new("/b/t-0"), Path::new("/a/t-0")).unwrap();
     assert!(refusal(&disk).contains("Move it back"));
-    assert!(crate::handover::export(&disk, options()).is_err());
+    assert!(crate::migration::export(&disk, options()).is_err());
     move_by_hand(&disk);
     assert_eq!(served(&disk, &[]).unwrap(), kept());
 }
@@ -301,7 +301,7 @@ fn an_export_after_an_interrupted_start_revives_no_record_of_a_moved_folder() {
     for effects in 0..recording.len() {
         let disk = recording.state_at(effects, &LossPlan::kill());
         let with = |one| DataDirOptions { expects_kafka: true, ..one };
-        crate::handover::export(&disk, options().into_iter().map(with).collect()).unwrap();
+        crate::migration::export(&disk, options().into_iter().map(with).collect()).unwrap();
         assert_eq!(served(&disk, &[]).unwrap(), kept(), "effect {effects}");
     }
 }

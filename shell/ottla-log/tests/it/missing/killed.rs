@@ -84,7 +84,7 @@ fn an_export_leaves_no_note_of_a_killed_run() {
     let disk = node.stop(Stop::Killed);
     let has_note = || disk.try_exists(Path::new("/a/ottla.run")).unwrap();
     assert!(has_note());
-    crate::handover::export(&disk, options()).unwrap();
+    crate::migration::export(&disk, options()).unwrap();
     assert!(!has_note());
 }
 

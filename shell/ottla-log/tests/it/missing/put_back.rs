@@ -242,7 +242,7 @@ pub(super) fn with_log_aside() -> (SimDisk, ottla_log::AsideLog) {
 }
 
 pub(super) fn export(disk: &SimDisk) {
-    crate::handover::export(disk, options()).unwrap();
+    crate::migration::export(disk, options()).unwrap();
 }
 
 /// Removes Ottla's exported checkpoints, so that only Kafka's files remain, as after Kafka or an earlier release.

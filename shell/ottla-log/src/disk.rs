@@ -1,0 +1,9 @@
+//! Building blocks for work on the disk that know nothing about partitions: small files, pending syncs, gradual deletion,
+//! transient errors, and the throttle for background work.
+
+pub(crate) mod small_file;
+pub(crate) mod second_copy;
+pub(crate) mod unsynced;
+pub(crate) mod freeing;
+pub(crate) mod trouble;
+pub(crate) mod pacer;

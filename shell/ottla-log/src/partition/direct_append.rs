@@ -1,0 +1,111 @@
+//! Direct appends: the WAL writer writes the records of one partition straight to its segments. The write-ahead log then only gets
+//! a reference, so large appends are written once instead of twice (ADR 15).
+//!
+//! All records below the log end offset are written, including those of earlier small appends. So one reference also covers all
+//! earlier records.
+
+use std::sync::atomic::Ordering;
+
+use ottla_env::Env;
+use ottla_plant::{Plant, planted};
+
+use super::flush::piece_end;
+use super::{FlushError, LogState, PartitionLog};
+use crate::disk::unsynced::SyncWork;
+use crate::error::DiskError;
+use crate::options::FlushMode;
+use crate::write::wal::StoreAnswer;
+
+/// A direct append must also write the earlier records that are not flushed yet. It is declined if those exceed both this multiple
+/// of its own bytes and [`BACKLOG_BYTES`].
+const BACKLOG_FACTOR: u64 = 8;
+const BACKLOG_BYTES: u64 = 1 << 20;
+
+impl<E: Env> PartitionLog<E> {
+    pub(super) fn store_batches(&self) -> Result<StoreAnswer, DiskError> {
+        // No direct appends for internal topics with `flush=none`. The metadata quorum still syncs the write-ahead log, so its
+        // records must be in there.
+        if self.volume.options.flush == FlushMode::None && self.id.topic.starts_with("__") {
+            return Ok(StoreAnswer::Refused);
+        }
+        // Do not wait for the lock. The flusher, a truncation or retention may hold it for long, and all other partitions would
+        // wait too.
+        let Some(mut written) = self.files.try_lock() else { return Ok(StoreAnswer::Refused) };
+        let wal = &self.volume.wal;
+        let (end, removed, may_have_strays) = {
+            let state = self.state.lock();
+            let is_cut =
+                state.wal.cut_lsn > wal.checkpointed_lsn() && !planted(Plant::CutForgotten);
+            // Only the flusher creates folders, because it also moves away old folders with the same name.
+            let can_store = !state.deleted && !is_cut && state.file_work.has_folder;
+            if !state.file_work.has_folder && self.volume.options.flush == FlushMode::Wal {
+                // Ask for a flush now. Until the folder exists, these records are written twice, the second time in a burst that
+                // delays acknowledgements.
+                self.volume.awaits_flush.store(true, Ordering::Release);
+                wal.flush_wanted.notify_one();
+            }
+            if !can_store || state.file_work.barrier_lsn > wal.stable() {
+                return Ok(StoreAnswer::Refused);
+            }
+            if self.volume.options.flush == FlushMode::Wal
+                && (has_large_backlog(&state) || begins_epoch(&state))
+            {
+                return Ok(StoreAnswer::Refused);
+            }
+            let work = &state.file_work;
+            (state.offsets.log_end, work.removed.to_vec(), work.may_have_strays)
+        };
+        self.remove_segment_files(&removed, &mut written)?;
+        if may_have_strays {
+            self.remove_strays(&mut written)?;
+        }
+        match self.write_batches(end, &mut written) {
+            Ok(_) => {}
+            Err(FlushError::NotDurable(_)) => return Ok(StoreAnswer::Refused),
+            Err(FlushError::Disk(error)) => return Err(error),
+        }
+        let state = self.state.lock();
+        // The partition may have been deleted during the write, which drops its records from memory.
+        if state.deleted || state.offsets.flushed_end < end {
+            return Ok(StoreAnswer::Refused);
+        }
+        Ok(StoreAnswer::Stored { stored_lsn: state.wal.stored_lsn })
+    }
+
+    /// Files and folders that a sync must cover. `None` if there are none.
+    pub(crate) fn unsynced(&self) -> Option<SyncWork> {
+        let written = self.files.lock();
+        // Forget the cached file, so that the next write adds it to the unsynced files again.
+        *self.recent.lock() = None;
+        (!written.is_empty()).then(|| written.work())
+    }
+
+    /// Notes that a sync has covered `work`.
+    pub(crate) fn note_synced(&self, work: &SyncWork) {
+        let mut written = self.files.lock();
+        if let Some(unsynced) = written.existing() {
+            unsynced.synced(work);
+        }
+    }
+}
+
+/// Whether a direct append would mostly write records that are already durable in the write-ahead log. All appends would wait for
+/// that, so these records are left to the flusher. Direct appends then begin after the flusher's next pass.
+fn has_large_backlog(state: &LogState) -> bool {
+    let offsets = state.offsets;
+    if offsets.flushed_end >= offsets.durable_end {
+        return false;
+    }
+    let own: usize = state.tail.from(offsets.durable_end).map(|batch| batch.len()).sum();
+    piece_end(state, (BACKLOG_FACTOR * own as u64).max(BACKLOG_BYTES)) < offsets.durable_end
+}
+
+/// Whether the first batch of the latest leader epoch is not durable yet.
+///
+/// That batch must go to the write-ahead log. No checksum covers the epoch field in a segment, so recovery must not learn a new
+/// epoch from there. This holds in every role, because a leader may have staged the batch while it was a follower or a future
+/// replica.
+fn begins_epoch(state: &LogState) -> bool {
+    let latest = state.derived.epochs.latest();
+    latest.is_some_and(|latest| latest.start_offset >= state.offsets.durable_end)
+}

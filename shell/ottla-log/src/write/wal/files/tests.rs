@@ -1,0 +1,124 @@
+//! Tests the number, the sizes and the recycling of the write-ahead log's files.
+
+use std::path::{Path, PathBuf};
+
+use ottla_env::sim::{Call, DiskFault, Errno, LossPlan, SimDisk};
+use ottla_env::{Disk, FileKind};
+
+use super::{WalFiles, allocate};
+use crate::options::FlushMode;
+use crate::write::wal::newest::list_notes;
+
+const FILE: u64 = 1 << 20;
+const SHORT: u64 = FILE / 16;
+const PAGE: usize = 4096;
+
+fn sizes(disk: &SimDisk) -> Vec<u64> {
+    let mut found: Vec<_> = disk.read_dir(Path::new("/wal")).unwrap();
+    found.retain(|entry| entry.kind == FileKind::File);
+    found.sort_by(|a, b| a.name.cmp(&b.name));
+    let path = |name: &String| PathBuf::from("/wal").join(name);
+    found.iter().map(|entry| disk.metadata(&path(&entry.name)).unwrap().len).collect()
+}
+
+fn new(disk: &SimDisk) -> WalFiles<SimDisk> {
+    disk.create_dir_all(Path::new("/wal")).unwrap();
+    WalFiles::new(disk.clone(), Path::new("/wal"), FlushMode::None, FILE, 4)
+}
+
+/// Goal: a node with little load writes few zeroes. Each new file is larger than the one before it, and is prepared when
+/// that one is half full.
+#[test]
+fn files_grow_with_the_load() {
+    let disk = SimDisk::new(1);
+    let mut files = new(&disk);
+    assert!(!files.wants_spare(), "no file is prepared before the first write");
+    let mut made = vec![SHORT];
+    for page in 0..FILE / PAGE as u64 * 2 {
+        files.write(&[1; PAGE], page * 4000).unwrap();
+        if files.wants_spare() {
+            let (spare, bytes) = files.spare();
+            allocate(&disk, &spare, bytes, FlushMode::Wal).unwrap();
+            files.add_spare(spare, bytes);
+            made.push(bytes);
+        }
+    }
+    // The last one is a spare.
+    assert_eq!(made, [SHORT, 4 * SHORT, FILE, FILE, FILE]);
+    assert_eq!((sizes(&disk), files.total_bytes()), (made.clone(), made.iter().sum()));
+    // The first file is too short to be recycled.
+    files.recycle((SHORT + 4 * SHORT) / PAGE as u64 * 4000).unwrap();
+    assert_eq!(files.total_bytes(), 4 * SHORT + 3 * FILE);
+}
+
+/// Goal: a new file has room for a write that is larger than the usual files.
+#[test]
+fn a_file_has_room_for_a_large_group() {
+    let disk = SimDisk::new(1);
+    let mut files = new(&disk);
+    let group = vec![1; SHORT as usize + PAGE];
+    files.write(&group, 0).unwrap();
+    assert_eq!(sizes(&disk), [SHORT + PAGE as u64]);
+    files.write(&vec![1; 2 * FILE as usize], 70_000).unwrap();
+    assert_eq!(sizes(&disk), [SHORT + PAGE as u64, 2 * FILE]);
+}
+
+/// Goal: files of usual sizes from earlier WAL epochs are recycled, and others are removed.
+#[test]
+fn files_of_an_earlier_session_are_recycled() {
+    let disk = SimDisk::new(1);
+    let mut files = new(&disk);
+    let lengths = [SHORT, FILE, 2 * FILE, SHORT - PAGE as u64, SHORT + 64];
+    let made = lengths.iter().enumerate().map(|(at, length)| {
+        let path = PathBuf::from("/wal").join(super::file_name(at as u64));
+        allocate(&disk, &path, *length, FlushMode::Wal).unwrap();
+        path
+    });
+    files.adopt(made.collect()).unwrap();
+    assert_eq!(sizes(&disk), [SHORT, FILE]);
+    files.write(&[1; PAGE], 9_000).unwrap();
+    assert_eq!(files.used_bytes(), FILE);
+}
+
+/// Goal: a file in use is never removed or recycled. Here a free file has the name of the next one, but is too short for the first
+/// write, so a new file replaces it under the same name.
+#[test]
+fn a_file_in_use_never_counts_as_free() {
+    for lengths in [&[SHORT][..], &[SHORT, FILE]] {
+        let disk = SimDisk::new(1);
+        let mut files = new(&disk);
+        let made = lengths.iter().zip([9_000, 5]).map(|(length, lsn)| {
+            let path = PathBuf::from("/wal").join(super::file_name(lsn));
+            allocate(&disk, &path, *length, FlushMode::Wal).unwrap();
+            path
+        });
+        files.adopt(made.collect()).unwrap();
+        files.write(&vec![1; SHORT as usize + PAGE], 9_000).unwrap();
+        files.shed();
+        assert_eq!(sizes(&disk), [files.used_bytes()], "{lengths:?}");
+    }
+}
+
+/// Goal: if the next file cannot be created and a checkpoint frees the newest one, the marker that names it is removed too. A
+/// leftover marker would make the next start fail.
+#[test]
+fn the_note_goes_with_the_last_file() {
+    let noted = |disk: &SimDisk| -> Vec<u64> {
+        list_notes(disk, Path::new("/wal")).unwrap().iter().map(|note| note.start_lsn).collect()
+    };
+    let disk = SimDisk::new(1);
+    let mut files = new(&disk).noting(1);
+    disk.sync_dir(Path::new("/")).unwrap();
+    files.write(&vec![1; SHORT as usize], 0).unwrap();
+    disk.sync_dir(Path::new("/wal")).unwrap();
+    // Allocating the full-size file fails, and then the short fallback too.
+    disk.plan(DiskFault::new(Errno::NoSpace).on(&[Call::Allocate]).times(2));
+    files.write(&[1; PAGE], SHORT).unwrap_err();
+    files.recycle(SHORT - 1).unwrap();
+    assert_eq!(noted(&disk), [0], "the file is still needed");
+    files.recycle(SHORT).unwrap();
+    files.shed();
+    assert_eq!((sizes(&disk), noted(&disk.after(&LossPlan::lose_all()))), (vec![], vec![]));
+    files.write(&[1; PAGE], SHORT).unwrap();
+    assert_eq!(noted(&disk), [SHORT]);
+}
