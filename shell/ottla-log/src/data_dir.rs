@@ -98,13 +98,13 @@ impl<E: Env> DataDir<E> {
         volume: Arc<Volume<E>>,
         registry: Arc<LogRegistry<E>>,
         identity: MetaProperties,
-        session: WalSession,
+        epoch_id: WalSession,
         lock: <E::Disk as Disk>::Lock,
     ) -> DataDir<E> {
         let mut tasks = Vec::new();
         let writer = run_needed(&volume, "ottla-wal", volume.wal.clone().run_writer());
         tasks.push(volume.env.spawn_dedicated("ottla-wal", writer));
-        let flusher = Flusher::new(volume.clone(), registry.clone(), session);
+        let flusher = Flusher::new(volume.clone(), registry.clone(), epoch_id);
         let flusher = run_needed(&volume, "ottla-flusher", flusher.run());
         tasks.push(volume.env.spawn_dedicated("ottla-flusher", flusher));
         remove_leftovers(&volume);
@@ -113,7 +113,7 @@ impl<E: Env> DataDir<E> {
         let names = Mutex::new(names);
         let tasks = Mutex::new(tasks);
         let lock = Mutex::new(Some(lock));
-        let directory_id = session.directory;
+        let directory_id = epoch_id.directory;
         let inner = DataDirInner { volume, registry, identity, directory_id, names, tasks, lock };
         DataDir { inner: Arc::new(inner) }
     }

@@ -18,7 +18,7 @@ use crate::fault::{Failed, LogError, OpenError};
 use crate::migration;
 use crate::options::{DataDirOptions, DirIndex, TopicIdPartition};
 use crate::partition::PartitionLog;
-use crate::repair::last_run::refuse_lost_session;
+use crate::repair::last_run::refuse_missing_wal;
 use crate::repair::manifest;
 use crate::repair::removal_log::RemovalReason;
 
@@ -30,7 +30,7 @@ mod log_dir_check;
 mod duplicates;
 
 use duplicates::{finish_moves, settle_duplicates};
-use log_dir_check::{call_roll, read_runs_again, settle_owner};
+use log_dir_check::{check_dir_list, read_runs_again, settle_owner};
 pub use log_dir_check::{check_roll, metadata_home};
 pub use ottla_repair::last_run::{IntactRun, RunStage};
 
@@ -105,11 +105,11 @@ impl<E: Env> DataDirs<E> {
         is_first_apart: bool,
     ) -> Result<DataDirs<E>, OpenError> {
         let mut paths: Vec<PathBuf> = options.iter().map(|one| one.path.clone()).collect();
-        let mut call = call_roll(env.disk(), &mut options)?;
+        let mut call = check_dir_list(env.disk(), &mut options)?;
         options.first_mut().map_or(Ok(()), |first| settle_owner(&call, first))?;
         let has_offline_dirs = !call.unreadable.is_empty();
         let roots: Vec<&Path> = options.iter().map(|one| one.path.as_path()).collect();
-        let awaited = options.first().and_then(|first| call.awaited(first.roll_terms()));
+        let awaited = options.first().and_then(|first| call.awaited(first.log_dir_settings()));
         follow_folders(env.disk(), &roots, awaited).map_err(|error| error.advised(env.disk()))?;
         let mut dirs = DataDirs::open_each(env, options, is_first_apart, has_offline_dirs)?;
         paths.retain(|path| dirs.iter().all(|dir| dir.path() != path));
@@ -124,7 +124,7 @@ impl<E: Env> DataDirs<E> {
         }
         dirs.note_members(&call);
         read_runs_again(env.disk(), &mut call);
-        dirs.intact_run = call.intact_run().filter(|_| !dirs.has_offline_dirs);
+        dirs.intact_run = if dirs.has_offline_dirs { None } else { call.intact_run() };
         Ok(dirs)
     }
 
@@ -156,7 +156,7 @@ impl<E: Env> DataDirs<E> {
             let cluster_id = planned.first().map(|first| first.identity.cluster_id.clone());
             let cluster_id = cluster_id.or(options.cluster_id);
             let options = DataDirOptions { dir_index, cluster_id, ..options }.share(count);
-            match refuse_lost_session(env.disk(), &path)
+            match refuse_missing_wal(env.disk(), &path)
                 .and_then(|()| PlannedDir::new(env.clone(), options))
             {
                 Ok(dir) => planned.push(dir),
@@ -175,7 +175,7 @@ impl<E: Env> DataDirs<E> {
                 Err(error) => go_on_without(&path, error, dirs.is_empty())?,
             }
         }
-        manual_moves::settle_hand_moves(&dirs, &traces)?;
+        manual_moves::finish_manual_moves(&dirs, &traces)?;
         finish_moves(&dirs, &traces, has_offline_dirs);
         settle_duplicates(&dirs)?;
         dirs.iter().flat_map(DataDir::partitions).for_each(|log| log.guess_start_if_blank());
@@ -505,10 +505,12 @@ fn follow_folders<D: Disk>(
     roots: &[&Path],
     offline: Option<&Path>,
 ) -> Result<(), OpenError> {
-    migration::refuse_strangers(disk, roots, offline)?;
+    migration::refuse_unlisted_folders(disk, roots, offline)?;
     let may_have_moved = roots.len() > 1 && migration::forget_unfit_exports(disk, roots)?;
-    let mut origins = roots.iter().filter(|_| may_have_moved);
-    origins.try_for_each(|from| migration::carry_starts(disk, from, roots))
+    if !may_have_moved {
+        return Ok(());
+    }
+    roots.iter().try_for_each(|from| migration::carry_log_start_offsets(disk, from, roots))
 }
 
 fn report_offline(path: &Path, error: &OpenError) {

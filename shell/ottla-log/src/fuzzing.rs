@@ -19,7 +19,7 @@ use crate::write::wal::{
 };
 
 /// The directory id and WAL epoch in all WAL groups that the targets build.
-const SESSION: WalSession = WalSession { directory: Uuid([5; 16]), epoch: 9 };
+const EPOCH_ID: WalSession = WalSession { directory: Uuid([5; 16]), epoch: 9 };
 /// Sizes of the headers of a WAL group and of a checkpoint.
 const GROUP_HEADER: usize = 64;
 const CHECKPOINT_HEADER: usize = 80;
@@ -42,7 +42,7 @@ pub fn checkpoint(bytes: &[u8]) {
 pub fn write_ahead(bytes: &[u8]) {
     for file in [Bytes::copy_from_slice(bytes), Bytes::from(sealed_groups(bytes))] {
         let mut least = 0;
-        for found in groups(&SESSION, &file, 0, 0) {
+        for found in groups(&EPOCH_ID, &file, 0, 0) {
             assert!(found.header.start_lsn >= least, "groups are in order of position");
             least = found.header.end_lsn();
             read_entries(&found.payload(&file), found.header.start_lsn);
@@ -69,7 +69,7 @@ pub fn recovery(bytes: &[u8]) {
         put(&folder.join(checkpoint::FILE_NAME), &sealed_checkpoint(checkpoint));
     }
     if epoch & 2 == 0 {
-        let file = EpochFile { epoch: SESSION.epoch, start_lsn: u64::from(*epoch >> 2) };
+        let file = EpochFile { epoch: EPOCH_ID.epoch, start_lsn: u64::from(*epoch >> 2) };
         put(&folder.join("wal/epoch"), &file.encode());
     }
     let count = usize::from(files % 4);
@@ -77,7 +77,7 @@ pub fn recovery(bytes: &[u8]) {
         let path = folder.join("wal").join(file_name((index * 64) as u64));
         put(&path, &sealed_groups(piece));
     }
-    let Ok(facts) = survey(&disk, folder, SESSION.directory) else { return };
+    let Ok(facts) = survey(&disk, folder, EPOCH_ID.directory) else { return };
     match plan(&facts) {
         RecoveryPlan::Go { groups, lost_groups, .. } => {
             assert!(groups + lost_groups <= facts.groups.len(), "no group is counted twice");
@@ -115,8 +115,8 @@ fn sealed_checkpoint(bytes: &[u8]) -> Vec<u8> {
         return sealed;
     }
     let empty = Builder::new().finish(&checkpoint::CheckpointHeader {
-        directory: SESSION.directory,
-        epoch: SESSION.epoch,
+        directory: EPOCH_ID.directory,
+        epoch: EPOCH_ID.epoch,
         wal_start_lsn: 0,
         next_number: 0,
         clean: false,
@@ -125,7 +125,7 @@ fn sealed_checkpoint(bytes: &[u8]) -> Vec<u8> {
     sealed[6] = 0;
     let body = (sealed.len() - CHECKPOINT_HEADER) as u64;
     sealed[16..24].copy_from_slice(&body.to_be_bytes());
-    sealed[24..40].copy_from_slice(&SESSION.directory.0);
+    sealed[24..40].copy_from_slice(&EPOCH_ID.directory.0);
     let crc = crc32c(&sealed[12..]) ^ u32::from(sealed[7]);
     sealed[8..12].copy_from_slice(&crc.to_be_bytes());
     sealed
@@ -171,7 +171,7 @@ fn sealed_groups(mut bytes: &[u8]) -> Vec<u8> {
         };
         let mut checksum = Checksum::default();
         checksum.update(payload);
-        let head = header.encode(&SESSION, checksum);
+        let head = header.encode(&EPOCH_ID, checksum);
         file[at..at + GROUP_HEADER].copy_from_slice(&head);
         lsn = header.end_lsn();
         // Simulates a crash that tore the last WAL group.
@@ -184,10 +184,10 @@ fn sealed_groups(mut bytes: &[u8]) -> Vec<u8> {
 
 /// First inputs for the checkpoint's fuzz target.
 pub fn checkpoint_seeds() -> Vec<Vec<u8>> {
-    let directory = SESSION.directory;
+    let directory = EPOCH_ID.directory;
     let empty = checkpoint::CheckpointHeader {
         directory,
-        epoch: SESSION.epoch,
+        epoch: EPOCH_ID.epoch,
         wal_start_lsn: 0,
         next_number: 2,
         clean: false,

@@ -32,7 +32,7 @@ use crate::repair::loss::Loss;
 use crate::repair::manifest;
 use crate::repair::owner;
 use crate::repair::owner::{FolderOwner, LogIdentity};
-use crate::repair::removal_log::{Ledger, RemovalReason};
+use crate::repair::removal_log::{RemovalLog, RemovalReason};
 use crate::repair::survey::{self, DiskReader, list_folders, survey};
 use crate::segment::names::{SegmentFileKind, name};
 use crate::segment::scan;
@@ -65,7 +65,7 @@ pub struct Inventory {
 /// If the node runs, if recovery would reject the directory, or if a disk operation fails.
 pub fn check<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
     let _lock = migration::lock(disk, root)?;
-    let (mut inventory, _) = take_stock(disk, root)?;
+    let (mut inventory, _) = build_inventory(disk, root)?;
     inventory.losses.retain(Loss::is_awaited);
     Ok(inventory)
 }
@@ -85,12 +85,15 @@ pub fn damaged_copies<D: Disk>(disk: &D, root: &Path) -> Result<Vec<PathBuf>, Op
 
 /// Builds the inventory, and the recovery plan if the directory has a checkpoint. In this plan every missing segment is a loss,
 /// even if recovery would only mark it for repair from a replica. The operator must see it, and may accept the loss.
-fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Option<StartPlan>), OpenError> {
+fn build_inventory<D: Disk>(
+    disk: &D,
+    root: &Path,
+) -> Result<(Inventory, Option<StartPlan>), OpenError> {
     let (manifest, sources) = manifest::read_files(disk, root)?;
     let directory =
         read_identity(disk, root)?.and_then(|found| found.directory_id).unwrap_or(Uuid::ZERO);
     let mut found = survey(disk, root, directory)?;
-    last_run::refuse_lost_session(disk, root)?;
+    last_run::refuse_missing_wal(disk, root)?;
     if found.checkpoint.is_none() {
         found.checkpoint = migration::unused_export(disk, root)?;
     }
@@ -120,10 +123,10 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Option<Start
     for repair in repairs {
         match repair {
             StartRepair::NameGap(loss) => inventory.losses.push(loss),
-            StartRepair::SetSurplusAside { log, surplus } => {
+            StartRepair::SetSurplusAside { log, surplus: records } => {
                 let folder = root.join(log.id.to_string());
                 inventory.unknown.extend(
-                    surplus
+                    records
                         .base_offsets()
                         .map(|base| folder.join(name(base, SegmentFileKind::Log))),
                 );
@@ -150,7 +153,7 @@ fn is_damage(error: &io::Error) -> bool {
 pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec<Loss>, OpenError> {
     let _lock = migration::lock(disk, root)?;
     let is_meant = |loss: &Loss| topic.is_none_or(|topic| topic == &*loss.id.topic);
-    let (Inventory { losses: mut accepted, .. }, plan) = take_stock(disk, root)?;
+    let (Inventory { losses: mut accepted, .. }, plan) = build_inventory(disk, root)?;
     accepted.retain(|loss| is_meant(loss) && loss.is_awaited());
     let gaps: Vec<Loss> =
         accepted.iter().map(|loss| Loss { is_accepted: true, ..loss.clone() }).collect();
@@ -165,7 +168,7 @@ pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec
         refuse_open_end(disk, root, &accepted, &recorded)?;
         // The next start finds these losses already recorded, and would not treat them as new. So make it register as after an
         // unclean shutdown.
-        last_run::confess(disk, root)?;
+        last_run::report_unclean_shutdown(disk, root)?;
         manifest::update(disk, root, |manifest| {
             manifest.losses = kept;
             if let Some(plan) = plan.filter(|plan| plan.findings.has_new_absent) {
@@ -184,7 +187,10 @@ pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec
 pub fn accept_lost_wal<D: Disk>(disk: &D, root: &Path) -> Result<Option<PathBuf>, OpenError> {
     let _lock = migration::lock(disk, root)?;
     let found = survey(disk, root, Uuid::ZERO)?;
-    let Some(note) = found.lost_file().filter(|_| found.wal_damage.lacks_end) else {
+    if !found.wal_damage.lacks_end {
+        return Ok(None);
+    }
+    let Some(note) = found.lost_file() else {
         return Ok(None);
     };
     let path = note.path.with_extension("wal");
@@ -242,7 +248,7 @@ pub fn give_up_metadata<E: Env>(
     note.log.since_ms = env.wall_ms();
     note.log.path = aside::unique_path(env, root, (&name.topic, name.partition), DirRole::Stray);
     note.ended = number.map(|number| LogIdentity { directory, number });
-    aside::shelve(disk, &folder, &note)?;
+    aside::rename_to_stray(disk, &folder, &note)?;
     let renewed = disk.create_dir_all(&folder).and_then(|()| renew(&folder));
     renewed.map_err(DiskError::at("write", &folder))?;
     disk.sync_dir(root).map_err(DiskError::at(SYNC, root))?;
@@ -264,9 +270,9 @@ pub fn aside_logs<D: Disk>(disk: &D, root: &Path) -> Result<Vec<AsideLog>, DiskE
 /// If a disk operation fails.
 pub fn drop_aside<E: Env>(env: &E, log: &AsideLog) -> Result<(), DiskError> {
     let disk = env.disk();
-    let doomed = aside::doomed_path(env, log);
+    let doomed = aside::deleted_path(env, log);
     disk.rename(&log.path, &doomed).map_err(DiskError::at("rename", &log.path))?;
-    Ledger::default().note(
+    RemovalLog::default().note(
         &log.path.display(),
         log.offsets.clone(),
         RemovalReason::Operator,
@@ -309,7 +315,8 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
         .find(is_namesake)
         .is_some_and(|one| one.id.topic_id != log.topic_id || one.bytes > 0);
     let files = log_files(disk, &folder)?;
-    let is_taken_for_kafka = found.checkpoint.is_none() && is_outrun(disk, root, &files, log)?;
+    let is_taken_for_kafka =
+        found.checkpoint.is_none() && conflicts_with_export(disk, root, &files, log)?;
     if is_taken
         || is_taken_for_kafka
         || log.topic_id.is_zero()
@@ -362,7 +369,7 @@ pub fn check_unrivalled<D: Disk>(disk: &D, root: &Path, log: &AsideLog) -> Resul
 
 /// Whether an exported log with these `files` has another topic id, or has deleted offsets of `log`. An adoption would
 /// then drop the restored records.
-fn is_outrun<D: Disk>(
+fn conflicts_with_export<D: Disk>(
     disk: &D,
     root: &Path,
     files: &[(i64, u64)],
@@ -437,22 +444,29 @@ fn each_batch<D: Disk>(
     mut visit: impl FnMut(&BatchHeader, &Bytes) -> bool,
 ) -> Result<(), DiskError> {
     for (path, size) in aside::segments(disk, folder)? {
-        let mut goes_on = true;
+        let mut may_continue = true;
         let scanned = disk.open(&path, &OpenOptions::read_only()).and_then(|file| {
             let damage = scan(
                 &FileView { file: &file, size: size.min(file.len()?) },
                 0,
                 |position, header, batch| {
-                    goes_on = visit(header, batch);
-                    if goes_on { Ok(()) } else { Err(crate::error::Corruption::new(position, "")) }
+                    may_continue = visit(header, batch);
+                    if may_continue {
+                        Ok(())
+                    } else {
+                        Err(crate::error::Corruption::new(position, ""))
+                    }
                 },
             )?;
-            damage
-                .filter(|_| goes_on)
-                .map_or(Ok(()), |damage| Err(io::Error::new(io::ErrorKind::InvalidData, damage)))
+            match damage {
+                Some(damage) if may_continue => {
+                    Err(io::Error::new(io::ErrorKind::InvalidData, damage))
+                }
+                _ => Ok(()),
+            }
         });
         scanned.map_err(DiskError::at("read", &path))?;
-        if !goes_on {
+        if !may_continue {
             break;
         }
     }

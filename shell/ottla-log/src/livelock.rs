@@ -6,30 +6,30 @@ use std::fmt::Debug;
 use ottla_env::Env;
 
 /// Number of consecutive iterations without progress that count as a livelock.
-pub const VAIN_ROUNDS_MAX: u32 = 1_000;
+pub const STUCK_ITERATIONS_MAX: u32 = 1_000;
 
 /// Watches one loop for a livelock. `P` is a value that changes whenever the loop makes progress, such as an offset.
 #[derive(Debug)]
 pub struct Headway<P> {
     position: Option<P>,
-    vain_rounds: u32,
+    stuck_iterations: u32,
 }
 
 impl<P: PartialEq + Debug> Headway<P> {
     /// A detector for a loop that has not run yet.
     pub const fn new() -> Headway<P> {
-        Headway { position: None, vain_rounds: 0 }
+        Headway { position: None, stuck_iterations: 0 }
     }
 
-    /// Records an iteration that should have made progress. After [`VAIN_ROUNDS_MAX`] iterations at the same position, it fails the
-    /// node and returns false, and the loop must end. `task` names the loop in the error message.
+    /// Records an iteration that should have made progress. After [`STUCK_ITERATIONS_MAX`] iterations at the same position, it
+    /// fails the node and returns false, and the loop must end. `task` names the loop in the error message.
     #[must_use]
     pub fn note(&mut self, env: &impl Env, position: P, task: impl FnOnce() -> String) -> bool {
         if self.advance(position) {
             return true;
         }
         env.fail_node(&format!(
-            "{} has made no progress in {VAIN_ROUNDS_MAX} rounds, at {:?}; this is a bug, please report it and start the \
+            "{} has made no progress in {STUCK_ITERATIONS_MAX} rounds, at {:?}; this is a bug, please report it and start the \
              node again",
             task(),
             self.position.as_slice()
@@ -44,10 +44,10 @@ impl<P: PartialEq + Debug> Headway<P> {
 
     /// Counts one iteration at `position`. Returns whether the loop may continue.
     fn advance(&mut self, position: P) -> bool {
-        let is_vain = self.position.as_ref() == Some(&position);
-        self.vain_rounds = if is_vain { self.vain_rounds.saturating_add(1) } else { 0 };
+        let is_stuck = self.position.as_ref() == Some(&position);
+        self.stuck_iterations = if is_stuck { self.stuck_iterations.saturating_add(1) } else { 0 };
         self.position = Some(position);
-        self.vain_rounds < VAIN_ROUNDS_MAX
+        self.stuck_iterations < STUCK_ITERATIONS_MAX
     }
 }
 
@@ -62,19 +62,19 @@ mod tests {
     use ottla_env::Env;
     use ottla_env::sim::{Sim, SimEnv};
 
-    use super::{Headway, VAIN_ROUNDS_MAX};
+    use super::{Headway, STUCK_ITERATIONS_MAX};
 
     #[test]
-    fn only_rounds_in_a_row_without_progress_or_excuse_fail_the_node() {
+    fn only_consecutive_iterations_without_progress_or_reset_fail_the_node() {
         let sim = Sim::new(1);
         let env = SimEnv::clone(&sim.node("n"));
-        let mut headway = Headway::new();
-        let rounds = |headway: &mut Headway<i64>, position| {
-            (0..VAIN_ROUNDS_MAX).all(|_| headway.note(&env, position, String::new))
+        let mut livelock = Headway::new();
+        let rounds = |livelock: &mut Headway<i64>, position| {
+            (0..STUCK_ITERATIONS_MAX).all(|_| livelock.note(&env, position, String::new))
         };
-        assert!(rounds(&mut headway, 1) && rounds(&mut headway, 2));
-        headway.excuse();
-        assert!(rounds(&mut headway, 2) && !env.is_node_failed());
-        assert!(!headway.note(&env, 2, || "the test".to_owned()) && env.is_node_failed());
+        assert!(rounds(&mut livelock, 1) && rounds(&mut livelock, 2));
+        livelock.excuse();
+        assert!(rounds(&mut livelock, 2) && !env.is_node_failed());
+        assert!(!livelock.note(&env, 2, || "the test".to_owned()) && env.is_node_failed());
     }
 }

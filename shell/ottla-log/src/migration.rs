@@ -42,8 +42,8 @@ pub(crate) use adopt::{adopt, read_folder};
 pub(crate) use export::{export, has_kafka_run};
 use folder::DiskFolder;
 pub(crate) use folder::lock;
-pub(crate) use log_start_offsets::{carry_starts, log_start};
-pub(crate) use unlisted_folders::refuse_strangers;
+pub(crate) use log_start_offsets::{carry_log_start_offsets, log_start};
+pub(crate) use unlisted_folders::refuse_unlisted_folders;
 pub(crate) use unused_export::{forget_unfit_exports, unused_export};
 pub use zookeeper::{FolderTopic, ZooKeeperBroker};
 
@@ -67,7 +67,7 @@ const KAFKAS_FILES: [&str; 5] = [
 /// # Errors
 /// If a disk operation fails.
 pub fn stay<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
-    DiskFolder::new(disk, root).mark(STAY)
+    DiskFolder::new(disk, root).touch(STAY)
 }
 
 /// Whether a clean shutdown exports the node's directories: they were adopted from Kafka, and `ottla storage stay` was not run.
@@ -110,7 +110,7 @@ pub(crate) fn reindex<D: Disk>(disk: &D, folder: &Path, base_offset: i64) -> Res
 /// Creates the [`FENCE`] file that keeps Kafka from starting. Kafka would not see the records in the write-ahead log.
 pub(crate) fn fence<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
     let root = DiskFolder::new(disk, root);
-    root.make(METADATA_FOLDER)?.mark(FENCE)
+    root.make(METADATA_FOLDER)?.touch(FENCE)
 }
 
 /// Finishes an interrupted adoption, or rolls back an interrupted export. Rejects the checkpoint if Kafka has run on the directory
@@ -126,7 +126,7 @@ pub(crate) fn settle<D: Disk>(
         return root.update_manifest(|manifest| manifest.is_handing_over = false);
     }
     // Only a file with content proves that Kafka has run. If the fence file stopped Kafka's start, it left an empty one.
-    let epochs = root.join(METADATA_FOLDER).look(LEADER_EPOCH_CHECKPOINT)?;
+    let epochs = root.join(METADATA_FOLDER).metadata(LEADER_EPOCH_CHECKPOINT)?;
     if epochs.is_some_and(|file| file.len > 0) || root.has(RECOVERY_POINT_CHECKPOINT)? {
         let what = format!(
             "Apache Kafka has run on it without `ottla storage export`, so {FILE_NAME} does not describe its logs. \
@@ -157,7 +157,7 @@ fn remove_kafkas_files<D: Disk>(
         folder.remove(LEADER_EPOCH_CHECKPOINT)?;
         // Remove `ottla.aside` if the adoption has already imported this restored folder. After an export that Kafka never used,
         // recovery does the import and still needs the file.
-        let note = folder.look(crate::repair::aside::NOTE)?;
+        let note = folder.metadata(crate::repair::aside::NOTE)?;
         if note.is_some_and(|note| note.len == 0 || checkpoint.header.epoch == 0) {
             folder.remove(crate::repair::aside::NOTE)?;
         }

@@ -114,7 +114,7 @@ pub struct DataDirOptions {
 }
 
 impl DataDirOptions {
-    pub(crate) fn roll_terms(&self) -> RollTerms<'_> {
+    pub(crate) fn log_dir_settings(&self) -> RollTerms<'_> {
         let DataDirOptions { is_controller, is_broker, ref lost_directories, .. } = *self;
         RollTerms { is_controller, is_broker, lost_directories }
     }
@@ -200,7 +200,7 @@ impl DataDirOptions {
     }
 }
 
-/// Offsets of a log: `earliest <= log_start <= last_stable <= high_watermark <= log_end`. If DeleteRecords moves the start past an
+/// Offsets of a log: `earliest <= log_start <= last_stable <= high_watermark <= log_end`. If DeleteRecords deletes part of an
 /// open transaction, the last stable offset is the local log start offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Offsets {

@@ -51,7 +51,7 @@ use crate::read::index::AbortedTransaction;
 use crate::volume::Volume;
 use crate::write::checkpoint::PartitionRecord;
 use crate::write::tail::ChunkBounds;
-use crate::write::wal::{Staged, StoreAnswer};
+use crate::write::wal::{DirectAppendResult, Staged};
 use state::LogState;
 pub use state::TierFront;
 pub(crate) use state::{Replacement, ReplacementStage};
@@ -107,7 +107,7 @@ pub struct PartitionLog<E: Env> {
     state: Mutex<LogState>,
     /// Held during a direct append. If a worker is already writing this partition's records to the segment, the WAL writer waits
     /// here instead of writing the same records to the write-ahead log.
-    storing: Mutex<()>,
+    direct_append: Mutex<()>,
     /// Held while segment files change. The value lists the changed files that the next sync must cover.
     files: Mutex<Lazy<Unsynced>>,
     /// The segment file that was written last. It saves a cache lookup for each small write. Only used while `files` is held.
@@ -148,7 +148,7 @@ impl<E: Env> PartitionLog<E> {
             number,
             volume,
             state,
-            storing: Mutex::new(()),
+            direct_append: Mutex::new(()),
             files,
             recent: Mutex::new(None),
         })
@@ -405,11 +405,11 @@ fn read_memory(
 }
 
 impl<E: Env> Staged for PartitionLog<E> {
-    fn store(&self) -> Result<StoreAnswer, DiskError> {
-        let _storing = self.storing.lock();
-        match self.store_batches() {
+    fn append_directly(&self) -> Result<DirectAppendResult, DiskError> {
+        let _direct_append = self.direct_append.lock();
+        match self.append_batches_directly() {
             // The partition was deleted, and the flusher has removed its folder meanwhile. That is not a disk error.
-            Err(_) if self.state.lock().deleted => Ok(StoreAnswer::Refused),
+            Err(_) if self.state.lock().deleted => Ok(DirectAppendResult::Refused),
             answer => answer,
         }
     }
@@ -421,14 +421,14 @@ impl<E: Env> Staged for PartitionLog<E> {
         Ok(())
     }
 
-    fn became_durable(&self, lsn: u64, is_stored: bool) {
+    fn became_durable(&self, lsn: u64, is_direct: bool) {
         let (moved, replicated, listener, offsets) = {
             let mut state = self.state.lock();
             let appended_end = state.wal.take_durable(lsn);
             // Only appends get a `Stored` entry, which refers to records in a segment. With `flush=none`, later records rely on
             // that entry, so remember its position.
-            if is_stored && appended_end.is_some() {
-                state.wal.stored_lsn = lsn;
+            if is_direct && appended_end.is_some() {
+                state.wal.direct_append_lsn = lsn;
             }
             let before = state.offsets.durable_end;
             let end = appended_end.unwrap_or(before);
@@ -437,7 +437,10 @@ impl<E: Env> Staged for PartitionLog<E> {
             let moved = if replicated { end > before } else { state.raise_high_watermark(end) };
             (moved, replicated, state.listener.clone(), state.reported_offsets())
         };
-        let Some(listener) = listener.filter(|_| moved) else { return };
+        if !moved {
+            return;
+        }
+        let Some(listener) = listener else { return };
         if replicated {
             listener.on_durable(offsets, &|offset| self.advance_high_watermark(offset));
         } else {

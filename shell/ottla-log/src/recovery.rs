@@ -65,14 +65,17 @@ pub(crate) fn prepare<D: Disk>(
 ) -> Result<(StartPlan, ManifestFile), OpenError> {
     let root = &options.path;
     // A failure here is harmless, because recovery reads whichever copy of each file is intact.
-    if let Err(error) = wal::mend_epoch(disk, root).and_then(|()| checkpoint::mend(disk, root)) {
+    if let Err(error) = wal::repair_epoch(disk, root).and_then(|()| checkpoint::repair(disk, root))
+    {
         tracing::warn!(%error, "cannot compare a file with its copy; the scrubber retries it");
     }
     let mut found = survey(disk, root, directory)?;
     if case_of(&found) == RecoveryCase::New && migration::adopt(disk, options, directory)? {
         found = survey(disk, root, directory)?;
     }
-    if let Some(checkpoint) = found.checkpoint.as_ref().filter(|_| options.expects_kafka) {
+    if options.expects_kafka
+        && let Some(checkpoint) = &found.checkpoint
+    {
         migration::settle(disk, root, checkpoint)?;
     }
     if let RecoveryPlan::Refuse { case, why } = plan(&found) {
@@ -129,7 +132,7 @@ pub(crate) fn apply<E: Env>(
         lost_writes::move_files(disk, &std::mem::take(&mut plan.survey.files), folder)?;
     }
     remove_later_files(disk, &plan.survey.files, plan.session.end_lsn)?;
-    begin_session(volume, &plan.session)?;
+    begin_wal_epoch(volume, &plan.session)?;
     volume.wal.adopt(plan.survey.files.into_iter().map(|file| file.path).collect())?;
     Ok(traces)
 }
@@ -146,7 +149,7 @@ fn remove_later_files<D: Disk>(disk: &D, files: &[WalFile], end_lsn: u64) -> Res
 }
 
 /// Begins the new WAL epoch. From here on, WAL groups of earlier epochs are ignored.
-fn begin_session<E: Env>(volume: &Volume<E>, begin: &SessionStart) -> Result<(), DiskError> {
+fn begin_wal_epoch<E: Env>(volume: &Volume<E>, begin: &SessionStart) -> Result<(), DiskError> {
     let disk = volume.env.disk();
     let folder = volume.path().join("wal");
     if !disk.try_exists(&folder).map_err(DiskError::at("look at", &folder))? {

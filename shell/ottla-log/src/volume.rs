@@ -19,12 +19,12 @@ use crate::error::{DiskError, SYNC};
 use crate::fault::LogError;
 use crate::options::DataDirOptions;
 use crate::read::handles::Handles;
-use crate::repair::aside::Shelf;
+use crate::repair::aside::AsideLogs;
 use crate::repair::damage::DamageMarks;
 use crate::repair::loss::Losses;
 use crate::repair::manifest::ManifestFile;
 use crate::repair::owner::FolderOwner;
-use crate::repair::removal_log::Ledger;
+use crate::repair::removal_log::RemovalLog;
 use crate::write::wal::Wal;
 
 /// Numbers of checkpoints since startup, from 1 on.
@@ -71,8 +71,8 @@ pub(crate) struct Volume<E: Env> {
     pub(crate) cleaner: CleanerNotes,
     /// True until recovery has finished its repairs.
     pub(crate) is_recovering: AtomicBool,
-    pub(crate) ledger: Ledger,
-    pub(crate) shelf: Shelf,
+    pub(crate) removal_log: RemovalLog,
+    pub(crate) aside_logs: AsideLogs,
     pub(crate) manifest: ManifestFile,
     pub(crate) losses: Losses,
     pub(crate) damage: DamageMarks,
@@ -106,8 +106,8 @@ impl<E: Env> Volume<E> {
             checkpoints: CheckpointCount::default(),
             cleaner: CleanerNotes::default(),
             is_recovering: AtomicBool::new(true),
-            ledger: Ledger::default(),
-            shelf: Shelf::default(),
+            removal_log: RemovalLog::default(),
+            aside_logs: AsideLogs::default(),
             losses: Losses::default(),
             damage: DamageMarks::restore(&manifest.current()),
             manifest,

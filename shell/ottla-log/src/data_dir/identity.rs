@@ -104,9 +104,9 @@ pub fn read_identity<D: Disk>(disk: &D, root: &Path) -> Result<Option<MetaProper
         return Err(OpenError::Foreign { path: root.to_path_buf(), what: what.to_owned() });
     }
     let found = (!text.is_empty()).then(|| meta_properties::parse(&text)).transpose();
-    let cure =
+    let advice =
         "A start restores this file if ottla.manifest is whole, and names the configured node.id";
-    found.map_err(|error| OpenError::Corrupt { path, what: format!("{error}. {cure}") })
+    found.map_err(|error| OpenError::Corrupt { path, what: format!("{error}. {advice}") })
 }
 
 /// Writes `meta.properties` again if it is [damaged](damaged_identity). Returns whether it did. The directory is not open.

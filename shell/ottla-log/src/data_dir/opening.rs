@@ -61,8 +61,8 @@ impl<E: Env> PlannedDir<E> {
         node_losses: &[Loss],
     ) -> Result<(DataDir<E>, RecoveryReport, StartTraces), OpenError> {
         let PlannedDir { env, options, lock, identity, plan, manifest } = self;
-        let session = WalSession { directory: plan.directory, epoch: plan.session.old_epoch + 1 };
-        let wal = Arc::new(Wal::new(env.clone(), &options, session, plan.session.start_lsn));
+        let epoch_id = WalSession { directory: plan.directory, epoch: plan.session.old_epoch + 1 };
+        let wal = Arc::new(Wal::new(env.clone(), &options, epoch_id, plan.session.start_lsn));
         let volume = Arc::new(Volume::new(env, options, plan.directory, wal, manifest));
         let next_number =
             plan.survey.checkpoint.as_ref().map_or(1, |found| found.header.next_number);
@@ -83,6 +83,6 @@ impl<E: Env> PlannedDir<E> {
             replayed_bytes: traces.replayed.bytes,
             lost_groups,
         };
-        Ok((DataDir::start(volume, registry, identity, session, lock), report, traces))
+        Ok((DataDir::start(volume, registry, identity, epoch_id, lock), report, traces))
     }
 }

@@ -75,7 +75,7 @@ impl<E: Env> DataDir<E> {
 
     /// The logs that are set aside, oldest first. Reads no file.
     pub fn aside(&self) -> Vec<AsideLog> {
-        self.inner.volume.shelf.logs()
+        self.inner.volume.aside_logs.logs()
     }
 
     /// The offset ranges whose segment files are missing, unless the operator has accepted their loss. Reads no file.
@@ -104,6 +104,6 @@ impl<E: Env> DataDir<E> {
 
     /// How often records were removed for this reason since startup.
     pub fn removals(&self, why: RemovalReason) -> u64 {
-        self.inner.volume.ledger.count(why)
+        self.inner.volume.removal_log.count(why)
     }
 }

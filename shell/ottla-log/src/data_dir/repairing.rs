@@ -14,7 +14,7 @@ use crate::repair::aside::{AsideLog, last_batch};
 use crate::repair::damage::{Damage, RepairCounts};
 use crate::repair::removal_log::RemovalReason;
 use crate::upkeep::removal::remove_aside;
-use crate::write::wal::mend_epoch;
+use crate::write::wal::repair_epoch;
 
 impl<E: Env> DataDir<E> {
     /// The logs with damaged records, except copies for moves. Also removes the damage marks of records that were deleted.
@@ -75,7 +75,7 @@ impl<E: Env> DataDir<E> {
         self.while_open(|| {
             // A new checkpoint replaces both copies of the old one, and makes the older part of the write-ahead log unnecessary.
             volume.request_checkpoint();
-            mend_epoch(disk, self.path())?;
+            repair_epoch(disk, self.path())?;
             volume.manifest.renew(disk)
         })
     }
@@ -92,7 +92,7 @@ impl<E: Env> DataDir<E> {
     pub fn drop_redundant(&self, log: &AsideLog) {
         let volume = &self.inner.volume;
         let _open = self.while_open(|| {
-            if volume.shelf.may_remove(&log.path, volume.wal.stable()) {
+            if volume.aside_logs.may_remove(&log.path, volume.wal.stable()) {
                 remove_aside(volume, log, RemovalReason::AsideRedundant);
             }
             Ok(())

@@ -13,7 +13,7 @@ use crate::options::TopicIdPartition;
 use crate::partition::PartitionLog;
 use crate::recovery::StartTraces;
 use crate::repair::aside::AsideReason;
-use crate::repair::last_run::confess;
+use crate::repair::last_run::report_unclean_shutdown;
 use crate::repair::removal_log::RemovalReason;
 
 /// Finishes moves between directories that a crash has interrupted. Steps that fail are retried at the next start. `traces` has the
@@ -23,7 +23,7 @@ pub(super) fn finish_moves<E: Env>(
     traces: &[StartTraces],
     has_offline_dirs: bool,
 ) {
-    for (id, logs) in survey_twins(dirs, traces) {
+    for (id, logs) in survey_duplicates(dirs, traces) {
         for repair in plan_moves(&logs, has_offline_dirs) {
             if let Err(error) = apply(dirs, &id, repair) {
                 tracing::warn!(%error, "cannot end a move; the next start retries it");
@@ -40,7 +40,7 @@ pub(super) fn finish_moves<E: Env>(
 /// # Panics
 /// If a partition keeps two replicas.
 pub(super) fn settle_duplicates<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenError> {
-    for (id, logs) in survey_twins(dirs, &[]) {
+    for (id, logs) in survey_duplicates(dirs, &[]) {
         plan_duplicates(&logs).into_iter().try_for_each(|repair| apply(dirs, &id, repair))?;
         let replicas = dirs.iter().filter_map(|dir| dir.partition(id.topic_id, id.partition));
         assert!(replicas.count() <= 1, "a start leaves one replica of {id}");
@@ -61,7 +61,7 @@ fn apply<E: Env>(
             }
         }
         TwinRepair::SetDuplicateAside { dir, kept } => {
-            confess(dirs[kept].env().disk(), dirs[kept].path())?;
+            report_unclean_shutdown(dirs[kept].env().disk(), dirs[kept].path())?;
             dirs[dir].set_aside(id.topic_id, id.partition, AsideReason::Duplicate).map_err(
                 |error| {
                     let other = dirs[kept].path().display();
@@ -83,7 +83,7 @@ pub(super) fn forget<E: Env>(dir: &DataDir<E>, id: &TopicIdPartition, why: Remov
 
 /// The logs of each partition that has a copy (future replica) or several replicas. After an adoption, two of them can be in the
 /// same directory under different folder names.
-fn survey_twins<E: Env>(
+fn survey_duplicates<E: Env>(
     dirs: &[DataDir<E>],
     traces: &[StartTraces],
 ) -> Vec<(TopicIdPartition, Vec<TwinLog>)> {
@@ -94,13 +94,15 @@ fn survey_twins<E: Env>(
             by_id.entry((log.id().topic_id, log.id().partition)).or_default().push(log);
         }
     }
-    let twins = by_id.into_values().filter(|logs| logs.len() > 1 || logs[0].is_copy());
-    twins
-        .map(|logs| (logs[0].id().clone(), logs.iter().map(|log| twin(log, traces)).collect()))
+    let duplicates = by_id.into_values().filter(|logs| logs.len() > 1 || logs[0].is_copy());
+    duplicates
+        .map(|logs| {
+            (logs[0].id().clone(), logs.iter().map(|log| describe_log(log, traces)).collect())
+        })
         .collect()
 }
 
-pub(super) fn twin<E: Env>(log: &PartitionLog<E>, traces: &[StartTraces]) -> TwinLog {
+pub(super) fn describe_log<E: Env>(log: &PartitionLog<E>, traces: &[StartTraces]) -> TwinLog {
     let dir = log.dir_index().as_usize();
     let offsets = log.offsets();
     let earlier = traces.get(dir).into_iter().flat_map(|own| &own.earlier_gaps);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use ottla_env::Env;
 
 use super::duplicates::{finish_moves, forget};
-use super::{DataDirs, call_roll, follow_folders};
+use super::{DataDirs, check_dir_list, follow_folders};
 use crate::fault::OpenError;
 use crate::migration;
 use crate::options::DataDirOptions;
@@ -20,7 +20,7 @@ impl<E: Env> DataDirs<E> {
     /// The errors of [`DataDirs::open`], and disk errors. The export can be repeated, and Ottla can still start.
     pub async fn export(env: &E, options: Vec<DataDirOptions>) -> Result<usize, OpenError> {
         let roots: Vec<PathBuf> = options.iter().map(|one| one.path.clone()).collect();
-        call_roll(env.disk(), &mut options.clone())?;
+        check_dir_list(env.disk(), &mut options.clone())?;
         let mut own = Vec::new();
         for one in options {
             if migration::is_ottlas(env.disk(), &one.path)? {

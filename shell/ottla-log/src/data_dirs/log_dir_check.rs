@@ -25,24 +25,24 @@ const QUORUM_STATE: &str = "__cluster_metadata-0/quorum-state";
 /// # Errors
 /// The error with which the node would refuse to start.
 pub fn check_roll<D: Disk>(disk: &D, mut options: Vec<DataDirOptions>) -> Result<(), OpenError> {
-    let call = call_roll(disk, &mut options)?;
+    let call = check_dir_list(disk, &mut options)?;
     let roots: Vec<&Path> = options.iter().map(|one| one.path.as_path()).collect();
-    migration::refuse_strangers(
+    migration::refuse_unlisted_folders(
         disk,
         &roots,
-        options.first().and_then(|first| call.awaited(first.roll_terms())),
+        options.first().and_then(|first| call.awaited(first.log_dir_settings())),
     )
 }
 
 /// Inspects all directories and compares them with the recorded list. Removes those that cannot be read from `options`.
-pub(super) fn call_roll<D: Disk>(
+pub(super) fn check_dir_list<D: Disk>(
     disk: &D,
     options: &mut Vec<DataDirOptions>,
 ) -> Result<RollCall, OpenError> {
     let mut found = Vec::new();
     let mut unreadable = Vec::new();
     for one in std::mem::take(options) {
-        let dir = look(disk, &one.path);
+        let dir = inspect_dir(disk, &one.path);
         // Read Kafka's files now, so that a permanent error in them only takes this directory offline, instead of failing every
         // startup.
         let dir = dir.and_then(|dir| migration::probe(disk, &one.path).map(|()| dir));
@@ -59,17 +59,17 @@ pub(super) fn call_roll<D: Disk>(
         }
     }
     let call = RollCall::new(found, unreadable);
-    options.first().map_or(Ok(()), |first| call.judge(first.roll_terms()))?;
+    options.first().map_or(Ok(()), |first| call.judge(first.log_dir_settings()))?;
     Ok(call)
 }
 
 /// The index of the directory that has the metadata log, if any has. Skips directories that cannot be read; startup reports them.
 pub fn metadata_home<D: Disk>(disk: &D, paths: &[&Path]) -> Option<usize> {
-    let found = paths.iter().map(|path| look(disk, path).unwrap_or_default());
+    let found = paths.iter().map(|path| inspect_dir(disk, path).unwrap_or_default());
     RollCall::new(found.collect(), Vec::new()).metadata_home()
 }
 
-fn look<D: Disk>(disk: &D, path: &Path) -> Result<FoundDir, OpenError> {
+fn inspect_dir<D: Disk>(disk: &D, path: &Path) -> Result<FoundDir, OpenError> {
     let has = |name: &str| {
         let path = path.join(name);
         disk.try_exists(&path).map_err(DiskError::at("look at", &path))

@@ -14,14 +14,14 @@ use ottla_repair::outcomes::ended_since;
 use ottla_repair::twins::{HandMove, HandMoveVerdict};
 
 use super::DataDirs;
-use super::duplicates::twin;
+use super::duplicates::describe_log;
 use crate::data_dir::DataDir;
 use crate::fault::{LogError, OpenError, ReadError};
 use crate::options::{AppendOptions, ReadOptions, TopicIdPartition};
 use crate::partition::{PartitionLog, RecoveringLog};
 use crate::recovery::StartTraces;
 use crate::repair::aside::AsideReason;
-use crate::repair::last_run::confess;
+use crate::repair::last_run::report_unclean_shutdown;
 use crate::repair::removal_log::RemovalReason;
 use crate::validate::BatchOrigin;
 
@@ -33,7 +33,7 @@ const COPY_BYTES: usize = 256 << 10;
 ///
 /// # Errors
 /// If a disk fails. The node must not start then, because the moved log could serve records that were deleted.
-pub(super) fn settle_hand_moves<E: Env>(
+pub(super) fn finish_manual_moves<E: Env>(
     dirs: &[DataDir<E>],
     traces: &[StartTraces],
 ) -> Result<(), OpenError> {
@@ -43,7 +43,7 @@ pub(super) fn settle_hand_moves<E: Env>(
     };
     // `ottla.run` may list a directory as empty that has an imported log now, so the file is no longer true.
     if traces.iter().any(|own| !own.taken_in.is_empty()) {
-        dirs.iter().try_for_each(|dir| confess(dir.env().disk(), dir.path()))?;
+        dirs.iter().try_for_each(|dir| report_unclean_shutdown(dir.env().disk(), dir.path()))?;
     }
     let is_taken_in =
         |log: &PartitionLog<E>| traces[log.dir_index().as_usize()].taken_in.contains(&log.number());
@@ -61,13 +61,13 @@ pub(super) fn settle_hand_moves<E: Env>(
                 continue;
             };
             let facts = HandMove {
-                old: &twin(&old, traces),
-                new: &twin(new, traces),
+                old: &describe_log(&old, traces),
+                new: &describe_log(new, traces),
                 is_first: is_taken_in(new),
                 is_old_taken_in: is_taken_in(&old),
             };
             if !facts.is_first {
-                confess(to.env().disk(), to.path())?;
+                report_unclean_shutdown(to.env().disk(), to.path())?;
             }
             let (verdict, why) = facts.decide();
             tracing::debug!(path = %new.folder().display(), ?verdict, "a folder was moved by hand: {why}");
@@ -79,7 +79,7 @@ pub(super) fn settle_hand_moves<E: Env>(
                 new.note_guessed_start();
                 waiting.extend(new.has_unproven_start().then_some(new.number()));
             }
-            settle((from, &old), (to, new), &facts, verdict, &traces[facts.old.dir])
+            settle(from, &old, to, new, &facts, verdict, &traces[facts.old.dir])
                 .and_then(|()| from.make_stable())
                 .map_err(|error| unfinished(new.folder(), error))?;
         }
@@ -101,7 +101,10 @@ impl<E: Env> DataDirs<E> {
     pub fn forget_arrivals(&self, is_replica: &dyn Fn(&TopicIdPartition) -> bool) {
         let waits = |log: Arc<PartitionLog<E>>| !is_replica(log.id()) || log.has_unproven_start();
         // Keep the flags while a directory is offline: the old log of a moved folder may be there.
-        for dir in self.iter().filter(|_| !self.has_offline_dirs) {
+        if self.has_offline_dirs {
+            return;
+        }
+        for dir in self.iter() {
             let mut waiting = dir.manifest().arrivals.clone();
             let count = waiting.len();
             waiting.retain(|number| dir.by_number(*number).is_some_and(waits));
@@ -116,8 +119,10 @@ impl<E: Env> DataDirs<E> {
 
 /// Carries out the verdict, which ends either the old or the new log. `traces` belong to the old log's directory.
 fn settle<E: Env>(
-    (from, old): (&DataDir<E>, &Arc<PartitionLog<E>>),
-    (to, new): (&DataDir<E>, &Arc<PartitionLog<E>>),
+    from: &DataDir<E>,
+    old: &Arc<PartitionLog<E>>,
+    to: &DataDir<E>,
+    new: &Arc<PartitionLog<E>>,
     facts: &HandMove<'_>,
     verdict: HandMoveVerdict,
     traces: &StartTraces,
@@ -128,7 +133,7 @@ fn settle<E: Env>(
         return end_old(from, to, id, Some(RemovalReason::Empty));
     }
     let epochs = traces.epochs_with_gaps.get(&old.number()).unwrap_or(&facts.old.epochs);
-    let lost = facts.lost().filter(|_| verdict == HandMoveVerdict::Continue);
+    let lost = if verdict == HandMoveVerdict::Continue { facts.lost() } else { None };
     let Some((kept_end, lost)) =
         lost.and_then(|lost| Some((continue_with(old, epochs, new, &lost)?, lost)))
     else {
@@ -167,7 +172,7 @@ fn continue_with<E: Env>(
 ) -> Option<i64> {
     let had = old.offsets();
     if let Some(offset) = divergence(epochs, new).ok()? {
-        new.cut_aside(offset).ok()?;
+        new.truncate_with_copy(offset).ok()?;
     }
     // Compare the batches that both logs have. In a compacted folder, offsets alone do not show which segments are missing.
     let mut next = Some(had.log_start);
@@ -182,7 +187,7 @@ fn continue_with<E: Env>(
         // otherwise a filler could abort a transaction whose real marker the old log has.
         (had.log_start == had.log_end).then_some(())?;
         let markers =
-            RecoveringLog(Arc::clone(old)).stand_in_markers(&(kept_end..had.log_start), ended, -1);
+            RecoveringLog(Arc::clone(old)).filler_markers(&(kept_end..had.log_start), ended, -1);
         new.append(markers.into(), &copy).ok()?;
     }
     let read = ReadOptions { max_bytes: COPY_BYTES, min_one_batch: true, upper: had.log_end };

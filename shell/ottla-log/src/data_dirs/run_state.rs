@@ -13,7 +13,7 @@ use ottla_repair::roster::{Roster, RosterEntry};
 use super::DataDirs;
 use crate::data_dir::DataDir;
 use crate::options::FlushMode;
-use crate::repair::last_run::{self, confess};
+use crate::repair::last_run::{self, report_unclean_shutdown};
 
 impl<E: Env> DataDirs<E> {
     /// The previous run of the node, if no record can have been lost since. `None` after a crash with `flush=none`, or if a
@@ -24,7 +24,7 @@ impl<E: Env> DataDirs<E> {
 
     /// Whether the operator has declared that the data of a directory is gone for good.
     pub fn is_lost(&self, directory: Uuid) -> bool {
-        self.main().options().roll_terms().is_lost(directory)
+        self.main().options().log_dir_settings().is_lost(directory)
     }
 
     /// Writes the broker epoch and the stage of this run to `ottla.run` in each directory. Blocks.
@@ -40,11 +40,11 @@ impl<E: Env> DataDirs<E> {
             is_durable: self.main().options().flush != FlushMode::None,
             empty: self.iter().filter(is_empty).map(DataDir::directory_id).collect(),
         };
-        let is_true = |dir: &&DataDir<E>| match stage {
+        let has_reached_stage = |dir: &&DataDir<E>| match stage {
             RunStage::Running | RunStage::Stopping => dir.failed().is_none(),
             RunStage::Stopped => dir.is_closed_in_order(),
         };
-        for dir in self.iter().filter(is_true) {
+        for dir in self.iter().filter(has_reached_stage) {
             if let Err(error) = last_run::write(dir.env().disk(), dir.path(), &run) {
                 tracing::warn!(
                     %error,
@@ -74,14 +74,18 @@ impl<E: Env> DataDirs<E> {
             members: self.iter().map(entry).collect(),
             is_first_apart: self.is_first_apart,
         };
-        let roster =
-            call.next_roster(opened, self.has_offline_dirs, self.main().options().roll_terms());
+        let roster = call.next_roster(
+            opened,
+            self.has_offline_dirs,
+            self.main().options().log_dir_settings(),
+        );
         // The node has lost a directory with data, and the new list will no longer show that. Record an unclean shutdown first,
         // because the process may end before the controller has heard of the loss.
         let is_emptied = |id| self.iter().any(|dir| dir.directory_id() == id);
         if call.missed().any(|member| !roster.has(member.id) || is_emptied(member.id))
-            && let Err(error) =
-                self.iter().try_for_each(|dir| confess(dir.env().disk(), dir.path()))
+            && let Err(error) = self
+                .iter()
+                .try_for_each(|dir| report_unclean_shutdown(dir.env().disk(), dir.path()))
         {
             tracing::warn!(%error, "cannot note the loss of a directory; the next start misses it again");
             return;

@@ -86,7 +86,7 @@ fn a_separate_metadata_directory_gets_no_partitions() {
     });
 }
 
-/// Goal: a start is refused if a directory belongs to another node.
+/// Goal: the node refuses to start if a directory belongs to another node.
 #[test]
 fn a_directory_of_another_node_is_refused() {
     let sim = Sim::new(3);
@@ -215,7 +215,7 @@ fn a_lost_directory_is_not_forgotten_before_a_registration() {
 
 /// Goal: the node notices that a directory was emptied, even if the operator has kept its `meta.properties`.
 #[test]
-fn an_emptied_directory_is_missed() {
+fn an_emptied_directory_is_detected() {
     for kept in [&["meta.properties"][..], &["meta.properties", "ottla.manifest", "ottla.run"]] {
         let sim = Sim::new(10);
         let env = sim.node("n");
@@ -258,7 +258,7 @@ fn a_controller_misses_only_its_metadata() {
     });
 }
 
-/// Goal: a start with a wrong `node.id` formats no directory for that id.
+/// Goal: starting with a wrong `node.id` formats no directory for that id.
 #[test]
 fn a_refused_start_formats_nothing() {
     let sim = Sim::new(9);

@@ -26,12 +26,12 @@ pub(crate) struct Freeing<D: Disk> {
 struct FreeingQueue<F> {
     /// Unlinked files that are still open. They are freed before the folders, because each takes a file descriptor.
     files: VecDeque<F>,
-    folders: VecDeque<DoomedFolder>,
+    folders: VecDeque<QueuedFolder>,
     /// A task calls [`Freeing::step`] until it is done.
     is_running: bool,
 }
 
-struct DoomedFolder {
+struct QueuedFolder {
     path: PathBuf,
     /// The files from the last listing that are not removed yet.
     files: Vec<String>,
@@ -72,7 +72,7 @@ impl<D: Disk> Freeing<D> {
 
     /// Queues folders to be removed with all their files.
     pub(crate) fn add_folders(&self, paths: Vec<PathBuf>) {
-        let folders = paths.into_iter().map(|path| DoomedFolder { path, files: Vec::new() });
+        let folders = paths.into_iter().map(|path| QueuedFolder { path, files: Vec::new() });
         self.queue.lock().folders.extend(folders);
     }
 
@@ -153,8 +153,8 @@ impl<D: Disk> Freeing<D> {
     }
 
     /// Removes files of a folder, and returns their bytes. Returns `None` once it has removed the folder.
-    fn remove_some(&self, folder: &mut DoomedFolder) -> Result<Option<u64>, DiskError> {
-        let DoomedFolder { path, files } = folder;
+    fn remove_some(&self, folder: &mut QueuedFolder) -> Result<Option<u64>, DiskError> {
+        let QueuedFolder { path, files } = folder;
         if files.is_empty() {
             let entries = match self.disk.read_dir(path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -81,7 +81,7 @@ pub(crate) fn damaged<D: Disk>(
 }
 
 /// Makes the file and its copy equal again, if one of them is intact. Nobody else may write them meanwhile.
-pub(crate) fn mend<D: Disk>(
+pub(crate) fn repair<D: Disk>(
     disk: &D,
     path: &Path,
     bytes_max: u64,

@@ -114,13 +114,13 @@ fn from_kafkas_files<D: Disk>(
             set_aside(&root, name)?;
             continue;
         }
-        let guessed = offsets.of_arrival(&root, name)?;
+        let guessed = offsets.of_imported_folder(&root, name)?;
         if let Some(mut record) =
             partition(&root, name, &parsed, guessed.as_ref().unwrap_or(&offsets))?
         {
             found.insert(name, (number, record.log_start..record.log_end));
             keep_start(&mut record, aside::read_note(disk, root.join(name).path())?.as_ref());
-            disown(&root.join(name), record.id.topic_id)?;
+            clear_log_number(&root.join(name), record.id.topic_id)?;
             arrivals.extend(guessed.map(|_| number));
             partitions.push(PartitionRecord { number, ..record });
             number += 1;
@@ -130,7 +130,7 @@ fn from_kafkas_files<D: Disk>(
         let log_end = found.get(METADATA_FOLDER).map(|(_, offsets)| offsets.end);
         missing::refuse_shorter_metadata(&root, &offsets, log_end, options.is_controller)?;
     }
-    arrivals.extend(missing::confess_shorter_logs(disk, &root, &offsets, &found)?);
+    arrivals.extend(missing::report_shorter_logs(disk, &root, &offsets, &found)?);
     root.update_manifest(|manifest| manifest.arrivals = arrivals)?;
     let header = CheckpointHeader {
         directory,
@@ -158,7 +158,7 @@ pub(crate) fn read_folder<D: Disk>(
 ///
 /// A folder that recovery imports is different: it keeps them until a checkpoint lists it. Without them, it could be mistaken for
 /// the folder of a deleted log of the same partition.
-fn disown<D: Disk>(folder: &DiskFolder<'_, D>, topic_id: Uuid) -> Result<(), DiskError> {
+fn clear_log_number<D: Disk>(folder: &DiskFolder<'_, D>, topic_id: Uuid) -> Result<(), DiskError> {
     if folder.text(PARTITION_METADATA)?.lines().count() <= 2 {
         return Ok(());
     }
@@ -174,7 +174,7 @@ pub(super) fn folders<'a, D: Disk>(
     for name in names {
         if let Ok(parsed @ DirName { role: DirRole::Current | DirRole::Future, .. }) =
             dir_name::parse(name)
-            && root.look(name)?.is_none_or(|found| found.kind == FileKind::Dir)
+            && root.metadata(name)?.is_none_or(|found| found.kind == FileKind::Dir)
         {
             folders.push((name.as_str(), parsed));
         }
@@ -309,7 +309,7 @@ fn metadata_start<D: Disk>(
     let end_of = |name: String| name.strip_suffix(".checkpoint")?.split_once('-')?.0.parse().ok();
     let oldest =
         folder.names()?.into_iter().filter_map(end_of).find(|end| (first..=log_end).contains(end));
-    Ok(oldest.filter(|_| first > 0).unwrap_or(first))
+    Ok(if first > 0 { oldest.unwrap_or(first) } else { first })
 }
 
 /// Kafka's offsets of all partitions, by the name of the folder.
@@ -336,7 +336,7 @@ impl KafkaOffsets {
     }
 
     /// Assumed offsets for a folder that an operator has moved here or restored. `None` for a folder that Kafka's files describe.
-    fn of_arrival<D: Disk>(
+    fn of_imported_folder<D: Disk>(
         &self,
         root: &DiskFolder<'_, D>,
         name: &str,

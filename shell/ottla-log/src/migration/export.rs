@@ -72,7 +72,7 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
             );
             return Err(refusal(path, what));
         }
-        refuse_surplus(disk, path, records)?;
+        refuse_extra_records(disk, path, records)?;
         root.update_manifest(|manifest| manifest.is_handing_over = true)?;
         let arrivals = root.manifest()?.arrivals;
         for record in records {
@@ -81,7 +81,7 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
             // The next adoption renumbers the logs, so the manifest's list of imported logs is lost. This empty file marks the log
             // as imported instead.
             if arrivals.contains(&record.number) {
-                folder.mark(crate::repair::aside::NOTE)?;
+                folder.touch(crate::repair::aside::NOTE)?;
             }
         }
         write_offsets(&root, records)?;
@@ -107,7 +107,7 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
 
 /// Rejects the export if a folder has records that its log does not list. The export removes unlisted files, and must not destroy
 /// those that an operator added while the node ran.
-fn refuse_surplus<D: Disk>(
+fn refuse_extra_records<D: Disk>(
     disk: &D,
     root: &Path,
     records: &[PartitionRecord],
@@ -120,10 +120,10 @@ fn refuse_surplus<D: Disk>(
         let folder = root.join(record.id.to_string());
         let gaps = gaps.remove(&record.id).unwrap_or_default();
         let files = log_files(disk, &folder)?;
-        let surplus = Surplus::find(files, &record.segments, record.log_end, &gaps, false, &[])
+        let extra = Surplus::find(files, &record.segments, record.log_end, &gaps, false, &[])
             .without_stand_ins(&DiskReader(disk), &folder, &gaps)?;
-        let longer = surplus.longer.first().map(|segment| &segment.base_offset);
-        if let Some(base_offset) = surplus.files.first().map(|(base, _)| base).or(longer) {
+        let longer = extra.longer.first().map(|segment| &segment.base_offset);
+        if let Some(base_offset) = extra.files.first().map(|(base, _)| base).or(longer) {
             let what = "it got records while the node ran that are not part of the log. Start Ottla, which takes \
                         them in or sets them aside, stop it, and run `ottla storage export`";
             return Err(refusal(folder.join(name(*base_offset, SegmentFileKind::Log)), what));
@@ -178,17 +178,17 @@ fn segment<D: Disk>(
     has_indexes: bool,
 ) -> Result<i64, OpenError> {
     let log = name(record.base_offset, SegmentFileKind::Log);
-    match folder.look(&log)?.map(|found| found.len) {
-        None if record.size == 0 => folder.mark(&log)?,
+    match folder.metadata(&log)?.map(|found| found.len) {
+        None if record.size == 0 => folder.touch(&log)?,
         Some(size) if size == record.size => {}
-        Some(size) if size > record.size => folder.keep(&log, record.size)?,
+        Some(size) if size > record.size => folder.truncate_and_sync(&log, record.size)?,
         size => {
             let what =
                 format!("it has {} bytes, but {} were synced", size.unwrap_or(0), record.size);
             return Err(OpenError::Corrupt { path: folder.path().join(log), what });
         }
     }
-    if has_indexes && let Some(found) = segments::glance(folder, record.base_offset)? {
+    if has_indexes && let Some(found) = segments::read_summary(folder, record.base_offset)? {
         return Ok(found.next_offset);
     }
     let scanned = segments::scan(folder, record.base_offset, |_, _| {})?;

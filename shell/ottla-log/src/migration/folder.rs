@@ -105,12 +105,12 @@ impl<'a, D: Disk> DiskFolder<'a, D> {
         Ok(files.map(|file| file.base_offset).collect())
     }
 
-    pub(super) fn look(&self, name: &str) -> Result<Option<Metadata>, DiskError> {
+    pub(super) fn metadata(&self, name: &str) -> Result<Option<Metadata>, DiskError> {
         self.call("look at", name, |path| if_any(self.disk.metadata(path)))
     }
 
     pub(super) fn has(&self, name: &str) -> Result<bool, DiskError> {
-        Ok(self.look(name)?.is_some())
+        Ok(self.metadata(name)?.is_some())
     }
 
     pub(super) fn read(&self, name: &str) -> Result<Option<Vec<u8>>, DiskError> {
@@ -139,13 +139,13 @@ impl<'a, D: Disk> DiskFolder<'a, D> {
     }
 
     /// Creates an empty file durably, unless the file exists.
-    pub(super) fn mark(&self, name: &str) -> Result<(), DiskError> {
+    pub(super) fn touch(&self, name: &str) -> Result<(), DiskError> {
         self.call("create", name, |path| self.disk.open(path, &OpenOptions::read_write_create()))?;
         self.sync()
     }
 
     /// Truncates a file to `size` bytes if it is longer, and syncs it.
-    pub(super) fn keep(&self, name: &str, size: u64) -> Result<(), DiskError> {
+    pub(super) fn truncate_and_sync(&self, name: &str, size: u64) -> Result<(), DiskError> {
         self.call(SYNC, name, |path| {
             let file = self.disk.open(path, &OpenOptions::read_write())?;
             if file.len()? > size {
@@ -189,11 +189,11 @@ impl<'a, D: Disk> DiskFolder<'a, D> {
         };
         let mut logs = Vec::new();
         for name in bases.iter().map(|base| names::name(*base, SegmentFileKind::Log)) {
-            logs.extend(self.look(&name)?.filter(|log| log.len > 0).map(|log| (name, log)));
+            logs.extend(self.metadata(&name)?.filter(|log| log.len > 0).map(|log| (name, log)));
         }
         let copied = names::name(damaged, SegmentFileKind::Log);
         // The folder's name is derived from the first file, which is moved last. So a retry after a crash finds the same folder.
-        let (base_offset, first) = match (logs.first(), self.look(&copied)?) {
+        let (base_offset, first) = match (logs.first(), self.metadata(&copied)?) {
             (Some((_, first)), _) => (bases[0], first.modified_ms),
             (None, Some(own)) if keeps_last => (damaged, own.modified_ms),
             _ => return Ok(()),
@@ -216,7 +216,7 @@ impl<'a, D: Disk> DiskFolder<'a, D> {
             }
         }
         stray.sync()?;
-        tracing::warn!(path = %stray.path.display(), "set aside the damaged segment and those behind it");
+        tracing::warn!(path = %stray.path.display(), "set aside the damaged segment and those after it");
         self.sync()
     }
 

@@ -123,7 +123,8 @@ impl KafkaLog {
         let epochs = epoch_checkpoint::parse(&folder.text(LEADER_EPOCH_CHECKPOINT)?);
         // Do not trust the epoch file of a folder that an operator has brought. It may come from a backup, while Ottla has written
         // later records.
-        self.epochs = epochs.ok().filter(|_| !flushed.is_guess).unwrap_or_default();
+        self.epochs =
+            if flushed.is_guess { EpochCache::default() } else { epochs.unwrap_or_default() };
         let mut trusted = Vec::new();
         let ends = bases.iter().copied().skip(1).chain([i64::MAX]);
         for (base_offset, end) in bases.iter().copied().zip(ends) {
@@ -133,7 +134,8 @@ impl KafkaLog {
             }
             let bytes = folder.read(&name(base_offset, SegmentFileKind::TxnIndex))?;
             let aborted = TxnIndex::decode_checked(&bytes.unwrap_or_default(), base_offset);
-            let (Ok(aborted), Some(found)) = (aborted, segments::glance(folder, base_offset)?)
+            let (Ok(aborted), Some(found)) =
+                (aborted, segments::read_summary(folder, base_offset)?)
             else {
                 break;
             };

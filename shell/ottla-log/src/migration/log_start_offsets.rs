@@ -16,7 +16,7 @@ use crate::write::checkpoint::FILE_NAME;
 
 /// For each folder that is gone from `from`, copies its log start offset to the directory in `roots` that has the folder now. This
 /// must run before either directory is adopted.
-pub(crate) fn carry_starts<D: Disk>(
+pub(crate) fn carry_log_start_offsets<D: Disk>(
     disk: &D,
     from: &Path,
     roots: &[&Path],
@@ -32,7 +32,10 @@ pub(crate) fn carry_starts<D: Disk>(
             lost.push(start);
         }
     }
-    for root in roots.iter().filter(|_| !lost.is_empty()) {
+    if lost.is_empty() {
+        return Ok(());
+    }
+    for root in roots {
         let to = DiskFolder::new(disk, root);
         if to.has(FILE_NAME)? {
             continue;
@@ -62,7 +65,10 @@ fn carry_losses<D: Disk>(
     roots: &[&Path],
 ) -> Result<(), OpenError> {
     let losses = from.manifest()?.losses;
-    for root in roots.iter().filter(|_| !losses.is_empty()) {
+    if losses.is_empty() {
+        return Ok(());
+    }
+    for root in roots {
         let to = DiskFolder::new(disk, root);
         let mut own = to.manifest()?.losses;
         let count = own.len();

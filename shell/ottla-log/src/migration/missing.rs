@@ -10,13 +10,13 @@ use super::adopt::KafkaOffsets;
 use super::folder::DiskFolder;
 use super::{METADATA_FOLDER, has_kafka_run, refusal};
 use crate::fault::OpenError;
-use crate::repair::last_run::confess;
+use crate::repair::last_run::report_unclean_shutdown;
 use crate::segment::names::{FileStage, SegmentFileKind};
 
 /// If a log is shorter than the export left it, makes the node register as after an unclean shutdown. Otherwise the controller
 /// would count the replica as complete. `found` has the log number and the offsets of each folder. Returns the numbers of the logs
 /// that lack their oldest files.
-pub(super) fn confess_shorter_logs<D: Disk>(
+pub(super) fn report_shorter_logs<D: Disk>(
     disk: &D,
     root: &DiskFolder<'_, D>,
     offsets: &KafkaOffsets,
@@ -41,7 +41,7 @@ pub(super) fn confess_shorter_logs<D: Disk>(
         }
     }
     if is_shorter {
-        confess(disk, root.path())?;
+        report_unclean_shutdown(disk, root.path())?;
     }
     Ok(trimmed)
 }

@@ -35,7 +35,7 @@ pub(super) struct ScannedSegment {
 
 /// Describes a segment with a few small reads: the last entry of each index, the first batch header, and the headers after the last
 /// indexed batch. `None` if the indexes do not match the `.log`.
-pub(super) fn glance<D: Disk>(
+pub(super) fn read_summary<D: Disk>(
     folder: &DiskFolder<'_, D>,
     base_offset: i64,
 ) -> Result<Option<FoundSegment>, DiskError> {
@@ -47,7 +47,7 @@ pub(super) fn glance<D: Disk>(
     let Some((mut place, mut time)) = entries else { return Ok(None) };
     let indexed = place.try_get_u32().ok().map(|relative| base_offset + i64::from(relative));
     let position = u64::from(place.try_get_u32().unwrap_or(0));
-    let glanced = folder.with_file(&name(base_offset, Log), |file, found| {
+    let summary = folder.with_file(&name(base_offset, Log), |file, found| {
         let source = FileView { file, size: found.len };
         let mut record = SegmentRecord::empty(base_offset, found.modified_ms);
         if let (Ok(timestamp @ 0..), Ok(relative)) = (time.try_get_i64(), time.try_get_u32()) {
@@ -68,9 +68,9 @@ pub(super) fn glance<D: Disk>(
         fits &= indexed.unwrap_or(-1).max(record.max_timestamp_offset) < next_offset;
         Ok(fits.then_some(FoundSegment { record, next_offset }))
     });
-    match glanced {
+    match summary {
         Err(error) if error.source.kind() == io::ErrorKind::InvalidData => Ok(None),
-        glanced => glanced,
+        summary => summary,
     }
 }
 
@@ -80,7 +80,7 @@ fn last_entry<D: Disk>(
     name: &str,
     bytes: u8,
 ) -> Result<Option<Bytes>, DiskError> {
-    let whole = folder.look(name)?.filter(|found| found.len.is_multiple_of(bytes.into()));
+    let whole = folder.metadata(name)?.filter(|found| found.len.is_multiple_of(bytes.into()));
     let Some(found) = whole else { return Ok(None) };
     let Some(position) = found.len.checked_sub(bytes.into()) else { return Ok(Some(Bytes::new())) };
     let mut entry = vec![0; bytes.into()];
@@ -156,7 +156,7 @@ impl ScannedSegment {
     /// Truncates the `.log` at the damage, syncs it, and replaces the offset index and the time index.
     pub(super) fn save<D: Disk>(&self, folder: &DiskFolder<'_, D>) -> Result<(), DiskError> {
         let SegmentRecord { base_offset, size, .. } = self.found.record;
-        folder.keep(&name(base_offset, Log), size)?;
+        folder.truncate_and_sync(&name(base_offset, Log), size)?;
         // Write the time index first. After a crash in between, an old time index next to a new offset index would look valid.
         folder.write(&name(base_offset, TimeIndex), &self.indexes.time)?;
         folder.write(&name(base_offset, Index), &self.indexes.offset)

@@ -1,6 +1,6 @@
 //! Rejects partition folders that an operator has added to a directory after an export or after Kafka stopped, if their log start
-//! offset is unknown. That offset is in a file of the directory that they came from, and [`super::carry_starts`] cannot always copy
-//! it. Without it, the log would serve deleted records again.
+//! offset is unknown. That offset is in a file of the directory that they came from, and [`super::carry_log_start_offsets`] cannot
+//! always copy it. Without it, the log would serve deleted records again.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -21,7 +21,7 @@ use crate::write::checkpoint::FILE_NAME;
 
 /// Checks all `roots` for such folders, and changes nothing. `offline` is another directory of the node that cannot be read, and
 /// that the operator has not declared lost.
-pub(crate) fn refuse_strangers<D: Disk>(
+pub(crate) fn refuse_unlisted_folders<D: Disk>(
     disk: &D,
     roots: &[&Path],
     offline: Option<&Path>,
@@ -38,13 +38,16 @@ pub(crate) fn refuse_strangers<D: Disk>(
     if let Some(offline) = offline {
         origins.iter().try_for_each(|(listed, from)| refuse_absent(from, listed, offline))?;
     }
-    for root in roots.iter().filter(|_| !origins.is_empty() || offline.is_some()) {
+    if origins.is_empty() && offline.is_none() {
+        return Ok(());
+    }
+    for root in roots {
         let to = DiskFolder::new(disk, root);
         let is_ottlas = to.has(FILE_NAME)?;
         // After a crash of Kafka, its files lack the newest partitions.
         let lists_all =
             has_final_offsets(&to)? || !is_ottlas && !to.has(RECOVERY_POINT_CHECKPOINT)?;
-        for name in strangers(disk, &to)? {
+        for name in unlisted_folders(disk, &to)? {
             let origin = origins.iter().find(|(listed, _)| listed.contains(&name));
             let what = match (origin.map(|(_, from)| from), offline) {
                 (Some(from), _) if from.has(&name)? => format!(
@@ -92,7 +95,7 @@ fn refuse_absent<D: Disk>(
 }
 
 /// The folders that have records, are not listed by the directory, and have no log number of Ottla in `partition.metadata`.
-fn strangers<D: Disk>(disk: &D, root: &DiskFolder<'_, D>) -> Result<Vec<String>, OpenError> {
+fn unlisted_folders<D: Disk>(disk: &D, root: &DiskFolder<'_, D>) -> Result<Vec<String>, OpenError> {
     if !root.has("")? {
         return Ok(Vec::new());
     }

@@ -135,6 +135,6 @@ impl<'a, D: Disk> ZooKeeperBroker<'a, D> {
             }
         }
         let Some(first) = self.roots.first() else { return Ok(()) };
-        first.make(METADATA_FOLDER)?.mark(&name(metadata_start, SegmentFileKind::Log))
+        first.make(METADATA_FOLDER)?.touch(&name(metadata_start, SegmentFileKind::Log))
     }
 }

@@ -52,7 +52,7 @@ impl<E: Env> PartitionLog<E> {
     }
 
     /// Records these offsets as an accepted loss, and logs their removal.
-    pub(crate) fn note_given_up(&self, offsets: Range<i64>) {
+    pub(crate) fn note_accepted_loss(&self, offsets: Range<i64>) {
         let offsets = offsets.start.max(self.offsets().log_start)..offsets.end;
         if !offsets.is_empty() {
             self.volume.losses.put(self.loss(offsets.clone(), true), 0);
@@ -84,7 +84,7 @@ impl<E: Env> PartitionLog<E> {
         let view =
             self.view(base_offset.max(log_start)).ok().flatten().ok_or(RepairError::Outdated)?;
         let fillers = self.fillers(&view)?;
-        let mut given_up = Vec::new();
+        let mut dropped = Vec::new();
         self.each_part(&view, |part| {
             let offsets = match part {
                 SegmentPart::Whole(_, batch)
@@ -107,10 +107,10 @@ impl<E: Env> PartitionLog<E> {
                 .find(|(own, _)| *own == offsets)
                 .filter(|_| self.damage().iter().any(is_accepted));
             found.ok_or(RepairError::Unaccepted)?.1.iter().try_for_each(&mut visit)?;
-            given_up.push(offsets);
+            dropped.push(offsets);
             Ok(())
         })?;
-        Ok(given_up)
+        Ok(dropped)
     }
 
     /// The offsets of each damaged part of a segment, with the filler batches that replace it.
@@ -224,13 +224,13 @@ impl<E: Env> PartitionLog<E> {
         let empty = (!markers.contains_key(&last)).then(|| self.empty_batch(last));
         markers
             .into_iter()
-            .map(|(offset, ending)| self.stand_in_marker(offset, ending, timestamp))
+            .map(|(offset, ending)| self.filler_marker(offset, ending, timestamp))
             .chain(empty)
             .collect()
     }
 
     /// Builds a filler transaction marker, which replaces a lost one.
-    pub(super) fn stand_in_marker(
+    pub(super) fn filler_marker(
         &self,
         base_offset: i64,
         ending: LostMarker,

@@ -204,7 +204,7 @@ impl<E: Env> PartitionLog<E> {
         let placed = self.volume.wal.stage(head, payload, urgency, author)?;
         state.wal.applied_lsn = placed.lsn;
         if matches!(head.kind, EntryKind::Truncate | EntryKind::Restart) {
-            state.wal.cut_lsn = placed.lsn;
+            state.wal.truncation_lsn = placed.lsn;
         }
         if urgency == Urgency::MustGo {
             self.volume.wal.kick();
@@ -248,7 +248,9 @@ fn check_producers(
             if origin == BatchOrigin::Replica && planted(Plant::FollowerMissesMarkers) {
                 marker = None;
             }
-            if let Some(marker) = marker.filter(|_| origin == BatchOrigin::Coordinator) {
+            if origin == BatchOrigin::Coordinator
+                && let Some(marker) = marker
+            {
                 state.derived.producers.check_marker(header, marker)?;
             } else if let SequenceCheck::Duplicate(known) =
                 state.derived.producers.check(header, origin)?
@@ -304,7 +306,7 @@ fn apply_batches(
             header.base_offset = state.offsets.log_end;
             header.partition_leader_epoch = epoch;
         } else if is_out_of_reach(state.offsets.log_end, header.last_offset()) {
-            state.wal.cut_lsn = lsn;
+            state.wal.truncation_lsn = lsn;
         }
         let end = at + header.size_in_bytes();
         state.apply(

@@ -73,7 +73,7 @@ impl<E: Env> PartitionLog<E> {
         if let Err(error) = aside::finish(disk, &note) {
             tracing::warn!(%error, "cannot tidy the folder of a set-aside log; the next start retries it");
         }
-        self.volume.shelf.add(note.log, needed_lsn, None);
+        self.volume.aside_logs.add(note.log, needed_lsn, None);
         Ok(self.volume.wal.check()?)
     }
 
@@ -194,7 +194,7 @@ impl<E: Env> PartitionLog<E> {
         let last_epoch = self.state.lock().derived.epochs.epoch_for_offset(offsets.end - 1);
         let last_epoch = last_epoch.unwrap_or(-1);
         if offsets.is_empty()
-            || self.volume.shelf.has_tail(
+            || self.volume.aside_logs.has_tail(
                 (self.id.topic_id, self.id.partition),
                 &offsets,
                 last_epoch,
@@ -213,12 +213,12 @@ impl<E: Env> PartitionLog<E> {
                     .map_err(DiskError::at("remove", folder));
             }
             let note = AsideNote { log, ended: None, unfinished: None };
-            aside::shelve(disk, folder, &note)?;
+            aside::rename_to_stray(disk, folder, &note)?;
             self.sync_root().map(|()| Some(note.log))
         });
         match saved {
             Ok(log) => {
-                log.into_iter().for_each(|log| self.volume.shelf.add(log, 0, Some(last_epoch)))
+                log.into_iter().for_each(|log| self.volume.aside_logs.add(log, 0, Some(last_epoch)))
             }
             Err(error) if error.wants_room() && !is_sole_copy => tracing::error!(
                 partition = %self.id, from = offsets.start, to = offsets.end,
@@ -245,10 +245,10 @@ impl<E: Env> PartitionLog<E> {
             let bytes = aside::keep_damaged(disk, &self.log_path(base_offset), folder)?;
             let log = self.aside_log(reason, offsets, bytes);
             let note = AsideNote { log, ended: None, unfinished: None };
-            aside::shelve(disk, folder, &note)?;
+            aside::rename_to_stray(disk, folder, &note)?;
             self.sync_root().map(|()| note.log)
         });
-        self.volume.shelf.add(saved.map_err(|error| refusal(&error))?, 0, None);
+        self.volume.aside_logs.add(saved.map_err(|error| refusal(&error))?, 0, None);
         Ok(())
     }
 
@@ -331,7 +331,7 @@ fn move_with_tail<D: Disk>(
         file.write_all_at(&tail.concat(), 0).map_err(DiskError::at("write", &path))?;
         file.sync_all().map_err(DiskError::at(SYNC, &path))?;
     }
-    aside::shelve(disk, folder, note)
+    aside::rename_to_stray(disk, folder, note)
 }
 
 fn refusal(error: &DiskError) -> LogError {

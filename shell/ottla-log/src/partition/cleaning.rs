@@ -161,7 +161,7 @@ impl<E: Env> PartitionLog<E> {
         if state.deleted || state.cleaning.round != number {
             return false;
         }
-        if let Some(last) = segments.last_mut().filter(|_| is_compacted) {
+        if is_compacted && let Some(last) = segments.last_mut() {
             // The other replica may be less compacted, so make the whole log dirty again. Use at least 1, because 0 means never
             // cleaned.
             last.cleaned_end = Some(state.offsets.log_start.max(1));
@@ -169,7 +169,7 @@ impl<E: Env> PartitionLog<E> {
         }
         // Make a running move start over, because its copy has batches of the old segments.
         state.cleaning.restarts += 1;
-        state.cleaning.headway.excuse();
+        state.cleaning.livelock.excuse();
         state.cleaning.replacements.append(segments);
         self.request_checkpoint(&mut state);
         true
@@ -206,7 +206,7 @@ impl<E: Env> PartitionLog<E> {
     pub(crate) fn note_round(&self, first_dirty: i64) {
         let task = || format!("the cleaner of {}", self.id);
         // Ignore the result: the round is over in either case.
-        let _goes_on = self.state.lock().cleaning.headway.note(self.env(), first_dirty, task);
+        let _may_continue = self.state.lock().cleaning.livelock.note(self.env(), first_dirty, task);
     }
 
     /// Whether the cleaner may write `bytes`, after subtracting the disk space that is kept for the node and its clients.

@@ -192,7 +192,7 @@ impl<E: Env> PartitionLog<E> {
         let source = FileView { file: &**file, size: view.record.size };
         let entry = self.index_entry(view, from).map_err(io::Error::other)?;
         let start = u64::from(entry.position);
-        look_ahead(&file, start, limits.max_bytes, view.record.size);
+        note_read_ahead(&file, start, limits.max_bytes, view.record.size);
         let run = read_batches(&source, start, offsets, limits)?;
         // Truncation and compaction leave skipped offsets, but a damaged header looks the same. So verify the batches around any
         // such place.
@@ -210,7 +210,7 @@ impl<E: Env> PartitionLog<E> {
         };
         if let Some(end) = gap_end {
             verify_near(&file, view, entry, end)?;
-            verify_edges(&source, view, start..end, (from, run.as_ref()))?;
+            verify_edges(&source, view, start..end, from, run.as_ref())?;
         }
         let has_other_epoch = |header| {
             contradicted_epoch(self.state.lock().derived.epochs.entries(), header).is_some()
@@ -223,7 +223,7 @@ impl<E: Env> PartitionLog<E> {
             if !range.is_empty() {
                 file.mark_place(next_offset, range.end);
             }
-            drop_behind(&file, &range);
+            evict_passed_bytes(&file, &range);
             let len = (range.end - range.start) as usize;
             match bytes {
                 _ if len == 0 => ColdRecords::Memory(Slices::empty(from)),
@@ -259,18 +259,18 @@ impl<E: Env> PartitionLog<E> {
         Ok(found.filter(inside).unwrap_or(first))
     }
 
-    /// Calls `look` with the last segment and its indexes. Reads the indexes from the disk if they are not in memory.
+    /// Calls `visit` with the last segment and its indexes. Reads the indexes from the disk if they are not in memory.
     pub(super) fn with_active<T>(
         &self,
         view: &SegmentView,
-        look: impl FnOnce(&Segment) -> T,
+        visit: impl FnOnce(&Segment) -> T,
     ) -> Result<T, ReadError> {
         let record = &view.record;
         let (config, trusted) = {
             let state = self.state.lock();
             match &state.segments.active {
                 Some(active) if active.base_offset() == record.base_offset => {
-                    return Ok(look(active));
+                    return Ok(visit(active));
                 }
                 _ => (state.config.clone(), state.segments.index_saved),
             }
@@ -291,7 +291,7 @@ impl<E: Env> PartitionLog<E> {
             Some(segment) => segment,
             None => self.rebuild_indexes(view).map_err(|error| failed(&error))?,
         };
-        let found = look(&segment);
+        let found = visit(&segment);
         let mut state = self.state.lock();
         let same = state.segments.list.last() == Some(record) && segment.size() == record.size;
         if state.segments.active.is_none() && same {
@@ -350,7 +350,7 @@ const CHECK_BUFFER_BYTES: usize = 128 << 10;
 
 /// Call this before reading `len` bytes at `position`. If the read may go to the disk, the kernel also reads ahead. So the bytes
 /// after the read are marked as unchecked too, even if they were checked before they left the page cache.
-pub(super) fn look_ahead<F: ottla_env::File>(
+pub(super) fn note_read_ahead<F: ottla_env::File>(
     file: &OpenFile<F>,
     position: u64,
     len: usize,
@@ -368,7 +368,7 @@ pub(super) fn look_ahead<F: ottla_env::File>(
 /// was just `read`, and the ranges of slower readers.
 ///
 /// Read-ahead is left to the kernel. An explicit request for it uses single pages, which costs three times as much.
-fn drop_behind<F: ottla_env::File>(file: &OpenFile<F>, read: &Range<u64>) {
+fn evict_passed_bytes<F: ottla_env::File>(file: &OpenFile<F>, read: &Range<u64>) {
     let [to, next] = [read.start, read.end].map(|position| position - position % DROPPED_BYTES);
     // Go back twice the size of this read, because the reader's previous read may have been larger.
     let from = to.saturating_sub(2 * (next - to));
@@ -430,7 +430,8 @@ fn verify_edges(
     source: &impl ReadAt,
     view: &SegmentView,
     bytes: Range<u64>,
-    (from, run): (i64, Option<&BatchRun>),
+    from: i64,
+    run: Option<&BatchRun>,
 ) -> io::Result<()> {
     let invalid = || io::Error::from(io::ErrorKind::InvalidData);
     // The batches that begin below `end` must be intact, and have offsets below `limit`.

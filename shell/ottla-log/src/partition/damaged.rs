@@ -16,7 +16,7 @@ use crate::fault::ReadError;
 use crate::options::Slices;
 use crate::read::open_file::OpenFile;
 use crate::read::salvage::SalvagedFile;
-use crate::repair::damage::{Damage, DamageMark};
+use crate::repair::damage::{Damage, MarkedRange};
 use crate::segment::names::SegmentFileKind;
 use crate::segment::{BatchRunLimits, CheckedWalk, DamagedPart, HeaderWalk, Segment, SegmentPart};
 use crate::write::checkpoint::SegmentRecord;
@@ -30,7 +30,7 @@ impl<E: Env> PartitionLog<E> {
     /// The offset ranges that are marked as damaged, from the local log start offset on, in ascending order. Reads no file.
     pub fn damage(&self) -> Vec<Damage> {
         let marks = self.volume.damage.of(self.number).into_iter();
-        let named = |DamageMark { offsets, is_accepted, .. }| {
+        let named = |MarkedRange { offsets, is_accepted, .. }| {
             let offsets = offsets.start.max(self.offsets().log_start)..offsets.end;
             (!offsets.is_empty()).then(|| Damage { id: self.id.clone(), offsets, is_accepted })
         };
@@ -49,7 +49,7 @@ impl<E: Env> PartitionLog<E> {
 
     /// Whether the active segment has a damage mark. No more batches are appended to it then.
     pub(super) fn is_last_damaged(&self, state: &LogState) -> bool {
-        let is_in_last = |mark: &DamageMark| {
+        let is_in_last = |mark: &MarkedRange| {
             let last = state.segments.list.last().filter(|last| last.size > 0);
             last.is_some_and(|last| {
                 (last.base_offset..state.offsets.flushed_end).contains(&mark.offsets.start)
@@ -88,7 +88,7 @@ impl<E: Env> PartitionLog<E> {
         let offsets = part.offsets.clone();
         let bytes = part.bytes.end - part.bytes.start;
         let is_new =
-            self.volume.damage.add(self.number, DamageMark { offsets, bytes, is_accepted: false });
+            self.volume.damage.add(self.number, MarkedRange { offsets, bytes, is_accepted: false });
         drop(state);
         if is_new {
             tracing::error!(
@@ -104,9 +104,9 @@ impl<E: Env> PartitionLog<E> {
     /// Returns the marks that are new.
     pub(super) fn mark_kept(
         &self,
-        mut found: Vec<DamageMark>,
+        mut found: Vec<MarkedRange>,
         kept: Range<i64>,
-    ) -> Vec<DamageMark> {
+    ) -> Vec<MarkedRange> {
         // Keep marks from the manifest, which have size 0. If this truncation is being replayed, they may describe records that
         // were written after it.
         self.volume
@@ -119,7 +119,7 @@ impl<E: Env> PartitionLog<E> {
     }
 
     /// Logs damage that a truncation has found.
-    pub(super) fn report_mark(&self, mark: &DamageMark) {
+    pub(super) fn report_mark(&self, mark: &MarkedRange) {
         tracing::error!(
             path = %self.folder().display(), bytes = mark.bytes,
             "the offsets {} to {} of {} are damaged; the node repairs them if a replica has them. Check the disk",
@@ -138,7 +138,7 @@ impl<E: Env> PartitionLog<E> {
         let path = self.log_path(view.record.base_offset);
         let from = offsets.start;
         let is_known =
-            |mark: &DamageMark| mark.offsets.contains(&from) && mark.bytes > SEARCHED_BYTES_MAX;
+            |mark: &MarkedRange| mark.offsets.contains(&from) && mark.bytes > SEARCHED_BYTES_MAX;
         if let Some(mark) = self.volume.damage.of(self.number).into_iter().find(is_known) {
             return Err(unreadable(path, &mark.offsets, None));
         }

@@ -14,7 +14,7 @@ use super::{FlushError, LogState, PartitionLog};
 use crate::disk::unsynced::SyncWork;
 use crate::error::DiskError;
 use crate::options::FlushMode;
-use crate::write::wal::StoreAnswer;
+use crate::write::wal::DirectAppendResult;
 
 /// A direct append must also write the earlier records that are not flushed yet. It is declined if those exceed both this multiple
 /// of its own bytes and [`BACKLOG_BYTES`].
@@ -22,35 +22,37 @@ const BACKLOG_FACTOR: u64 = 8;
 const BACKLOG_BYTES: u64 = 1 << 20;
 
 impl<E: Env> PartitionLog<E> {
-    pub(super) fn store_batches(&self) -> Result<StoreAnswer, DiskError> {
+    pub(super) fn append_batches_directly(&self) -> Result<DirectAppendResult, DiskError> {
         // No direct appends for internal topics with `flush=none`. The metadata quorum still syncs the write-ahead log, so its
         // records must be in there.
         if self.volume.options.flush == FlushMode::None && self.id.topic.starts_with("__") {
-            return Ok(StoreAnswer::Refused);
+            return Ok(DirectAppendResult::Refused);
         }
         // Do not wait for the lock. The flusher, a truncation or retention may hold it for long, and all other partitions would
         // wait too.
-        let Some(mut written) = self.files.try_lock() else { return Ok(StoreAnswer::Refused) };
+        let Some(mut written) = self.files.try_lock() else {
+            return Ok(DirectAppendResult::Refused);
+        };
         let wal = &self.volume.wal;
         let (end, removed, may_have_strays) = {
             let state = self.state.lock();
             let is_cut =
-                state.wal.cut_lsn > wal.checkpointed_lsn() && !planted(Plant::CutForgotten);
+                state.wal.truncation_lsn > wal.checkpointed_lsn() && !planted(Plant::CutForgotten);
             // Only the flusher creates folders, because it also moves away old folders with the same name.
-            let can_store = !state.deleted && !is_cut && state.file_work.has_folder;
+            let can_append = !state.deleted && !is_cut && state.file_work.has_folder;
             if !state.file_work.has_folder && self.volume.options.flush == FlushMode::Wal {
                 // Ask for a flush now. Until the folder exists, these records are written twice, the second time in a burst that
                 // delays acknowledgements.
                 self.volume.awaits_flush.store(true, Ordering::Release);
                 wal.flush_wanted.notify_one();
             }
-            if !can_store || state.file_work.barrier_lsn > wal.stable() {
-                return Ok(StoreAnswer::Refused);
+            if !can_append || state.file_work.barrier_lsn > wal.stable() {
+                return Ok(DirectAppendResult::Refused);
             }
             if self.volume.options.flush == FlushMode::Wal
                 && (has_large_backlog(&state) || begins_epoch(&state))
             {
-                return Ok(StoreAnswer::Refused);
+                return Ok(DirectAppendResult::Refused);
             }
             let work = &state.file_work;
             (state.offsets.log_end, work.removed.to_vec(), work.may_have_strays)
@@ -61,15 +63,15 @@ impl<E: Env> PartitionLog<E> {
         }
         match self.write_batches(end, &mut written) {
             Ok(_) => {}
-            Err(FlushError::NotDurable(_)) => return Ok(StoreAnswer::Refused),
+            Err(FlushError::NotDurable(_)) => return Ok(DirectAppendResult::Refused),
             Err(FlushError::Disk(error)) => return Err(error),
         }
         let state = self.state.lock();
         // The partition may have been deleted during the write, which drops its records from memory.
         if state.deleted || state.offsets.flushed_end < end {
-            return Ok(StoreAnswer::Refused);
+            return Ok(DirectAppendResult::Refused);
         }
-        Ok(StoreAnswer::Stored { stored_lsn: state.wal.stored_lsn })
+        Ok(DirectAppendResult::Written { direct_append_lsn: state.wal.direct_append_lsn })
     }
 
     /// Files and folders that a sync must cover. `None` if there are none.

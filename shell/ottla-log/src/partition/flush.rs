@@ -143,7 +143,7 @@ impl<E: Env> PartitionLog<E> {
         }
         let bytes = self.write_batches(end, written)?;
         if is_dirty {
-            self.cut_file(written)?;
+            self.truncate_file(written)?;
             self.roll_for_cleaner(written)?;
         }
         if let (Some(builder), Some(record)) = (checkpoint, record.as_mut()) {
@@ -171,9 +171,9 @@ impl<E: Env> PartitionLog<E> {
     /// writer would find the files locked, and write those records to the write-ahead log too.
     fn flush_end(&self, state: &mut LogState) -> i64 {
         let (wal, offsets) = (&self.volume.wal, state.offsets);
-        let is_stored =
-            state.wal.stored_lsn > wal.flushed() && offsets.flushed_end >= offsets.durable_end;
-        if is_stored && offsets.flushed_end < offsets.log_end {
+        let is_direct = state.wal.direct_append_lsn > wal.flushed()
+            && offsets.flushed_end >= offsets.durable_end;
+        if is_direct && offsets.flushed_end < offsets.log_end {
             self.mark_dirty(state);
             return offsets.flushed_end;
         }
@@ -192,7 +192,7 @@ impl<E: Env> PartitionLog<E> {
             let outcome = self.write_chunk(chunk, written).inspect_err(|_| {
                 // The indexes in memory already have these batches, and the file may hold a part of them.
                 let mut state = self.state.lock();
-                (state.segments.active, state.file_work.must_cut) = (None, true);
+                (state.segments.active, state.file_work.must_truncate) = (None, true);
             });
             match outcome {
                 Err(_) if self.mark_last_if_gone() => continue,
@@ -210,11 +210,13 @@ impl<E: Env> PartitionLog<E> {
         let mut written = self.files.lock();
         let saved = {
             let state = self.state.lock();
+            if state.deleted || !state.file_work.has_folder {
+                return Ok(());
+            }
             state
                 .segments
                 .active
                 .as_ref()
-                .filter(|_| !state.deleted && state.file_work.has_folder)
                 .map(|active| (active.base_offset(), active.index_files()))
         };
         if let Some((base_offset, mut files)) = saved {
@@ -232,7 +234,7 @@ impl<E: Env> PartitionLog<E> {
         written: &mut Lazy<Unsynced>,
     ) -> Result<Option<Chunk>, FlushError> {
         let now_ms = self.volume.env.wall_ms();
-        let mut headway = Headway::new();
+        let mut livelock = Headway::new();
         loop {
             let mut guard = self.state.lock();
             let state = &mut *guard;
@@ -244,7 +246,7 @@ impl<E: Env> PartitionLog<E> {
             else {
                 return Ok(None);
             };
-            if !headway.note(&self.volume.env, first, || format!("the flush of {}", self.id)) {
+            if !livelock.note(&self.volume.env, first, || format!("the flush of {}", self.id)) {
                 let error = io::Error::other("no segment takes the next batch");
                 return Err(DiskError::at("write", &self.folder())(error).into());
             }
@@ -312,7 +314,7 @@ impl<E: Env> PartitionLog<E> {
             state.segments.active = None;
         }
         state.offsets.flushed_end = chunk.next_offset;
-        (state.file_work.must_cut, state.segments.index_saved) = (false, false);
+        (state.file_work.must_truncate, state.segments.index_saved) = (false, false);
         state.offsets.check();
         if chunk.fresh {
             // The segment has its first records, which starts the compaction lag. Tell the cleaner.
@@ -323,9 +325,12 @@ impl<E: Env> PartitionLog<E> {
 
     /// The file of the last write, if `chunk` simply continues it.
     fn recent_file(&self, chunk: &Chunk) -> Option<OpenOf<E>> {
+        if chunk.fresh || chunk.cut {
+            return None;
+        }
         let recent = self.recent.lock();
         let same = recent.as_ref().filter(|recent| recent.base_offset == chunk.base_offset);
-        same.filter(|_| !chunk.fresh && !chunk.cut).and_then(|recent| recent.file.upgrade())
+        same.and_then(|recent| recent.file.upgrade())
     }
 
     /// Opens the file for a chunk, and truncates it if necessary.
@@ -373,7 +378,7 @@ impl<E: Env> PartitionLog<E> {
         };
         let record = view.record;
         let path = self.log_path(record.base_offset);
-        self.cut_file(written)?;
+        self.truncate_file(written)?;
         if record.size == 0 {
             // The empty segment has no file yet. Create it, because readers open every sealed segment.
             self.volume.handles.fresh(&path)?;
@@ -530,7 +535,7 @@ fn gather(state: &mut LogState, end: i64, now_ms: i64) -> Option<Chunk> {
         batches.push((buffers.len() - 1, batch.range()));
     }
     let (base_offset, fresh, cut) =
-        (facts.base_offset, position == 0, state.file_work.must_cut && position > 0);
+        (facts.base_offset, position == 0, state.file_work.must_truncate && position > 0);
     let chunk = Chunk {
         base_offset,
         position,

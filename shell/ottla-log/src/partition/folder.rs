@@ -112,10 +112,13 @@ impl<E: Env> PartitionLog<E> {
 
     /// Truncates the last segment's file to the size that the log has for it, unless a write has done so. Otherwise a start without
     /// the checkpoint would find truncated records again.
-    pub(super) fn cut_file(&self, written: &mut Lazy<Unsynced>) -> Result<(), DiskError> {
+    pub(super) fn truncate_file(&self, written: &mut Lazy<Unsynced>) -> Result<(), DiskError> {
         let last = {
             let state = self.state.lock();
-            state.segments.list.last().filter(|_| state.file_work.must_cut).copied()
+            if !state.file_work.must_truncate {
+                return Ok(());
+            }
+            state.segments.list.last().copied()
         };
         let Some(last) = last else { return Ok(()) };
         let path = self.log_path(last.base_offset);
@@ -124,16 +127,16 @@ impl<E: Env> PartitionLog<E> {
         if last.size == 0 && !there.map_err(DiskError::at("look at", &path))? {
             return Ok(());
         }
-        match self.cut_to(&last, written) {
+        match self.truncate_file_to(&last, written) {
             Err(_) if self.mark_last_if_gone() => {}
             cut => cut?,
         }
-        self.state.lock().file_work.must_cut = false;
+        self.state.lock().file_work.must_truncate = false;
         Ok(())
     }
 
     /// Truncates a segment's file to the size in `segment`.
-    pub(super) fn cut_to(
+    pub(super) fn truncate_file_to(
         &self,
         segment: &SegmentRecord,
         written: &mut Lazy<Unsynced>,
@@ -323,8 +326,8 @@ pub(crate) fn set_unknown_aside<E: Env>(
     }
     note.log.path = aside::unique_path(env, root, (&name.topic, name.partition), DirRole::Stray);
     (note.log.reason, note.log.since_ms) = (AsideReason::UnknownFolder, env.wall_ms());
-    aside::shelve(env.disk(), &folder, &note)?;
-    volume.shelf.add(note.log, 0, None);
+    aside::rename_to_stray(env.disk(), &folder, &note)?;
+    volume.aside_logs.add(note.log, 0, None);
     env.disk().sync_dir(root).map_err(DiskError::at(SYNC, root))
 }
 

@@ -10,7 +10,7 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::records::{BatchError, BatchHeader, batches, records};
 
 use super::PartitionLog;
-use super::cold::{SegmentView, io_error, look_ahead, view_in};
+use super::cold::{SegmentView, io_error, note_read_ahead, view_in};
 use super::damaged::{SalvagedOf, unreadable};
 use crate::fault::ReadError;
 use crate::options::{ReadOptions, TimestampedOffset};
@@ -163,10 +163,11 @@ impl<E: Env> PartitionLog<E> {
         let source = source.map_err(|error| io_error(&path, &error.source))?;
         let entry = self.time_hint(view, timestamp)?;
         let helps = entry.offset > from.max(view.record.base_offset);
-        let hint = if helps && self.is_true(view, entry, &source)? { entry.offset } else { from };
+        let hint =
+            if helps && self.matches_batch(view, entry, &source)? { entry.offset } else { from };
         let mut walk = self.walk_near(view, hint, &source)?.reading(SEARCH_BYTES);
         if let Ok(file) = self.open_file(view, SegmentFileKind::Log) {
-            look_ahead(&file, walk.position(), SEARCH_BYTES, view.record.size);
+            note_read_ahead(&file, walk.position(), SEARCH_BYTES, view.record.size);
         }
         while let Some(part) = walk.next_part(&source).map_err(|error| io_error(&path, &error))? {
             let batch = match self.readable(view, part, &source) {
@@ -184,7 +185,7 @@ impl<E: Env> PartitionLog<E> {
     }
 
     /// Whether a time index entry matches the batch at its offset. This check is needed because the index has no checksum.
-    fn is_true(
+    fn matches_batch(
         &self,
         view: &SegmentView,
         entry: TimeEntry,

@@ -95,7 +95,7 @@ impl<E: Env> PartitionLog<E> {
         let pairs = batches(&own).map_while(Result::ok).zip(batches(&other).map_while(Result::ok));
         match pairs.take_while(|(own, other)| own.1 == other.1).last() {
             Some(((header, _), _)) => Ok(Some(header.next_offset())),
-            None => self.cut_aside(from).map(|_| None),
+            None => self.truncate_with_copy(from).map(|_| None),
         }
     }
 
@@ -151,7 +151,10 @@ impl<E: Env> PartitionLog<E> {
 
 /// The log end offset at which a Move entry was written. `None` for other entries, and for one without producers.
 pub(crate) fn moved_at(entry: &WalEntry) -> Option<i64> {
-    let bytes = entry.payload.first_chunk().filter(|_| entry.head.kind == EntryKind::Move)?;
+    if entry.head.kind != EntryKind::Move {
+        return None;
+    }
+    let bytes = entry.payload.first_chunk()?;
     Some(i64::from_be_bytes(*bytes))
 }
 

@@ -49,11 +49,13 @@ impl<E: Env> PartitionLog<E> {
         let Some(_open) = self.keep_open() else { return Err(RepairError::Outdated) };
         let mut from = offsets.start.max(self.offsets().log_start);
         let segment_with = |offset| view_in(&self.state.lock(), offset);
-        while let Some(view) = segment_with(from).filter(|_| from < offsets.end) {
+        while from < offsets.end
+            && let Some(view) = segment_with(from)
+        {
             if view.record.is_swap {
                 return Err(RepairError::Outdated);
             }
-            if let Some(part) = self.find_unmended(&view, from..offsets.end)? {
+            if let Some(part) = self.find_part_to_fetch(&view, from..offsets.end)? {
                 let is_compacted = self.may_be_compacted();
                 let (position, next_offset) = (part.bytes.start, part.offsets.start);
                 let log = Arc::clone(self);
@@ -75,7 +77,7 @@ impl<E: Env> PartitionLog<E> {
         Ok(None)
     }
 
-    fn find_unmended(
+    fn find_part_to_fetch(
         &self,
         view: &SegmentView,
         offsets: Range<i64>,
@@ -107,10 +109,12 @@ impl<E: Env> PartitionLog<E> {
     /// could not read its timestamp, and lookups and retention need it.
     fn note_time(&self, view: &SegmentView, header: &BatchHeader) {
         let segments = &mut self.state.lock().segments;
-        let is_current = segments.rewrites == view.rewrites;
+        if segments.rewrites != view.rewrites {
+            return;
+        }
         let found =
             segments.list.binary_search_by_key(&view.record.base_offset, |one| one.base_offset);
-        let Some(own) = found.ok().filter(|_| is_current).map(|at| &mut segments.list[at]) else {
+        let Some(own) = found.ok().map(|at| &mut segments.list[at]) else {
             return;
         };
         if header.max_timestamp > own.max_timestamp {

@@ -21,6 +21,7 @@ pub(crate) use replay::EntryError;
 
 use super::{FlushError, LogState, PartitionLog};
 
+/// A partition's log while its directory is being recovered.
 pub(crate) struct RecoveringLog<E: Env>(pub(crate) Arc<PartitionLog<E>>);
 
 impl<E: Env> Deref for RecoveringLog<E> {

@@ -56,7 +56,7 @@ impl<E: Env> PartitionLog<E> {
             self.note_removed(removed, why);
         }
         if kind != EntryKind::LogStart {
-            self.volume.shelf.note_cut((self.id.topic_id, self.id.partition));
+            self.volume.aside_logs.note_truncation((self.id.topic_id, self.id.partition));
         }
         if kind == EntryKind::Truncate && self.has_losses() {
             // The refetched records may have the same offsets and epochs but other batches. A running move would not notice that,
@@ -98,7 +98,9 @@ impl<E: Env> PartitionLog<E> {
         self.end(&mut state, lsn.unwrap_or(0));
         state.file_work.has_folder = false;
         // The log's half-made folder was not renamed, because the records went to a new one. Delete it.
-        if let Some(lsn) = lsn.filter(|_| state.file_work.has_partial_folder) {
+        if state.file_work.has_partial_folder
+            && let Some(lsn) = lsn
+        {
             self.volume.deleted_folders.lock().push(self.deleted_folder(lsn));
         }
         lsn.unwrap_or(u64::MAX)
@@ -109,7 +111,7 @@ impl<E: Env> PartitionLog<E> {
     }
 
     pub(crate) fn note_removed(&self, offsets: Range<i64>, why: RemovalReason) {
-        self.volume.ledger.note(&self.id, offsets, why, self.volume.env.wall_ms());
+        self.volume.removal_log.note(&self.id, offsets, why, self.volume.env.wall_ms());
     }
 
     fn stage_end(self: &Arc<Self>, state: &mut LogState) -> Result<u64, StageError> {

@@ -230,18 +230,18 @@ impl<E: Env> PartitionLog<E> {
     pub fn epoch_of_last_record(&self) -> Option<i32> {
         let state = self.state.lock();
         let (epochs, log_end) = (&state.derived.epochs, state.offsets.log_end);
-        let of_deleted = || epochs.latest().filter(|_| log_end > 0).map(|entry| entry.epoch);
+        let of_deleted =
+            || if log_end > 0 { epochs.latest().map(|entry| entry.epoch) } else { None };
         epochs.epoch_for_offset(log_end - 1).or_else(of_deleted)
     }
 
     /// The leader epoch of the record before `offset`, if the log has records there.
     pub fn epoch_before(&self, offset: i64) -> Option<i32> {
         let state = self.state.lock();
-        state
-            .derived
-            .epochs
-            .epoch_for_offset(offset - 1)
-            .filter(|_| offset > state.offsets.log_start)
+        if offset <= state.offsets.log_start {
+            return None;
+        }
+        state.derived.epochs.epoch_for_offset(offset - 1)
     }
 
     fn stage_commit(

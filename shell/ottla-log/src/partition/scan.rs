@@ -11,7 +11,7 @@ use super::PartitionLog;
 use crate::error::DiskError;
 use crate::producers::{KnownProducers, Producers, end_marker};
 use crate::read::index::FileView;
-use crate::repair::damage::DamageMark;
+use crate::repair::damage::MarkedRange;
 use crate::segment::{CheckedWalk, DamagedPart, SegmentPart};
 use crate::write::checkpoint::SegmentRecord;
 
@@ -32,12 +32,12 @@ pub(super) struct LogPrefix {
     /// Why the offset is lower, or why a segment could not be read.
     pub(super) damage: Option<String>,
     /// The damaged records that stay.
-    pub(super) marks: Vec<DamageMark>,
+    pub(super) marks: Vec<MarkedRange>,
 }
 
 /// Whether a truncation happens now or is being replayed.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum CutKind {
+pub(super) enum TruncationKind {
     Live,
     /// Recovery repeats a truncation. Any bytes may follow the truncation point in the file, because the flusher may have written
     /// there before the crash. Only the [`LogPrefix::reached`] of the original truncation tells such bytes from damaged records.
@@ -68,7 +68,11 @@ impl<E: Env> PartitionLog<E> {
     ///
     /// # Errors
     /// If the segment to truncate cannot be read, or on a transient error. Nothing may be truncated then.
-    pub(super) fn read_prefix(&self, offset: i64, kind: CutKind) -> Result<LogPrefix, DiskError> {
+    pub(super) fn read_prefix(
+        &self,
+        offset: i64,
+        kind: TruncationKind,
+    ) -> Result<LogPrefix, DiskError> {
         let question = {
             let state = self.state.lock();
             let before = (*state.derived.producers).clone();
@@ -78,7 +82,7 @@ impl<E: Env> PartitionLog<E> {
             let is_whole = known.is_some() || (first == 0 && !state.cleaning.has_cleaned());
             // If the log has never had producer state, there is none to rebuild, so start reading at the truncation offset.
             let at = if before.has_trace() { 0 } else { offset };
-            let known = known.filter(|_| before.has_trace());
+            let known = if before.has_trace() { known } else { None };
             PrefixQuestion {
                 segments: state.segments.list.to_vec(),
                 offset,
@@ -95,7 +99,7 @@ impl<E: Env> PartitionLog<E> {
     fn read_segments(
         &self,
         question: PrefixQuestion,
-        kind: CutKind,
+        kind: TruncationKind,
     ) -> Result<LogPrefix, DiskError> {
         let PrefixQuestion { segments, offset, known, is_whole, is_compacted, before, flushed_end } =
             question;
@@ -123,8 +127,10 @@ impl<E: Env> PartitionLog<E> {
             }
             let is_read = match self.read_below(
                 &mut prefix,
-                (segment, next_base.min(flushed_end)),
-                (from, &before),
+                segment,
+                next_base.min(flushed_end),
+                from,
+                &before,
                 is_cut.then_some((kind, is_compacted)),
             ) {
                 // Treat an unreadable earlier segment like damage: only the producer state from its records is lost.
@@ -146,9 +152,11 @@ impl<E: Env> PartitionLog<E> {
     fn read_below(
         &self,
         prefix: &mut LogPrefix,
-        (segment, limit): (&SegmentRecord, i64),
-        (from, before): (i64, &Producers),
-        cut: Option<(CutKind, bool)>,
+        segment: &SegmentRecord,
+        limit: i64,
+        from: i64,
+        before: &Producers,
+        cut: Option<(TruncationKind, bool)>,
     ) -> Result<bool, DiskError> {
         let path = self.log_path(segment.base_offset);
         let file = match self.volume.handles.existing(&path) {
@@ -187,14 +195,14 @@ impl<E: Env> PartitionLog<E> {
         // compacted log that proves nothing, because the cleaner may have removed the last kept batch.
         let has_doubt = ends_in_damage || !is_compacted && kept.size < segment.size;
         match kind {
-            CutKind::Live if ends_in_damage => {
+            TruncationKind::Live if ends_in_damage => {
                 prefix.offset = end;
                 prefix.damage =
                     Some(format!("{} is damaged at byte {}", path.display(), kept.size));
             }
             // The original truncation kept more records than can be read now, so they were damaged since. Keep their bytes and mark
             // them.
-            CutKind::Replayed { reached: live } if end < live && has_doubt => {
+            TruncationKind::Replayed { reached: live } if end < live && has_doubt => {
                 let len = File::len(&**file).map_err(unread)?.min(segment.size);
                 let source = FileView { size: len, ..source };
                 let mut walk = CheckedWalk::new(kept.size, end..i64::MAX, Vec::new());
@@ -247,7 +255,7 @@ impl LogPrefix {
         }
         kept.note(offsets.end - 1, timestamp, bytes as usize);
         if !offsets.is_empty() {
-            self.marks.push(DamageMark { offsets, bytes, is_accepted: false });
+            self.marks.push(MarkedRange { offsets, bytes, is_accepted: false });
         }
     }
 

@@ -39,7 +39,10 @@ impl<E: Env> PartitionLog<E> {
     ) -> Result<Option<SegmentScrub<E>>, RepairError> {
         let view = {
             let state = self.state.lock();
-            view_in(&state, offset.max(state.offsets.log_start)).filter(|_| !state.deleted)
+            if state.deleted {
+                return Ok(None);
+            }
+            view_in(&state, offset.max(state.offsets.log_start))
         };
         let Some(view) = view else { return Ok(None) };
         if view.record.is_swap {

@@ -106,7 +106,7 @@ impl LogState {
         }
         state.file_work.has_folder = record.has_folder;
         // A flush after the checkpoint may have written more than the record says.
-        state.file_work.must_cut = true;
+        state.file_work.must_truncate = true;
         state.role.replicated = record.replicated;
         state.role.copying = record.copying;
         state.role.purged_end = record.log_end;
@@ -167,7 +167,7 @@ impl LogState {
     }
 
     /// Adds a batch that is in the write-ahead log. Records enter the log through this function, and in a recovery also through
-    /// [`LogState::take_in`]. `marker` is
+    /// [`LogState::load_from_segments`]. `marker` is
     /// the content of a transaction marker.
     pub(crate) fn apply(
         &mut self,
@@ -194,7 +194,7 @@ impl LogState {
     }
 
     /// Adds a batch that recovery has found in the last segment. `segment` describes that segment including the batch.
-    pub(crate) fn take_in(
+    pub(crate) fn load_from_segments(
         &mut self,
         header: &BatchHeader,
         marker: Option<EndMarker>,
@@ -211,7 +211,7 @@ impl LogState {
             *last = segment;
         }
         (self.segments.active, self.segments.index_saved) = (None, false);
-        self.file_work.must_cut = true;
+        self.file_work.must_truncate = true;
     }
 
     /// Moves the high watermark forward, at most to the log end offset. Returns whether it moved.
@@ -272,7 +272,7 @@ impl LogState {
         if !cuts_segments {
             return Vec::new();
         }
-        self.file_work.must_cut = true;
+        self.file_work.must_truncate = true;
         self.cancel_cleaning();
         if let Some(cleaning) = self.cleaning.existing() {
             cleaning.cleaned_end = cleaning.cleaned_end.min(offset);
@@ -294,7 +294,7 @@ impl LogState {
             cleaning.cleaned_end = 0;
             cleaning.restarts += 1;
         }
-        self.file_work.must_cut = true;
+        self.file_work.must_truncate = true;
         // Remove expired segments without waiting for a checkpoint. Recovery no longer needs any record of this log, and a new
         // segment may get the name of an expired one.
         let expired = self.file_work.expired.take();

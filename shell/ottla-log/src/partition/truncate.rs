@@ -14,13 +14,13 @@ use ottla_protocol::{ErrorCode, Uuid};
 
 use super::remove::RemovedPart;
 use super::role::{AppendSource, LogDoubt};
-use super::scan::{CutKind, LogPrefix};
+use super::scan::{LogPrefix, TruncationKind};
 use super::{LogState, PartitionLog, TierFront};
 use crate::disk::unsynced::Unsynced;
 use crate::fault::{AppendError, LogError};
 use crate::options::{DeletedRecords, FlushMode, TopicIdPartition};
 use crate::producers::{RollbackFacts, end_marker};
-use crate::repair::damage::DamageMark;
+use crate::repair::damage::MarkedRange;
 use crate::repair::removal_log::RemovalReason;
 use crate::retention::{Bounds, Breach, RetentionPlan, SegmentFacts, plan};
 use crate::write::checkpoint::{CopyState, SegmentRecord};
@@ -51,14 +51,14 @@ impl<E: Env> PartitionLog<E> {
     }
 
     /// Like [`PartitionLog::truncate_to`], but sets the records aside first. Fails if the disk has no room for that.
-    pub(crate) fn cut_aside(self: &Arc<Self>, offset: i64) -> Result<u64, LogError> {
+    pub(crate) fn truncate_with_copy(self: &Arc<Self>, offset: i64) -> Result<u64, LogError> {
         self.copy_aside(offset..self.offsets().log_end)?;
         self.truncate_to(offset)
     }
 
     fn truncate_in(self: &Arc<Self>, epoch: Option<i32>, offset: i64) -> Result<u64, LogError> {
         let files = self.files.lock();
-        self.sync_before_cut(offset, &files)?;
+        self.sync_before_truncation(offset, &files)?;
         {
             let mut state = self.state.lock();
             check_exists(&state)?;
@@ -73,7 +73,7 @@ impl<E: Env> PartitionLog<E> {
                 return Err(out_of_range(message));
             }
         }
-        let prefix = self.read_prefix(offset, CutKind::Live).map_err(|error| {
+        let prefix = self.read_prefix(offset, TruncationKind::Live).map_err(|error| {
             if !error.passes() {
                 self.volume.wal.fail(&error);
             }
@@ -94,7 +94,7 @@ impl<E: Env> PartitionLog<E> {
         }
         let mut state = self.state.lock();
         state.role.source.check_truncation(epoch)?;
-        let reached = prefix.reached.max(self.synced_for_cut(&state, prefix.offset));
+        let reached = prefix.reached.max(self.synced_for_truncation(&state, prefix.offset));
         let lsn = self.stage_removal(
             &mut state,
             RemovedPart::From(prefix.offset, reached),
@@ -115,7 +115,7 @@ impl<E: Env> PartitionLog<E> {
 
     /// With `flush=none`, syncs the segments before a truncation. Otherwise a power cut could keep the Truncate entry and lose the
     /// records below it, and replay would leave a hole.
-    fn sync_before_cut(&self, offset: i64, written: &Unsynced) -> Result<(), LogError> {
+    fn sync_before_truncation(&self, offset: i64, written: &Unsynced) -> Result<(), LogError> {
         let has_effect = {
             let state = self.state.lock();
             let (end, latest) = (state.offsets.log_end, state.derived.epochs.latest());
@@ -133,9 +133,9 @@ impl<E: Env> PartitionLog<E> {
         })
     }
 
-    /// The end of the segments that `sync_before_cut` has synced, if a truncation at `offset` keeps them all; otherwise 0. The
-    /// Truncate entry stores it, because no other entry tells recovery that these records must exist.
-    fn synced_for_cut(&self, state: &LogState, offset: i64) -> i64 {
+    /// The end of the segments that `sync_before_truncation` has synced, if a truncation at `offset` keeps them all; otherwise 0.
+    /// The Truncate entry stores it, because no other entry tells recovery that these records must exist.
+    fn synced_for_truncation(&self, state: &LogState, offset: i64) -> i64 {
         let end = state.offsets.flushed_end;
         if self.volume.options.flush == FlushMode::None && end <= offset { end } else { 0 }
     }
@@ -147,7 +147,7 @@ impl<E: Env> PartitionLog<E> {
         if state.derived.epochs.latest().is_none_or(|latest| latest.start_offset < end) {
             return Ok(state.wal.applied_lsn);
         }
-        let reached = self.synced_for_cut(state, end);
+        let reached = self.synced_for_truncation(state, end);
         let lsn = self.stage_control(state, EntryKind::Truncate, end, reached)?;
         state.derived.epochs.truncate_from_end(end);
         Ok(lsn)
@@ -388,7 +388,7 @@ impl<E: Env> PartitionLog<E> {
         state: &mut LogState,
         prefix: LogPrefix,
         lsn: u64,
-    ) -> Vec<DamageMark> {
+    ) -> Vec<MarkedRange> {
         let offset = prefix.offset.max(state.offsets.log_start);
         let found = self.mark_kept(prefix.marks, state.offsets.log_start..offset);
         let aborted = state.derived.aborted.entries().iter();

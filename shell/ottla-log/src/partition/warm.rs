@@ -87,10 +87,10 @@ impl<E: Env> PartitionLog<E> {
             return Ok(cold());
         }
         let handles = &self.volume.handles;
-        let Some(file) = handles.at_hand(&path) else { return Ok(cold()) };
+        let Some(file) = handles.if_open(&path) else { return Ok(cold()) };
         // Get the index under the same lock as the `.log`, because a cleaned segment may replace both files later.
         let index =
-            if view.is_last { None } else { handles.at_hand(&path.with_extension("index")) };
+            if view.is_last { None } else { handles.if_open(&path.with_extension("index")) };
         let place = file.place(from);
         // The batch is not verified, so a cold read is needed anyway. Reading its header here would only start disk I/O on this
         // thread.

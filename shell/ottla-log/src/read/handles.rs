@@ -85,7 +85,7 @@ impl<D: Disk> Handles<D> {
     }
 
     /// Returns a file only if it is already open, so it never blocks.
-    pub(crate) fn at_hand(&self, path: &Path) -> Option<Arc<OpenFile<D::File>>> {
+    pub(crate) fn if_open(&self, path: &Path) -> Option<Arc<OpenFile<D::File>>> {
         self.open.lock().used(path)
     }
 

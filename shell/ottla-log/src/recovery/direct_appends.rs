@@ -90,13 +90,16 @@ struct Progress {
 }
 
 /// Replays the partitions with direct appends, which it keeps by log number.
-pub(super) struct StoredReplay {
+pub(super) struct DirectAppendReplay {
     partitions: BTreeMap<u64, Progress>,
     holes_passed: usize,
 }
 
-impl StoredReplay {
-    pub(super) fn new(stored: BTreeMap<u64, StoredRecords>, findings: &Findings) -> StoredReplay {
+impl DirectAppendReplay {
+    pub(super) fn new(
+        stored: BTreeMap<u64, StoredRecords>,
+        findings: &Findings,
+    ) -> DirectAppendReplay {
         let begin = |(number, records)| {
             let lacks_files = findings.gaps.contains_key(&number);
             (
@@ -112,7 +115,7 @@ impl StoredReplay {
                 },
             )
         };
-        StoredReplay { partitions: stored.into_iter().map(begin).collect(), holes_passed: 0 }
+        DirectAppendReplay { partitions: stored.into_iter().map(begin).collect(), holes_passed: 0 }
     }
 
     /// Whether a partition has records in its segments that are not loaded into the log yet.
@@ -124,7 +127,7 @@ impl StoredReplay {
     }
 
     /// Whether a later WAL entry deletes the log.
-    pub(super) fn is_doomed(&self, number: u64) -> bool {
+    pub(super) fn is_deleted_later(&self, number: u64) -> bool {
         self.partitions.get(&number).is_some_and(|progress| progress.records.is_deleted)
     }
 
@@ -135,8 +138,8 @@ impl StoredReplay {
         entry: &WalEntry,
     ) -> Result<bool, EntryReplayError> {
         let Some(progress) = self.partitions.get_mut(&partition.number()) else { return Ok(false) };
-        let is_doomed = progress.records.is_deleted && entry.head.kind != EntryKind::Delete;
-        if is_doomed || partition.is_covered(entry.lsn) {
+        let is_deleted_later = progress.records.is_deleted && entry.head.kind != EntryKind::Delete;
+        if is_deleted_later || partition.is_covered(entry.lsn) {
             return Ok(true);
         }
         match entry.head.kind {
@@ -167,16 +170,16 @@ impl StoredReplay {
             let Some(partition) = registry.by_number(*number).map(RecoveringLog) else { continue };
             progress.settle(&partition)?;
             if progress.records.has_unlogged {
-                partition.take_in(progress.records.end, None)?;
+                partition.load_from_segments(progress.records.end, None)?;
             }
             if progress.records.is_open {
-                partition.take_in(progress.records.end, None)?;
+                partition.load_from_segments(progress.records.end, None)?;
                 // No entry refers to these records. If a segment is missing, the files after it show how far the log had grown.
                 while gaps.contains_key(number)
                     && let Some(gap) = partition.skip_missing(progress.records.end, None)?
                 {
                     progress.gaps.push(gap);
-                    partition.take_in(progress.records.end, None)?;
+                    partition.load_from_segments(progress.records.end, None)?;
                 }
             }
             progress.owed_start.into_iter().for_each(|offset| partition.replay_start(offset));
@@ -203,10 +206,10 @@ impl Progress {
             EntryReplayError::Malformed("an append has a malformed batch".to_owned())
         })?;
         if self.records.is_open {
-            return self.append_behind_open_end(partition, entry, end);
+            return self.append_after_open_end(partition, entry, end);
         }
-        let is_stored = end <= self.records.end;
-        if is_stored {
+        let is_direct = end <= self.records.end;
+        if is_direct {
             self.wanted = Some(end);
             for (header, _) in batches(&entry.payload).flatten() {
                 let epoch = header.partition_leader_epoch;
@@ -221,12 +224,12 @@ impl Progress {
             // These records are replayed from the write-ahead log, so nothing at or after them is taken from the segments.
             self.records.end = self.records.end.min(entry.head.offset);
         }
-        Ok(is_stored)
+        Ok(is_direct)
     }
 
     /// Replays an append that ends at `end` and comes after an open-ended reference. Records without an entry of their own may
     /// precede it in the segments.
-    fn append_behind_open_end<E: Env>(
+    fn append_after_open_end<E: Env>(
         &mut self,
         partition: &RecoveringLog<E>,
         entry: &WalEntry,
@@ -234,13 +237,13 @@ impl Progress {
     ) -> Result<bool, EntryReplayError> {
         let first = entry.head.offset;
         let had = entry.head.log_end_before().unwrap_or(i64::MIN);
-        let mut log_end = partition.take_in(first.min(self.records.end), None)?;
+        let mut log_end = partition.load_from_segments(first.min(self.records.end), None)?;
         while (log_end + 1..=self.records.end).contains(&had)
             && (self.lacks_files || !partition.owns_folder()?)
             && let Some(gap) = partition.skip_missing(had, Some(had))?
         {
             self.gaps.push(gap);
-            log_end = partition.take_in(first.min(self.records.end), None)?;
+            log_end = partition.load_from_segments(first.min(self.records.end), None)?;
         }
         // A power cut has lost earlier records. Drop this append and end the log there, because a hole would go unnoticed.
         if log_end < had {
@@ -248,7 +251,11 @@ impl Progress {
             partition.note_applied(entry.lsn);
             return Ok(true);
         }
-        let taken = if end <= self.records.end { partition.take_in(end, None)? } else { log_end };
+        let taken = if end <= self.records.end {
+            partition.load_from_segments(end, None)?
+        } else {
+            log_end
+        };
         if taken >= end {
             partition.note_applied(entry.lsn);
             return Ok(true);
@@ -273,7 +280,7 @@ impl Progress {
     ) -> Result<(), EntryReplayError> {
         let offset = moved_at(entry).unwrap_or(entry.head.offset);
         let removed = if self.records.is_open {
-            let log_end = partition.take_in(offset.min(self.records.end), None)?;
+            let log_end = partition.load_from_segments(offset.min(self.records.end), None)?;
             match entry.head.kind {
                 // The truncation synced the records that it kept, so a power cut cannot explain their absence. Handle it as damage.
                 EntryKind::Truncate
@@ -308,7 +315,7 @@ impl Progress {
         // The log end offset at which damage was last cleared, so that the loop does not try the same place twice.
         let mut cleared_at = None;
         loop {
-            let log_end = partition.take_in(upto, Some(synced))?;
+            let log_end = partition.load_from_segments(upto, Some(synced))?;
             if log_end >= upto {
                 return Ok(());
             }

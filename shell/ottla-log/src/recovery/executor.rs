@@ -79,7 +79,7 @@ impl<'a, E: Env> Executor<'a, E> {
     fn restore_logs(&mut self) -> Result<(), OpenError> {
         let survey = &mut self.plan.survey;
         survey.folders.clear();
-        self.volume.shelf.fill(survey.aside.iter().map(|note| note.log.clone()));
+        self.volume.aside_logs.fill(survey.aside.iter().map(|note| note.log.clone()));
         for record in
             survey.checkpoint.iter_mut().flat_map(|found| std::mem::take(&mut found.partitions))
         {
@@ -113,7 +113,7 @@ impl<'a, E: Env> Executor<'a, E> {
         let reads_folders =
             repairs.iter().any(|repair| matches!(repair, StartRepair::TakeIn { .. }));
         self.apply_all(repairs)?;
-        if reads_folders { Ok(self.shelve_damaged()?) } else { Ok(()) }
+        if reads_folders { Ok(self.list_damaged_copies()?) } else { Ok(()) }
     }
 
     fn repair_logs(&mut self) -> Result<(), OpenError> {
@@ -141,10 +141,10 @@ impl<'a, E: Env> Executor<'a, E> {
             StartRepair::Mark { log, offsets } => self.log(&log).mark_absent(offsets),
             StartRepair::Replay { groups, lost_groups } => self.replay(groups, lost_groups)?,
             StartRepair::FinishAside(note) => aside::finish(disk, &note)?,
-            StartRepair::Confess { .. } => last_run::confess(disk, volume.path())?,
+            StartRepair::Confess { .. } => last_run::report_unclean_shutdown(disk, volume.path())?,
             StartRepair::NoteLostWrites { of_metadata } => self.note_lost_writes(of_metadata)?,
             StartRepair::TakeIn { folder, replaces, .. } => {
-                if !self.take_in(&folder, replaces)? {
+                if !self.import_folder(&folder, replaces)? {
                     set_unknown_aside(volume, &folder)?;
                 }
             }
@@ -160,8 +160,8 @@ impl<'a, E: Env> Executor<'a, E> {
                 }
                 volume.losses.restore(loss);
             }
-            StartRepair::SetSurplusAside { log, surplus } => {
-                self.log(&log).set_surplus_aside(surplus)?
+            StartRepair::SetSurplusAside { log, surplus: records } => {
+                self.log(&log).set_extra_records_aside(records)?
             }
             StartRepair::MakeEmptiedFile { log, base_offset } => {
                 let path = self.log(&log).log_path(base_offset);
@@ -195,7 +195,7 @@ impl<'a, E: Env> Executor<'a, E> {
         if lost_groups > 0 {
             tracing::warn!(
                 path = %self.volume.path().display(), lost_groups,
-                "the write-ahead log has a hole, as after a power cut; the entries behind it are dropped"
+                "the write-ahead log has a hole, as after a power cut; the entries after it are dropped"
             );
         }
         self.traces.replayed = replay(self.volume, self.registry, self.plan, groups, &self.cut)?;
@@ -244,7 +244,7 @@ impl<'a, E: Env> Executor<'a, E> {
     }
 
     /// Reads an unknown folder, and imports it as a log if the plan agrees. Returns whether it did.
-    fn take_in(&mut self, name: &DirName, replaces: Option<u64>) -> Result<bool, OpenError> {
+    fn import_folder(&mut self, name: &DirName, replaces: Option<u64>) -> Result<bool, OpenError> {
         let disk = self.volume.env.disk();
         let path = self.volume.folder(&name.topic, name.partition);
         // This round may already have imported a copy of the folder under another name.
@@ -279,14 +279,14 @@ impl<'a, E: Env> Executor<'a, E> {
     }
 
     /// Adds the `-stray` folders that were created while importing damaged folders to the list of set-aside logs.
-    fn shelve_damaged(&self) -> Result<(), DiskError> {
+    fn list_damaged_copies(&self) -> Result<(), DiskError> {
         let disk = self.volume.env.disk();
         let root = self.volume.path();
-        let shelf = &self.volume.shelf;
+        let aside_logs = &self.volume.aside_logs;
         let mut entries = disk.read_dir(root).map_err(DiskError::at("list", root))?;
-        let known: BTreeSet<_> = shelf.logs().into_iter().map(|log| log.path).collect();
+        let known: BTreeSet<_> = aside_logs.logs().into_iter().map(|log| log.path).collect();
         entries.retain(|entry| !known.contains(&root.join(&entry.name)));
-        shelf.fill(aside::list(disk, root, &entries)?.into_iter().map(|note| note.log));
+        aside_logs.fill(aside::list(disk, root, &entries)?.into_iter().map(|note| note.log));
         Ok(())
     }
 

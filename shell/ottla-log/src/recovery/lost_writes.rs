@@ -29,8 +29,8 @@ const FOLDER_NAME: &str = "__write_ahead_log";
 /// # Errors
 /// If the newest WAL file of a node without peers is gone. An operator may have moved it, and no other node has its records.
 pub(super) fn report(survey: &Survey, options: &DataDirOptions) -> Result<(), OpenError> {
-    let needs_person = survey.wal_damage.lacks_end && !options.has_peers;
-    if let Some(note) = survey.lost_file().filter(|_| needs_person) {
+    let needs_operator = survey.wal_damage.lacks_end && !options.has_peers;
+    if needs_operator && let Some(note) = survey.lost_file() {
         let what = format!(
             "the newest file of the write-ahead log is gone, which began at position {}. Put it back. If it is lost, run \
              `ottla storage accept`: the node then keeps all records that its segments have, and gives later offsets again",
@@ -85,16 +85,16 @@ pub(super) fn begin_folder<E: Env>(
         bytes,
         offsets: 0..0,
     };
-    let unfinished = aside::doomed_path(env, &log);
+    let unfinished = aside::deleted_path(env, &log);
     disk.create_dir_all(&unfinished).map_err(DiskError::at("create", &unfinished))?;
-    aside::shelve(
+    aside::rename_to_stray(
         disk,
         &unfinished,
         &AsideNote { log: log.clone(), ended: None, unfinished: None },
     )?;
     disk.sync_dir(root).map_err(DiskError::at(SYNC, root))?;
     let path = log.path.clone();
-    volume.shelf.add(log, 0, None);
+    volume.aside_logs.add(log, 0, None);
     Ok(path)
 }
 

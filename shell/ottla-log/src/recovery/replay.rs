@@ -9,7 +9,7 @@ use ottla_env::{Disk, Env, File};
 use ottla_repair::plan::StartPlan;
 use ottla_repair::wal_damage::WalDamage;
 
-use super::direct_appends::{EntryReplayError, StoredReplay};
+use super::direct_appends::{DirectAppendReplay, EntryReplayError};
 use super::flushed;
 use crate::config::LogConfig;
 use crate::error::DiskError;
@@ -33,7 +33,7 @@ pub(super) fn replay<E: Env>(
     let mut replay = Replay {
         volume,
         registry,
-        stored: StoredReplay::new(survey.stored.clone(), findings),
+        stored: DirectAppendReplay::new(survey.stored.clone(), findings),
         in_memory: 0,
         ended: &survey.ended,
         cut,
@@ -94,7 +94,7 @@ fn sync_groups<D: Disk>(
 struct Replay<'a, E: Env> {
     volume: &'a Arc<Volume<E>>,
     registry: &'a LogRegistry<E>,
-    stored: StoredReplay,
+    stored: DirectAppendReplay,
     in_memory: usize,
     /// Numbers of logs that are set aside.
     ended: &'a BTreeSet<u64>,
@@ -109,7 +109,7 @@ impl<E: Env> Replay<'_, E> {
     /// Finishes the cleaner's pending swaps of a log. Skips a log that a later entry deletes, because its folder may belong to a
     /// newer log.
     fn adopt_swaps(&self, log: &RecoveringLog<E>) -> Result<(), DiskError> {
-        if self.stored.is_doomed(log.number()) {
+        if self.stored.is_deleted_later(log.number()) {
             return Ok(());
         }
         log.adopt_swaps(self.gaps.get(&log.number()).map_or(&[], Vec::as_slice))

@@ -14,22 +14,22 @@ use ottla_protocol::Uuid;
 use parking_lot::Mutex;
 
 pub(crate) use folder::{
-    AsideWriter, TAIL, copy_file, doomed_path, finish, forget_note, has_records, keep_damaged,
-    last_batch, list, log_files, note_of_folder, read_note, segments, shelve, unique_path,
+    AsideWriter, TAIL, copy_file, deleted_path, finish, forget_note, has_records, keep_damaged,
+    last_batch, list, log_files, note_of_folder, read_note, rename_to_stray, segments, unique_path,
 };
 pub use ottla_repair::aside::{AsideLog, AsideReason};
 pub(crate) use ottla_repair::aside::{AsideNote, KeptSegment, NOTE};
 
 /// The set-aside logs of an open directory.
 #[derive(Debug, Default)]
-pub(crate) struct Shelf {
+pub(crate) struct AsideLogs {
     /// Oldest first.
-    logs: Mutex<Vec<ShelvedLog>>,
-    reviews: AtomicUsize,
+    logs: Mutex<Vec<AsideEntry>>,
+    checks: AtomicUsize,
 }
 
 #[derive(Debug)]
-struct ShelvedLog {
+struct AsideEntry {
     log: AsideLog,
     /// The folder must stay until the write-ahead log is stable up to this position. Before that, only the folder tells recovery
     /// that the log has ended.
@@ -38,11 +38,11 @@ struct ShelvedLog {
     epoch: Option<i32>,
 }
 
-impl Shelf {
+impl AsideLogs {
     /// Adds the set-aside logs that recovery has found on the disk.
     pub(crate) fn fill(&self, found: impl Iterator<Item = AsideLog>) {
         let mut logs = self.logs.lock();
-        logs.extend(found.map(|log| ShelvedLog { log, needed_lsn: 0, epoch: None }));
+        logs.extend(found.map(|log| AsideEntry { log, needed_lsn: 0, epoch: None }));
         logs.sort_by_key(|one| one.log.since_ms);
     }
 
@@ -52,9 +52,10 @@ impl Shelf {
             topic_id = %log.topic_id, from = log.offsets.start, to = log.offsets.end,
             "{log}; `ottla storage aside` lists, restores and drops such logs"
         );
-        self.logs.lock().push(ShelvedLog { log, needed_lsn, epoch });
+        self.logs.lock().push(AsideEntry { log, needed_lsn, epoch });
     }
 
+    /// All set-aside logs, oldest first.
     pub(crate) fn logs(&self) -> Vec<AsideLog> {
         self.logs.lock().iter().map(|one| one.log.clone()).collect()
     }
@@ -62,14 +63,14 @@ impl Shelf {
     /// Whether this process has already set aside the records with these offsets and this last epoch. A failed truncation is
     /// retried, and must not save a second copy.
     pub(crate) fn has_tail(&self, of: (Uuid, i32), offsets: &Range<i64>, epoch: i32) -> bool {
-        self.logs.lock().iter().any(|ShelvedLog { log, epoch: last, .. }| {
+        self.logs.lock().iter().any(|AsideEntry { log, epoch: last, .. }| {
             (log.topic_id, log.partition) == of && log.offsets == *offsets && *last == Some(epoch)
         })
     }
 
     /// Notes that a partition's log was truncated. New records may reuse the offsets and the epoch of the saved ones, so `has_tail`
     /// must no longer match the saved copies.
-    pub(crate) fn note_cut(&self, of: (Uuid, i32)) {
+    pub(crate) fn note_truncation(&self, of: (Uuid, i32)) {
         let mut logs = self.logs.lock();
         let own = logs.iter_mut().filter(|one| (one.log.topic_id, one.log.partition) == of);
         own.for_each(|one| one.epoch = None);
@@ -88,9 +89,9 @@ impl Shelf {
     }
 
     /// Returns the folder of the next set-aside log, in round-robin order.
-    pub(crate) fn next_to_review(&self) -> Option<PathBuf> {
+    pub(crate) fn next_to_check(&self) -> Option<PathBuf> {
         let logs = self.logs.lock();
-        let at = self.reviews.fetch_add(1, Ordering::Relaxed).checked_rem(logs.len())?;
+        let at = self.checks.fetch_add(1, Ordering::Relaxed).checked_rem(logs.len())?;
         Some(logs[at].log.path.clone())
     }
 

@@ -44,7 +44,7 @@ pub struct RepairCounts {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct DamageMark {
+pub(crate) struct MarkedRange {
     pub(crate) offsets: Range<i64>,
     /// Size of the damaged bytes. 0 for a mark that was loaded from the manifest, which stores no size.
     pub(crate) bytes: u64,
@@ -67,7 +67,7 @@ pub(crate) struct DamageMarks {
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 struct MarkList {
     /// The marks of each log, by log number and then by offset.
-    by_log: BTreeMap<u64, Vec<DamageMark>>,
+    by_log: BTreeMap<u64, Vec<MarkedRange>>,
     place: ScrubPlace,
     is_changed: bool,
 }
@@ -79,7 +79,7 @@ impl DamageMarks {
     pub(crate) fn restore(manifest: &DirManifest) -> DamageMarks {
         let marks = DamageMarks::default();
         for StoredMark { number, offsets, is_accepted } in manifest.marks.iter().cloned() {
-            marks.add(number, DamageMark { offsets, bytes: 0, is_accepted });
+            marks.add(number, MarkedRange { offsets, bytes: 0, is_accepted });
         }
         marks.set_place(manifest.scrub);
         marks.inner.lock().is_changed = false;
@@ -111,7 +111,7 @@ impl DamageMarks {
     }
 
     /// The damage marks of the log with this number.
-    pub(crate) fn of(&self, number: u64) -> Vec<DamageMark> {
+    pub(crate) fn of(&self, number: u64) -> Vec<MarkedRange> {
         if !self.is_used.load(Ordering::Acquire) {
             return Vec::new();
         }
@@ -124,7 +124,7 @@ impl DamageMarks {
     }
 
     /// Adds a damage mark, which replaces the marks that it overlaps. Returns true unless an existing mark already covered it.
-    pub(crate) fn add(&self, number: u64, mut mark: DamageMark) -> bool {
+    pub(crate) fn add(&self, number: u64, mut mark: MarkedRange) -> bool {
         let mut inner = self.inner.lock();
         let own = inner.by_log.entry(number).or_default();
         let Range { start, end } = mark.offsets;
@@ -147,7 +147,7 @@ impl DamageMarks {
     }
 
     /// Calls `keep` for each damage mark of a log, which may change it. Removes the marks for which it returns false.
-    pub(crate) fn update(&self, number: u64, keep: impl FnMut(&mut DamageMark) -> bool) {
+    pub(crate) fn update(&self, number: u64, keep: impl FnMut(&mut MarkedRange) -> bool) {
         if !self.is_used.load(Ordering::Acquire) {
             return;
         }
@@ -173,6 +173,6 @@ impl DamageMarks {
 }
 
 /// Whether adding `mark` changes what the manifest stores. The manifest does not store the size.
-fn known_differs(own: &[DamageMark], mark: &DamageMark) -> bool {
+fn known_differs(own: &[MarkedRange], mark: &MarkedRange) -> bool {
     !own.iter().any(|one| (&one.offsets, one.is_accepted) == (&mark.offsets, mark.is_accepted))
 }

@@ -43,7 +43,7 @@ pub(crate) fn write<D: Disk>(disk: &D, root: &Path, run: &LastRun) -> Result<(),
 
 /// Removes `ottla.run`, so that the node registers as after an unclean shutdown and the controller knows that it may have lost
 /// records. This must be durable before a new checkpoint hides the loss.
-pub(crate) fn confess<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
+pub(crate) fn report_unclean_shutdown<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
     let path = root.join(RUN_FILE);
     if_there(disk.remove_file(&path)).map_err(DiskError::at("remove", &path))?;
     disk.sync_dir(root).map_err(DiskError::at(SYNC, root))
@@ -51,7 +51,7 @@ pub(crate) fn confess<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
 
 /// Rejects a directory whose node was killed and whose `wal` folder is gone, for example because it links to an unmounted disk. The
 /// clean checkpoint from the shutdown before that run would otherwise look current, and the run's records would be lost silently.
-pub(crate) fn refuse_lost_session<D: Disk>(disk: &D, root: &Path) -> Result<(), OpenError> {
+pub(crate) fn refuse_missing_wal<D: Disk>(disk: &D, root: &Path) -> Result<(), OpenError> {
     // A missing `wal` is expected during an export, which removes it first.
     if has_epoch(disk, root)?
         || manifest::read(disk, root)?.is_handing_over
@@ -69,7 +69,7 @@ pub(crate) fn refuse_lost_session<D: Disk>(disk: &D, root: &Path) -> Result<(), 
 /// reject the directory for the missing folder.
 pub(crate) fn forget_unfinished_run<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
     let is_unfinished = read(disk, root)?.is_some_and(|run| run.stage != RunStage::Stopped);
-    if is_unfinished { confess(disk, root) } else { Ok(()) }
+    if is_unfinished { report_unclean_shutdown(disk, root) } else { Ok(()) }
 }
 
 /// The creation time of `meta.properties`. Copy tools do not preserve it, so it tells a copied directory from its original.

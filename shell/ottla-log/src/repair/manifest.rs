@@ -122,7 +122,7 @@ impl ManifestFile {
             self.remove_older(disk, sources, current.needs_guard())?;
         }
         if next.needs_guard() && !sources.has_guard {
-            self.write_guard(disk, sources)?;
+            self.write_downgrade_blocker(disk, sources)?;
         }
         self.replace(disk, sources, &next)?;
         if !next.needs_guard() && (sources.has_guard || current.needs_guard()) {
@@ -173,7 +173,7 @@ impl ManifestFile {
         needs_guard: bool,
     ) -> Result<(), DiskError> {
         if needs_guard {
-            self.write_guard(disk, sources)?;
+            self.write_downgrade_blocker(disk, sources)?;
             sources.older.retain(|name| *name != GUARD);
         }
         self.remove(disk, &sources.older)?;
@@ -181,7 +181,7 @@ impl ManifestFile {
         Ok(())
     }
 
-    fn write_guard<D: Disk>(
+    fn write_downgrade_blocker<D: Disk>(
         &self,
         disk: &D,
         sources: &mut ManifestSources,

@@ -103,13 +103,13 @@ impl RemovalReason {
 
 /// Counts and logs the removals of records in one directory since startup.
 #[derive(Debug, Default)]
-pub(crate) struct Ledger {
+pub(crate) struct RemovalLog {
     counts: [AtomicU64; RemovalReason::ALL.len()],
     /// For rate limiting: the current period, and the number of INFO lines in it.
     lines: parking_lot::Mutex<(i64, u32)>,
 }
 
-impl Ledger {
+impl RemovalLog {
     /// Notes that the records of `log` at `offsets` were removed.
     pub(crate) fn note(
         &self,

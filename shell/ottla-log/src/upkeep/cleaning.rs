@@ -323,8 +323,9 @@ impl<E: Env> Cleaning<E> {
         let mut keys = Vec::new();
         for record in RecordRefs::new(header, unpacked.as_deref().unwrap_or(packed)) {
             let record = record.map_err(|error| self.damaged(&error))?;
-            let key = record.key.filter(|_| record.offset >= self.range.first_dirty);
-            keys.extend(key.map(|key| (key, record.offset)));
+            if record.offset >= self.range.first_dirty {
+                keys.extend(record.key.map(|key| (key, record.offset)));
+            }
         }
         let taken = self.rules.keys.put(&keys);
         if let Some((_, last)) = keys[..taken].last() {

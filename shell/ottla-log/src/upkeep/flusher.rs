@@ -71,7 +71,7 @@ impl From<Failed> for Halt {
 pub(crate) struct Flusher<E: Env> {
     volume: Arc<Volume<E>>,
     registry: Arc<LogRegistry<E>>,
-    session: WalSession,
+    epoch_id: WalSession,
     space: Space,
     /// Changed files and folders that belong to no partition, and that the next checkpoint must sync.
     written: Unsynced,
@@ -114,7 +114,7 @@ impl<E: Env> Flusher<E> {
     pub(crate) fn new(
         volume: Arc<Volume<E>>,
         registry: Arc<LogRegistry<E>>,
-        session: WalSession,
+        epoch_id: WalSession,
     ) -> Flusher<E> {
         let now = volume.env.now();
         let space = Space::new(volume.env.disk(), &volume.options);
@@ -126,7 +126,7 @@ impl<E: Env> Flusher<E> {
             space,
             volume,
             registry,
-            session,
+            epoch_id,
             written: Unsynced::default(),
             cached: Vec::new(),
             last_pass: now,
@@ -141,7 +141,7 @@ impl<E: Env> Flusher<E> {
 
     /// Runs until the directory is closed or goes offline.
     pub(crate) async fn run(mut self) {
-        let mut headway = Headway::new();
+        let mut livelock = Headway::new();
         loop {
             let wal = self.volume.wal.clone();
             if wal.check().is_err() {
@@ -161,15 +161,15 @@ impl<E: Env> Flusher<E> {
             // No progress is expected here, so it is not a livelock. For example, readers may hold the buffers that appends wait
             // for.
             if wal.was_busy() || wal.is_stalled() || self.must_retry {
-                headway.excuse();
+                livelock.excuse();
             }
             let position = (wal.next_lsn(), wal.flushed(), wal.checkpointed_lsn());
-            if !self.goes_on(&mut headway, position) {
+            if !self.may_continue(&mut livelock, position) {
                 return;
             }
             let done = match self.due() {
                 DueWork::Nothing => {
-                    headway.excuse();
+                    livelock.excuse();
                     tokio::select! {
                         biased;
                         () = wal.flush_wanted.notified() => {}
@@ -223,17 +223,17 @@ impl<E: Env> Flusher<E> {
         // A failed pass is retried at once, because clients are rejected until one succeeds. But if the write-ahead log is stalled
         // and all durable entries are in segments, a pass can do nothing. Then neither a retry nor a busy append starts one.
         let can_help = unflushed > 0 || !is_stalled;
-        let is_urgent = can_help && (self.must_retry || wal.take_was_busy());
+        let must_flush_now = can_help && (self.must_retry || wal.take_was_busy());
         let now = self.volume.env.now();
         let age = now.since(self.last_pass);
         // Deletions free space only in a flush. So flush early if the disk is short of space, or a deleted log still has its
         // folder.
         let has_deleted = !self.volume.deleted_folders.lock().is_empty();
-        let hurries = self.hurries_for_size_limit(now);
-        if hurries && since_checkpoint > 0 && self.has_expired_files {
+        let is_at_limit = self.is_at_size_limit(now);
+        if is_at_limit && since_checkpoint > 0 && self.has_expired_files {
             return DueWork::FlushAndCheckpoint;
         }
-        let is_early = self.space.is_short() || has_deleted || hurries;
+        let is_early = self.space.is_short() || has_deleted || is_at_limit;
         let age_max_ms = if is_early { SHORT_FLUSH_MS } else { options.flush_age_ms };
         let is_old = age >= Duration::from_millis(age_max_ms.min(options.flush_age_ms));
         let is_cleaner_due =
@@ -241,7 +241,9 @@ impl<E: Env> Flusher<E> {
         if (is_old || is_cleaner_due) && self.volume.awaits_checkpoint.load(Ordering::Acquire) {
             return DueWork::Checkpoint;
         }
-        if unflushed >= options.flush_bytes || (self.needs_buffers() && unflushed > 0) || is_urgent
+        if unflushed >= options.flush_bytes
+            || (self.needs_buffers() && unflushed > 0)
+            || must_flush_now
         {
             return DueWork::Flush;
         }
@@ -312,9 +314,9 @@ impl<E: Env> Flusher<E> {
         partition: &Arc<PartitionLog<E>>,
         schedule: &mut FlushSchedule,
     ) -> Result<(), Halt> {
-        let (mut headway, mut written) = (Headway::new(), 0);
-        while !self.is_in_haste() {
-            if !self.goes_on(&mut headway, written) {
+        let (mut livelock, mut written) = (Headway::new(), 0);
+        while !self.is_urgent() {
+            if !self.may_continue(&mut livelock, written) {
                 return Err(Halt::Offline);
             }
             let bytes_max = schedule.bytes_max(self.volume.env.now());
@@ -331,7 +333,7 @@ impl<E: Env> Flusher<E> {
     }
 
     /// Whether the pass is urgent, because appends or a shutdown may soon have to wait for it.
-    fn is_in_haste(&self) -> bool {
+    fn is_urgent(&self) -> bool {
         let (wal, options) = (&self.volume.wal, &self.volume.options);
         let is_behind = wal.next_lsn().saturating_sub(wal.flushed()) >= 2 * options.flush_bytes;
         let is_troubled = self.must_retry || self.space.is_short() || wal.is_stalled();
@@ -392,8 +394,8 @@ impl<E: Env> Flusher<E> {
         let save = || volume.losses.save(volume.env.disk(), &volume.manifest, volume.wal.stable());
         self.flush_with(|| save()?.map_or(Ok(()), |lsn| Err(FlushError::NotDurable(lsn)))).await?;
         let mut header = CheckpointHeader {
-            directory: self.session.directory,
-            epoch: self.session.epoch,
+            directory: self.epoch_id.directory,
+            epoch: self.epoch_id.epoch,
             wal_start_lsn: from,
             next_number: self.registry.next_number(),
             // Not clean if a staged entry could not be written: it may be a deletion whose folder still exists.
@@ -461,13 +463,13 @@ impl<E: Env> Flusher<E> {
         &mut self,
         mut flush: impl FnMut() -> Result<T, FlushError>,
     ) -> Result<T, Halt> {
-        let mut headway = Headway::new();
+        let mut livelock = Headway::new();
         loop {
             self.volume.wal.check()?;
             match flush() {
                 Ok(done) => return Ok(done),
                 Err(FlushError::NotDurable(lsn)) => {
-                    if !self.goes_on(&mut headway, lsn) {
+                    if !self.may_continue(&mut livelock, lsn) {
                         return Err(Halt::Offline);
                     }
                     self.volume.wal.kick();

@@ -17,7 +17,7 @@ use crate::disk::unsynced::Unsynced;
 use crate::error::{DiskError, if_there};
 use crate::kafka_dir::dir_name::{DirRole, parse};
 use crate::partition::mark_deleted;
-use crate::repair::aside::{AsideLog, doomed_path};
+use crate::repair::aside::{AsideLog, deleted_path};
 use crate::repair::owner;
 use crate::repair::removal_log::RemovalReason;
 use crate::volume::{DeletedFolder, Volume};
@@ -79,8 +79,8 @@ pub(crate) fn remove_deleted_folders<E: Env>(
 /// log is not removed until the space of this one is free.
 pub(crate) fn expire_aside<E: Env>(volume: &Arc<Volume<E>>, is_short: bool) {
     let env = &volume.env;
-    let shelf = &volume.shelf;
-    let Some(log) = shelf.oldest(volume.wal.stable()) else { return };
+    let aside_logs = &volume.aside_logs;
+    let Some(log) = aside_logs.oldest(volume.wal.stable()) else { return };
     let now_ms = env.wall_ms();
     let kept_ms = volume.options.aside_retention_ms;
     let is_expired = kept_ms >= 0 && now_ms.saturating_sub(log.since_ms) > kept_ms;
@@ -99,26 +99,26 @@ pub(crate) fn expire_aside<E: Env>(volume: &Arc<Volume<E>>, is_short: bool) {
 
 /// Removes a set-aside log. If that fails, the log stays in the list and is retried later.
 pub(crate) fn remove_aside<E: Env>(volume: &Arc<Volume<E>>, log: &AsideLog, why: RemovalReason) {
-    let doomed = match doom(&volume.env, log) {
+    let doomed = match rename_to_deleted(&volume.env, log) {
         Ok(doomed) => doomed,
         Err(error) => {
             tracing::debug!(path = %log.path.display(), %error, "cannot remove a set-aside log; the node retries it");
             return;
         }
     };
-    volume.shelf.forget(&log.path);
-    volume.ledger.note(&log.path.display(), log.offsets.clone(), why, volume.env.wall_ms());
+    volume.aside_logs.forget(&log.path);
+    volume.removal_log.note(&log.path.display(), log.offsets.clone(), why, volume.env.wall_ms());
     remove_later(volume, doomed.into_iter().collect());
 }
 
 /// Renames the folder of a set-aside log to `-delete`, and returns its new path. If it is a link, only the link is removed, because
 /// its target may be the folder of a live log.
-fn doom<E: Env>(env: &E, log: &AsideLog) -> io::Result<Option<PathBuf>> {
+fn rename_to_deleted<E: Env>(env: &E, log: &AsideLog) -> io::Result<Option<PathBuf>> {
     let entries = env.disk().read_dir(log.path.parent().unwrap_or(&log.path))?;
     if entries.iter().any(|entry| entry.kind != FileKind::Dir && log.path.ends_with(&entry.name)) {
         return env.disk().remove_file(&log.path).map(|()| None);
     }
-    let doomed = doomed_path(env, log);
+    let doomed = deleted_path(env, log);
     if_there(env.disk().rename(&log.path, &doomed)).map(|()| Some(doomed))
 }
 

@@ -149,7 +149,7 @@ impl<E: Env> SegmentRewrite<E> {
         let (log, base_offset) = (Arc::clone(&self.log), self.old[0].0.base_offset);
         let Some(_open) = log.keep_open() else { return Err(RepairError::Outdated) };
         let (writer, mut markers) = (self.writer()?, BTreeSet::new());
-        let given_up = log.copy_without_damage(base_offset, |batch| {
+        let dropped = log.copy_without_damage(base_offset, |batch| {
             let header = BatchHeader::parse(batch).expect("the walk gives whole batches");
             let is_abort =
                 end_marker(&header, batch).is_ok_and(|one| one.is_some_and(|one| !one.commit));
@@ -158,12 +158,12 @@ impl<E: Env> SegmentRewrite<E> {
         })?;
         // Drop aborted transactions that were lost together with their marker. A consumer would wait for that marker for ever.
         self.aborted.retain(|one| markers.contains(&(one.last_offset, one.producer_id)));
-        if let (Some(first), Some(last)) = (given_up.first(), given_up.last()) {
+        if let (Some(first), Some(last)) = (dropped.first(), dropped.last()) {
             log.keep_damaged(base_offset, first.start..last.end);
         }
         self.end_segment()?;
         // Record the loss first, before any checkpoint can list the segment without these records.
-        given_up.into_iter().for_each(|offsets| log.note_given_up(offsets));
+        dropped.into_iter().for_each(|offsets| log.note_accepted_loss(offsets));
         self.finish()
     }
 

@@ -18,10 +18,10 @@ fn second_sync_after(errno: Errno) -> Option<String> {
     let sim = Sim::new(1);
     let (env, disk) = (sim.node("n"), sim.disk("n"));
     let options = DataDirOptions::new(Path::new("/data"));
-    let session = WalSession { directory: Uuid::ONE, epoch: 1 };
-    let wal = Arc::new(Wal::new(env.clone(), &options, session, 0));
+    let epoch_id = WalSession { directory: Uuid::ONE, epoch: 1 };
+    let wal = Arc::new(Wal::new(env.clone(), &options, epoch_id, 0));
     let manifest = ManifestFile::empty(&options.path);
-    let volume = Volume::new(env, options, session.directory, wal, manifest);
+    let volume = Volume::new(env, options, epoch_id.directory, wal, manifest);
     let path = Path::new("/data/0.log");
     disk.create_dir_all(volume.path()).unwrap();
     volume.handles.fresh(path).unwrap().write_all_at(b"records", 0).unwrap();

@@ -12,19 +12,19 @@ use crate::fault::OpenError;
 use crate::write::wal;
 
 /// Makes the checkpoint and its second copy equal again if they differ. The directory must not be open.
-pub(crate) fn mend<D: Disk>(disk: &D, folder: &Path) -> Result<(), DiskError> {
+pub(crate) fn repair<D: Disk>(disk: &D, folder: &Path) -> Result<(), DiskError> {
     let path = folder.join(FILE_NAME);
     if disk.try_exists(&path).map_err(DiskError::at("look at", &path))?
-        || has_session(disk, folder)?
+        || has_wal_epoch(disk, folder)?
     {
-        second_copy::mend(disk, &path, BYTES_MAX, |bytes| Checkpoint::decode(bytes).is_ok())?;
+        second_copy::repair(disk, &path, BYTES_MAX, |bytes| Checkpoint::decode(bytes).is_ok())?;
     }
     Ok(())
 }
 
 /// The path of the checkpoint or of its second copy, if that file is damaged and the other one is intact.
 pub(crate) fn damaged<D: Disk>(disk: &D, folder: &Path) -> Result<Option<PathBuf>, DiskError> {
-    if !has_session(disk, folder)? {
+    if !has_wal_epoch(disk, folder)? {
         return Ok(None);
     }
     let path = folder.join(FILE_NAME);
@@ -35,14 +35,14 @@ pub(crate) fn damaged<D: Disk>(disk: &D, folder: &Path) -> Result<Option<PathBuf
 pub(crate) fn exists<D: Disk>(disk: &D, folder: &Path) -> Result<bool, DiskError> {
     let path = folder.join(FILE_NAME);
     let has = |path: &Path| disk.try_exists(path).map_err(DiskError::at("look at", path));
-    Ok(has(&path)? || has_session(disk, folder)? && has(&second_copy::copy_of(&path))?)
+    Ok(has(&path)? || has_wal_epoch(disk, folder)? && has(&second_copy::copy_of(&path))?)
 }
 
 /// Reads the directory's checkpoint, or else its copy. `None` if it has none.
 pub(crate) fn read<D: Disk>(disk: &D, folder: &Path) -> Result<Option<Checkpoint>, OpenError> {
     second_copy::read(
         &folder.join(FILE_NAME),
-        || has_session(disk, folder),
+        || has_wal_epoch(disk, folder),
         |path| read_file(disk, path),
     )
 }
@@ -59,6 +59,6 @@ pub(crate) fn read_file<D: Disk>(disk: &D, path: PathBuf) -> Result<Option<Check
 
 /// Whether the file `wal/epoch` exists. The second copy of a missing checkpoint is valid only then: an export, or an operator who
 /// gives the directory to Kafka, removes the write-ahead log and may leave a stale copy.
-fn has_session<D: Disk>(disk: &D, folder: &Path) -> Result<bool, DiskError> {
+fn has_wal_epoch<D: Disk>(disk: &D, folder: &Path) -> Result<bool, DiskError> {
     wal::has_epoch(disk, folder)
 }

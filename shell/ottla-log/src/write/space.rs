@@ -2,7 +2,7 @@
 //! to start, write a checkpoint, delete records and commit offsets.
 //!
 //! The file `wal/reserve` keeps this space from other programs too. The node removes the file if one of its own writes
-//! finds the disk full, or if a start has little space. It creates the file again once there is enough space.
+//! finds the disk full, or if recovery has little space. It creates the file again once there is enough space.
 
 use std::path::{Path, PathBuf};
 

@@ -50,7 +50,7 @@ use large::LargeSteps;
 use lifecycle::WalLifecycle;
 use linger::Linger;
 use pace::Pace;
-use positions::WalPositions;
+use positions::LsnWatermarks;
 use staging::{Staging, StagingLimits};
 use step::FailedGroup;
 use waiters::Waiters;
@@ -61,7 +61,7 @@ pub(crate) use assembly::end_offset;
 #[cfg(feature = "fuzzing")]
 pub(crate) use checksum::Checksum;
 pub(crate) use entry::{EntryHead, EntryKind, WalEntry, entries};
-pub(crate) use epoch::{damaged_epoch, has_epoch, mend_epoch, read_epoch, write_epoch};
+pub(crate) use epoch::{damaged_epoch, has_epoch, read_epoch, repair_epoch, write_epoch};
 pub(crate) use files::SPARE;
 #[cfg(feature = "fuzzing")]
 pub(crate) use files::file_name;
@@ -73,7 +73,7 @@ pub(crate) use ottla_format::wal::epoch::EpochFile;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use ottla_format::wal::found::groups;
 pub(crate) use ottla_format::wal::found::{FoundGroup, WalFile};
-pub(crate) use run::{RunMark, Staged, StoreAnswer};
+pub(crate) use run::{DirectAppendResult, RunMark, Staged};
 pub(crate) use scan::{files as scan_files, read, read_payloads};
 pub(crate) use staging::{Author, EntryPayload, RetainedPayload, StagedEntry, Urgency};
 
@@ -105,7 +105,7 @@ pub(crate) struct Wal<E: Env> {
     linger: Mutex<Linger>,
     files: Mutex<WalFiles<E::Disk>>,
     file_facts: FileFacts,
-    positions: WalPositions,
+    positions: LsnWatermarks,
     /// Tasks that wait until a position is durable.
     waiters: Waiters,
     admission: Admission,
@@ -125,7 +125,7 @@ impl<E: Env> Wal<E> {
     pub(crate) fn new(
         env: E,
         options: &DataDirOptions,
-        session: WalSession,
+        epoch_id: WalSession,
         start_lsn: u64,
     ) -> Wal<E> {
         let folder = options.path.join("wal");
@@ -134,10 +134,10 @@ impl<E: Env> Wal<E> {
         let file_bytes = options.wal_file_bytes;
         // Keep as many files for reuse as fill up between two checkpoints, and one more.
         let free_max = usize::try_from(options.checkpoint_bytes / file_bytes).unwrap_or(0) + 2;
-        let files =
-            WalFiles::new(disk, &folder, options.flush, file_bytes, free_max).noting(session.epoch);
+        let files = WalFiles::new(disk, &folder, options.flush, file_bytes, free_max)
+            .noting(epoch_id.epoch);
         let limits = StagingLimits {
-            session,
+            epoch_id,
             boundary: match options.flush {
                 FlushMode::Wal => PAGE_BYTES,
                 FlushMode::None => GROUP_ALIGNMENT,
@@ -150,7 +150,7 @@ impl<E: Env> Wal<E> {
             env,
             flush: options.flush,
             staging: Mutex::new(Staging::new(limits, start_lsn)),
-            assembler: Mutex::new(Assembler::new(session, limits.boundary)),
+            assembler: Mutex::new(Assembler::new(epoch_id, limits.boundary)),
             stored_bytes_min,
             retained_buffer_bytes_max: options.buffer_budget_bytes / 4,
             large_steps: Mutex::new(LargeSteps::new(stored_bytes_min)),
@@ -158,7 +158,7 @@ impl<E: Env> Wal<E> {
             linger: Mutex::default(),
             files: Mutex::new(files),
             file_facts: FileFacts::default(),
-            positions: WalPositions::new(start_lsn),
+            positions: LsnWatermarks::new(start_lsn),
             waiters: Waiters::default(),
             admission: Admission::new(options),
             lifecycle: WalLifecycle::default(),

@@ -120,7 +120,7 @@ fn a_power_cut_leaves_each_record_in_the_log_or_aside() {
 }
 
 #[test]
-fn a_follower_saves_the_committed_records_that_it_cuts_off() {
+fn a_follower_saves_the_committed_records_that_it_truncates() {
     let sim = Sim::new(3);
     let (dir, _) = DataDir::open(sim.node("n"), options()).unwrap();
     let log = dir.create_partition(&id("t", 1, 0), config()).unwrap();

@@ -96,7 +96,10 @@ fn of_epoch(epoch: i32, offsets: impl IntoIterator<Item = i64>) -> Vec<(i64, i32
 
 /// The disk of a follower that was killed after it had truncated its log at 7, and fetched 7 to 11. `file_len` simulates a flusher
 /// that had already truncated the file.
-fn killed_after_cut(offsets: impl IntoIterator<Item = i64>, file_len: Option<u64>) -> SimDisk {
+fn killed_after_truncation(
+    offsets: impl IntoIterator<Item = i64>,
+    file_len: Option<u64>,
+) -> SimDisk {
     let follower = Follower::with(offsets);
     follower.log.truncate_following(2, 7).unwrap();
     follower.append(2, 7..12);
@@ -109,10 +112,10 @@ fn killed_after_cut(offsets: impl IntoIterator<Item = i64>, file_len: Option<u64
 }
 
 #[test]
-fn a_start_that_repeats_a_cut_keeps_the_records_behind_damage() {
+fn a_replayed_truncation_keeps_the_records_after_damage() {
     let expected = [of_epoch(1, 0..7), of_epoch(2, 7..12)].concat();
     for file_len in [None, Some(7 * BATCH_BYTES)] {
-        let killed = killed_after_cut(0..10, file_len);
+        let killed = killed_after_truncation(0..10, file_len);
         for offset in [2, 6] {
             // Skip the bytes 12 to 15. They have the leader epoch, which a truncation does not check.
             for byte in (0..12).chain(16..28).chain([100]) {
@@ -130,12 +133,12 @@ fn a_start_that_repeats_a_cut_keeps_the_records_behind_damage() {
 }
 
 #[test]
-fn a_start_that_repeats_a_cut_takes_no_hole_before_it_for_damage() {
+fn a_replayed_truncation_takes_no_hole_before_it_for_damage() {
     let expected = [of_epoch(1, [0, 2, 4]), of_epoch(2, 7..12)].concat();
     // A torn write may leave half a header.
     let torn = 3 * BATCH_BYTES + BATCH_HEADER_SIZE as u64 / 2;
     for file_len in [None, Some(3 * BATCH_BYTES), Some(torn)] {
-        let follower = Follower::start(&killed_after_cut([0, 2, 4, 8, 9], file_len), 2);
+        let follower = Follower::start(&killed_after_truncation([0, 2, 4, 8, 9], file_len), 2);
         assert_eq!((follower.read(1000), follower.log.damage()), (expected.clone(), vec![]));
     }
 }

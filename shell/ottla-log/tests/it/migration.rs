@@ -297,7 +297,7 @@ fn a_directory_from_before_kafka_3_7_goes_back_without_an_id() {
 }
 
 #[test]
-fn segments_behind_the_damage_in_an_unflushed_log_are_set_aside() {
+fn segments_after_the_damage_in_an_unflushed_log_are_set_aside() {
     let disk = kafkas_disk("killed");
     disk.replace_file(Path::new("/data/recovery-point-offset-checkpoint"), b"wrong").unwrap();
     let logs = files(&disk, "load-1", ".log");
@@ -313,7 +313,7 @@ fn segments_behind_the_damage_in_an_unflushed_log_are_set_aside() {
 }
 
 #[test]
-fn a_stop_on_trial_keeps_a_segment_that_was_added_meanwhile() {
+fn an_export_at_shutdown_keeps_a_segment_that_was_added_meanwhile() {
     let disk = kafkas_disk("stopped");
     let (sim, dirs) = open(&disk).unwrap();
     let last = files(&disk, "load-1", ".log").pop().unwrap();
@@ -330,7 +330,7 @@ fn a_stop_on_trial_keeps_a_segment_that_was_added_meanwhile() {
 }
 
 #[test]
-fn a_stop_on_trial_keeps_records_that_were_appended_to_a_file_meanwhile() {
+fn an_export_at_shutdown_keeps_records_that_were_appended_to_a_file_meanwhile() {
     let disk = kafkas_disk("stopped");
     let (sim, dirs) = open(&disk).unwrap();
     let last = files(&disk, "load-1", ".log").pop().unwrap();

@@ -101,7 +101,7 @@ impl Node {
         self.dirs.losses().into_iter().map(|loss| (loss.offsets.start, loss.offsets.end)).collect()
     }
 
-    fn has_confessed(&self) -> bool {
+    fn reports_unclean_shutdown(&self) -> bool {
         !self.disk.try_exists(Path::new("/a/ottla.run")).unwrap()
     }
 }
@@ -163,7 +163,7 @@ fn a_start_serves_the_segments_that_are_left() {
         assert_eq!(node.dirs.losses(), checked, "{case}");
         for effects in 0..recording.len() {
             let again = Node::start(&recording.state_at(effects, &LossPlan::kill()));
-            let found = (numbers(&again.log()), again.lost(), again.has_confessed());
+            let found = (numbers(&again.log()), again.lost(), again.reports_unclean_shutdown());
             assert_eq!(found, (all_but(21, lost), lost.to_vec(), true), "{case}, effect {effects}");
         }
         for end in 21..24 {
@@ -237,8 +237,12 @@ fn a_folder_from_a_backup_keeps_the_log_end() {
         disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
         copy_folder((&backup, "/a/t-0"), (&disk, "/a/t-0"));
         let node = Node::start(&disk);
-        let found =
-            (numbers(&node.log()), node.lost(), node.log().offsets().log_end, node.has_confessed());
+        let found = (
+            numbers(&node.log()),
+            node.lost(),
+            node.log().offsets().log_end,
+            node.reports_unclean_shutdown(),
+        );
         assert_eq!(found, (all_but(13, &[]), vec![(13, 20)], 20, true), "{stop:?}");
     }
 }
@@ -254,7 +258,10 @@ fn a_shortened_segment_is_a_gap_until_it_is_whole() {
         for _ in 0..2 {
             let node = Node::start(&disk);
             assert_eq!((numbers(&node.log()), node.lost()), (all_but(12, &[lost]), vec![lost]));
-            assert_eq!((node.dirs.losses(), node.has_confessed()), (checked.clone(), true));
+            assert_eq!(
+                (node.dirs.losses(), node.reports_unclean_shutdown()),
+                (checked.clone(), true)
+            );
             disk = node.stop(Stop::InOrder);
         }
         disk.replace_file(&segment(3), &bytes).unwrap();
@@ -273,7 +280,7 @@ fn missing_indexes_are_rebuilt() {
         .for_each(|path| drop(disk.remove_file(path)));
     let node = Node::start(&disk);
     assert_eq!(
-        (numbers(&node.log()), node.lost(), node.has_confessed()),
+        (numbers(&node.log()), node.lost(), node.reports_unclean_shutdown()),
         (all_but(12, &[]), vec![], false)
     );
     assert_eq!(disk.read_file(&index, 1 << 20).unwrap(), before);
@@ -302,7 +309,7 @@ fn a_folder_may_move_to_another_directory() {
 }
 
 #[test]
-fn a_folder_that_cannot_be_taken_in_is_set_aside() {
+fn a_folder_that_cannot_be_imported_is_set_aside() {
     let disk = Node::filled().stop(Stop::InOrder);
     let backup = disk.after(&LossPlan::kill());
     copy_folder((&backup, "/a/t-0"), (&disk, "/b/t-0"));
@@ -339,7 +346,7 @@ fn a_set_aside_log_comes_back_with_its_offsets() {
 }
 
 #[test]
-fn a_loss_ends_when_the_follower_is_cut_back() {
+fn a_loss_ends_when_the_follower_is_truncated() {
     let disk = Node::filled().stop(Stop::InOrder);
     disk.remove_file(&segment(3)).unwrap();
     let node = Node::start(&disk);
@@ -429,7 +436,7 @@ fn a_start_leaves_the_folder_of_a_newer_log_alone() {
 
 /// The checkpoint has the log end offset 13, in the segment with base offset 12. The folder also has later records.
 #[test]
-fn segments_behind_the_log_end_are_set_aside() {
+fn segments_after_the_log_end_are_set_aside() {
     let node = Node::filled();
     node.write(12..13);
     let disk = node.stop(Stop::InOrder);

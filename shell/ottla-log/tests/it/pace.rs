@@ -93,12 +93,12 @@ fn a_flush_in_pieces_passes_gaps() {
 #[test]
 fn a_large_append_leaves_a_backlog_to_the_flusher() {
     // Each row: the number of small appends before the large one, and whether the large one goes straight to the segment.
-    for (count, is_stored) in [(0, true), (20, true), (100, false)] {
+    for (count, is_direct) in [(0, true), (20, true), (100, false)] {
         let at = written();
         let before = at.file_bytes();
         (0..count).for_each(|_| at.append(50_000));
         at.append(200_000);
-        assert_eq!(at.file_bytes() > before, is_stored, "after {count} appends");
+        assert_eq!(at.file_bytes() > before, is_direct, "after {count} appends");
     }
 }
 
@@ -118,7 +118,7 @@ fn a_heavy_load_is_written_once_and_stays_ready_for_sending() {
 
 /// Goal: recovery truncates zeroes after the last batch. Release 02c45b33 padded the last page of a busy segment with zeroes.
 #[test]
-fn a_recovery_cuts_off_zeroes_behind_the_last_batch() {
+fn a_recovery_cuts_off_zeroes_after_the_last_batch() {
     for bytes in [1_000, 200_000] {
         let at = written();
         at.append(bytes);

@@ -388,7 +388,7 @@ fn a_log_may_end_in_a_gap() {
 /// Goal: with `flush=none`, the write-ahead log refers to the records in the segments, even if the first entry after a checkpoint
 /// is not an append.
 #[test]
-fn records_behind_an_entry_of_another_kind_survive_a_kill() {
+fn records_after_an_entry_of_another_kind_survive_a_kill() {
     let mut replica = Replica::new(1, plain(), FlushMode::None, 1);
     replica.write(0, 0, 0, true);
     replica.reopen(true);

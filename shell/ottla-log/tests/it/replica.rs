@@ -309,7 +309,7 @@ fn a_log_may_become_replicated_and_back() {
 /// Goal: a truncation of a file with a flipped bit neither skips records nor leaves truncated ones. The damaged batch is marked,
 /// and the batches after it stay. If the damage hides where the last kept batch ends, that batch is set aside and truncated too.
 #[test]
-fn a_truncation_bears_damage() {
+fn a_truncation_tolerates_damage() {
     scenario("damaged", async |env, path| {
         // Byte 100 of a batch is in its record, 6 and 7 in its base offset, and 11 in its length.
         let in_last = [100, 6, 7, 11].map(|at| ("last", at));

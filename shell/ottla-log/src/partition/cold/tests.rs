@@ -112,7 +112,7 @@ fn a_large_read_stays_in_its_file() {
 
 /// Goal: bytes that the system reads ahead from the disk are checked, although this process wrote them.
 #[test]
-fn bytes_behind_a_read_from_the_disk_are_checked_again() {
+fn bytes_after_a_read_from_the_disk_are_checked_again() {
     let sim = Sim::new(4);
     let (_dir, partition) = with_damaged_end(&sim);
     let options = ReadOptions { max_bytes: 1000, min_one_batch: true, upper: 3 };

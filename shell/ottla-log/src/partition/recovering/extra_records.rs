@@ -17,19 +17,19 @@ use crate::write::checkpoint::SegmentRecord;
 impl<E: Env> RecoveringLog<E> {
     /// Sets the unexpected records aside: whole files that the log does not list, and the extra bytes of segments that are too
     /// long.
-    pub(crate) fn set_surplus_aside(
+    pub(crate) fn set_extra_records_aside(
         &self,
         Surplus { files, longer }: Surplus,
     ) -> Result<(), DiskError> {
         let disk = self.volume.env.disk();
-        let shelved = self.in_new_folder(|folder| {
+        let aside_note = self.in_new_folder(|folder| {
             let mut whole = files.clone();
             for segment in &longer {
-                whole.extend(self.copy_behind(segment, folder)?);
+                whole.extend(self.copy_extra_bytes(segment, folder)?);
             }
-            self.shelve_surplus(folder, &whole, files.is_empty())
+            self.finish_stray_folder(folder, &whole, files.is_empty())
         })?;
-        let Some(note) = shelved else { return Ok(()) };
+        let Some(note) = aside_note else { return Ok(()) };
         // Move the files only once the new folder's `-stray` name is durable. Under its temporary name, the next start would delete
         // it.
         self.sync_root()?;
@@ -41,13 +41,13 @@ impl<E: Env> RecoveringLog<E> {
         for folder in [&note.log.path, &self.folder()] {
             disk.sync_dir(folder).map_err(DiskError::at(SYNC, folder))?;
         }
-        self.volume.shelf.add(note.log, 0, None);
-        longer.iter().try_for_each(|segment| self.cut_to(segment, &mut self.files.lock()))
+        self.volume.aside_logs.add(note.log, 0, None);
+        longer.iter().try_for_each(|segment| self.truncate_file_to(segment, &mut self.files.lock()))
     }
 
     /// Writes `ottla.aside` into `folder` and renames it to `-stray`. The note also counts `files`, which are not segments of that
     /// folder yet. Removes the folder instead if there are no records.
-    fn shelve_surplus(
+    fn finish_stray_folder(
         &self,
         folder: &Path,
         files: &[(i64, u64)],
@@ -76,12 +76,12 @@ impl<E: Env> RecoveringLog<E> {
             None => self.aside_log(AsideReason::UnknownSegments, first.0..last.0, bytes),
         };
         let note = AsideNote { log, ended: None, unfinished: None };
-        aside::shelve(disk, folder, &note).map(|()| Some(note))
+        aside::rename_to_stray(disk, folder, &note).map(|()| Some(note))
     }
 
     /// Copies the batches after a segment's recorded end to `folder`. If the bytes there are no valid batches, the file may be a
     /// differently compacted version, so it is copied whole. Only then does this return its base offset and size.
-    fn copy_behind(
+    fn copy_extra_bytes(
         &self,
         segment: &SegmentRecord,
         folder: &Path,

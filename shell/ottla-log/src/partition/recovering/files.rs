@@ -7,7 +7,7 @@ use ottla_env::{Disk, Env};
 
 use super::RecoveringLog;
 use crate::error::DiskError;
-use crate::repair::damage::DamageMark;
+use crate::repair::damage::MarkedRange;
 use crate::repair::owner;
 use crate::repair::owner::FolderOwner;
 use crate::segment::names::{FileStage, SegmentFileKind, parse, staged};
@@ -69,7 +69,7 @@ impl<E: Env> RecoveringLog<E> {
             "the file with the offsets {} to {} of {} is gone or cut short; the node repairs it if a replica has them",
             offsets.start, offsets.end - 1, self.id
         );
-        self.volume.damage.add(self.number, DamageMark { offsets, bytes: 0, is_accepted: false });
+        self.volume.damage.add(self.number, MarkedRange { offsets, bytes: 0, is_accepted: false });
     }
 
     /// Whether a flush would remove or rename files that the last checkpoint lists. Recovery does that only after its

@@ -14,7 +14,7 @@ use crate::write::checkpoint::SegmentRecord;
 
 impl<E: Env> RecoveringLog<E> {
     /// Builds the markers for `endings` at the last offsets of `gap`, as many as fit.
-    pub(crate) fn stand_in_markers(
+    pub(crate) fn filler_markers(
         &self,
         gap: &Range<i64>,
         mut endings: Vec<LostMarker>,
@@ -24,9 +24,7 @@ impl<E: Env> RecoveringLog<E> {
         endings.sort_by_key(|ending| ending.outcome);
         endings.truncate(usize::try_from(gap.end - gap.start).unwrap_or(0));
         let markers = (gap.end - endings.len() as i64..).zip(endings);
-        markers
-            .flat_map(|(offset, ending)| self.stand_in_marker(offset, ending, timestamp))
-            .collect()
+        markers.flat_map(|(offset, ending)| self.filler_marker(offset, ending, timestamp)).collect()
     }
 
     /// Logs an error for each transaction in `endings` whose outcome was lost with `gap`.
@@ -43,7 +41,7 @@ impl<E: Env> RecoveringLog<E> {
 
     /// Writes the filler segment for a gap that follows the segment `before`. If no transaction ends in the gap, the filler has one
     /// empty batch. If the folder is later moved to another directory, that batch tells recovery there that no marker is missing.
-    pub(super) fn write_stand_in(
+    pub(super) fn write_gap_filler(
         &self,
         before: &SegmentRecord,
         gap: &Range<i64>,
@@ -52,7 +50,7 @@ impl<E: Env> RecoveringLog<E> {
         // Use the timestamp of the previous segment, so that the filler does not delay retention.
         let bytes = match endings.is_empty() {
             true => self.empty_batch(gap.end - 1),
-            false => self.stand_in_markers(gap, endings, before.max_timestamp).into(),
+            false => self.filler_markers(gap, endings, before.max_timestamp).into(),
         };
         let headers: Vec<_> = batches(&bytes).flatten().map(|(header, _)| header).collect();
         let base_offset = headers[0].base_offset;

@@ -32,9 +32,10 @@ impl<E: Env> RecoveringLog<E> {
             last.is_some_and(|last| last.base_offset == *base_offset && last.size < *length)
         });
         let next = files.iter().map(|file| file.0).find(|base| from < *base && *base < wanted);
-        let Some(to) =
-            next.or(otherwise).filter(|_| !is_damaged && state.offsets.flushed_end == from)
-        else {
+        if is_damaged || state.offsets.flushed_end != from {
+            return Ok(None);
+        }
+        let Some(to) = next.or(otherwise) else {
             return Ok(None);
         };
         if last.is_some_and(|last| last.size == 0) {
@@ -52,7 +53,7 @@ impl<E: Env> RecoveringLog<E> {
     /// Finishes the recovery of a log with gaps. Moves the local log start offset to the first remaining segment. If the last
     /// records are missing, appends an empty batch, so that readers and followers can reach the log end offset.
     pub(crate) fn close_gaps(&self) -> Result<(), FlushError> {
-        self.roll_behind_gaps()?;
+        self.roll_after_gaps()?;
         self.flush(None)?;
         let gaps = self.gap_ranges();
         let (last, log_end) = {
@@ -97,7 +98,7 @@ impl<E: Env> RecoveringLog<E> {
 
     /// Begins a new segment after each gap for the replayed records that follow it. If they went into the segment before the gap,
     /// neither a filler segment nor the missing file would fit in between.
-    fn roll_behind_gaps(&self) -> Result<(), FlushError> {
+    fn roll_after_gaps(&self) -> Result<(), FlushError> {
         for gap in self.gap_ranges() {
             let offsets = self.state.lock().offsets;
             if !(offsets.flushed_end..offsets.log_end).contains(&gap.end) {

@@ -36,7 +36,7 @@ impl<E: Env> RecoveringLog<E> {
     ///
     /// It stops at the first damaged batch. If the records were never synced, that is a torn write and the log ends there.
     /// Otherwise the caller uses [`RecoveringLog::clear_damage`].
-    pub(crate) fn take_in(
+    pub(crate) fn load_from_segments(
         &self,
         upto: i64,
         synced: Option<SyncedRecords>,
@@ -53,7 +53,7 @@ impl<E: Env> RecoveringLog<E> {
                 return Ok(offsets.log_end);
             }
             if let Some(last) = last
-                && self.take_from(last, upto, synced, &mut written)? > offsets.log_end
+                && self.load_from_last_segment(last, upto, synced, &mut written)? > offsets.log_end
             {
                 continue;
             }
@@ -64,7 +64,7 @@ impl<E: Env> RecoveringLog<E> {
         }
     }
 
-    /// The file in which [`RecoveringLog::take_in`] has stopped.
+    /// The file in which [`RecoveringLog::load_from_segments`] has stopped.
     pub(crate) fn last_segment_path(&self) -> PathBuf {
         let last = self.state.lock().segments.list.last().map(|last| last.base_offset);
         last.map_or_else(|| self.folder(), |base_offset| self.log_path(base_offset))
@@ -129,14 +129,14 @@ impl<E: Env> RecoveringLog<E> {
         }
         if is_longer || has_next {
             let mut state = self.state.lock();
-            state.file_work.must_cut = true;
+            state.file_work.must_truncate = true;
             self.mark_dirty(&mut state);
         }
         Ok(())
     }
 
     /// Loads batches from the last segment. Returns the new log end offset.
-    fn take_from(
+    fn load_from_last_segment(
         &self,
         known: SegmentRecord,
         upto: i64,
@@ -175,12 +175,12 @@ impl<E: Env> RecoveringLog<E> {
             }
             let marker = end_marker(header, batch)?;
             record.note(header.last_offset(), header.max_timestamp, header.size_in_bytes());
-            state.take_in(header, marker, record);
+            state.load_from_segments(header, marker, record);
             Ok(())
         };
         // Stopping early is not an error here. The caller decides whether the log is long enough.
         let read = match walk {
-            Some(walk) => take_whole(walk, &source, take),
+            Some(walk) => visit_intact_batches(walk, &source, take),
             None => scan(&source, known.size, &mut take).map(drop),
         };
         read.map_err(DiskError::at("read", &path))?;
@@ -238,7 +238,7 @@ impl<E: Env> RecoveringLog<E> {
 }
 
 /// Calls `visit` for the batches before the first damage, until it returns an error.
-fn take_whole(
+fn visit_intact_batches(
     mut walk: CheckedWalk,
     source: &impl ReadAt,
     mut visit: impl FnMut(u64, &BatchHeader, &Bytes) -> Result<(), Corruption>,

@@ -51,7 +51,7 @@ impl<E: Env> RecoveringLog<E> {
                 || self.has_new_epoch(&offsets)
                 || old.iter().any(|base_offset| offsets.contains(base_offset))
             {
-                list.push(self.write_stand_in(&before, &offsets, endings)?);
+                list.push(self.write_gap_filler(&before, &offsets, endings)?);
             }
         }
         list.sort_by_key(|segment| segment.base_offset);

@@ -10,9 +10,9 @@ use super::{LogState, RecoveringLog};
 use crate::error::DiskError;
 use crate::partition::TierFront;
 use crate::partition::moving::replay_producers;
-use crate::partition::scan::CutKind;
+use crate::partition::scan::TruncationKind;
 use crate::producers::end_marker;
-use crate::repair::damage::DamageMark;
+use crate::repair::damage::MarkedRange;
 use crate::write::checkpoint::CopyState;
 use crate::write::tail::BatchLocation;
 use crate::write::wal::{EntryKind, WalEntry};
@@ -86,14 +86,14 @@ impl<E: Env> RecoveringLog<E> {
     /// their entries and lose the records before them. A follower would then reject those records when it refetches them.
     pub(crate) fn end_replay(&self) {
         let mut state = self.state.lock();
-        let behind = state.offsets.log_end.saturating_add(1);
-        state.derived.epochs.truncate_from_end(behind);
+        let after_end = state.offsets.log_end.saturating_add(1);
+        state.derived.epochs.truncate_from_end(after_end);
         state.role.purged_end = state.offsets.log_end;
         // A power cut may also keep the entry of a deletion and lose the deleted records, which leaves the log start offset too
         // high.
         state.tier_start = state.tier_start.map(|start| start.min(state.offsets.log_start));
         let is_found =
-            |mark: &&DamageMark| mark.bytes > 0 && mark.offsets.end > state.offsets.log_start;
+            |mark: &&MarkedRange| mark.bytes > 0 && mark.offsets.end > state.offsets.log_start;
         let marks = self.volume.damage.of(self.number);
         marks.iter().filter(is_found).for_each(|mark| self.report_mark(mark));
     }
@@ -127,7 +127,7 @@ impl<E: Env> RecoveringLog<E> {
     fn replay_truncation(&self, offset: i64, reached: i64) -> Result<(), DiskError> {
         let _files = self.files.lock();
         if offset < self.state.lock().offsets.log_end {
-            let prefix = self.read_prefix(offset, CutKind::Replayed { reached })?;
+            let prefix = self.read_prefix(offset, TruncationKind::Replayed { reached })?;
             // Do not log the damage marks yet. A later entry may explain the unexpected bytes, so only marks that remain after the
             // replay are real damage.
             self.truncate_state(&mut self.state.lock(), prefix, 0);

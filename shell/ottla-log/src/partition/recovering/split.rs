@@ -12,8 +12,9 @@ use crate::repair::aside::log_files;
 use crate::segment::{DamagedPart, SegmentPart};
 
 impl<E: Env> RecoveringLog<E> {
-    /// Fixes or cuts out the damage at which [`RecoveringLog::take_in`] has stopped, and returns whether there was any. Invalid
-    /// bytes at the very end of the log count as damage only with `is_complete`. Otherwise a later truncation explains them.
+    /// Fixes or cuts out the damage at which [`RecoveringLog::load_from_segments`] has stopped, and returns whether there was any.
+    /// Invalid bytes at the very end of the log count as damage only with `is_complete`. Otherwise a later truncation explains
+    /// them.
     pub(crate) fn clear_damage(
         &self,
         synced: SyncedRecords,
@@ -22,7 +23,8 @@ impl<E: Env> RecoveringLog<E> {
         let (last, log_end) = {
             let state = self.state.lock();
             let is_in_segments = state.offsets.flushed_end == state.offsets.log_end;
-            (state.segments.list.last().copied().filter(|_| is_in_segments), state.offsets.log_end)
+            let last = if is_in_segments { state.segments.list.last().copied() } else { None };
+            (last, state.offsets.log_end)
         };
         let files = if last.is_some() {
             log_files(self.volume.env.disk(), &self.folder())?

@@ -65,7 +65,7 @@ pub(crate) struct CleaningState {
     /// one of these may lack tombstones or markers.
     pub(crate) restarts: u64,
     /// Detects a cleaner whose rounds keep beginning at the same offset.
-    pub(crate) headway: Headway<i64>,
+    pub(crate) livelock: Headway<i64>,
 }
 
 impl Empty for CleaningState {
@@ -78,7 +78,7 @@ impl Empty for CleaningState {
         free_after: 0,
         holds: 0,
         restarts: 0,
-        headway: Headway::new(),
+        livelock: Headway::new(),
     };
 }
 
@@ -98,7 +98,7 @@ impl CleaningState {
     /// tombstone because an earlier one no longer has the record that it deleted.
     fn cancel(&mut self) {
         self.round += 1;
-        self.headway.excuse();
+        self.livelock.excuse();
         let dropped = self.replacements.drain(..);
         let files =
             dropped.map(|one| DroppedFiles { base_offset: one.new.base_offset, until: None });

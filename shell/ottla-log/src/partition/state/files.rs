@@ -70,7 +70,7 @@ pub(crate) struct FileWork {
     pub(crate) expired: Lazy<Vec<i64>>,
     pub(crate) expired_lsn: u64,
     /// The file of the last segment may be longer than its record says.
-    pub(crate) must_cut: bool,
+    pub(crate) must_truncate: bool,
     /// The folder may have segment files that the log does not list. The first flush after a restart removes them.
     pub(crate) may_have_strays: bool,
 }
@@ -85,7 +85,7 @@ impl FileWork {
             removed: Lazy::new(),
             expired: Lazy::new(),
             expired_lsn: 0,
-            must_cut: false,
+            must_truncate: false,
             may_have_strays: true,
         }
     }

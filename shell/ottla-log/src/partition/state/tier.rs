@@ -38,8 +38,8 @@ impl TierFront {
 impl LogState {
     /// The log start offset, which clients and followers see.
     ///
-    /// A log of a tiered topic may not know its start in tiered storage, after a lost checkpoint or a move by hand. It then reports
-    /// 0. If it reported its local log start offset, its followers would delete the tiered records.
+    /// A log of a tiered topic may not know its start in tiered storage, after a lost checkpoint or a move by hand. It then
+    /// reports 0. If it reported its local log start offset, its followers would delete the tiered records.
     pub(crate) fn earliest(&self) -> i64 {
         match self.tier_start {
             Some(start) => start.min(self.offsets.log_start),

@@ -12,12 +12,12 @@ pub(crate) struct WalProgress {
     /// The last run (set of entries for one WAL group) in which this partition has an entry; see [`crate::write::wal::Author`].
     pub(crate) run_mark: RunMark,
     /// The position after the last entry for a direct append, whose records are only in a segment.
-    pub(crate) stored_lsn: u64,
+    pub(crate) direct_append_lsn: u64,
     /// The position after the last entry that truncated the log, or that skipped more offsets than one segment can span.
     ///
     /// Until a checkpoint covers this position, direct appends are off and the write-ahead log gets all records. Recovery could not
     /// tell new records in the segments from truncated ones, nor find the segment after the skipped offsets.
-    pub(crate) cut_lsn: u64,
+    pub(crate) truncation_lsn: u64,
     /// For each append that is not durable yet: the position after it, and the log end offset after it.
     appends: Lazy<VecDeque<(u64, i64)>>,
 }
@@ -27,8 +27,8 @@ impl WalProgress {
         WalProgress {
             applied_lsn: 0,
             run_mark: RunMark::default(),
-            stored_lsn: 0,
-            cut_lsn: 0,
+            direct_append_lsn: 0,
+            truncation_lsn: 0,
             appends: Lazy::new(),
         }
     }

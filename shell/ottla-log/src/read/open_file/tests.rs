@@ -1,3 +1,5 @@
+//! Tests what an open file remembers: its checked ranges, the positions of readers, and the ranges that wait to be sent.
+
 use proptest::prelude::*;
 
 use super::OpenFile;

@@ -7,11 +7,11 @@
 use ottla_env::Env;
 use ottla_protocol::Uuid;
 
-use super::{EntryReplayError, StoredReplay};
+use super::{DirectAppendReplay, EntryReplayError};
 use crate::partition::RecoveringLog;
 use crate::write::wal::{EntryKind, WalEntry};
 
-impl StoredReplay {
+impl DirectAppendReplay {
     pub(in crate::recovery) fn pass_hole(&mut self) {
         self.holes_passed += 1;
     }
@@ -47,7 +47,7 @@ impl StoredReplay {
             _ => i64::MIN,
         };
         progress.settle(partition)?;
-        let log_end = partition.take_in(reached.min(progress.records.end), None)?;
+        let log_end = partition.load_from_segments(reached.min(progress.records.end), None)?;
         // Record a gap only if no later entry says that the segments have these records. Otherwise replaying that entry finds their
         // absence.
         if log_end < reached && progress.records.end < reached {

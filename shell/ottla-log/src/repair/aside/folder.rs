@@ -32,14 +32,18 @@ pub(crate) fn unique_path<E: Env>(env: &E, root: &Path, of: (&str, i32), role: D
 }
 
 /// A new path ending in `-delete`, to which a set-aside log is renamed before it is removed.
-pub(crate) fn doomed_path<E: Env>(env: &E, log: &AsideLog) -> PathBuf {
+pub(crate) fn deleted_path<E: Env>(env: &E, log: &AsideLog) -> PathBuf {
     let root = log.path.parent().unwrap_or(&log.path);
     unique_path(env, root, (&log.topic, log.partition), DirRole::Deleted)
 }
 
 /// Writes the note into `folder`, then renames the folder to the `-stray` path that the note names. The caller must sync the data
 /// directory.
-pub(crate) fn shelve<D: Disk>(disk: &D, folder: &Path, note: &AsideNote) -> Result<(), DiskError> {
+pub(crate) fn rename_to_stray<D: Disk>(
+    disk: &D,
+    folder: &Path,
+    note: &AsideNote,
+) -> Result<(), DiskError> {
     write_note(disk, folder, note)?;
     disk.rename(folder, &note.log.path).map_err(DiskError::at("rename", folder))
 }

@@ -14,7 +14,7 @@ use crate::options::DataDirOptions;
 /// partitions.
 const PAUSE_FACTOR: u32 = 100;
 /// A checkpoint that frees disk space waits only for the minimum pause divided by this.
-const HASTE_FACTOR: u32 = 10;
+const EARLY_FACTOR: u32 = 10;
 /// Upper limit for the minimum pause, so that one stall of the disk does not delay the next checkpoint for long.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
@@ -51,8 +51,8 @@ impl CheckpointTimer {
     }
 
     /// Whether enough time has passed for an early checkpoint that frees disk space.
-    pub(super) fn allows_haste(&self, now: MonoTime) -> bool {
-        now.since(self.last) >= self.pause / HASTE_FACTOR
+    pub(super) fn allows_early_checkpoint(&self, now: MonoTime) -> bool {
+        now.since(self.last) >= self.pause / EARLY_FACTOR
     }
 
     /// Whether a checkpoint is due: the last one is too old, or the directory has been idle for a while. `is_idle` tells whether no

@@ -26,17 +26,17 @@ impl<E: Env> Flusher<E> {
 
     /// Reports one iteration of a loop to its livelock detector, and returns whether the loop may continue. A livelock fails the
     /// node. It also takes the directory offline, so that no task waits for the flusher during the shutdown.
-    pub(super) fn goes_on<P: PartialEq + Debug>(
+    pub(super) fn may_continue<P: PartialEq + Debug>(
         &self,
-        headway: &mut Headway<P>,
+        livelock: &mut Headway<P>,
         position: P,
     ) -> bool {
         let (volume, path) = (&self.volume, self.volume.path());
-        let goes_on =
-            headway.note(&volume.env, position, || format!("the flusher of {}", path.display()));
-        if !goes_on {
+        let may_continue =
+            livelock.note(&volume.env, position, || format!("the flusher of {}", path.display()));
+        if !may_continue {
             volume.wal.fail(&DiskError::at("flush", path)(std::io::Error::other("no progress")));
         }
-        goes_on
+        may_continue
     }
 }

@@ -8,7 +8,7 @@ use ottla_env::{Env, MonoTime};
 use super::Flusher;
 use crate::partition::PartitionLog;
 use crate::registry::LogRegistry;
-use crate::upkeep::aside_check::review_aside;
+use crate::upkeep::aside_check::check_aside_logs;
 use crate::upkeep::removal::expire_aside;
 
 /// Interval of retention while the disk is short of space.
@@ -19,14 +19,14 @@ impl<E: Env> Flusher<E> {
     ///
     /// Expired segments are deleted only after a checkpoint. With the normal intervals, the log would exceed its limit by half a
     /// minute of records. So the flusher works more often, as long as its checkpoints are cheap.
-    pub(super) fn hurries_for_size_limit(&self, now: MonoTime) -> bool {
+    pub(super) fn is_at_size_limit(&self, now: MonoTime) -> bool {
         let flush_age = Duration::from_millis(self.volume.options.flush_age_ms);
         self.trimmed.is_some_and(|at| now.since(at) < flush_age)
-            && self.checkpoint_timer.allows_haste(now)
+            && self.checkpoint_timer.allows_early_checkpoint(now)
     }
 
     pub(super) fn retention(&mut self) {
-        review_aside(&self.volume);
+        check_aside_logs(&self.volume);
         expire_aside(&self.volume, self.space.is_short());
         self.volume.save_losses();
         let held = std::mem::take(&mut *self.volume.cleaner.expired.lock());

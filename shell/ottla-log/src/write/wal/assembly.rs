@@ -37,7 +37,7 @@ pub(super) enum Reference {
 
 /// A partition whose records were appended directly to its segments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct StoredPartition {
+pub(super) struct DirectPartition {
     pub(super) number: u64,
     pub(super) reference: Reference,
 }
@@ -50,7 +50,7 @@ struct Pending {
 
 /// Builds WAL groups in a buffer of its own.
 pub(super) struct Assembler {
-    session: WalSession,
+    epoch_id: WalSession,
     boundary: usize,
     group: AlignedBuffer,
     /// The end of the entries in `group`, and their checksum.
@@ -61,9 +61,9 @@ pub(super) struct Assembler {
 }
 
 impl Assembler {
-    pub(super) fn new(session: WalSession, boundary: usize) -> Assembler {
+    pub(super) fn new(epoch_id: WalSession, boundary: usize) -> Assembler {
         Assembler {
-            session,
+            epoch_id,
             boundary,
             group: AlignedBuffer::zeroed(boundary),
             end: HEADER_BYTES,
@@ -76,15 +76,18 @@ impl Assembler {
     pub(super) fn staged_group<'a>(
         &self,
         run: &'a StagedRun,
-        stored: &[StoredPartition],
+        stored: &[DirectPartition],
     ) -> Option<&'a [u8]> {
-        let has_stored = !stored.is_empty()
+        let has_direct_appends = !stored.is_empty()
             && run.partitions.iter().any(|joined| find(stored, joined.number).is_some());
-        run.group().filter(|_| !has_stored && self.unwritten_from.is_none())
+        if has_direct_appends || self.unwritten_from.is_some() {
+            return None;
+        }
+        run.group()
     }
 
     /// Skips runs that need no write, because earlier references already cover all their records. Returns whether it did.
-    pub(super) fn skip(&mut self, runs: &[StagedRun], stored: &[StoredPartition]) -> bool {
+    pub(super) fn skip(&mut self, runs: &[StagedRun], stored: &[DirectPartition]) -> bool {
         let (Some(first), Some(last)) = (runs.first(), runs.last()) else { return true };
         let from = self.unwritten_from.unwrap_or(first.start_lsn);
         let is_known = runs.iter().all(|run| run.is_records_only)
@@ -105,7 +108,7 @@ impl Assembler {
     pub(super) fn assemble(
         &mut self,
         runs: &[StagedRun],
-        stored: &[StoredPartition],
+        stored: &[DirectPartition],
         durable_lsn: u64,
     ) -> (&[u8], u64) {
         let (first, last) = (&runs[0], &runs[runs.len() - 1]);
@@ -144,7 +147,7 @@ impl Assembler {
             padded_bytes: u32::try_from(length).expect("a group fits a file"),
             elsewhere_bytes: u32::try_from(elsewhere).expect("a group is written often enough"),
         };
-        self.group[..HEADER_BYTES].copy_from_slice(&header.encode(&self.session, self.checksum));
+        self.group[..HEADER_BYTES].copy_from_slice(&header.encode(&self.epoch_id, self.checksum));
         self.group[self.end..length].fill(0);
         (&self.group[..length], start_lsn)
     }
@@ -198,7 +201,7 @@ impl Assembler {
 }
 
 /// How many of the first runs fit into one assembled WAL group; at least one.
-pub(super) fn runs_of_group(runs: &[StagedRun], stored: &[StoredPartition]) -> usize {
+pub(super) fn runs_of_group(runs: &[StagedRun], stored: &[DirectPartition]) -> usize {
     let mut bytes = 0;
     let fits = |run: &&StagedRun| {
         let copied = run.partitions.iter().filter(|joined| find(stored, joined.number).is_none());
@@ -208,7 +211,7 @@ pub(super) fn runs_of_group(runs: &[StagedRun], stored: &[StoredPartition]) -> u
     runs.iter().take_while(fits).count().max(1)
 }
 
-fn find(stored: &[StoredPartition], number: u64) -> Option<Reference> {
+fn find(stored: &[DirectPartition], number: u64) -> Option<Reference> {
     let at = stored.binary_search_by_key(&number, |partition| partition.number).ok()?;
     Some(stored[at].reference)
 }
@@ -220,7 +223,7 @@ fn anonymous() -> EntryHead {
 }
 
 /// The `Stored` entry that replaces an append whose records went directly to a segment. `None` for all other entries.
-fn stored_entry(entry: &RunEntry<'_>, stored: &[StoredPartition]) -> Option<Pending> {
+fn stored_entry(entry: &RunEntry<'_>, stored: &[DirectPartition]) -> Option<Pending> {
     let (head, bytes) = match entry {
         RunEntry::Copied(head, bytes) => (head, bytes.len()),
         RunEntry::Retained(retained) => (&retained.head, HEAD_BYTES + retained.records.len()),

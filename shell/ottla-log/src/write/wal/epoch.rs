@@ -53,8 +53,8 @@ pub(crate) fn damaged_epoch<D: Disk>(disk: &D, root: &Path) -> Result<Option<Pat
 }
 
 /// Makes `wal/epoch` and its second copy equal again if they differ.
-pub(crate) fn mend_epoch<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
-    second_copy::mend(disk, &root.join(PATH), EPOCH_BYTES as u64, |bytes| {
+pub(crate) fn repair_epoch<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
+    second_copy::repair(disk, &root.join(PATH), EPOCH_BYTES as u64, |bytes| {
         EpochFile::decode(bytes).is_ok()
     })
 }

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_in_vain_become_rare() {
+    fn waits_that_time_out_become_rare() {
         let mut linger = Linger::default();
         let mut waits = |has_come: bool| {
             let step = |_: &u32| {

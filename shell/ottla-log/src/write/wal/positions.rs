@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicU64;
 
 /// `checkpointed <= flushed <= durable <= next`, and `synced <= durable`. No position ever falls.
-pub(super) struct WalPositions {
+pub(super) struct LsnWatermarks {
     /// The position after the last staged entry.
     pub(super) next: AtomicU64,
     /// All entries below are durable (`flush=wal`) or written (`flush=none`).
@@ -18,9 +18,9 @@ pub(super) struct WalPositions {
     pub(super) covering: AtomicU64,
 }
 
-impl WalPositions {
-    pub(super) fn new(start_lsn: u64) -> WalPositions {
-        WalPositions {
+impl LsnWatermarks {
+    pub(super) fn new(start_lsn: u64) -> LsnWatermarks {
+        LsnWatermarks {
             next: AtomicU64::new(start_lsn),
             durable: AtomicU64::new(start_lsn),
             synced: AtomicU64::new(start_lsn),

@@ -98,24 +98,25 @@ pub(crate) trait Staged: Send + Sync {
     ///
     /// # Errors
     /// If a disk operation fails. The records are still in memory then.
-    fn store(&self) -> Result<StoreAnswer, DiskError>;
+    fn append_directly(&self) -> Result<DirectAppendResult, DiskError>;
 
-    /// Makes everything that `store` and earlier flushes have written survive a power cut.
+    /// Makes everything that `append_directly` and earlier flushes have written survive a power cut.
     ///
     /// # Errors
     /// If a disk operation fails.
     fn sync(&self) -> Result<(), DiskError>;
 
-    /// Tells the partition that all entries below `lsn` are durable (`flush=wal`) or written (`flush=none`). `is_stored` means that
+    /// Tells the partition that all entries below `lsn` are durable (`flush=wal`) or written (`flush=none`). `is_direct` means that
     /// its records were appended directly to segments.
-    fn became_durable(&self, lsn: u64, is_stored: bool);
+    fn became_durable(&self, lsn: u64, is_direct: bool);
 }
 
-/// Answer of [`Staged::store`].
+/// Answer of [`Staged::append_directly`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum StoreAnswer {
-    /// The records are in segments. `stored_lsn` is the position after the partition's previous reference to a direct append.
-    Stored { stored_lsn: u64 },
+pub(crate) enum DirectAppendResult {
+    /// The records are in segments. `direct_append_lsn` is the position after the partition's previous reference to a direct
+    /// append.
+    Written { direct_append_lsn: u64 },
     /// A direct append is not possible now, so the write-ahead log must hold the records.
     Refused,
 }

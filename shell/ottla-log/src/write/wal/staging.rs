@@ -112,7 +112,7 @@ impl Urgency {
 /// The format of WAL groups, and size limits in bytes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StagingLimits {
-    pub(crate) session: WalSession,
+    pub(crate) epoch_id: WalSession,
     /// WAL groups begin at multiples of this.
     pub(crate) boundary: usize,
     pub(crate) group_bytes: usize,
@@ -396,7 +396,7 @@ impl Staging {
             padded_bytes: u32::try_from(range.len()).expect("a group fits a file"),
             elsewhere_bytes: 0,
         };
-        writer.fill(open.header, &header.encode(&self.limits.session, open.checksum));
+        writer.fill(open.header, &header.encode(&self.limits.epoch_id, open.checksum));
         self.queue.push_back(StagedRun {
             buffer: writer.reader(),
             range,

@@ -13,10 +13,10 @@ use ottla_plant::{Plant, planted};
 use smallvec::SmallVec;
 
 use super::Wal;
-use super::assembly::{Reference, StoredPartition, runs_of_group};
+use super::assembly::{DirectPartition, Reference, runs_of_group};
 use super::files::WalFiles;
 use super::large::large;
-use super::run::{LargePartitions, StagedRun, StoreAnswer, TakenRuns};
+use super::run::{DirectAppendResult, LargePartitions, StagedRun, TakenRuns};
 use super::write::WriteOutcome;
 use crate::error::DiskError;
 use crate::options::FlushMode;
@@ -24,14 +24,14 @@ use crate::options::FlushMode;
 /// A step takes at most this many bytes, so that no small append waits long for large ones.
 const STEP_BYTES_MAX: usize = 8 << 20;
 
-type StoredPartitions = SmallVec<[StoredPartition; 4]>;
+type DirectPartitions = SmallVec<[DirectPartition; 4]>;
 
 /// The content of a WAL group whose write failed. The write may still have reached the file, so the retry must be identical. A
 /// larger group could go to the next file, and recovery would then find two groups for one position.
 pub(super) struct FailedGroup {
     /// Size of its runs in the staging buffers.
     staged_bytes: usize,
-    stored: StoredPartitions,
+    stored: DirectPartitions,
 }
 
 impl<E: Env> Wal<E> {
@@ -57,7 +57,7 @@ impl<E: Env> Wal<E> {
             return self.write_runs(files, runs, &[]);
         }
         let (began, staged) = (self.env.now(), self.next_lsn());
-        match self.store(&large) {
+        match self.append_directly(&large) {
             Ok(stored) => {
                 if self.flush == FlushMode::Wal && !stored.is_empty() {
                     self.linger.lock().note_step(self.next_lsn() - self.durable());
@@ -80,7 +80,7 @@ impl<E: Env> Wal<E> {
         &self,
         files: &mut WalFiles<E::Disk>,
         runs: TakenRuns,
-        stored: &[StoredPartition],
+        stored: &[DirectPartition],
     ) -> WriteOutcome {
         let mut done = 0;
         while done < runs.len() {
@@ -104,7 +104,7 @@ impl<E: Env> Wal<E> {
         &self,
         files: &mut WalFiles<E::Disk>,
         runs: &[StagedRun],
-        stored: &[StoredPartition],
+        stored: &[DirectPartition],
     ) -> (usize, Option<WriteOutcome>) {
         let mut assembler = self.assembler.lock();
         if let Some(group) = assembler.staged_group(&runs[0], stored) {
@@ -122,9 +122,9 @@ impl<E: Env> Wal<E> {
         (runs.len(), stopped)
     }
 
-    fn note_failed(&self, runs: &[StagedRun], stored: &[StoredPartition]) {
+    fn note_failed(&self, runs: &[StagedRun], stored: &[DirectPartition]) {
         let staged_bytes = runs.iter().map(StagedRun::size_in_bytes).sum();
-        let mut stored = StoredPartitions::from(stored);
+        let mut stored = DirectPartitions::from(stored);
         for known in stored.iter_mut().filter(|one| one.reference == Reference::Known) {
             known.reference = Reference::KnownOnce;
         }
@@ -165,7 +165,7 @@ impl<E: Env> Wal<E> {
     }
 
     /// Tells the partitions of written runs, and wakes the tasks that wait for them.
-    fn publish(&self, runs: &[StagedRun], stored: &[StoredPartition]) -> WriteOutcome {
+    fn publish(&self, runs: &[StagedRun], stored: &[DirectPartition]) -> WriteOutcome {
         // The node may have failed during the write, perhaps because of a record in these runs.
         if self.has_ended() {
             return WriteOutcome::Failed;
@@ -173,8 +173,8 @@ impl<E: Env> Wal<E> {
         for run in runs {
             for joined in &run.partitions {
                 let at = stored.binary_search_by_key(&joined.number, |stored| stored.number);
-                let is_stored = at.is_ok_and(|at| stored[at].reference != Reference::KnownOnce);
-                joined.partition.became_durable(run.end_lsn, is_stored);
+                let is_direct = at.is_ok_and(|at| stored[at].reference != Reference::KnownOnce);
+                joined.partition.became_durable(run.end_lsn, is_direct);
             }
             self.note_durable(run.end_lsn);
         }
@@ -196,19 +196,24 @@ impl<E: Env> Wal<E> {
 
     /// Makes the direct appends of these partitions. Returns those that succeeded, sorted by log number. After a transient disk
     /// error the write-ahead log takes the records instead, and the flusher writes them to segments later.
-    fn store(self: &Arc<Self>, large: &LargePartitions) -> Result<StoredPartitions, DiskError> {
+    fn append_directly(
+        self: &Arc<Self>,
+        large: &LargePartitions,
+    ) -> Result<DirectPartitions, DiskError> {
         let results = match self.flush {
-            FlushMode::Wal => self.store_and_sync_all(large),
-            FlushMode::None => large.iter().map(|(_, partition)| partition.store()).collect(),
+            FlushMode::Wal => self.append_and_sync_all(large),
+            FlushMode::None => {
+                large.iter().map(|(_, partition)| partition.append_directly()).collect()
+            }
         };
-        let mut stored = StoredPartitions::new();
+        let mut stored = DirectPartitions::new();
         for ((number, _), result) in large.iter().zip(results) {
             match result {
-                Ok(StoreAnswer::Stored { stored_lsn }) => {
-                    let reference = self.reference(stored_lsn);
-                    stored.push(StoredPartition { number: *number, reference });
+                Ok(DirectAppendResult::Written { direct_append_lsn }) => {
+                    let reference = self.reference(direct_append_lsn);
+                    stored.push(DirectPartition { number: *number, reference });
                 }
-                Ok(StoreAnswer::Refused) => {}
+                Ok(DirectAppendResult::Refused) => {}
                 Err(error) if error.passes() => {}
                 Err(error) => return Err(error),
             }
@@ -216,11 +221,13 @@ impl<E: Env> Wal<E> {
         Ok(stored)
     }
 
-    /// How the next WAL group refers to a partition's directly appended records. Its last reference ends at `stored_lsn`.
-    fn reference(&self, stored_lsn: u64) -> Reference {
+    /// How the next WAL group refers to a partition's directly appended records. Its last reference ends at `direct_append_lsn`.
+    fn reference(&self, direct_append_lsn: u64) -> Reference {
         match self.flush {
             FlushMode::Wal => Reference::Exact,
-            FlushMode::None if stored_lsn > self.positions.covering.load(Ordering::Acquire) => {
+            FlushMode::None
+                if direct_append_lsn > self.positions.covering.load(Ordering::Acquire) =>
+            {
                 Reference::Known
             }
             FlushMode::None => Reference::OpenEnd,

@@ -10,7 +10,7 @@ use super::group::{GroupHeader, HEADER_BYTES, WalSession};
 use super::{EntryHead, EntryKind, EpochFile, StageError, Wal, WalEntry, entries, groups};
 use crate::options::DataDirOptions;
 
-const SESSION: WalSession = WalSession { directory: Uuid([5; 16]), epoch: 9 };
+const EPOCH_ID: WalSession = WalSession { directory: Uuid([5; 16]), epoch: 9 };
 
 fn group(start_lsn: u64, payload: &[u8]) -> Vec<u8> {
     let end = HEADER_BYTES + payload.len();
@@ -25,7 +25,7 @@ fn group(start_lsn: u64, payload: &[u8]) -> Vec<u8> {
     };
     let mut checksum = Checksum::default();
     checksum.update(payload);
-    bytes[..HEADER_BYTES].copy_from_slice(&header.encode(&SESSION, checksum));
+    bytes[..HEADER_BYTES].copy_from_slice(&header.encode(&EPOCH_ID, checksum));
     bytes
 }
 
@@ -43,7 +43,7 @@ fn a_group_has_these_bytes() {
 #[test]
 fn a_group_with_a_flipped_bit_is_invalid() {
     let bytes = group(100, b"payload");
-    assert!(GroupHeader::parse(&SESSION, &bytes).is_some());
+    assert!(GroupHeader::parse(&EPOCH_ID, &bytes).is_some());
     for at in 0..HEADER_BYTES + 7 {
         for bit in 0..8 {
             let mut flipped = bytes.clone();
@@ -52,11 +52,11 @@ fn a_group_with_a_flipped_bit_is_invalid() {
                 // This flip turns version 3 into version 2, which has the same fields and is valid.
                 continue;
             }
-            assert_eq!(GroupHeader::parse(&SESSION, &flipped), None, "byte {at} bit {bit}");
+            assert_eq!(GroupHeader::parse(&EPOCH_ID, &flipped), None, "byte {at} bit {bit}");
         }
     }
     for other in
-        [WalSession { epoch: 8, ..SESSION }, WalSession { directory: Uuid([6; 16]), ..SESSION }]
+        [WalSession { epoch: 8, ..EPOCH_ID }, WalSession { directory: Uuid([6; 16]), ..EPOCH_ID }]
     {
         assert_eq!(GroupHeader::parse(&other, &bytes), None);
     }
@@ -70,7 +70,7 @@ fn invalid_groups_are_skipped_and_later_ones_found() {
     file.extend(group(50, b"stale"));
     file.extend(group(110, b"later"));
     let found: Vec<u64> =
-        groups(&SESSION, &file, 0, 0).iter().map(|found| found.header.start_lsn).collect();
+        groups(&EPOCH_ID, &file, 0, 0).iter().map(|found| found.header.start_lsn).collect();
     assert_eq!(found, [100, 103, 110]);
 }
 
@@ -79,7 +79,7 @@ fn a_log_without_room_that_has_ended_is_not_busy() {
     let sim = Sim::new(1);
     for end in [Wal::<SimEnv>::seal, Wal::<SimEnv>::abandon] {
         let env = SimEnv::clone(&sim.node("n"));
-        let wal = Wal::new(env, &DataDirOptions::new("/data"), SESSION, 0);
+        let wal = Wal::new(env, &DataDirOptions::new("/data"), EPOCH_ID, 0);
         wal.set_free_bytes(0);
         assert_eq!(wal.admit(100), Err(StageError::Busy));
         end(&wal);
@@ -124,7 +124,7 @@ proptest! {
     #[test]
     fn garbage_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
         let _ = entries(&Bytes::from(bytes.clone()), 0);
-        prop_assert!(groups(&SESSION, &bytes, 0, 0).is_empty());
+        prop_assert!(groups(&EPOCH_ID, &bytes, 0, 0).is_empty());
         prop_assert!(EpochFile::decode(&bytes).is_err());
     }
 }

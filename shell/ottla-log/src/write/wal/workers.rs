@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Wal;
-use super::run::{LargePartitions, Staged, StoreAnswer};
+use super::run::{DirectAppendResult, LargePartitions, Staged};
 use crate::error::DiskError;
 
 /// Limit for the workers of a data directory. They mostly wait for the disk, so the number of processors does not limit them. A
@@ -54,7 +54,7 @@ enum SegmentJob {
 struct StepWork {
     partitions: LargePartitions,
     /// One for each partition. A thread holds the lock while it works on that partition.
-    results: Vec<Mutex<Option<Result<StoreAnswer, DiskError>>>>,
+    results: Vec<Mutex<Option<Result<DirectAppendResult, DiskError>>>>,
     next: AtomicUsize,
 }
 
@@ -91,10 +91,10 @@ impl<E: Env> Wal<E> {
     }
 
     /// Writes and syncs the segments of these partitions in parallel. Returns their results in the same order.
-    pub(super) fn store_and_sync_all(
+    pub(super) fn append_and_sync_all(
         self: &Arc<Self>,
         partitions: &LargePartitions,
-    ) -> Vec<Result<StoreAnswer, DiskError>> {
+    ) -> Vec<Result<DirectAppendResult, DiskError>> {
         let work = Arc::new(StepWork {
             partitions: partitions.clone(),
             results: partitions.iter().map(|_| Mutex::new(None)).collect(),
@@ -116,7 +116,8 @@ impl<E: Env> Wal<E> {
         (0..partitions.len()).rev().for_each(|index| work.complete(index));
         self.workers.state.lock().jobs.retain(|job| matches!(job, SegmentJob::WriteAhead(..)));
         // Leave a value in the slot. If it were empty, a late worker would write that partition again.
-        let take = |result: &Mutex<Option<_>>| result.lock().replace(Ok(StoreAnswer::Refused));
+        let take =
+            |result: &Mutex<Option<_>>| result.lock().replace(Ok(DirectAppendResult::Refused));
         work.results.iter().map(|result| take(result).expect("each is complete")).collect()
     }
 
@@ -169,7 +170,7 @@ impl<E: Env> Wal<E> {
                 Some(SegmentJob::JoinStep(work)) => work.take_part(),
                 Some(SegmentJob::WriteAhead(number, partition)) => {
                     // Ignore a transient error. The writer runs into the same problem and handles it.
-                    if let Err(error) = partition.store()
+                    if let Err(error) = partition.append_directly()
                         && !error.passes()
                     {
                         self.fail(&error);
@@ -197,8 +198,8 @@ impl StepWork {
     fn complete(&self, index: usize) {
         let (_, partition) = &self.partitions[index];
         self.results[index].lock().get_or_insert_with(|| {
-            let answer = partition.store()?;
-            if answer != StoreAnswer::Refused && !planted(Plant::StoredNotSynced) {
+            let answer = partition.append_directly()?;
+            if answer != DirectAppendResult::Refused && !planted(Plant::StoredNotSynced) {
                 partition.sync()?;
             }
             Ok(answer)

@@ -317,12 +317,12 @@ impl<E: Env> Wal<E> {
     }
 
     async fn wait_until(&self, lsn: u64, or: impl Fn() -> bool) {
-        let mut seat = WaiterSeat { wal: self, key: None };
+        let mut waiter = WaiterGuard { wal: self, key: None };
         let is_over = || self.durable() >= lsn || self.is_offline() || or();
         poll_fn(|context| {
-            let key = self.waiters.register(lsn, seat.key, context.waker(), is_over);
+            let key = self.waiters.register(lsn, waiter.key, context.waker(), is_over);
             if key.is_some() {
-                seat.key = key;
+                waiter.key = key;
                 return Poll::Pending;
             }
             Poll::Ready(())
@@ -332,12 +332,12 @@ impl<E: Env> Wal<E> {
 
     /// Completes after a disk error has taken the directory offline. Never completes if the directory is closed.
     pub(crate) async fn until_failed(&self) -> Failed {
-        let mut seat = WaiterSeat { wal: self, key: None };
+        let mut waiter = WaiterGuard { wal: self, key: None };
         poll_fn(|context| {
             // No position reaches `u64::MAX`: only a failure or a close wakes this task.
             let key =
-                self.waiters.register(u64::MAX, seat.key, context.waker(), || self.is_offline());
-            seat.key = key;
+                self.waiters.register(u64::MAX, waiter.key, context.waker(), || self.is_offline());
+            waiter.key = key;
             if key.is_some() { Poll::Pending } else { Poll::Ready(()) }
         })
         .await;
@@ -375,12 +375,12 @@ impl<E: Env> Drop for WakeIfBehind<'_, E> {
 }
 
 /// Registration of a waiting task. Removed when dropped.
-struct WaiterSeat<'a, E: Env> {
+struct WaiterGuard<'a, E: Env> {
     wal: &'a Wal<E>,
     key: Option<WaiterKey>,
 }
 
-impl<E: Env> Drop for WaiterSeat<'_, E> {
+impl<E: Env> Drop for WaiterGuard<'_, E> {
     fn drop(&mut self) {
         if let Some(key) = self.key {
             self.wal.waiters.remove(key);

@@ -149,11 +149,11 @@ fn a_node_that_has_lost_files_since_the_export_says_so() {
     for removed in [&[][..], &[3], &[9], &[3, 6, 9]] {
         let disk = exported();
         removed.iter().for_each(|base| disk.remove_file(&segment(*base)).unwrap());
-        assert_eq!(adopt(&disk).has_confessed(), !removed.is_empty(), "{removed:?}");
+        assert_eq!(adopt(&disk).reports_unclean_shutdown(), !removed.is_empty(), "{removed:?}");
     }
     let disk = exported();
     disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
-    assert!(adopt(&disk).has_confessed());
+    assert!(adopt(&disk).reports_unclean_shutdown());
 }
 
 /// Each directory has its own write-ahead log. Without a sync, the deletion of the old log could become durable before the new
@@ -195,7 +195,7 @@ fn an_exported_metadata_log_without_its_end_is_refused() {
 }
 
 #[test]
-fn an_export_keeps_the_batches_behind_the_damage_in_a_returned_file() {
+fn an_export_keeps_the_batches_after_the_damage_in_a_returned_file() {
     let disk = Node::filled().stop(Stop::InOrder);
     let mut bytes = disk.read_file(&segment(3), 1 << 20).unwrap();
     disk.remove_file(&segment(3)).unwrap();
@@ -217,7 +217,7 @@ fn outcome(disk: &SimDisk) -> String {
     let node = adopt(disk);
     let aside: Vec<_> = node.dirs.aside().iter().map(|log| (log.reason, log.bytes)).collect();
     let log = node.log();
-    let found = (numbers(&log), log.offsets(), node.lost(), aside, node.has_confessed());
+    let found = (numbers(&log), log.offsets(), node.lost(), aside, node.reports_unclean_shutdown());
     format!("{found:?} {:?} {:?}", checked.losses, checked.unknown)
 }
 

@@ -23,7 +23,7 @@ fn aside(node: &Node) -> Vec<(i64, i64)> {
 }
 
 #[test]
-fn a_follower_is_cut_back_only_if_its_leader_has_more() {
+fn a_follower_is_truncated_only_if_its_leader_has_more() {
     for (leaders, missing, gaps) in [
         (gap(3..6, false), None, gap(3..6, false)),
         (gap(3..9, true), None, gap(3..6, true)),
@@ -37,7 +37,7 @@ fn a_follower_is_cut_back_only_if_its_leader_has_more() {
 }
 
 #[test]
-fn a_former_leader_is_cut_back_only_if_it_cannot_be_elected() {
+fn a_former_leader_is_truncated_only_if_it_cannot_be_elected() {
     for (may_lead, missing) in [(true, None), (false, Some(3..6))] {
         let node = follower(&[3]);
         node.log().lead(1).unwrap();

@@ -11,7 +11,7 @@ use super::put_back::{
 use super::*;
 
 #[test]
-fn a_restored_log_has_arrived_until_a_leader_has_confirmed_its_start() {
+fn a_restored_log_is_a_pending_import_until_a_leader_has_confirmed_its_start() {
     for (is_exported, leave) in
         [(false, (|_| {}) as fn(&SimDisk)), (true, export), (true, export_without_checkpoints)]
     {
@@ -141,7 +141,7 @@ fn a_log_that_waits_for_the_records_does_not_rule_their_restore_out() {
 }
 
 #[test]
-fn a_log_that_is_cut_back_to_its_start_has_an_unproven_one() {
+fn a_log_that_is_truncated_to_its_start_has_an_unproven_one() {
     for (offset, is_unproven) in [(4, false), (3, true)] {
         let node = Node::filled();
         node.log().delete_records_before(3).unwrap();
@@ -174,7 +174,7 @@ fn a_file_that_is_put_back_while_the_node_runs_stays_for_the_next_start() {
 }
 
 #[test]
-fn an_arrival_voids_the_note_of_the_last_run_in_every_directory() {
+fn an_import_removes_the_run_file_in_every_directory() {
     let (disk, aside) = with_log_aside();
     let note = Path::new("/b/ottla.run");
     disk.replace_file(note, b"7").unwrap();
@@ -268,7 +268,7 @@ fn a_moved_folder_keeps_the_segments_of_swaps_that_have_not_begun() {
 }
 
 #[test]
-fn a_moved_folder_is_taken_in_if_a_swap_has_all_its_records() {
+fn a_moved_folder_is_imported_if_a_swap_has_all_its_records() {
     let disk = Node::filled().stop(Stop::Killed);
     let mut cleaned = Vec::new();
     for base_offset in [0, 3, 6, 9] {

@@ -23,7 +23,7 @@ fn a_log_start_within_a_batch_survives_a_kill() {
 
 /// Only the segments have the leader epochs of a follower's large batches, so the files matter even if their records are deleted.
 #[test]
-fn a_replica_confesses_if_its_replay_misses_the_files_of_removed_records() {
+fn a_replica_reports_an_unclean_shutdown_if_its_replay_misses_the_files_of_removed_records() {
     for is_removed in [false, true] {
         let node = Node::filled();
         node.write(12..18);
@@ -34,7 +34,7 @@ fn a_replica_confesses_if_its_replay_misses_the_files_of_removed_records() {
             disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
         }
         let node = Node::start(&disk);
-        assert_eq!((node.lost(), node.has_confessed()), (vec![], is_removed));
+        assert_eq!((node.lost(), node.reports_unclean_shutdown()), (vec![], is_removed));
     }
 }
 
@@ -166,7 +166,7 @@ fn a_compacted_log_without_timestamps_may_always_miss_tombstones() {
 }
 
 #[test]
-fn a_recovery_keeps_the_batches_behind_the_damage_in_the_last_file() {
+fn a_recovery_keeps_the_batches_after_the_damage_in_the_last_file() {
     let disk = Node::filled().stop(Stop::Killed);
     let mut bytes = disk.read_file(&segment(9), 1 << 20).unwrap();
     let (second, middle) = (bytes.len() / 3, bytes.len() / 2);
@@ -211,7 +211,7 @@ fn cut_power_but_keep_the_write_ahead_log(node: &Node) -> SimDisk {
 /// Goal: after a power cut, no leader epoch begins after the log end offset. Otherwise a follower would reject the lost records,
 /// which have an earlier epoch, when it refetches them.
 #[test]
-fn a_power_cut_without_flush_leaves_no_epoch_behind_the_end() {
+fn a_power_cut_without_flush_leaves_no_epoch_after_the_end() {
     let node = start_without_flush(&Node::filled().stop(Stop::InOrder));
     node.write(12..15);
     let before = node.log().leader_epoch();
@@ -263,7 +263,7 @@ fn a_log_without_flush_ends_at_its_first_lost_record() {
 }
 
 #[test]
-fn the_loss_of_the_newest_write_ahead_file_of_a_single_node_is_refused_with_a_cure() {
+fn the_loss_of_the_newest_write_ahead_file_of_a_single_node_is_refused_with_advice() {
     let node = Node::filled();
     node.write(12..14);
     let (disk, wal) = (node.stop(Stop::Killed), Path::new("/a/wal"));
@@ -284,7 +284,7 @@ fn the_loss_of_the_newest_write_ahead_file_of_a_single_node_is_refused_with_a_cu
 /// Only the segments have the records 12 to 20. A follower truncates at 17, or at 21, which only removes an empty epoch. Then one
 /// of the remaining records is damaged.
 #[test]
-fn a_start_that_repeats_a_cut_names_the_damaged_records_before_it() {
+fn a_replayed_truncation_names_the_damaged_records_before_it() {
     for flush in [FlushMode::Wal, FlushMode::None] {
         for (cut, damaged) in [(17, 13), (17, 16), (21, 13)] {
             let start =
@@ -304,7 +304,7 @@ fn a_start_that_repeats_a_cut_names_the_damaged_records_before_it() {
 }
 
 #[test]
-fn a_start_that_repeats_a_cut_in_a_missing_file_leaves_the_file_before_it_alone() {
+fn a_replayed_truncation_in_a_missing_file_leaves_the_file_before_it_alone() {
     let node = Node::filled();
     let lsn = node.log().truncate_to(8).unwrap();
     node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();

@@ -19,7 +19,7 @@ fn has(disk: &SimDisk, path: &str) -> bool {
 
 /// Asserts that `ottla.losses` exists while the manifest lists missing records. Release 0.3.0 either reads its list of missing
 /// ranges from that file, or refuses to start.
-fn assert_guarded(disk: &SimDisk) {
+fn assert_downgrade_is_blocked(disk: &SimDisk) {
     let has_gap = has(disk, MANIFEST) && !noted_in_manifest(disk, "loss=").is_empty();
     assert!(!has_gap || has(disk, GUARD));
 }
@@ -55,7 +55,7 @@ fn a_migration_may_be_interrupted_anywhere() {
     for effects in 0..=recording.len() {
         for plan in [LossPlan::kill(), LossPlan::lose_all(), LossPlan::seeded(effects as u64)] {
             let disk = recording.state_at(effects, &plan);
-            assert_guarded(&disk);
+            assert_downgrade_is_blocked(&disk);
             assert_eq!(Node::start(&disk).lost(), [(3, 6)], "effect {effects}");
             assert_eq!(noted_in_manifest(&disk, "absent="), absent);
             assert_eq!(noted_in_manifest(&disk, "adopted="), ["adopted=true"]);
@@ -65,7 +65,7 @@ fn a_migration_may_be_interrupted_anywhere() {
 }
 
 #[test]
-fn the_guard_comes_before_a_gap_and_goes_after_it() {
+fn the_downgrade_blocker_exists_for_as_long_as_a_gap() {
     let whole = Node::filled().stop(Stop::InOrder);
     let filled = Node::start(&without_a_segment()).stop(Stop::InOrder);
     copy_folder((&whole, "/a/t-0"), (&filled, "/a/t-0"));
@@ -74,7 +74,7 @@ fn the_guard_comes_before_a_gap_and_goes_after_it() {
         let _node = Node::start(&disk);
         for effects in 0..=recording.len() {
             let disk = recording.state_at(effects, &LossPlan::seeded(effects as u64));
-            assert_guarded(&disk);
+            assert_downgrade_is_blocked(&disk);
             assert_eq!(Node::start(&disk).lost(), lost, "effect {effects}");
             assert_eq!(has(&disk, GUARD), !lost.is_empty());
         }
@@ -146,7 +146,7 @@ fn a_check_lists_the_repairs_of_the_next_start() {
     assert_eq!(listed(&disk), expected);
     let node = Node::start(&disk);
     assert_eq!(
-        (node.has_confessed(), node.dirs.aside().len(), node.lost()),
+        (node.reports_unclean_shutdown(), node.dirs.aside().len(), node.lost()),
         (true, 1, vec![(3, 6)])
     );
     assert_eq!(listed(&node.stop(Stop::InOrder)), [gap]);

@@ -29,7 +29,7 @@ fn a_damaged_last_segment_of_a_moved_folder_is_kept() {
 }
 
 #[test]
-fn a_follower_keeps_a_damaged_segment_that_it_cuts_off() {
+fn a_follower_keeps_a_damaged_segment_that_it_truncates() {
     let disk = Node::filled().stop(Stop::InOrder);
     let bytes = damage(&disk, &segment(6));
     let node = Node::start(&disk);
@@ -42,7 +42,7 @@ fn a_follower_keeps_a_damaged_segment_that_it_cuts_off() {
 }
 
 #[test]
-fn a_newer_folder_of_a_log_that_was_empty_is_taken_in() {
+fn a_newer_folder_of_a_log_that_was_empty_is_imported() {
     let node = Node::start(&SimDisk::new(1));
     node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
     let backup = node.stop(Stop::InOrder);
@@ -388,7 +388,7 @@ fn an_empty_folder_that_cannot_be_removed_takes_no_directory_offline() {
 }
 
 #[test]
-fn a_tail_that_is_set_aside_has_a_new_file_behind_each_missing_segment() {
+fn a_tail_that_is_set_aside_has_a_new_file_after_each_missing_segment() {
     let disk = Node::filled().stop(Stop::InOrder);
     disk.remove_file(&segment(6)).unwrap();
     let node = Node::start(&disk);

@@ -70,14 +70,14 @@ fn check_follower_keeps_all(disk: &SimDisk) {
 }
 
 #[test]
-fn a_follower_sets_a_folder_aside_that_it_has_taken_in() {
+fn a_follower_sets_a_folder_aside_that_it_has_imported() {
     let disk = Node::filled().stop(Stop::InOrder);
     move_by_hand(&disk);
     check_follower_keeps_all(&disk);
 }
 
 #[test]
-fn a_log_that_was_cut_off_whole_can_be_restored() {
+fn a_log_that_was_truncated_completely_can_be_restored() {
     let node = Node::filled();
     node.log().set_replicated(true).unwrap();
     node.log().follow(1);
@@ -113,7 +113,7 @@ fn an_older_folder_shows_although_the_last_segment_is_empty() {
 }
 
 #[test]
-fn a_folder_that_is_taken_in_shows_its_missing_segments() {
+fn a_folder_that_is_imported_shows_its_missing_segments() {
     let disk = with_gap();
     move_by_hand(&disk);
     let node = Node::start(&Node::start(&disk).stop(Stop::InOrder));

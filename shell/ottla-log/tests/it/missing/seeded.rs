@@ -24,7 +24,7 @@ const SEEDS_PER_HISTORY: u64 = 20;
 const QUICK_SEEDS: Range<u64> = 0..140;
 
 #[test]
-fn a_start_on_harmed_files_gives_no_offset_twice_and_hides_no_loss() {
+fn recovery_of_damaged_files_reuses_no_offset_and_hides_no_loss() {
     let chosen = std::env::var("OTTLA_DIRECTORIES").ok().map(|range| {
         let (from, to) = range.split_once("..").unwrap();
         from.parse().unwrap()..to.parse().unwrap()
@@ -93,7 +93,7 @@ impl Trial<'_> {
     }
 
     fn harm(&mut self, disk: &SimDisk) {
-        let harm = harm::strike(disk, &self.history.backup, &mut self.random);
+        let harm = harm::damage_something(disk, &self.history.backup, &mut self.random);
         self.tell(format_args!("harm: {harm}"));
     }
 

@@ -250,7 +250,7 @@ fn a_file_that_lacked_only_its_last_batch_may_come_back_after_an_export() {
 }
 
 #[test]
-fn a_stand_in_is_not_trusted_in_another_directory_if_its_gap_has_changed() {
+fn a_gap_filler_is_not_trusted_in_another_directory_if_its_gap_has_changed() {
     for (seed, history) in histories(Stop::InOrder) {
         for pair in history.bases[..history.bases.len() - 1].windows(2) {
             for (at, grows) in [(0, false), (1, false), (0, true), (1, true)] {
@@ -419,7 +419,7 @@ fn segments_that_were_no_neighbours_commit_no_record_of_a_set_aside_folder() {
 
 /// Goal: a gap filler is not mistaken for the last missing segment, even if it has the same name and size.
 #[test]
-fn a_stand_in_fills_no_gap() {
+fn a_gap_filler_fills_no_gap() {
     let node = Node::start(&SimDisk::new(1));
     let config = ottla_log::config::LogConfig { segment_bytes: 1_100, ..config() };
     let log = node.dirs.main().create_partition(&id("t", 1, 0), config).unwrap();

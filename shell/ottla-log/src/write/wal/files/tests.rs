@@ -65,7 +65,7 @@ fn a_file_has_room_for_a_large_group() {
 
 /// Goal: files of usual sizes from earlier WAL epochs are recycled, and others are removed.
 #[test]
-fn files_of_an_earlier_session_are_recycled() {
+fn files_of_an_earlier_wal_epoch_are_recycled() {
     let disk = SimDisk::new(1);
     let mut files = new(&disk);
     let lengths = [SHORT, FILE, 2 * FILE, SHORT - PAGE as u64, SHORT + 64];
@@ -102,7 +102,7 @@ fn a_file_in_use_never_counts_as_free() {
 /// Goal: if the next file cannot be created and a checkpoint frees the newest one, the marker that names it is removed too. A
 /// leftover marker would make the next start fail.
 #[test]
-fn the_note_goes_with_the_last_file() {
+fn the_marker_is_removed_with_the_last_file() {
     let noted = |disk: &SimDisk| -> Vec<u64> {
         list_notes(disk, Path::new("/wal")).unwrap().iter().map(|note| note.start_lsn).collect()
     };

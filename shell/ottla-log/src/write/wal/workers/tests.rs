@@ -1,3 +1,5 @@
+//! Tests that the segments of several partitions are written and synced in parallel, each exactly once.
+
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -8,12 +10,12 @@ use ottla_env::sim::{Sim, SimEnv};
 use ottla_protocol::Uuid;
 use parking_lot::{Condvar, Mutex};
 
-use super::super::run::{LargePartitions, Staged, StoreAnswer};
+use super::super::run::{DirectAppendResult, LargePartitions, Staged};
 use super::super::{Wal, WalSession};
 use crate::error::{DiskError, SYNC};
 use crate::options::DataDirOptions;
 
-const STORED: StoreAnswer = StoreAnswer::Stored { stored_lsn: 0 };
+const STORED: DirectAppendResult = DirectAppendResult::Written { direct_append_lsn: 0 };
 /// A timeout that only a failing test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -26,7 +28,7 @@ struct Partitions {
 }
 
 impl Staged for Partitions {
-    fn store(&self) -> Result<StoreAnswer, DiskError> {
+    fn append_directly(&self) -> Result<DirectAppendResult, DiskError> {
         Ok(STORED)
     }
 
@@ -48,13 +50,17 @@ impl Staged for Partitions {
 }
 
 /// Runs the direct appends of `count` partitions, and stops the workers. Returns the results and the number of syncs.
-async fn store_step<E: Env>(env: E, count: u64, together: usize) -> (Vec<StoreAnswer>, usize) {
-    let session = WalSession { directory: Uuid([5; 16]), epoch: 1 };
-    let wal = Arc::new(Wal::new(env, &DataDirOptions::new("/unused"), session, 0));
+async fn direct_append_step<E: Env>(
+    env: E,
+    count: u64,
+    together: usize,
+) -> (Vec<DirectAppendResult>, usize) {
+    let epoch_id = WalSession { directory: Uuid([5; 16]), epoch: 1 };
+    let wal = Arc::new(Wal::new(env, &DataDirOptions::new("/unused"), epoch_id, 0));
     let partitions = Arc::new(Partitions { together, ..Partitions::default() });
     let step: LargePartitions =
         (0..count).map(|number| (number, Arc::clone(&partitions) as Arc<dyn Staged>)).collect();
-    let answers = wal.store_and_sync_all(&step).into_iter().map(Result::unwrap).collect();
+    let answers = wal.append_and_sync_all(&step).into_iter().map(Result::unwrap).collect();
     wal.join_workers().await;
     let syncs = *partitions.syncs.lock();
     (answers, syncs)
@@ -62,19 +68,19 @@ async fn store_step<E: Env>(env: E, count: u64, together: usize) -> (Vec<StoreAn
 
 #[test]
 fn the_syncs_of_32_partitions_run_at_the_same_time() {
-    let stored = ottla_env::os::run(Some(1), |env| store_step(env, 32, 32)).unwrap();
+    let stored = ottla_env::os::run(Some(1), |env| direct_append_step(env, 32, 32)).unwrap();
     assert_eq!(stored, (vec![STORED; 32], 32));
 }
 
 #[test]
 fn more_partitions_than_workers_are_each_synced_once() {
-    let stored = ottla_env::os::run(Some(1), |env| store_step(env, 500, 1)).unwrap();
+    let stored = ottla_env::os::run(Some(1), |env| direct_append_step(env, 500, 1)).unwrap();
     assert_eq!(stored, (vec![STORED; 500], 500));
 }
 
 #[test]
 fn a_step_ends_even_if_no_worker_runs() {
     let sim = Sim::new(1);
-    let stored = sim.block_on(store_step(SimEnv::clone(&sim.node("n")), 5, 1));
+    let stored = sim.block_on(direct_append_step(SimEnv::clone(&sim.node("n")), 5, 1));
     assert_eq!(stored, (vec![STORED; 5], 5));
 }

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Damages, moves or removes a folder or a file. Returns a description of what it did. `backup` is the disk at an earlier time.
-pub(super) fn strike(disk: &SimDisk, backup: &SimDisk, random: &mut Random) -> String {
+pub(super) fn damage_something(disk: &SimDisk, backup: &SimDisk, random: &mut Random) -> String {
     let folders = folders(disk);
     let Some(folder) = pick(&folders, random) else { return "none".to_owned() };
     let name = folder.file_name().unwrap();
@@ -37,12 +37,12 @@ pub(super) fn strike(disk: &SimDisk, backup: &SimDisk, random: &mut Random) -> S
                 disk.flip_bit(&path, random.below(24), 1).unwrap();
             }
         }
-        _ => return strike_file(disk, folder, random),
+        _ => return damage_file(disk, folder, random),
     }
     format!("{kind} on {}", folder.display())
 }
 
-fn strike_file(disk: &SimDisk, folder: &Path, random: &mut Random) -> String {
+fn damage_file(disk: &SimDisk, folder: &Path, random: &mut Random) -> String {
     let kind = random.below(12);
     let files = files(disk, folder, if kind == 0 { "index" } else { ".log" });
     let Some(path) = pick(&files, random) else { return "none".to_owned() };

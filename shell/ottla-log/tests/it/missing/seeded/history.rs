@@ -44,8 +44,8 @@ impl History {
             open: None,
             random,
         };
-        for session in 0..3 {
-            let node = open(&history.disk, &history, seed * 3 + session).unwrap();
+        for boot in 0..3 {
+            let node = open(&history.disk, &history, seed * 3 + boot).unwrap();
             node.dirs.note_run(5, RunStage::Running);
             for _ in 0..writer.random.below(16) {
                 writer.step(&node);
@@ -54,9 +54,9 @@ impl History {
                 (log.id().clone(), KnownLog { end: log.offsets().log_end, batches: served(&log) })
             };
             history.logs = node.dirs.partitions().into_iter().map(known).collect();
-            let is_killed = session > 0 && writer.random.below(2) == 0;
+            let is_killed = boot > 0 && writer.random.below(2) == 0;
             history.disk = node.stop(if is_killed { Stop::Killed } else { Stop::InOrder });
-            if session == 0 || session == 1 && !is_killed {
+            if boot == 0 || boot == 1 && !is_killed {
                 history.backup = history.disk.after(&LossPlan::kill());
             }
         }
