@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use crate::config::LogConfig;
 use crate::data_dir::{DataDir, PlannedDir};
 use crate::fault::{Failed, LogError, OpenError};
-use crate::last_run::refuse_lost_session;
+use crate::last_run::{refuse_lost_session, replace_lost_wal};
 use crate::ledger::RemovalReason;
 use crate::options::{DataDirOptions, DirIndex, TopicIdPartition};
 use crate::partition::PartitionLog;
@@ -155,7 +155,8 @@ impl<E: Env> DataDirs<E> {
             let cluster_id = planned.first().map(|first| first.identity.cluster_id.clone());
             let cluster_id = cluster_id.or(options.cluster_id);
             let options = DataDirOptions { dir_index, cluster_id, ..options }.share(count);
-            match refuse_lost_session(env.disk(), &path)
+            match replace_lost_wal(env.disk(), &path)
+                .and_then(|()| refuse_lost_session(env.disk(), &path))
                 .and_then(|()| PlannedDir::new(env.clone(), options))
             {
                 Ok(dir) => planned.push(dir),

@@ -3,13 +3,15 @@
 use std::path::Path;
 
 use ottla_env::Disk;
+use ottla_format::checkpoint::Checkpoint;
+use ottla_format::wal::epoch::EpochFile;
 use ottla_repair::last_run::{LastRun, RUN_FILE, RunStage};
 
 use crate::error::{DiskError, SYNC, if_there};
 use crate::fault::OpenError;
 use crate::kafka_dir::META_PROPERTIES;
 use crate::small_file::read_small_file;
-use crate::wal::has_epoch;
+use crate::wal::{has_epoch, note_name};
 use crate::{checkpoint, manifest};
 
 const BYTES_MAX: u64 = 2 << 20;
@@ -57,9 +59,38 @@ pub(crate) fn refuse_lost_session<D: Disk>(disk: &D, root: &Path) -> Result<(), 
     {
         return Ok(());
     }
-    let what = "the node did not stop in order, and wal/epoch is missing. Mount the disk or put the folder back. If it is \
-                lost, remove ottla.run: the node then goes back to its last checkpoint";
+    let what = "the node did not stop in order, and wal/epoch is missing. Mount the disk or put the files back. If they are \
+                lost, remove the folder or link `wal`, and start the node: it then keeps the records that its segments have";
     Err(OpenError::Foreign { path: root.to_path_buf(), what: what.to_owned() })
+}
+
+/// Replaces a folder `wal` that is gone although its node was killed, by one that names a lost file.
+///
+/// The start then treats it as any write-ahead log without its end: it keeps the records of the segments, and reports the loss. An
+/// empty folder or a link may be a disk that is not mounted, so it is left alone.
+pub(crate) fn replace_lost_wal<D: Disk>(disk: &D, root: &Path) -> Result<(), OpenError> {
+    if has_epoch(disk, root)? {
+        return Ok(());
+    }
+    let Some(Checkpoint { header, .. }) = checkpoint::read(disk, root)? else { return Ok(()) };
+    let was_killed = read(disk, root)?.is_some_and(|run| run.stage != RunStage::Stopped);
+    let entries = disk.read_dir(root).map_err(DiskError::at("list", root))?;
+    if header.clean && !was_killed
+        || entries.iter().any(|entry| entry.name == "wal")
+        || manifest::read(disk, root)?.is_handing_over
+    {
+        return Ok(());
+    }
+    let epoch = header.epoch + u64::from(header.clean);
+    let folder = root.join("wal.new");
+    let epoch_file = EpochFile { epoch, start_lsn: header.wal_start_lsn }.encode();
+    let created = disk
+        .create_dir_all(&folder)
+        .and_then(|()| disk.replace_file(&folder.join("epoch"), &epoch_file))
+        .and_then(|()| disk.replace_file(&folder.join(note_name(0, epoch)), &[]))
+        .and_then(|()| disk.rename(&folder, &root.join("wal")))
+        .and_then(|()| disk.sync_dir(root));
+    Ok(created.map_err(DiskError::at("write", &folder))?)
 }
 
 /// For an export, which removes `wal`. The note of a killed run would make a later start miss that folder.

@@ -67,7 +67,7 @@ pub(crate) use files::file_name;
 #[cfg(feature = "fuzzing")]
 pub(crate) use group::GroupHeader;
 pub(crate) use group::{PAGE_BYTES, WalSession};
-pub(crate) use newest::{list_notes, remove_notes};
+pub(crate) use newest::{list_notes, note_name, remove_notes};
 pub(crate) use ottla_format::wal::epoch::EpochFile;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use ottla_format::wal::found::groups;

@@ -14,6 +14,15 @@ struct PresenceSpell {
     /// The epoch in which the broker is unfenced. `None` while it is down, even if it registers again and again.
     epoch: Option<i64>,
     since_ms: i64,
+    /// `ottla.balance.absent.ms` counts from here: the beginning of the spell, or the end of an outage. The brokers of a zone return
+    /// one after the other, and the first one must not get the replicas of the rest.
+    absent_since_ms: i64,
+}
+
+impl PresenceSpell {
+    fn new(epoch: Option<i64>, now_ms: i64) -> PresenceSpell {
+        PresenceSpell { epoch, since_ms: now_ms, absent_since_ms: now_ms }
+    }
 }
 
 impl BrokerPresence {
@@ -22,7 +31,7 @@ impl BrokerPresence {
         epochs.extend(brokers.map(|(id, epoch, is_active)| (id, is_active.then_some(epoch))));
         for (id, epoch) in epochs {
             if self.0.get(&id).is_none_or(|spell| spell.epoch != epoch) {
-                self.0.insert(id, PresenceSpell { epoch, since_ms: now_ms });
+                self.0.insert(id, PresenceSpell::new(epoch, now_ms));
             }
         }
     }
@@ -46,7 +55,7 @@ impl BrokerPresence {
         for id in &holders {
             // A broker may be unregistered while it has replicas.
             view.brokers.entry(*id).or_default();
-            self.0.entry(*id).or_insert(PresenceSpell { epoch: None, since_ms: now_ms });
+            self.0.entry(*id).or_insert(PresenceSpell::new(None, now_ms));
         }
         self.0.retain(|id, _| view.brokers.contains_key(id));
         let up = view.brokers.values().filter(|broker| broker.is_up).count();
@@ -54,6 +63,11 @@ impl BrokerPresence {
         // So many brokers rarely die at once. More likely the network is split, and the rest could not hold everything.
         let is_outage = missing * 3 > up + missing;
         let in_lost_rack = brokers_of_lost_racks(view);
+        for (id, spell) in &mut self.0 {
+            if is_outage || in_lost_rack.contains(id) {
+                spell.absent_since_ms = now_ms;
+            }
+        }
         let mut waits = Vec::new();
         for (id, broker) in &mut view.brokers {
             let Some(spell) = self.0.get(id).filter(|_| broker.future == BrokerFuture::Stays)
@@ -66,7 +80,7 @@ impl BrokerPresence {
                 None if in_lost_rack.contains(id) => {
                     "is down, and no replicas are replaced while all brokers of its rack are"
                 }
-                None if lasted_ms >= pace.absent_ms && !is_outage => {
+                None if now_ms - spell.absent_since_ms >= pace.absent_ms && !is_outage => {
                     broker.future = BrokerFuture::Absent;
                     continue;
                 }

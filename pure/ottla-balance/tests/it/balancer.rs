@@ -198,6 +198,7 @@ fn the_outage_of_one_zone_in_three_starts_no_copying() {
     stop(&mut line.view, 5);
     assert_eq!(line.pass(100), []);
     line.start(2);
+    assert_eq!(line.pass(29), [], "its rack mate gets the whole time to return");
     assert_eq!(line.pass(1)[0].reason, MoveReason::Absent { broker: 5 });
 }
 

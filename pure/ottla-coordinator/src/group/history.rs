@@ -22,6 +22,10 @@ const RECENT_MS: i64 = 600_000;
 const BURST_MS: i64 = 2_000;
 /// It has come to rest after this time without an event.
 const REST_MS: i64 = 180_000;
+/// Clients require a `max.poll.interval.ms` of at least the session timeout, which is six seconds or more.
+const LEAVE_GAP_MIN_MS: i64 = 6_000;
+const REPEATED_LEAVE_FIX: &str = "This client keeps leaving. Unless its process restarts, it has not polled in time: take fewer \
+                                  records at once, or raise max.poll.interval.ms.";
 
 #[derive(Debug, Default)]
 pub struct RebalanceHistory {
@@ -43,7 +47,7 @@ struct GroupHistory {
 impl RebalanceHistory {
     /// Returns the event as it is shown.
     pub fn add(&mut self, now: Now, event: &MemberEvent) -> GroupEvent {
-        let shown = GroupEvent {
+        let mut shown = GroupEvent {
             time_ms: now.wall_ms,
             kind: event.kind.name().to_owned(),
             member_id: shortened(&event.member_id),
@@ -55,6 +59,9 @@ impl RebalanceHistory {
         let group = self.groups.entry(event.group.clone()).or_default();
         self.by_age.remove(&(group.last_ms, event.group.clone()));
         self.by_age.insert((now.mono_ms, event.group.clone()));
+        if event.kind == (MemberEventKind::Left { reason: None }) && group.has_left_before(&shown) {
+            REPEATED_LEAVE_FIX.clone_into(&mut shown.fix);
+        }
         group.add(now.mono_ms, &event.kind, shown.clone());
         if self.groups.len() > GROUPS_MAX
             && let Some((_, oldest)) = self.by_age.pop_first()
@@ -75,6 +82,25 @@ impl RebalanceHistory {
 }
 
 impl GroupHistory {
+    /// Whether this client has left twice before in the last minutes, each time some seconds after the last.
+    ///
+    /// librdkafka leaves its group without a reason when `max.poll.interval.ms` has passed, and joins again at its next poll. Only the
+    /// repetition tells that from an orderly stop.
+    fn has_left_before(&self, leave: &GroupEvent) -> bool {
+        let mut later_ms = leave.time_ms;
+        let mut count = 0;
+        for earlier in self.events.iter().rev() {
+            let is_same = earlier.reason == leave.reason
+                && earlier.client_id == leave.client_id
+                && earlier.host == leave.host;
+            if is_same && (LEAVE_GAP_MIN_MS..=RECENT_MS).contains(&(later_ms - earlier.time_ms)) {
+                later_ms = earlier.time_ms;
+                count += 1;
+            }
+        }
+        count >= 2
+    }
+
     fn add(&mut self, now_ms: i64, kind: &MemberEventKind, shown: GroupEvent) {
         self.last_ms = now_ms;
         // A client that is refused retries at once, and must not push the rebalances out.
@@ -90,10 +116,11 @@ impl GroupHistory {
         if self.events.len() == EVENTS_MAX {
             self.events.pop_front();
         }
+        let needs_fix = !shown.fix.is_empty();
         self.events.push_back(shown);
         if !is_refusal {
             count(&mut self.minutes_ms, now_ms, 60_000, MINUTES_MIN);
-            if kind.fix().is_some() {
+            if needs_fix {
                 count(&mut self.timeouts_ms, now_ms, BURST_MS, TIMEOUTS_MIN);
             }
         }
@@ -136,7 +163,7 @@ mod tests {
             client: Default::default(),
             kind,
         };
-        history.add(Now { mono_ms: second * 1000, wall_ms: 0 }, &event);
+        history.add(Now { mono_ms: second * 1000, wall_ms: second * 1000 }, &event);
     }
 
     #[test]
@@ -153,6 +180,18 @@ mod tests {
         }
         assert_eq!(Vec::from_iter(history.restless_groups(450_000)), ["cron", "slow"]);
         assert_eq!(history.restless_groups(630_000).count(), 0);
+    }
+
+    #[test]
+    fn a_client_that_keeps_leaving_without_a_reason_gets_a_fix() {
+        let mut history = RebalanceHistory::default();
+        for round in 0..5 {
+            add(&mut history, "slow", round * 9, MemberEventKind::Left { reason: None });
+            add(&mut history, "stopped", round, MemberEventKind::Left { reason: None });
+        }
+        let fixes = Vec::from_iter(history.events("slow").iter().map(|one| !one.fix.is_empty()));
+        assert_eq!(fixes, [false, false, true, true, true]);
+        assert_eq!(Vec::from_iter(history.restless_groups(40_000)), ["slow"]);
     }
 
     #[test]

@@ -50,7 +50,9 @@ pub(super) fn register(
         // Without eligible replicas and without reports, only the ISR remembers which replica had the most.
         let is_comparable = sends_reports || image.features.has_eligible_leader_replicas();
         let may_lack_records = !is_clean && is_comparable;
-        let restart = RestartKind { is_clean: is_clean && detects, may_lack_records };
+        let has_crashed = BrokerCrashed::is_among(&request.unknown_tagged_fields);
+        let restart =
+            RestartKind { is_orderly: is_clean && detects && !has_crashed, may_lack_records };
         let progress = leave_old_isrs(image, soft, id, restart, unfence, &mut records);
         if progress == UpdateProgress::More {
             return reject_until_removed(existing, records);
@@ -209,8 +211,9 @@ fn supports(name: &str, finalized: i16, min: i16, max: i16) -> Result<(), Refusa
 }
 
 struct RestartKind {
-    /// The broker has proven that it has all of its records.
-    is_clean: bool,
+    /// The broker has stopped in order, and has proven that it has all of its records. The metadata may not show that stop, because
+    /// the last node of a cluster has no quorum to record it.
+    is_orderly: bool,
     may_lack_records: bool,
 }
 
@@ -220,7 +223,7 @@ fn leave_old_isrs(
     image: &MetadataImage,
     soft: &ControllerSoftState,
     id: i32,
-    RestartKind { is_clean, may_lack_records }: RestartKind,
+    RestartKind { is_orderly, may_lack_records }: RestartKind,
     is_own: bool,
     records: &mut Vec<MetadataRecord>,
 ) -> UpdateProgress {
@@ -237,11 +240,7 @@ fn leave_old_isrs(
     };
     let in_sync = &mut image.topics.in_sync_of(id).filter(shared);
     if !may_lack_records || planted(Plant::EligibleAfterUncleanStop) {
-        let is_orderly = image.brokers.get(id).is_some_and(|broker| broker.in_controlled_shutdown);
-        return update(
-            Movement { is_orderly: is_orderly && is_clean, ..Movement::leaves(id) },
-            in_sync,
-        );
+        return update(Movement { is_orderly, ..Movement::leaves(id) }, in_sync);
     }
     let movement = Movement::unclean_shutdown(id);
     let progress = update(movement, in_sync);

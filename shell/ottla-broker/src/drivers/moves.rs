@@ -54,6 +54,14 @@ pub(crate) struct MoveDriver<E: Env> {
     begun: Notify,
 }
 
+#[derive(Default)]
+struct MoveThrottle {
+    bytes: Throttle,
+    /// The last value of `ottla.move.throttled.rate` while moves were running. The controller does not know of moves between disks,
+    /// and removes the key without regard to them. So the rate holds here until the last copy is done.
+    rate: Option<i64>,
+}
+
 /// A copy that is being made.
 struct CopyInProgress<E: Env> {
     copy: Arc<HostedPartition<E>>,
@@ -102,13 +110,18 @@ impl<E: Env> MoveDriver<E> {
     }
 
     async fn run(self: Arc<Self>) {
-        let mut throttle = Throttle::default();
+        let mut throttle = MoveThrottle::default();
         let mut copies_in_progress = BTreeMap::new();
         loop {
             self.update_copies(&mut copies_in_progress);
             if copies_in_progress.is_empty() {
+                throttle.rate = None;
                 self.begun.notified().await;
                 continue;
+            }
+            let rate = self.config.get().ottla.move_throttled_rate;
+            if rate != i64::MAX {
+                throttle.rate = Some(rate);
             }
             let mut has_moved = false;
             for (key, progress) in &mut copies_in_progress {
@@ -149,7 +162,7 @@ impl<E: Env> MoveDriver<E> {
         &self,
         key: PartitionKey,
         progress: &mut CopyInProgress<E>,
-        throttle: &mut Throttle,
+        throttle: &mut MoveThrottle,
     ) -> bool {
         let copy = &Arc::clone(&progress.copy);
         let topic = self.registry.topic_by_id(key.0);
@@ -173,8 +186,8 @@ impl<E: Env> MoveDriver<E> {
         }
         let config = self.config.get();
         let rate = config.replication.replica_alter_log_dirs_io_max_bytes_per_second;
-        let rate = rate.min(config.ottla.move_throttled_rate);
-        if throttle.wait_ms(rate, now_ms).is_some() {
+        let rate = rate.min(throttle.rate.unwrap_or(i64::MAX));
+        if throttle.bytes.wait_ms(rate, now_ms).is_some() {
             return false;
         }
         let bytes = usize::try_from(rate / STEPS_A_SECOND).unwrap_or(usize::MAX);
@@ -185,7 +198,7 @@ impl<E: Env> MoveDriver<E> {
         };
         match step {
             CopyStep::Copied(bytes) => {
-                throttle.pass(bytes);
+                throttle.bytes.pass(bytes);
                 let piece = WorkPiece { began, bytes: bytes as u64 };
                 original.log.give_way_with(&copy.log, piece).await;
                 let position = (

@@ -34,6 +34,10 @@ pub(crate) fn list_notes<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<NewestN
     Ok(notes)
 }
 
+pub(crate) fn note_name(start_lsn: u64, epoch: u64) -> String {
+    format!("{}-{epoch}", file_name(start_lsn))
+}
+
 /// The line has the position, because a renamed note still has the length of the file before. It stands twice, so that damage in the
 /// note does not pass for a cut file.
 fn content(start_lsn: u64, file_bytes: u64) -> String {
@@ -84,7 +88,7 @@ impl NewestWriter {
         start_lsn: u64,
         file_bytes: u64,
     ) {
-        let path = folder.join(format!("{}-{}", file_name(start_lsn), self.epoch));
+        let path = folder.join(note_name(start_lsn, self.epoch));
         let written = match self.path.take() {
             Some(old) => disk.rename(&old, &path),
             None => disk.open(&path, &OpenOptions::read_write_create()).map(drop),

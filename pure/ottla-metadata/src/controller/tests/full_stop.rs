@@ -38,3 +38,15 @@ fn it_leaves_if_it_returns_without_its_records() {
     world.run(ControllerCommand::RegisterBroker { request, version: 4, unfence: false });
     assert_eq!(world.led("t").1, [2]);
 }
+
+#[test]
+fn the_last_node_stays_in_sync_although_its_stop_was_not_recorded() {
+    let mut world = two_have_stopped(&[0, 1, 2]);
+    let request = BrokerRegistrationRequest {
+        previous_broker_epoch: world.image.brokers.get(2).unwrap().epoch,
+        incarnation_id: Uuid::from_u128(77),
+        ..registration(2)
+    };
+    world.run(ControllerCommand::RegisterBroker { request, version: 4, unfence: true });
+    assert_eq!(world.led("t").0, 2);
+}

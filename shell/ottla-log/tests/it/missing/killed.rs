@@ -57,6 +57,24 @@ fn a_missing_write_ahead_log_refuses_the_start_only_after_a_kill() {
     }
 }
 
+#[test]
+fn a_replica_without_the_folder_of_its_write_ahead_log_starts_and_says_so() {
+    let node = Node::start(&Node::filled().stop(Stop::InOrder));
+    node.dirs.note_run(7, RunStage::Running);
+    node.write(12..13);
+    let disk = node.disk.after(&LossPlan::kill());
+    disk.remove_dir_all(Path::new("/a/wal")).unwrap();
+    let mount_point = disk.after(&LossPlan::kill());
+    mount_point.create_dir_all(Path::new("/a/wal")).unwrap();
+    let with_peers = options().into_iter().map(|one| DataDirOptions { has_peers: true, ..one });
+    let with_peers = Vec::from_iter(with_peers);
+    let sim = Sim::new(1);
+    assert!(DataDirs::open(&sim.node_on("m", mount_point), with_peers.clone(), false).is_err());
+    let dirs = DataDirs::open(&sim.node_on("n", disk), with_peers, false).unwrap();
+    assert_eq!(dirs.intact_run(), None);
+    assert_eq!(dirs.main().aside()[0].reason, ottla_log::AsideReason::LostWrites);
+}
+
 /// A folder that came from Apache Kafka names no log, like one that an earlier release has flushed.
 #[test]
 fn a_folder_that_comes_back_after_a_kill_is_no_leftover_of_the_new_log() {
