@@ -55,7 +55,8 @@ export async function prepare(app, { nodes = 1, secure = false }) {
   for (const { name, format } of [...(declared.EARLIER_VERSIONS ?? []), ...topics])
     await format.register?.(`${name}-value`)
   await loadSchemas(topics)
-  return { dir, topics, nodes: cluster?.nodes ?? [] }
+  const consoleUrl = cluster && `${cluster.registries.split(',')[0]}/console/`
+  return { dir, topics, nodes: cluster?.nodes ?? [], consoleUrl }
 }
 
 /** @param {string} app @param {string} name @param {import('node:child_process').ForkOptions} [options] */

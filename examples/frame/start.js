@@ -39,7 +39,7 @@ async function main() {
   // The generator would write to the program that has the port.
   if (app === 'logs' && !(await isFree(syslogPort))) throw new Error(`Port ${syslogPort} is in use. Set SYSLOG_PORT.`)
 
-  await prepare(app, { nodes: Number(values.nodes ?? 1), secure })
+  const prepared = await prepare(app, { nodes: Number(values.nodes ?? 1), secure })
   /** @type {Map<string, import('node:child_process').ChildProcess>} */
   const running = new Map()
   /** @param {string} name */
@@ -63,5 +63,8 @@ async function main() {
   for (const name of ['KAFKA_BROKERS', 'SCHEMA_REGISTRY_URL', 'EDGE_BROKERS', 'LOG_DIR', 'KAFKA_CA_FILE', ...login]) {
     if (process.env[name]) console.log(`  export ${name}=${process.env[name]}`)
   }
+  const { consoleUrl } = prepared
+  if (consoleUrl) console.log(`\nOttla's console: ${consoleUrl}`)
+  if (consoleUrl && secure) console.log('It takes the user and the password above.')
   console.log(`\nOpen http://localhost:${port}   (Ctrl-C stops everything)\n`)
 }

@@ -60,6 +60,11 @@ function pageTest(app, flags, use) {
       await use(page, { open, syslogPort })
       assert.equal(await page.locator('img').count(), 0)
       if (env.SCREENSHOTS) await photograph(page, here(`../${app}/screenshot.png`))
+      await page.setViewportSize({ width: 375, height: 720 })
+      const width = () => page.locator('html').evaluate(root => root.scrollWidth)
+      await until('the page fits a phone', async () => (await width()) <= 375)
+      if (env.PHONE_SHOTS) await page.screenshot({ path: `${env.PHONE_SHOTS}/${app}.png`, fullPage: true })
+      assert.match(output, /^Ottla's console: https?:\/\/127\.0\.0\.1:\d+\/console\/$/m)
       assert.deepEqual(errors, [])
       assert.doesNotMatch(output, /has ended/)
     } catch (error) {

@@ -156,7 +156,7 @@ consoleTest('records: odd and hostile ones stay as they are', async ({ page, clu
   assert.ok(csv.includes(`,"'${HOSTILE.replaceAll('"', '""')}",text,`) && !/(^|,)"?=/m.test(csv), csv)
   assert.match((await download(page, 'JSON, decoded')).toString(), /"value":\{"id":9007199254740993,/)
   const lines = (await download(page, 'JSON lines, the exact bytes')).toString().trim().split('\n')
-  assert.deepEqual(lines.map(JSON.parse).reverse(), originals)
+  assert.deepEqual(lines.map(JSON.parse), originals)
 
   // Both the form and the command that it shows send the same record again.
   for (const { offset } of originals) {

@@ -12,10 +12,11 @@ consoleTest('tables: load, filter, download, empty', { only: 'one' }, async ({ p
   await press(page, 'Load table')
   const chooser = page.getByLabel('Choose CSV or JSON')
   await chooser.setInputFiles(file('bad.csv', Buffer.from('a,b\n1,2\n3')))
-  await shows(page, 'row 3: it has 1 cell')
+  await shows(page, 'row 3: it has 1 cell, but the header has 2; “Short rows” takes')
   await chooser.setInputFiles(file('s.csv', utf16('Orders\r\n\r\ncity;total\r\nKöln;120,5\r\nKöln;\r\nBonn;300\r\n')))
   await page.getByLabel('Decimal mark').selectOption('comma')
   await shows(page, 'cat s.csv | ottla produce sheet --input csv --decimal comma')
+  await shows(page, 'columns city (text), total (number)')
   await shows(page, 'The file has 3 records.')
   await check()
   await press(page, 'Load')
@@ -37,8 +38,13 @@ consoleTest('tables: load, filter, download, empty', { only: 'one' }, async ({ p
   assert.ok(rows.startsWith('\ufeffpartition,'))
   assert.deepEqual(
     rows.split('\r\n').map(row => row.split(',').slice(-2).join()),
-    ['value.city,value.total', '"Köln",101', '"Köln",120.5'],
+    ['value.city,value.total', '"Köln",120.5', '"Köln",101'],
   )
+
+  await page.getByLabel('Columns', { exact: true }).fill('total, city, absent')
+  await ask('value.total > 200')
+  await hasTexts(page.locator('td.field'), ['300', 'Bonn', '–'])
+  await check()
 
   await press(page, 'Empty topic')
   await page.getByLabel('to remove the records').fill('sheet')

@@ -221,7 +221,8 @@ function startList(list, card) {
     link.ariaExpanded = String(link.ariaExpanded !== 'true')
     if (link.ariaExpanded === 'false') return row.nextElementSibling?.remove()
     list.pause(true)
-    const opened = find(parse('<tr class="opened"><td colspan="6"></td></tr>'), 'tr', HTMLElement)
+    const opened = find(parse('<tr class="opened"><td></td></tr>'), 'tr', HTMLElement)
+    find(opened, 'td', HTMLTableCellElement).colSpan = row.childElementCount
     row.after(opened)
     void fill(find(opened, 'td', HTMLElement), link)
   })

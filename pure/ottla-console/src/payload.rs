@@ -139,6 +139,13 @@ impl ShownPayload {
         }
     }
 
+    /// For a key. A long of Kafka's serializers begins with a zero byte, so it may also decode with some schema.
+    pub fn with_integer(self, bytes: Option<&[u8]>) -> ShownPayload {
+        let bytes = bytes.filter(|bytes| self.kind != "number" && readable(bytes).is_none());
+        let number = bytes.and_then(integer).map(|number| number.to_string());
+        ShownPayload { number, ..self }
+    }
+
     /// The text is `None` for bytes that are shown as hex.
     fn classified<'a>(
         bytes: Option<&'a [u8]>,
@@ -359,6 +366,14 @@ mod tests {
         );
         let all: Vec<u8> = (0..=255).collect();
         assert_eq!([from_hex(&hex(&all)), from_hex("a"), from_hex("+1")], [Some(all), None, None]);
+    }
+
+    #[test]
+    fn a_key_that_decodes_with_a_schema_keeps_its_number() {
+        let key = (1_i64 << 24 | 0x04_6869).to_be_bytes();
+        let reading = SchemaReading { kind: "Avro", id: Some(1), json: "\"hi\"".to_owned() };
+        let shown = ShownPayload::whole(Some(&key), Some(&reading), PayloadView::Auto);
+        assert_eq!(shown.with_integer(Some(&key)).number.as_deref(), Some("17066089"));
     }
 
     #[test]

@@ -7,9 +7,29 @@ const NANOS_PER_DAY: i128 = 86_400 * NANOS_PER_SECOND;
 /// The Julian day of 1970-01-01.
 const EPOCH_DAY: i128 = 2_440_588;
 
+/// Reads a time that a user or a program has written, as nanoseconds since 1970. Flags and filters share it.
+///
+/// It takes `2026-11-22`, `2026-11-22T18:00Z`, `2026-11-22 18:00:00.5+01:00` and `2026-11-22 18:00:00 UTC`. A time
+/// without a zone is in UTC.
+pub fn nanos_of(text: &str) -> Option<i128> {
+    let (date, time) = text.split_once(['T', 't', ' ']).unwrap_or((text, "00:00"));
+    let time = time.strip_suffix("UTC").or(time.strip_suffix("GMT")).unwrap_or(time);
+    let (clock, zone) = time.split_at(time.find(['Z', 'z', '+', '-']).unwrap_or(time.len()));
+    let (year, rest) = date.split_once('-')?;
+    let (month, day) = rest.split_once('-')?;
+    let date = date_nanos(&format!("{year}-{month:0>2}-{day:0>2}"))?;
+    let (hour, rest) = clock.trim_end().split_once(':').filter(|(hour, _)| !hour.is_empty())?;
+    Some(date + time_nanos(&format!("{hour:0>2}:{rest}"))? - zone_nanos(zone)?)
+}
+
+/// Like [`nanos_of`], rounded down to milliseconds.
+pub fn millis_of(text: &str) -> Option<i64> {
+    nanos_of(text)?.div_euclid(1_000_000).try_into().ok()
+}
+
 /// The meaning of a count of nanoseconds.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TimeKind {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TimeKind {
     Date,
     TimeOfDay,
     /// Since 1970 in UTC.
@@ -41,12 +61,7 @@ impl TimeKind {
             }
             Self::Instant => {
                 let (local, zone) = text.split_at(text.rfind(['Z', 'z', '+', '-'])?);
-                let ahead = match zone.split_at(1) {
-                    ("+", offset) => offset_nanos(offset)?,
-                    ("-", offset) => -offset_nanos(offset)?,
-                    (_, rest) => rest.is_empty().then_some(0)?,
-                };
-                Some(Self::LocalInstant.nanos(local)? - ahead)
+                Some(Self::LocalInstant.nanos(local)? - zone_nanos(zone)?)
             }
         }
     }
@@ -96,6 +111,16 @@ fn time_nanos(text: &str) -> Option<i128> {
     let seconds =
         number(hour, 2, 23)? * 3600 + number(minute, 2, 59)? * 60 + number(second, 2, 59)?;
     Some(seconds * NANOS_PER_SECOND + number(&format!("{fraction:0<9}"), 9, NANOS_PER_SECOND)?)
+}
+
+/// The time by which a zone is ahead of UTC.
+fn zone_nanos(zone: &str) -> Option<i128> {
+    match zone.split_at_checked(1) {
+        None => zone.is_empty().then_some(0),
+        Some(("+", offset)) => offset_nanos(offset),
+        Some(("-", offset)) => Some(-offset_nanos(offset)?),
+        Some((_, rest)) => rest.is_empty().then_some(0),
+    }
 }
 
 /// `02:00`, `0200` or `02`.

@@ -33,7 +33,7 @@ pub struct PayloadError {
 }
 
 impl PayloadError {
-    pub(crate) fn new(problem: impl fmt::Display) -> Self {
+    pub fn new(problem: impl fmt::Display) -> Self {
         Self { field: String::new(), problem: shortened(&problem.to_string(), MAX_MESSAGE_BYTES) }
     }
 

@@ -10,15 +10,20 @@ mod format;
 
 pub mod framing;
 
-mod calendar;
+pub mod calendar;
+
 mod incompatibility;
 mod json_text;
 mod outline;
 mod pattern;
+mod type_tree;
+mod value_walk;
 
 mod avro;
 mod json;
 mod protobuf;
+
+mod typed_json;
 
 mod parsed;
 
@@ -32,4 +37,7 @@ pub use incompatibility::Incompatibility;
 pub use json_text::syntax_fault;
 pub use level::CompatibilityLevel;
 pub use outline::{EmptyField, FieldKind, FieldOutline};
-pub use parsed::ParsedSchema;
+pub use parsed::{ParsedSchema, SchemaFields};
+pub use type_tree::{RecordType, TypeTree, ValueType};
+pub use typed_json::{QuotedType, TypedJson};
+pub use value_walk::{ScalarValue, ValueStep, ValueVisitor};

@@ -11,6 +11,8 @@ pub enum FieldKind {
     /// Also the symbol of an enum, bytes, and a time of day.
     Text,
     Boolean,
+    Integer,
+    /// A number that may have a fraction.
     Number,
     Date,
     /// A date and a time without a zone.
@@ -20,6 +22,17 @@ pub enum FieldKind {
     Nested,
     /// The schema allows several kinds.
     Any,
+}
+
+impl FieldKind {
+    /// The kind of a field that takes values of both kinds.
+    pub(crate) fn or(self, other: FieldKind) -> FieldKind {
+        match (self, other) {
+            _ if self == other => self,
+            (Self::Integer, Self::Number) | (Self::Number, Self::Integer) => Self::Number,
+            _ => Self::Any,
+        }
+    }
 }
 
 /// The JSON for a field without a value.

@@ -14,7 +14,10 @@ use crate::limits::{
     payload_steps,
 };
 use crate::outline::FieldOutline;
-use crate::protobuf::ProtobufSchema;
+use crate::protobuf::{ProtobufSchema, without_options};
+use crate::type_tree::TypeTree;
+use crate::typed_json::{JsonVisitor, TypedJson};
+use crate::value_walk::ValueVisitor;
 
 /// A valid schema, with its references resolved.
 ///
@@ -86,13 +89,19 @@ impl ParsedSchema {
         }
     }
 
-    /// The type of the field to which `names` lead; without any, of the payload. `None` if the schema lacks the field.
-    pub fn outline(&self, path: &[i32], names: &[&str]) -> Option<FieldOutline> {
+    /// The types of a payload. `None` if Protobuf has no message at the path, and for JSON Schema, which puts conditions on
+    /// values and does not give each of them one type.
+    pub fn type_tree(&self, path: &[i32]) -> Option<TypeTree> {
         match &self.model {
-            SchemaModel::Avro(schema) => schema.outline(names),
-            SchemaModel::Protobuf(schema) => schema.outline(path, names),
-            SchemaModel::Json(schema) => schema.outline(names),
+            SchemaModel::Avro(schema) => Some(schema.type_tree()),
+            SchemaModel::Protobuf(schema) => schema.type_tree(path),
+            SchemaModel::Json(_) => None,
         }
+    }
+
+    /// It takes time by the size of the schema, so keep the result for all rows of a table.
+    pub fn fields(&self, path: &[i32]) -> SchemaFields<'_> {
+        SchemaFields { schema: self, tree: self.type_tree(path) }
     }
 
     /// The names of the fields at the top level.
@@ -154,6 +163,12 @@ impl ParsedSchema {
             }
             _ => None,
         }
+    }
+
+    /// Whether this is Protobuf, and `text` is its canonical text apart from the layout of options.
+    pub(crate) fn differs_only_in_options(&self, text: &str) -> bool {
+        self.format() == SchemaFormat::Protobuf
+            && without_options(text) == without_options(&self.canonical)
     }
 
     /// For a Protobuf descriptor: its text with `map<K, V>`, and whether that text has the same message paths.
@@ -246,10 +261,37 @@ impl ParsedSchema {
         path: &[i32],
         payload: &[u8],
     ) -> Result<String, PayloadError> {
+        self.to_typed_json(style, path, payload).map(|json| json.text)
+    }
+
+    pub fn to_typed_json(
+        &self,
+        style: JsonStyle,
+        path: &[i32],
+        payload: &[u8],
+    ) -> Result<TypedJson, PayloadError> {
+        if let SchemaModel::Json(schema) = &self.model {
+            return contained(PayloadError::new, || schema.compact(payload))
+                .map(TypedJson::untyped);
+        }
+        let mut visitor = JsonVisitor::new(self.format(), style, payload.len());
+        self.walk(path, payload, &mut visitor).map(|()| visitor.json)
+    }
+
+    /// Passes each value of a payload to the visitor, with the type that [`Self::type_tree`] gives it.
+    ///
+    /// # Errors
+    /// The payload does not fit, the visitor fails, or this is a JSON Schema, whose payloads are JSON already.
+    pub fn walk(
+        &self,
+        path: &[i32],
+        payload: &[u8],
+        visitor: &mut dyn ValueVisitor,
+    ) -> Result<(), PayloadError> {
         contained(PayloadError::new, || match &self.model {
-            SchemaModel::Avro(schema) => schema.to_json(style, payload),
-            SchemaModel::Protobuf(schema) => schema.to_json(style, path, payload),
-            SchemaModel::Json(schema) => schema.compact(payload),
+            SchemaModel::Avro(schema) => schema.walk(payload, visitor),
+            SchemaModel::Protobuf(schema) => schema.walk(path, payload, visitor),
+            SchemaModel::Json(_) => Err(PayloadError::new("a JSON Schema has no typed values")),
         })
     }
 
@@ -270,6 +312,35 @@ impl ParsedSchema {
             SchemaModel::Protobuf(schema) => schema.encode(path, json),
             SchemaModel::Json(schema) => schema.compact(json.as_bytes()).map(String::into_bytes),
         })
+    }
+}
+
+/// Answers the questions of a reader of tables about the fields of a schema.
+pub struct SchemaFields<'a> {
+    schema: &'a ParsedSchema,
+    tree: Option<TypeTree>,
+}
+
+impl SchemaFields<'_> {
+    /// The type of the field to which `names` lead; without any, of the payload. `None` if the schema lacks the field.
+    pub fn outline(&self, names: &[&str]) -> Option<FieldOutline> {
+        match &self.schema.model {
+            SchemaModel::Json(schema) => schema.outline(names),
+            _ => self.tree.as_ref()?.outline(names),
+        }
+    }
+
+    /// The names of the fields of the record to which `names` lead.
+    pub fn names_in(&self, names: &[&str]) -> Vec<&str> {
+        match (&self.schema.model, &self.tree) {
+            (SchemaModel::Json(schema), _) => schema.property_names(names),
+            (_, tree) => tree.as_ref().map(|tree| tree.field_names(names)).unwrap_or_default(),
+        }
+    }
+
+    /// Whether a payload may have fields that the schema does not name.
+    pub fn may_take_other_fields(&self) -> bool {
+        self.schema.format() == SchemaFormat::Json
     }
 }
 

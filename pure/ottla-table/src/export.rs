@@ -1,5 +1,8 @@
 //! Records as CSV, with a column for each field. The header comes first, so a caller passes the records twice: once to
 //! [`ExportColumns::learn`], and once to [`ExportColumns::row`].
+//!
+//! The loader makes the same records of such a file. A cell cannot tell null from a missing field, or a list from a text
+//! that looks like one. So the last column has the JSON of each cell that the loader would misread, if there are any.
 
 use std::collections::BTreeMap;
 
@@ -10,22 +13,25 @@ use time::OffsetDateTime;
 use crate::json;
 use crate::record::{PartView, RecordView};
 
-mod cell;
+pub(crate) mod cell;
 mod page;
 
-pub use cell::text_cell;
-use cell::{json_cell, line};
+pub use cell::FormulaGuard;
+use cell::{is_misread, line};
 pub use page::{gap_of_page, of_page};
 
 /// Excel reads a file without it in the encoding of the user's country.
 pub const BYTE_ORDER_MARK: &str = "\u{feff}";
+/// The column with the JSON of the cells that do not show their value exactly. It is an object whose names are those of
+/// columns. `key_text` and `value_text` have the text of a whole part, or null for a tombstone.
+pub(crate) const EXACT_COLUMN: &str = "exact_json";
 /// The columns of Excel and LibreOffice.
 const COLUMNS_MAX: usize = 16_384;
 const NAMES_BYTES_MAX: usize = 4 << 20;
 /// A deeper object stays JSON in one cell.
 const DEPTH_MAX: usize = 16;
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Default)]
 pub struct ExportColumns {
     scope: ColumnScope,
     names: Vec<String>,
@@ -35,6 +41,9 @@ pub struct ExportColumns {
     unmet: Vec<String>,
     /// Whether a record has more than ASCII, so that the file needs its [`BYTE_ORDER_MARK`].
     pub needs_mark: bool,
+    /// Whether a row needs the [`EXACT_COLUMN`].
+    needs_exact: bool,
+    pub guard: FormulaGuard,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -51,6 +60,8 @@ enum ColumnScope {
 enum CellSource<'a> {
     Json(&'a str),
     Text(&'a str),
+    /// No cell, but an entry of the [`EXACT_COLUMN`].
+    Exact(&'a str),
 }
 
 impl ExportColumns {
@@ -103,7 +114,9 @@ impl ExportColumns {
     pub fn learn(&mut self, record: &RecordView<'_>) -> Result<(), String> {
         let (scope, mut is_full) = (self.scope, false);
         visit(record, false, &mut |name, source| {
-            let (CellSource::Json(text) | CellSource::Text(text)) = source;
+            let (CellSource::Json(text) | CellSource::Text(text) | CellSource::Exact(text)) =
+                source;
+            self.needs_exact |= scope.exact(name, source).is_some();
             self.needs_mark |= !name.is_ascii() || !text.is_ascii() || text.contains("\\u");
             if scope.wants(name, source) && !self.positions.contains_key(name) {
                 is_full |= self.names.len() >= COLUMNS_MAX || self.names_bytes > NAMES_BYTES_MAX;
@@ -141,6 +154,7 @@ impl ExportColumns {
             ["key", "value", "headers"].iter().position(|part| name.starts_with(part))
         };
         self.names.sort_by_key(rank);
+        self.names.extend(self.needs_exact.then(|| EXACT_COLUMN.to_owned()));
         self.positions = self.names.iter().cloned().zip(0..).collect();
     }
 
@@ -152,11 +166,9 @@ impl ExportColumns {
     pub fn header(&self) -> String {
         let is_plain =
             |name: &str| name.chars().all(|one| one.is_alphanumeric() || "._".contains(one));
-        line(
-            self.names
-                .iter()
-                .map(|name| if is_plain(name) { name.clone() } else { text_cell(name) }),
-        )
+        line(self.names.iter().map(|name| {
+            if is_plain(name) { name.clone() } else { FormulaGuard::default().text_cell(name) }
+        }))
     }
 
     /// With its line end.
@@ -167,8 +179,9 @@ impl ExportColumns {
         let (mut cells, mut fault) = (vec![String::new(); self.names.len()], None);
         let mut put = |name: &str, source: CellSource<'_>| match (self.positions.get(name), source)
         {
-            (Some(at), CellSource::Json(json)) => cells[*at] = json_cell(json),
-            (Some(at), CellSource::Text(text)) => cells[*at] = text_cell(text),
+            (_, CellSource::Exact(_)) => {}
+            (Some(at), CellSource::Json(json)) => cells[*at] = self.guard.json_cell(json),
+            (Some(at), CellSource::Text(text)) => cells[*at] = self.guard.text_cell(text),
             (None, _) if self.scope.wants(name, source) => {
                 fault = Some(format!("the field {name} has appeared during the export; try again"));
             }
@@ -180,9 +193,24 @@ impl ExportColumns {
             }
             (None, _) => {}
         };
-        visit(record, self.scope == ColumnScope::Chosen, &mut put);
+        let mut exact = String::new();
+        visit(record, self.scope == ColumnScope::Chosen, &mut |name, source| {
+            put(name, source);
+            if let Some(json) = self.scope.exact(name, source) {
+                exact.push(if exact.is_empty() { '{' } else { ',' });
+                json::push_string(&mut exact, name);
+                exact.extend([":", &json]);
+            }
+        });
+        match self.positions.get(EXACT_COLUMN) {
+            _ if exact.is_empty() => {}
+            Some(at) => cells[*at] = cell::exact_cell(&(exact + "}")),
+            None => {
+                fault = Some("the records have changed during the export; try again".to_owned())
+            }
+        }
         let place = [
-            ("topic", text_cell(record.topic)),
+            ("topic", FormulaGuard::default().text_cell(record.topic)),
             ("partition", record.partition.to_string()),
             ("offset", record.offset.to_string()),
             ("timestamp", time_cell(record.timestamp)),
@@ -200,6 +228,20 @@ impl ExportColumns {
         }
     }
 
+    /// The cells of a record as people read them, without quotes. `None` stands for a missing field.
+    pub fn texts(&self, record: &RecordView<'_>) -> Vec<Option<String>> {
+        let mut texts = vec![None; self.names.len()];
+        visit(record, true, &mut |name, source| match (self.positions.get(name), source) {
+            (Some(at), CellSource::Text(text)) => texts[*at] = Some(text.to_owned()),
+            (Some(at), CellSource::Json(json)) => {
+                texts[*at] =
+                    Some(json::string(json).map_or_else(|| json::compact(json), String::from));
+            }
+            _ => {}
+        });
+        texts
+    }
+
     /// Whether `key` is chosen where the cell is `key_base64`, and the like. The chosen cell would stay empty.
     fn has_only_text_for(&self, name: &str) -> bool {
         let Some((part @ ("key" | "value" | "headers"), rest)) = name.split_once("_base64") else {
@@ -214,9 +256,30 @@ impl ColumnScope {
     fn wants(self, name: &str, source: CellSource<'_>) -> bool {
         let is_field = name.contains(['.', '[']);
         match self {
+            _ if matches!(source, CellSource::Exact(_)) => false,
             ColumnScope::All => is_field || !matches!(source, CellSource::Json("null")),
             ColumnScope::Fields => is_field && !name.starts_with("headers"),
             ColumnScope::Chosen => false,
+        }
+    }
+
+    /// The entry of a cell in the [`EXACT_COLUMN`], if it needs one.
+    fn exact(self, name: &str, source: CellSource<'_>) -> Option<String> {
+        match (self, source) {
+            (ColumnScope::All, CellSource::Exact(json)) => Some(json.to_owned()),
+            (ColumnScope::All, CellSource::Json(json)) if is_misread(json) => {
+                Some(json::compact(json))
+            }
+            (ColumnScope::All, CellSource::Text(text)) if cell::is_changed(text) => {
+                Some(json::quoted(text))
+            }
+            // Such a file is loaded from the columns with the whole key and value.
+            (ColumnScope::Fields, CellSource::Exact(json))
+                if matches!(name, "key_text" | "value_text") && json != "null" =>
+            {
+                Some(json.to_owned())
+            }
+            _ => None,
         }
     }
 }
@@ -236,36 +299,56 @@ type CellVisitor<'a> = &'a mut dyn FnMut(&str, CellSource<'_>);
 
 /// Passes each cell of the key, the value and the headers. `with_objects` passes each object too, before its fields.
 fn visit(record: &RecordView<'_>, with_objects: bool, each: CellVisitor<'_>) {
-    for (name, part) in [("key", record.key), ("value", record.value)] {
-        let is_json = |text: &str| {
-            matches!(part, PartView::Decoded(_)) || json::is_object(text) && json::is_valid(text)
-        };
-        match (part, part.text()) {
-            (PartView::Null, _) => {}
-            (_, Some(json)) if is_json(json) => {
-                visit_json(&mut name.to_owned(), json.trim_ascii(), (0, with_objects), each);
-            }
-            (_, Some(number)) if json::is_number(number) => each(name, CellSource::Json(number)),
-            (_, Some(text)) => each(name, CellSource::Text(text)),
-            (_, None) => {
-                each(&format!("{name}_base64"), CellSource::Text(&STANDARD.encode(part.bytes())))
-            }
-        }
-    }
+    visit_part("key", record.key, with_objects, each);
+    visit_part("value", record.value, with_objects, each);
     // A name may repeat. Its values then share a cell, as a list.
-    let mut headers = BTreeMap::<String, Vec<String>>::new();
+    let mut headers = BTreeMap::<String, Vec<Option<String>>>::new();
     for (name, value) in record.headers {
-        let text = PartView::Bytes(value.unwrap_or_default()).text();
+        let bytes = value.unwrap_or_default();
+        let text = PartView::Bytes(bytes).text().filter(|text| text.len() == bytes.len());
         let mut path = String::from(if text.is_some() { "headers" } else { "headers_base64" });
         push_name(&mut path, &String::from_utf8_lossy(name));
-        let text = text.map_or_else(|| STANDARD.encode(value.unwrap_or_default()), str::to_owned);
-        headers.entry(path).or_default().push(text);
+        let text = text.map_or_else(|| STANDARD.encode(bytes), str::to_owned);
+        headers.entry(path).or_default().push(value.map(|_| text));
     }
     for (path, values) in headers {
         match &values[..] {
-            [only] => each(&path, CellSource::Text(only)),
-            all => each(&path, CellSource::Text(&serde_json::json!(all).to_string())),
+            [Some(only)] => each(&path, CellSource::Text(only)),
+            [None] => each(&path, CellSource::Json("null")),
+            all => {
+                let list = serde_json::json!(all).to_string();
+                each(&path, CellSource::Json(&list));
+                if !is_misread(&list) {
+                    each(&path, CellSource::Exact(&list));
+                }
+            }
         }
+    }
+}
+
+fn visit_part(name: &str, part: PartView<'_>, with_objects: bool, each: CellVisitor<'_>) {
+    let is_plain = part.decoded().is_none();
+    let is_json = |text: &str| !is_plain || json::is_object(text) && json::is_valid(text);
+    let mut keeps_bytes = true;
+    match (part, part.text()) {
+        (PartView::Null, _) if name == "value" => each("value_text", CellSource::Exact("null")),
+        (PartView::Null, _) => {}
+        (_, Some(json)) if is_json(json) => {
+            visit_json(&mut name.to_owned(), json.trim_ascii(), (0, with_objects), each);
+            // The bytes of a key decide its partition and its identity, so even its spaces must come back.
+            keeps_bytes = name == "value" || !is_plain || json::has_one_spelling(json);
+        }
+        (_, Some(number)) if json::is_number(number) => each(name, CellSource::Json(number)),
+        (_, Some(text)) => each(name, CellSource::Text(text)),
+        (_, None) => {
+            each(&format!("{name}_base64"), CellSource::Text(&STANDARD.encode(part.bytes())));
+        }
+    }
+    if let Ok(whole) = std::str::from_utf8(part.bytes())
+        && let Some(text) = part.text()
+        && (!keeps_bytes || text.len() < whole.len() || cell::is_changed(whole))
+    {
+        each(&format!("{name}_text"), CellSource::Exact(&json::quoted(whole)));
     }
 }
 
@@ -292,10 +375,13 @@ fn visit_json(
 
 /// `a.b` is the field `b` of `a`, and `a["b.c"]` its field `b.c`.
 fn push_name(path: &mut String, name: &str) {
-    if name.is_empty() || name.contains(['.', '[']) {
-        path.push('[');
-        json::push_string(path, name);
-        path.push(']');
+    // The loader trims the names of a header, and takes the guard off them.
+    if name.is_empty()
+        || name.contains(['.', '['])
+        || name.trim_end() != name
+        || cell::is_changed(name)
+    {
+        path.extend(["[", &json::quoted(name).replace('\'', cell::APOSTROPHE), "]"]);
     } else {
         path.extend([".", name]);
     }

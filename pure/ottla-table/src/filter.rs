@@ -11,7 +11,12 @@ use cel::{Context, Env, ExecutionError, IdedExpr, Value};
 use crate::record::RecordView;
 
 mod cost;
+mod number;
+mod typed;
+
 mod fields;
+mod functions;
+
 mod mistake;
 
 mod compile;
@@ -112,6 +117,16 @@ impl RecordFilter {
                 ),
                 _,
             ) => FilterVerdict::Lacking,
+            (Err(ExecutionError::FunctionError { function, message }), _)
+                if function == functions::UNFIT =>
+            {
+                FilterVerdict::Unfit(message)
+            }
+            (Err(ExecutionError::FunctionError { function, .. }), _)
+                if function == functions::NULL =>
+            {
+                FilterVerdict::Lacking
+            }
             (Err(_), _) if values.has_null => FilterVerdict::Lacking,
             (Err(error), _) => FilterVerdict::Unfit(mistake::reason(&error)),
         })

@@ -59,6 +59,39 @@ pub(crate) fn push_string(out: &mut String, text: &str) {
     out.push('"');
 }
 
+pub(crate) fn quoted(text: &str) -> String {
+    let mut json = String::with_capacity(text.len() + 2);
+    push_string(&mut json, text);
+    json
+}
+
+/// Valid JSON without spaces and needless escapes. Members keep their order, and numbers their digits.
+pub fn normalized_json(json: &str) -> String {
+    let compact = compact(json);
+    let mut normalized = String::with_capacity(compact.len());
+    let mut rest = compact.as_str();
+    while !rest.is_empty() {
+        let (literal, behind) = split_literal(rest);
+        normalized += &rest[..rest.len() - literal.len() - behind.len()];
+        let text = literal.contains('\\').then(|| string(literal)).flatten();
+        normalized +=
+            &text.map_or(literal.into(), |text| Cow::from(serde_json::json!(text).to_string()));
+        rest = behind;
+    }
+    normalized
+}
+
+pub(crate) fn compact(json: &str) -> String {
+    let mut compact = String::with_capacity(json.len());
+    push_compact(&mut compact, json);
+    compact
+}
+
+/// Whether an object can be written again from its content: it has one member, and neither spaces nor escapes.
+pub(crate) fn has_one_spelling(json: &str) -> bool {
+    !json.contains(|one: char| matches!(one, ',' | '\\') || one.is_ascii_whitespace())
+}
+
 /// Valid JSON without the spaces between its tokens.
 pub(crate) fn push_compact(out: &mut String, json: &str) {
     let (mut strings, mut start) = (StringTracker::default(), 0);
@@ -69,6 +102,27 @@ pub(crate) fn push_compact(out: &mut String, json: &str) {
         }
     }
     out.push_str(&json[start..]);
+}
+
+/// The first string or number in JSON, and the text behind it.
+pub(crate) fn split_literal(json: &str) -> (&str, &str) {
+    let bytes = json.as_bytes();
+    let mut start = 0;
+    while start < bytes.len() && !matches!(bytes[start], b'"' | b'-' | b'0'..=b'9') {
+        start += 1;
+    }
+    let mut end = start + 1;
+    if bytes.get(start) == Some(&b'"') {
+        while end < bytes.len() && bytes[end] != b'"' {
+            end += if bytes[end] == b'\\' { 2 } else { 1 };
+        }
+        end += 1;
+    } else {
+        while matches!(bytes.get(end), Some(b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-')) {
+            end += 1;
+        }
+    }
+    json[start..].split_at(end.min(json.len()) - start)
 }
 
 /// Follows the bytes of JSON into its strings and out of them.

@@ -12,4 +12,5 @@ pub mod export;
 pub mod filter;
 pub mod load;
 
+pub use json::normalized_json;
 pub use record::{PartView, RecordView};

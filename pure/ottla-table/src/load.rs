@@ -1,7 +1,7 @@
-//! Makes a JSON value of each row of a CSV file, or of each document of a JSON file. The file comes in pieces, and only
-//! the current piece and row are kept. Refusals name the flags of `ottla produce`.
+//! Makes a record of each row of a CSV file, or of each document of a JSON file. The file comes in pieces. Its first rows
+//! decide the plan; after them only the current piece and row are kept. Refusals name the flags of `ottla produce`.
 
-use ottla_schema::{FieldOutline, ParsedSchema};
+use ottla_schema::{ParsedSchema, SchemaFields};
 
 use crate::text::{TextDecoder, TextEncoding};
 
@@ -12,11 +12,17 @@ mod documents;
 mod rows;
 
 mod layout;
+
+mod column;
 mod objects;
+mod records;
 mod sheet;
 
 use documents::JsonDocuments;
-pub use options::{CellDelimiter, DateOrder, DecimalMark, LoadOptions, TableFormat, UtcOffset};
+pub use options::{
+    CellDelimiter, CellQuoting, ColumnChoice, ColumnType, DateOrder, DecimalMark, FileLayout,
+    LoadOptions, TableFormat, UtcOffset,
+};
 use sheet::CsvSheet;
 
 pub struct TableLoader {
@@ -27,14 +33,20 @@ pub struct TableLoader {
     has_failed: bool,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LoadedRow {
     /// The row as a spreadsheet counts it, or the position of the document, from 1.
     pub number: u64,
     /// JSON if the key has a schema, otherwise the text of the field.
-    pub key: Option<String>,
-    pub value: String,
+    pub key: Option<Vec<u8>>,
+    /// Only an export has tombstones, values that are not JSON, and the further fields.
+    pub value: Option<Vec<u8>>,
+    pub headers: Vec<LoadedHeader>,
+    pub partition: Option<i32>,
+    pub timestamp: Option<i64>,
 }
+
+pub type LoadedHeader = (String, Option<Vec<u8>>);
 
 /// The schemas for which the JSON is made.
 #[derive(Clone, Copy, Default)]
@@ -101,6 +113,23 @@ impl TableLoader {
         row.transpose()
     }
 
+    /// Says that the input is slow. The plan then needs only the rows that decide the delimiter and the header.
+    pub fn hurry(&mut self) {
+        if let RowSource::Csv(sheet) = &mut self.source {
+            sheet.is_hurried = true;
+        }
+    }
+
+    /// The lines of the plan for a CSV file, once [`Self::next_row`] has made it. JSON needs none.
+    pub fn plan(&self) -> Option<Vec<String>> {
+        if let RowSource::Csv(sheet) = &self.source { sheet.plan() } else { Some(Vec::new()) }
+    }
+
+    /// A likely cure for a record that its schema refuses.
+    pub fn advice(&self) -> Option<String> {
+        if let RowSource::Csv(sheet) = &self.source { sheet.advice() } else { None }
+    }
+
     /// Sentences about all that was guessed, skipped, or left as text.
     pub fn notes(&self) -> Vec<String> {
         let guess =
@@ -113,9 +142,16 @@ impl TableLoader {
     }
 }
 
-impl TargetSchema<'_> {
-    fn outline(self, names: &[&str]) -> Option<FieldOutline> {
-        self.0.outline(self.1, names)
+impl LoadedRow {
+    fn new(number: u64, key: Option<String>, value: String) -> LoadedRow {
+        let key = key.map(String::into_bytes);
+        LoadedRow { number, key, value: Some(value.into_bytes()), ..LoadedRow::default() }
+    }
+}
+
+impl<'a> TargetSchema<'a> {
+    fn fields(self) -> SchemaFields<'a> {
+        self.0.fields(self.1)
     }
 }
 
@@ -146,3 +182,5 @@ fn quoted(text: &str) -> String {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod pair_tests;

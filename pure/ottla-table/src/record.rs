@@ -1,5 +1,7 @@
 //! A record as a filter and an export see it.
 
+use ottla_schema::TypedJson;
+
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RecordView<'a> {
     pub topic: &'a str,
@@ -19,11 +21,11 @@ pub enum PartView<'a> {
     Null,
     Bytes(&'a [u8]),
     /// The JSON that a schema has made of the bytes.
-    Decoded(&'a str),
+    Decoded(&'a TypedJson),
 }
 
 impl<'a> PartView<'a> {
-    pub fn new(bytes: Option<&'a [u8]>, decoded: Option<&'a str>) -> Self {
+    pub fn new(bytes: Option<&'a [u8]>, decoded: Option<&'a TypedJson>) -> Self {
         decoded.map(Self::Decoded).or(bytes.map(Self::Bytes)).unwrap_or_default()
     }
 
@@ -31,8 +33,12 @@ impl<'a> PartView<'a> {
         match self {
             Self::Null => &[],
             Self::Bytes(bytes) => bytes,
-            Self::Decoded(json) => json.as_bytes(),
+            Self::Decoded(json) => json.text.as_bytes(),
         }
+    }
+
+    pub(crate) fn decoded(self) -> Option<&'a TypedJson> {
+        if let Self::Decoded(json) = self { Some(json) } else { None }
     }
 
     pub(crate) fn is_binary(self) -> bool {
@@ -48,7 +54,7 @@ impl<'a> PartView<'a> {
             Self::Bytes(bytes) => {
                 std::str::from_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).ok()
             }
-            Self::Decoded(json) => Some(json),
+            Self::Decoded(json) => Some(&json.text),
         }
     }
 }

@@ -9,7 +9,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
 use ottla_client::ConsumedRecord;
 use ottla_http::work::{self, HttpWork, SHORT_BYTES_MAX};
-use ottla_schema::{JsonStyle, SchemaFormat, framing};
+use ottla_schema::{JsonStyle, SchemaFormat, TypedJson, framing};
 use serde_json::value::RawValue;
 
 use super::finder::SchemaName;
@@ -188,7 +188,8 @@ pub async fn decode(
     record: &ConsumedRecord,
     part: RecordPart,
 ) -> Result<(SchemaFormat, String), DecodeFault> {
-    decode_in(JsonStyle::Standard, schemas, record, part).await
+    let (format, json) = decode_in(JsonStyle::Standard, schemas, record, part).await?;
+    Ok((format, json.text))
 }
 
 pub async fn decode_in(
@@ -196,7 +197,7 @@ pub async fn decode_in(
     schemas: &RecordSchemas,
     record: &ConsumedRecord,
     part: RecordPart,
-) -> Result<(SchemaFormat, String), DecodeFault> {
+) -> Result<(SchemaFormat, TypedJson), DecodeFault> {
     let bytes = bytes_of(record, part).map_or(&[][..], |bytes| bytes);
     let name = if part == RecordPart::Key { framing::KEY_HEADER } else { framing::VALUE_HEADER };
     let header = record.headers.iter().rfind(|(own, _)| own == name);
@@ -220,7 +221,7 @@ pub async fn decode_in(
     let payload = if in_header.is_some() { bytes } else { payload };
     let _room = schemas.rooms.enter(&schema, payload).await.map_err(DecodeFault::Payload)?;
     let json =
-        work::aside(true, || ottla_env::contained(|| schema.to_json_in(style, &path, payload)))
+        work::aside(true, || ottla_env::contained(|| schema.to_typed_json(style, &path, payload)))
             .map_err(|panicked| DecodeFault::Payload(panicked.to_string()))?
             .map_err(wrong)?;
     Ok((schema.format(), json))

@@ -114,6 +114,12 @@ impl SchemaRegistry {
         }
     }
 
+    /// # Errors
+    /// The reason why the topic cannot be read.
+    pub async fn check_available(&self) -> Result<(), RegistryError> {
+        self.catch_up().await
+    }
+
     /// Like [`Self::read`], for answers that only a delete can change: they may be a second old, and then cost no
     /// request. The question runs on the caller's thread, so it must not parse a schema.
     ///

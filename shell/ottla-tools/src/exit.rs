@@ -2,6 +2,8 @@
 
 use std::process::ExitCode;
 
+use crate::output;
+
 /// Result of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
@@ -21,6 +23,8 @@ pub enum Exit {
 
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> Self {
-        ExitCode::from(exit as u8)
+        // A script takes 0 to mean that its file is whole.
+        let is_cut = exit == Exit::Done && output::has_failed();
+        ExitCode::from(if is_cut { Exit::Failed } else { exit } as u8)
     }
 }

@@ -8,13 +8,15 @@
     allow(dead_code, reason = "the rest has parts that only commands use")
 )]
 
-pub mod exit;
 pub mod output;
+
+pub mod exit;
 pub use ottla_config::units;
 
 pub mod outside;
 
 pub mod jaas_file;
+#[cfg(feature = "commands")]
 pub mod position;
 #[cfg(feature = "commands")]
 pub mod schedule;

@@ -8,11 +8,14 @@
 use std::borrow::Cow;
 use std::io::{IsTerminal, Write};
 use std::sync::LazyLock;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ottla_env::os::LogOutput;
 
 static NODE_OUT: LogOutput = LogOutput::output();
 static NODE_ERR: LogOutput = LogOutput::error();
+static HAS_FAILED: AtomicBool = AtomicBool::new(false);
 
 /// Whether standard output is a terminal.
 pub(crate) static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| std::io::stdout().is_terminal());
@@ -21,7 +24,17 @@ pub(crate) static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| std::io::stdout
 pub fn print(text: &str) {
     let text = if *IS_TERMINAL { shown_lines(text) } else { text.into() };
     let mut out = std::io::stdout().lock();
-    let _gone = out.write_all(text.as_bytes()).and_then(|()| out.flush());
+    if let Err(error) = out.write_all(text.as_bytes()).and_then(|()| out.flush())
+        && error.kind() != std::io::ErrorKind::BrokenPipe
+        && !HAS_FAILED.swap(true, Relaxed)
+    {
+        complain(&format!("error: cannot write to standard output: {error}"));
+    }
+}
+
+/// Whether a text of [`print`] was lost, for example on a full disk. The exit code then says so.
+pub(crate) fn has_failed() -> bool {
+    HAS_FAILED.load(Relaxed)
 }
 
 /// Writes a line to standard error, apart from the results that scripts read.

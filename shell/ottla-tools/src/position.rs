@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_client::admin::OffsetGoal;
 use ottla_client::{Admin, Isolation, TopicPartition};
 use ottla_env::os::OsEnv;
-use time::{Date, Month};
+use ottla_schema::calendar;
 
 use crate::units;
 
@@ -103,43 +103,9 @@ fn time_position(text: &str) -> Result<Position, String> {
     })
 }
 
-/// Milliseconds since 1970 of an RFC 3339 time. The time of day, its fraction and the zone (UTC) are optional.
+/// Milliseconds since 1970 of a time in or after that year. Filters read times in the same way.
 pub(crate) fn timestamp_ms(text: &str) -> Option<i64> {
-    let (date, time) = match text.split_once(['T', ' ']) {
-        Some((date, time)) => (date, time),
-        None => (text, "00:00:00Z"),
-    };
-    let mut date = date.splitn(3, '-');
-    let year = date.next()?.parse().ok().filter(|year| (1970..10_000).contains(year))?;
-    let month = Month::try_from(date.next()?.parse::<u8>().ok()?).ok()?;
-    let date = Date::from_calendar_date(year, month, date.next()?.parse().ok()?).ok()?;
-    let (clock, zone) = match time.find(['Z', 'z', '+', '-']) {
-        Some(at) => time.split_at(at),
-        None => (time, "Z"),
-    };
-    let mut clock = clock.splitn(3, ':');
-    let hour = clock.next()?.parse::<i64>().ok().filter(|hour| (0..24).contains(hour))?;
-    let minute = clock.next()?.parse::<i64>().ok().filter(|minute| (0..60).contains(minute))?;
-    let seconds = clock.next().unwrap_or("0").parse::<f64>().ok()?;
-    if !(0.0..61.0).contains(&seconds) {
-        return None;
-    }
-    let offset = zone_minutes(zone)?;
-    let minutes = date.midnight().assume_utc().unix_timestamp() / 60 + hour * 60 + minute - offset;
-    Some(minutes * 60_000 + (seconds * 1000.0).round() as i64)
-}
-
-fn zone_minutes(zone: &str) -> Option<i64> {
-    let sign = match zone.chars().next()? {
-        'Z' | 'z' => return (zone.len() == 1).then_some(0),
-        '+' => 1,
-        _ => -1,
-    };
-    let digits: String = zone[1..].chars().filter(|c| *c != ':').collect();
-    let (hours, minutes) = digits.split_at_checked(2)?;
-    let minutes: i64 = if minutes.is_empty() { 0 } else { minutes.parse().ok()? };
-    let hours: i64 = hours.parse().ok()?;
-    ((0..24).contains(&hours) && (0..60).contains(&minutes)).then(|| sign * (hours * 60 + minutes))
+    calendar::millis_of(text).filter(|_| text >= "1970")
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ mod sending;
 
 mod acls;
 mod api_versions;
-mod cat;
+pub(crate) mod cat;
 mod cluster;
 mod configs;
 mod console_consumer;

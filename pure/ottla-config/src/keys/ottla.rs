@@ -133,6 +133,9 @@ keys! {
         /// Public host names by which HTTP callers without a login may reach this node. `*` stands for all. Addresses,
         /// local names and advertised hosts need no entry.
         http_allowed_hosts: Vec<String> = "", Check::Any, "ottla.http.allowed.hosts", ReadOnly, Low;
+        /// Whether the REST proxy stores a JSON key without spaces and needless escapes, as Confluent's does, so that all
+        /// spellings of a key reach one partition. A change moves the keys that have another spelling.
+        http_compact_keys: bool = "false", Check::Any, "ottla.http.compact.keys.enable", ReadOnly, Low;
         /// Whether the addresses of ottla.http.listen serve the web console, and the node keeps the last hour for its
         /// plots.
         console: bool = "true", Check::Any, "ottla.console.enable", ReadOnly, Low;

@@ -57,6 +57,8 @@ pub struct RecordLine {
     pub transaction: Option<TransactionMark>,
     pub key: ShownPayload,
     pub value: ShownPayload,
+    /// The chosen columns by their names, in place of the value. A cell is `None` if the record lacks the field.
+    pub fields: Vec<(String, Option<ShownPayload>)>,
     pub headers: usize,
     /// The header in which a search has a hit.
     pub found_header: Option<ShownPayload>,
@@ -69,6 +71,8 @@ pub struct LoadPreview {
     /// Keys and values.
     pub first: Vec<(ShownPayload, ShownPayload)>,
     pub count: usize,
+    /// The lines of the plan for the file.
+    pub plan: Vec<String>,
     /// Sentences about what the reader has guessed.
     pub notes: Vec<String>,
 }
@@ -102,7 +106,20 @@ impl TransactionMark {
     }
 }
 
+/// The names in the parameter `columns`.
+pub fn column_names(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|name| !name.is_empty())
+}
+
 impl TopicRecordsPage {
+    fn columns(&self) -> Vec<&str> {
+        column_names(self.asked("columns")).collect()
+    }
+
+    fn unguarded_download(&self) -> String {
+        self.download("csv") + "&guard=false"
+    }
+
     fn asked(&self, name: &str) -> &str {
         self.query.get(name).map_or("", String::as_str)
     }
@@ -112,7 +129,8 @@ impl TopicRecordsPage {
     }
 
     fn download(&self, format: &str) -> String {
-        let query = self.query.iter().filter(|(name, _)| *name != "format");
+        let query =
+            self.query.iter().filter(|(name, _)| !matches!(name.as_str(), "format" | "guard"));
         let query = query.map(|(name, value)| (name.as_str(), value.as_str()));
         let mark = (format == "csv").then_some(("bom", "true"));
         link::with_query(

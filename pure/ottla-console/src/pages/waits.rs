@@ -52,7 +52,10 @@ impl WaitLine {
 
     /// The pieces of the cure, each with whether it is a command.
     fn pieces(&self) -> impl Iterator<Item = (bool, &str)> {
-        [false, true].into_iter().cycle().zip(self.cure.split('`'))
+        // A wait below a millisecond needs no cure, whatever its share.
+        let cure =
+            if self.request_ms.is_some_and(|millis| millis < 1.0) { "–" } else { &self.cure };
+        [false, true].into_iter().cycle().zip(cure.split('`'))
     }
 }
 

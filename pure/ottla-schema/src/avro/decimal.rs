@@ -3,10 +3,10 @@
 use super::model::DecimalDigits;
 
 /// The conversion takes time by the square of the digits. A type with a higher precision counts as plain bytes.
-pub(super) const MAX_DECIMAL_DIGITS: usize = 1000;
+pub(crate) const MAX_DECIMAL_DIGITS: usize = 1000;
 
 /// Returns None for a number far past [`MAX_DECIMAL_DIGITS`].
-pub(super) fn decimal_text(bytes: &[u8], scale: usize) -> Option<String> {
+pub(crate) fn decimal_text(bytes: &[u8], scale: usize) -> Option<String> {
     let negative = bytes.first().is_some_and(|byte| *byte >= 0x80);
     let mut magnitude = bytes.to_vec();
     if negative {

@@ -1,50 +1,35 @@
-//! Walks Avro's binary encoding, to check it or to write it as JSON. A check allocates nothing.
+//! Walks Avro's binary encoding, to check it or to pass its values to a visitor. A check allocates nothing.
 
-use std::fmt::{self, Write};
-
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
-
-use super::decimal::{MAX_DECIMAL_DIGITS, decimal_text};
 use super::model::{AvroField, AvroSchema, AvroShape, AvroType};
 use crate::error::PayloadError;
-use crate::format::JsonStyle;
 use crate::framing::take_zigzag;
 use crate::json_text::Quoted;
-use crate::limits::{MAX_CHECK_STEPS, MAX_PAYLOAD_DEPTH, json_bytes, payload_steps};
+use crate::limits::{MAX_CHECK_STEPS, MAX_PAYLOAD_DEPTH, payload_steps};
+use crate::value_walk::{ScalarValue, ValueStep, ValueVisitor};
 
 impl AvroSchema {
     pub(crate) fn validate(&self, payload: &[u8], steps: &mut usize) -> Result<(), PayloadError> {
-        let mut decoder = self.decoder(None, payload, *steps);
+        let mut decoder = AvroDecoder { schema: self, rest: payload, visitor: None, steps: *steps };
         let checked = decoder.whole();
         *steps = decoder.steps;
         checked
     }
 
-    pub(crate) fn to_json(&self, style: JsonStyle, payload: &[u8]) -> Result<String, PayloadError> {
+    pub(crate) fn walk(
+        &self,
+        payload: &[u8],
+        visitor: &mut dyn ValueVisitor,
+    ) -> Result<(), PayloadError> {
         let steps = payload_steps(payload.len()).min(MAX_CHECK_STEPS);
-        let mut decoder = self.decoder(Some(style), payload, steps);
-        decoder.whole().map(|()| decoder.json)
-    }
-
-    fn decoder<'a>(
-        &'a self,
-        style: Option<JsonStyle>,
-        rest: &'a [u8],
-        steps: usize,
-    ) -> AvroDecoder<'a> {
-        let json_bytes_max = json_bytes(rest.len());
-        AvroDecoder { schema: self, rest, style, json: String::new(), json_bytes_max, steps }
+        AvroDecoder { schema: self, rest: payload, visitor: Some(visitor), steps }.whole()
     }
 }
 
 struct AvroDecoder<'a> {
     schema: &'a AvroSchema,
     rest: &'a [u8],
-    /// None writes no JSON.
-    style: Option<JsonStyle>,
-    json: String,
-    json_bytes_max: usize,
+    /// A check has none.
+    visitor: Option<&'a mut dyn ValueVisitor>,
     steps: usize,
 }
 
@@ -86,61 +71,57 @@ impl<'a> AvroDecoder<'a> {
                 "values nest deeper than {MAX_PAYLOAD_DEPTH} levels"
             )));
         }
-        if self.json.len() > self.json_bytes_max {
-            return Err(PayloadError::new(format_args!(
-                "the JSON is longer than {} bytes",
-                self.json_bytes_max
-            )));
-        }
         Ok(())
     }
 
     fn scalar(&mut self, this: &AvroType) -> Result<(), PayloadError> {
-        match &this.shape {
+        let value = match &this.shape {
             AvroShape::Boolean => match self.array()? {
-                [byte @ (0 | 1)] => self.put(byte == 1),
+                [byte @ (0 | 1)] => ScalarValue::Boolean(byte == 1),
                 [byte] => {
                     return Err(PayloadError::new(format_args!("a boolean is 0 or 1, not {byte}")));
                 }
             },
             AvroShape::Int | AvroShape::Long => {
                 let number = self.long()?;
-                if matches!(this.shape, AvroShape::Int) && i32::try_from(number).is_err() {
+                let is_int = matches!(this.shape, AvroShape::Int);
+                if is_int && i32::try_from(number).is_err() {
                     return Err(PayloadError::new(format_args!("{number} does not fit an int")));
                 }
-                let time = this.time.filter(|_| self.style == Some(JsonStyle::Plain));
-                match time.and_then(|time| time.text(number)) {
-                    Some(text) => self.put(Quoted(&text)),
-                    None => self.put(number),
+                match this.time {
+                    Some(time) => ScalarValue::Time {
+                        kind: time.kind,
+                        count: number.into(),
+                        unit_nanos: time.unit_nanos,
+                    },
+                    None if is_int => ScalarValue::Int(number),
+                    None => ScalarValue::Long(number.into()),
                 }
             }
-            AvroShape::Float => self.array().map(|bytes| self.real(f32::from_le_bytes(bytes)))?,
-            AvroShape::Double => self.array().map(|bytes| self.real(f64::from_le_bytes(bytes)))?,
-            AvroShape::String => self.string().map(|text| self.put(Quoted(text)))?,
-            AvroShape::Bytes => self.sized().and_then(|bytes| self.binary(this, bytes))?,
+            AvroShape::Float => ScalarValue::Float(f32::from_le_bytes(self.array()?)),
+            AvroShape::Double => ScalarValue::Double(f64::from_le_bytes(self.array()?)),
+            AvroShape::String => ScalarValue::Text(self.string()?),
+            AvroShape::Bytes => return self.sized().and_then(|bytes| self.binary(this, bytes)),
             AvroShape::Fixed(size) => {
-                self.take(*size).and_then(|bytes| self.binary(this, bytes))?
+                return self.take(*size).and_then(|bytes| self.binary(this, bytes));
             }
-            AvroShape::Enum { symbols, .. } => {
-                self.choice(symbols, "symbol").map(|symbol| self.put(Quoted(symbol)))?
-            }
-            _ => self.put("null"),
-        }
-        Ok(())
+            AvroShape::Enum { symbols, .. } => ScalarValue::Symbol(self.choice(symbols, "symbol")?),
+            _ => ScalarValue::Null,
+        };
+        self.put(ValueStep::Scalar(value))
     }
 
     fn record(&mut self, fields: &[AvroField], depth: usize) -> Result<(), PayloadError> {
-        self.put('{');
-        for (index, field) in fields.iter().enumerate() {
-            self.put(format_args!("{}{}:", if index == 0 { "" } else { "," }, Quoted(&field.name)));
+        self.put(ValueStep::BeginObject)?;
+        for field in fields {
+            self.put(ValueStep::member(&field.name))?;
             self.value(field.of, depth).map_err(|error| error.in_field(&field.name))?;
         }
-        self.put('}');
-        Ok(())
+        self.put(ValueStep::EndObject)
     }
 
     fn blocks(&mut self, of: usize, is_map: bool, depth: usize) -> Result<(), PayloadError> {
-        self.put(if is_map { '{' } else { '[' });
+        self.put(if is_map { ValueStep::BeginObject } else { ValueStep::BeginList })?;
         let mut index = 0_u64;
         loop {
             let count = self.long()?;
@@ -151,10 +132,9 @@ impl<'a> AvroDecoder<'a> {
             let announced = if count < 0 { Some(self.long()?) } else { None };
             let before = self.rest.len();
             for _ in 0..count.unsigned_abs() {
-                self.put(if index == 0 { "" } else { "," });
                 if is_map {
                     let key = self.string().map_err(|error| error.in_item(index))?;
-                    self.put(format_args!("{}:", Quoted(key)));
+                    self.put(ValueStep::member(key))?;
                     self.value(of, depth).map_err(|error| error.in_item(Quoted(key)))?;
                 } else {
                     self.value(of, depth).map_err(|error| error.in_item(index))?;
@@ -165,49 +145,28 @@ impl<'a> AvroDecoder<'a> {
                 return Err(PayloadError::new("a block does not have the size that it announces"));
             }
         }
-        self.put(if is_map { '}' } else { ']' });
-        Ok(())
+        self.put(if is_map { ValueStep::EndObject } else { ValueStep::EndList })
     }
 
     fn union(&mut self, branches: &[usize], depth: usize) -> Result<(), PayloadError> {
         let of = *self.choice(branches, "branch")?;
         let branch = &self.schema.types[of];
-        let bare = self.style != Some(JsonStyle::Standard) && self.schema.is_optional(branches);
-        if bare || matches!(branch.shape, AvroShape::Null) {
+        if self.visitor.is_none() || matches!(branch.shape, AvroShape::Null) {
             return self.value(of, depth);
         }
-        self.put(format_args!("{{{}:", Quoted(branch.label())));
-        self.value(of, depth).map(|()| self.put('}'))
+        let is_optional = self.schema.is_optional(branches);
+        self.put(ValueStep::BeginBranch { label: branch.label(), is_optional })?;
+        self.value(of, depth)?;
+        self.put(ValueStep::EndBranch { is_optional })
     }
 
     fn binary(&mut self, this: &AvroType, bytes: &[u8]) -> Result<(), PayloadError> {
-        match (self.style, this.decimal) {
-            (None, _) => {}
-            (Some(JsonStyle::Standard), _) => {
-                self.put(Quoted(&bytes.iter().copied().map(char::from).collect::<String>()))
-            }
-            (Some(JsonStyle::Plain), None) => self.put(Quoted(&BASE64_STANDARD.encode(bytes))),
-            (Some(JsonStyle::Plain), Some(digits)) => {
-                let too_long = || {
-                    PayloadError::new(format_args!(
-                        "the decimal has more than {MAX_DECIMAL_DIGITS} digits"
-                    ))
-                };
-                // The conversion takes time by the square of the digits.
-                self.steps = self.steps.saturating_sub(bytes.len().min(500).pow(2) / 8);
-                self.put(Quoted(&decimal_text(bytes, digits.scale).ok_or_else(too_long)?));
-            }
-        }
-        Ok(())
-    }
-
-    /// JSON has no numbers for NaN and the infinities. Java's library writes these strings.
-    fn real(&mut self, number: impl Into<f64> + fmt::Debug + Copy) {
-        match number.into() {
-            wide if wide.is_finite() => self.put(format_args!("{number:?}")),
-            wide if wide.is_nan() => self.put("\"NaN\""),
-            wide => self.put(if wide > 0.0 { "\"Infinity\"" } else { "\"-Infinity\"" }),
-        }
+        let Some(digits) = this.decimal.filter(|_| self.visitor.is_some()) else {
+            return self.put(ValueStep::Scalar(ScalarValue::Bytes(bytes)));
+        };
+        // The conversion to text takes time by the square of the digits.
+        self.steps = self.steps.saturating_sub(bytes.len().min(500).pow(2) / 8);
+        self.put(ValueStep::Scalar(ScalarValue::Decimal { unscaled: bytes, scale: digits.scale }))
     }
 
     fn choice<'b, T>(&mut self, among: &'b [T], what: &str) -> Result<&'b T, PayloadError> {
@@ -253,10 +212,10 @@ impl<'a> AvroDecoder<'a> {
         })
     }
 
-    fn put(&mut self, text: impl fmt::Display) {
-        if self.style.is_some() {
-            // Writing to a string cannot fail.
-            let _ = write!(self.json, "{text}");
+    fn put(&mut self, step: ValueStep<'_>) -> Result<(), PayloadError> {
+        match &mut self.visitor {
+            Some(visitor) => visitor.visit(step),
+            None => Ok(()),
         }
     }
 }

@@ -3,13 +3,12 @@
 use super::model::AvroShape;
 use crate::calendar::TimeKind;
 use crate::error::PayloadError;
-use crate::outline::FieldKind;
 
 /// A number that counts days, or parts of a second.
 #[derive(Clone, Copy)]
 pub(super) struct AvroTime {
-    kind: TimeKind,
-    unit_nanos: i64,
+    pub(super) kind: TimeKind,
+    pub(super) unit_nanos: i64,
 }
 
 impl AvroTime {
@@ -33,19 +32,6 @@ impl AvroTime {
             _ => return None,
         };
         Some(Self { kind, unit_nanos })
-    }
-
-    pub(super) fn field_kind(self) -> FieldKind {
-        match self.kind {
-            TimeKind::Date => FieldKind::Date,
-            TimeKind::TimeOfDay => FieldKind::Text,
-            TimeKind::Instant => FieldKind::Instant,
-            TimeKind::LocalInstant => FieldKind::LocalInstant,
-        }
-    }
-
-    pub(super) fn text(self, number: i64) -> Option<String> {
-        self.kind.text(i128::from(number) * i128::from(self.unit_nanos))
     }
 
     /// It never rounds.

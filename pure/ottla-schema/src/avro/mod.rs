@@ -7,9 +7,10 @@ mod encode;
 mod flaws;
 mod logical;
 mod model;
-mod outline;
 mod print;
 mod read;
 mod structure;
+mod tree;
 
+pub(crate) use decimal::{MAX_DECIMAL_DIGITS, decimal_text};
 pub(crate) use model::AvroSchema;

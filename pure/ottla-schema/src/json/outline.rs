@@ -9,26 +9,36 @@ use super::schema::JsonSchema;
 use crate::outline::{EmptyField, FieldKind, FieldOutline};
 
 impl JsonSchema {
-    pub(crate) fn outline(&self, names: &[&str]) -> Option<FieldOutline> {
-        let (mut nodes, mut is_required) = (self.in_place(vec![0]), true);
+    /// The subschemas of the property to which `names` lead, and whether it is required.
+    fn property(&self, names: &[&str]) -> (Vec<&Subschema>, bool) {
+        let mut nodes = self.in_place(vec![0]);
+        let mut is_required = true;
         for name in names {
             let key = SubschemaKey::Name((*name).to_owned());
             is_required = nodes.iter().any(|node| listed(node, "required").any(|one| one == *name));
             nodes = self
                 .in_place(nodes.iter().filter_map(|node| node.at("properties", &key)).collect());
         }
+        (nodes, is_required)
+    }
+
+    pub(crate) fn property_names(&self, names: &[&str]) -> Vec<&str> {
+        let nodes = self.property(names).0.into_iter();
+        nodes.flat_map(|node| node.named("properties")).map(|(name, _)| name).collect()
+    }
+
+    pub(crate) fn outline(&self, names: &[&str]) -> Option<FieldOutline> {
+        let (nodes, is_required) = self.property(names);
         nodes.first()?;
         let named = nodes.iter().flat_map(|node| listed(node, "type")).filter_map(Value::as_str);
         let of_values = nodes.iter().flat_map(|node| listed(node, "enum")).map(type_of);
-        let mut types: BTreeSet<&str> = named
-            .chain(of_values)
-            .map(|name| if name == "integer" { "number" } else { name })
-            .collect();
+        let mut types: BTreeSet<&str> = named.chain(of_values).collect();
         let is_nullable = types.remove("null");
         let kind = match Vec::from_iter(types)[..] {
             ["string"] => FieldKind::Text,
             ["boolean"] => FieldKind::Boolean,
-            ["number"] => FieldKind::Number,
+            ["integer"] => FieldKind::Integer,
+            ["number"] | ["integer", "number"] => FieldKind::Number,
             ["object" | "array"] => FieldKind::Nested,
             _ => FieldKind::Any,
         };

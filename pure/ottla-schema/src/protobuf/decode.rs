@@ -1,24 +1,19 @@
-//! Writes a checked payload by Protobuf's JSON mapping. It builds no message, so it needs little more than the text's memory.
+//! Walks a checked payload in the shape of Protobuf's JSON mapping. It builds no message, so it needs little memory.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use super::compile::ProtobufSchema;
 use super::wire::{SIZED, WireField, split_fields, take_packed};
 use crate::error::PayloadError;
-use crate::format::JsonStyle;
 use crate::json_text::Quoted;
-use crate::limits::{MAX_CHECK_STEPS, MAX_JSON_VALUES, MAX_PAYLOAD_DEPTH, json_bytes};
+use crate::limits::{MAX_CHECK_STEPS, MAX_JSON_VALUES, MAX_PAYLOAD_DEPTH};
+use crate::value_walk::{ScalarValue, ValueStep, ValueVisitor};
 
 pub(super) struct ProtobufDecoder<'a> {
     schema: &'a ProtobufSchema,
-    style: JsonStyle,
-    json: String,
-    json_bytes_max: usize,
+    visitor: &'a mut dyn ValueVisitor,
     steps: usize,
     /// The fields that the payload may still have. Each takes 24 bytes while its message is written.
     fields_left: usize,
@@ -30,20 +25,18 @@ pub(super) type Decoded<T = ()> = Result<T, PayloadError>;
 impl<'a> ProtobufDecoder<'a> {
     pub(super) fn whole(
         schema: &'a ProtobufSchema,
-        style: JsonStyle,
+        visitor: &'a mut dyn ValueVisitor,
         of: &MessageDescriptor,
         payload: &[u8],
-    ) -> Decoded<String> {
+    ) -> Decoded {
         let mut decoder = Self {
             schema,
-            style,
-            json: String::new(),
-            json_bytes_max: json_bytes(payload.len()),
+            visitor,
             steps: MAX_CHECK_STEPS,
             fields_left: MAX_JSON_VALUES,
             depth: 0,
         };
-        decoder.message(of, &[WireField::sized(payload)], None).map(|()| decoder.json)
+        decoder.message(of, &[WireField::sized(payload)], None)
     }
 
     /// A message that occurs several times is merged. Inside an `Any`, it has the `url` of its type.
@@ -106,31 +99,26 @@ impl<'a> ProtobufDecoder<'a> {
         found: &[WireField<'_>],
         url: Option<&str>,
     ) -> Decoded {
-        self.put('{')?;
-        url.map_or(Ok(()), |url| self.put(format_args!("\"@type\":{}", Quoted(url))))?;
+        self.begin_object(url)?;
         for field in of.fields() {
             let own = numbered(found, field.number());
             if own.is_empty() && self.schema.has_presence(&field) {
                 continue;
             }
-            self.key(if self.style == JsonStyle::Plain {
-                field.name()
-            } else {
-                field.json_name()
-            })?;
+            self.put(ValueStep::Member { name: field.name(), json_name: field.json_name() })?;
             self.field(&field, own).map_err(|error| error.in_field(field.name()))?;
         }
         let others = found.chunk_by(|a, b| a.number == b.number);
         for own in others.filter(|own| of.get_field(own[0].number).is_none()) {
             self.steps = self.steps.saturating_sub(of.extensions().len());
             let Some(extension) = of.get_extension(own[0].number) else { continue };
-            self.key(extension.json_name())?;
+            self.put(ValueStep::member(extension.json_name()))?;
             let kind = extension.kind();
             let written =
                 if extension.is_list() { self.list(&kind, own) } else { self.single(&kind, own) };
             written.map_err(|error| error.in_field(extension.full_name()))?;
         }
-        self.put('}')
+        self.put(ValueStep::EndObject)
     }
 
     pub(super) fn field(&mut self, field: &FieldDescriptor, own: &[WireField<'_>]) -> Decoded {
@@ -142,21 +130,19 @@ impl<'a> ProtobufDecoder<'a> {
     }
 
     fn list(&mut self, kind: &Kind, own: &[WireField<'_>]) -> Decoded {
-        self.put('[')?;
+        self.put(ValueStep::BeginList)?;
         let wire_type = kind.wire_type() as u64;
         for one in own {
             if one.wire_type() == SIZED && wire_type != SIZED {
                 let mut packed = one.bytes;
                 while !packed.is_empty() {
-                    self.comma()?;
                     self.single(kind, &[take_packed(wire_type, &mut packed)?])?;
                 }
             } else {
-                self.comma()?;
                 self.single(kind, std::slice::from_ref(one))?;
             }
         }
-        self.put(']')
+        self.put(ValueStep::EndList)
     }
 
     /// The entries are sorted, so that equal maps give the same text. Of two with one key, the last counts.
@@ -175,12 +161,12 @@ impl<'a> ProtobufDecoder<'a> {
             found.retain(|one| one.number == 2);
             entries.insert(name, found.into_boxed_slice());
         }
-        self.put('{')?;
+        self.put(ValueStep::BeginObject)?;
         for (name, found) in &entries {
-            self.key(name)?;
+            self.put(ValueStep::member(name))?;
             self.single(&value, found).map_err(|error| error.in_item(Quoted(name)))?;
         }
-        self.put('}')
+        self.put(ValueStep::EndObject)
     }
 
     /// Without an occurrence, the value is the zero of its type.
@@ -188,48 +174,39 @@ impl<'a> ProtobufDecoder<'a> {
         let last = own.last().copied().unwrap_or_default();
         match kind {
             Kind::Message(of) => self.message(of, own, None),
-            Kind::String => self.put(Quoted(&String::from_utf8_lossy(last.bytes))),
-            Kind::Bytes => self.put(Quoted(&BASE64_STANDARD.encode(last.bytes))),
-            Kind::Bool => self.put(last.bits() != 0),
-            Kind::Float => self.real(f32::from_bits(last.bits() as u32)),
-            Kind::Double => self.real(f64::from_bits(last.bits())),
-            Kind::Enum(of) if of.full_name() == "google.protobuf.NullValue" => self.put("null"),
+            Kind::String => self.scalar(ScalarValue::Text(&String::from_utf8_lossy(last.bytes))),
+            Kind::Bytes => self.scalar(ScalarValue::Bytes(last.bytes)),
+            Kind::Bool => self.scalar(ScalarValue::Boolean(last.bits() != 0)),
+            Kind::Float => self.scalar(ScalarValue::Float(f32::from_bits(last.bits() as u32))),
+            Kind::Double => self.scalar(ScalarValue::Double(f64::from_bits(last.bits()))),
+            Kind::Enum(of) if of.full_name() == "google.protobuf.NullValue" => {
+                self.scalar(ScalarValue::Null)
+            }
             Kind::Enum(of) => match of.get_value(last.bits() as i32) {
-                Some(value) => self.put(Quoted(value.name())),
-                None => self.put(last.bits() as i32),
+                Some(value) => self.scalar(ScalarValue::Symbol(value.name())),
+                None => self.scalar(ScalarValue::Int((last.bits() as i32).into())),
             },
             Kind::Int64 | Kind::Uint64 | Kind::Sint64 | Kind::Fixed64 | Kind::Sfixed64 => {
-                self.put(format_args!("\"{}\"", integer(kind, last.bits())))
+                self.scalar(ScalarValue::Long(integer(kind, last.bits())))
             }
-            _ => self.put(integer(kind, last.bits())),
+            _ => self.scalar(ScalarValue::Int(integer(kind, last.bits()) as i64)),
         }
     }
 
-    fn real(&mut self, number: impl Into<f64> + serde::Serialize + Copy) -> Decoded {
-        match number.into() {
-            wide if wide.is_finite() => {
-                self.put(serde_json::to_string(&number).unwrap_or_default())
-            }
-            wide if wide.is_nan() => self.put("\"NaN\""),
-            wide => self.put(if wide > 0.0 { "\"Infinity\"" } else { "\"-Infinity\"" }),
-        }
+    /// Inside an `Any`, an object begins with the `url` of its type.
+    pub(super) fn begin_object(&mut self, url: Option<&str>) -> Decoded {
+        self.put(ValueStep::BeginObject)?;
+        let Some(url) = url else { return Ok(()) };
+        self.put(ValueStep::member("@type"))?;
+        self.scalar(ScalarValue::Text(url))
     }
 
-    fn key(&mut self, name: &str) -> Decoded {
-        self.comma()?;
-        self.put(format_args!("{}:", Quoted(name)))
+    pub(super) fn scalar(&mut self, value: ScalarValue<'_>) -> Decoded {
+        self.put(ValueStep::Scalar(value))
     }
 
-    fn comma(&mut self) -> Decoded {
-        if self.json.ends_with(['{', '[']) { Ok(()) } else { self.put(',') }
-    }
-
-    pub(super) fn put(&mut self, text: impl fmt::Display) -> Decoded {
-        let _infallible = write!(self.json, "{text}");
-        match self.json_bytes_max {
-            most if self.json.len() <= most => Ok(()),
-            most => Err(PayloadError::new(format_args!("the JSON is longer than {most} bytes"))),
-        }
+    pub(super) fn put(&mut self, step: ValueStep<'_>) -> Decoded {
+        self.visitor.visit(step)
     }
 }
 

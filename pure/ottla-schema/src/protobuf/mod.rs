@@ -6,12 +6,13 @@ mod compatibility;
 mod compile;
 mod decode;
 mod editions;
-mod outline;
 mod payload;
 mod print;
 mod serialized;
 mod spelling;
+mod tree;
 mod well_known;
 mod wire;
 
 pub(crate) use compile::ProtobufSchema;
+pub(crate) use print::without_options;

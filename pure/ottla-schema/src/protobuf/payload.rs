@@ -9,8 +9,8 @@ use super::decode::ProtobufDecoder;
 use super::print::is_map_syntax;
 use super::wire::{check_message, check_outline};
 use crate::error::PayloadError;
-use crate::format::JsonStyle;
 use crate::json_text::JsonText;
+use crate::value_walk::ValueVisitor;
 
 /// Most messages that are tried for one path.
 const READINGS_MAX: usize = 16;
@@ -22,13 +22,13 @@ impl ProtobufSchema {
         first.or_else(|error| checks.find(Result::is_ok).unwrap_or(Err(error)))
     }
 
-    pub(crate) fn to_json(
+    pub(crate) fn walk(
         &self,
-        style: JsonStyle,
         path: &[i32],
         payload: &[u8],
-    ) -> Result<String, PayloadError> {
-        ProtobufDecoder::whole(self, style, &self.message_of(path, payload)?, payload)
+        visitor: &mut dyn ValueVisitor,
+    ) -> Result<(), PayloadError> {
+        ProtobufDecoder::whole(self, visitor, &self.message_of(path, payload)?, payload)
     }
 
     pub(crate) fn encode(&self, path: &[i32], json: &str) -> Result<Vec<u8>, PayloadError> {

@@ -322,6 +322,28 @@ fn bracketed(options: &[String]) -> String {
     }
 }
 
+/// A printed file without the options in brackets, and without the values in braces of other options.
+pub(crate) fn without_options(text: &str) -> String {
+    let mut kept = String::new();
+    let mut depth = 0_usize;
+    let mut is_in_string = false;
+    let mut is_escaped = false;
+    for letter in text.chars() {
+        match letter {
+            _ if std::mem::take(&mut is_escaped) => {}
+            '\\' => is_escaped = is_in_string,
+            '"' => is_in_string = !is_in_string,
+            _ if is_in_string => {}
+            '[' => depth += 1,
+            '{' if depth > 0 || kept.ends_with("= ") => depth += 1,
+            ']' | '}' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        kept.extend((depth == 0).then_some(letter));
+    }
+    kept
+}
+
 /// Starts each part that is not empty with a line break.
 fn sections<const N: usize>(parts: [String; N]) -> String {
     parts.iter().filter(|part| !part.is_empty()).flat_map(|part| ["\n", part]).collect()

@@ -1,17 +1,17 @@
 //! The types of Google that have a JSON form of their own. A value that this form cannot express shows its fields instead.
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use prost_reflect::{MessageDescriptor, ReflectMessage};
 
 use super::decode::{Decoded, ProtobufDecoder, numbered};
 use super::spelling::camel_case;
 use super::wire::{WireField, check_outline};
-use crate::calendar::{TimeKind, fraction_text};
-use crate::json_text::Quoted;
+use crate::calendar::TimeKind;
+use crate::value_walk::{ScalarValue, ValueStep};
 
 /// Ten thousand years.
 const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
+/// The years 1 to 9999.
+const TIMESTAMP_SECONDS: std::ops::Range<i64> = -62_135_596_800..253_402_300_800;
 const NANOS_PER_SECOND: u32 = 1_000_000_000;
 
 impl ProtobufDecoder<'_> {
@@ -24,11 +24,13 @@ impl ProtobufDecoder<'_> {
     ) -> Decoded<bool> {
         let Some(name) = of.full_name().strip_prefix("google.protobuf.") else { return Ok(false) };
         let last = |number| numbered(found, number).last().copied().unwrap_or_default();
-        let (seconds, nanos) = (last(1).bits() as i64, last(2).bits() as i32);
-        let text = match name {
-            "Timestamp" => timestamp_text(seconds, nanos),
-            "Duration" => duration_text(seconds, nanos),
-            "FieldMask" => mask_text(numbered(found, 1)),
+        let seconds = last(1).bits() as i64;
+        let nanos = last(2).bits() as i32;
+        let mask = (name == "FieldMask").then(|| mask_text(numbered(found, 1))).flatten();
+        let scalar = match name {
+            "Timestamp" => timestamp(seconds, nanos),
+            "Duration" => duration(seconds, nanos),
+            "FieldMask" => mask.as_deref().map(ScalarValue::Text),
             _ => None,
         };
         let inner = match name {
@@ -39,16 +41,19 @@ impl ProtobufDecoder<'_> {
             }
             _ => None,
         };
-        if text.is_none() && inner.is_none() && name != "Any" {
+        if scalar.is_none() && inner.is_none() && name != "Any" {
             return Ok(false);
         }
-        url.map_or(Ok(()), |url| self.put(format_args!("{{\"@type\":{},\"value\":", Quoted(url))))?;
-        match (text, inner) {
-            (Some(text), _) => self.put(Quoted(&text))?,
+        if url.is_some() {
+            self.begin_object(url)?;
+            self.put(ValueStep::member("value"))?;
+        }
+        match (scalar, inner) {
+            (Some(scalar), _) => self.scalar(scalar)?,
             (_, Some(inner)) => self.field(&inner, numbered(found, inner.number()))?,
             _ => self.any(of, &String::from_utf8_lossy(last(1).bytes), last(2).bytes)?,
         }
-        url.map_or(Ok(()), |_| self.put('}')).map(|()| true)
+        url.map_or(Ok(()), |_| self.put(ValueStep::EndObject)).map(|()| true)
     }
 
     /// A schema seldom imports the types that its `Any` holds. Their bytes are then shown in base64.
@@ -58,27 +63,33 @@ impl ProtobufDecoder<'_> {
         let known = any.parent_pool().get_message_by_name(name).or_else(built_in);
         match known.filter(|of| check_outline(of, bytes).is_ok()) {
             Some(of) => self.message(&of, &[WireField::sized(bytes)], Some(url)),
-            None if url.is_empty() && bytes.is_empty() => self.put("{}"),
-            None => self.put(format_args!(
-                "{{\"@type\":{},\"@bytes\":\"{}\"}}",
-                Quoted(url),
-                BASE64_STANDARD.encode(bytes)
-            )),
+            None if url.is_empty() && bytes.is_empty() => {
+                self.begin_object(None)?;
+                self.put(ValueStep::EndObject)
+            }
+            None => {
+                self.begin_object(Some(url))?;
+                self.put(ValueStep::member("@bytes"))?;
+                self.scalar(ScalarValue::Bytes(bytes))?;
+                self.put(ValueStep::EndObject)
+            }
         }
     }
 }
 
-fn timestamp_text(seconds: i64, nanos: i32) -> Option<String> {
+fn timestamp(seconds: i64, nanos: i32) -> Option<ScalarValue<'static>> {
     let nanos = u32::try_from(nanos).ok().filter(|nanos| *nanos < NANOS_PER_SECOND)?;
-    TimeKind::Instant.text(i128::from(seconds) * i128::from(NANOS_PER_SECOND) + i128::from(nanos))
+    let count = i128::from(seconds) * i128::from(NANOS_PER_SECOND) + i128::from(nanos);
+    let time = ScalarValue::Time { kind: TimeKind::Instant, count, unit_nanos: 1 };
+    TIMESTAMP_SECONDS.contains(&seconds).then_some(time)
 }
 
-fn duration_text(seconds: i64, nanos: i32) -> Option<String> {
-    let (whole, fraction) = (seconds.unsigned_abs(), nanos.unsigned_abs());
+fn duration(seconds: i64, nanos: i32) -> Option<ScalarValue<'static>> {
     let has_one_sign = seconds.signum() * i64::from(nanos.signum()) >= 0;
-    let sign = if seconds < 0 || nanos < 0 { "-" } else { "" };
-    (has_one_sign && whole <= DURATION_SECONDS_MAX && fraction < NANOS_PER_SECOND)
-        .then(|| format!("{sign}{whole}{}s", fraction_text(fraction)))
+    let is_in_range =
+        seconds.unsigned_abs() <= DURATION_SECONDS_MAX && nanos.unsigned_abs() < NANOS_PER_SECOND;
+    let nanos = i128::from(seconds) * i128::from(NANOS_PER_SECOND) + i128::from(nanos);
+    (has_one_sign && is_in_range).then_some(ScalarValue::Duration { nanos })
 }
 
 /// `None` if a path would not come back from its camel case.

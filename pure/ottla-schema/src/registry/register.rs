@@ -188,18 +188,24 @@ impl Registry {
                 }
             })?;
         let is_normalized = normalize || settings.normalize == Some(true);
-        let text = if is_normalized { parsed.normalized() } else { parsed.canonical().to_owned() };
+        let is_import = !is_look_up && self.mode_in_force(subject) == RegistryMode::Import;
+        let canonical =
+            if is_normalized { parsed.normalized() } else { parsed.canonical().to_owned() };
+        // The guid is a digest of the text, and records carry it. Confluent's registry prints the values of Protobuf's
+        // options in another layout. An import keeps that layout, or those records would not find their schema.
+        let keeps_layout = is_import && !is_normalized && parsed.differs_only_in_options(text);
+        let text = if keeps_layout { text } else { &canonical };
         if is_normalized {
             references.sort();
             references.dedup();
         }
         let (metadata, rules) =
             (draft.metadata.clone().map(Box::new), draft.rule_set.clone().map(Box::new));
-        let schema = StoredSchema::new(parsed.format().name(), &text, references, metadata, rules);
+        let schema = StoredSchema::new(parsed.format().name(), text, references, metadata, rules);
         // If the short text has other message paths, a registration makes a version that has the right ones.
         let short = parsed.with_short_maps().filter(|(_, keeps_paths)| *keeps_paths || is_look_up);
-        let (form, short_form) =
-            (SchemaGuid::of_text(&text), short.map(|(text, _)| SchemaGuid::of_text(&text)));
+        let form = SchemaGuid::of_text(&canonical);
+        let short_form = short.map(|(text, _)| SchemaGuid::of_text(&text));
         Ok(SchemaCandidate { parsed, schema, is_normalized, form, short_form })
     }
 

@@ -424,3 +424,29 @@ fn a_snapshot_keeps_its_schema_when_the_version_comes_back_with_another() {
     replay(&mut registry, 2, r#""long""#);
     assert_eq!([text_in(&snapshot), text_in(&registry)], [r#""int""#, r#""long""#]);
 }
+
+#[test]
+fn an_imported_protobuf_schema_keeps_the_layout_of_its_options_and_so_its_guid() {
+    let stored = "syntax = \"proto3\";\n\nimport \"confluent/meta.proto\";\n\nmessage M {\n  \
+        string name = 1 [(confluent.field_meta) = {\n    tags: [\n      \"PII\"\n    ]\n  }];\n}\n";
+    let draft = |text: &str, id| SchemaDraft {
+        schema: text.to_owned(),
+        schema_type: Some("PROTOBUF".to_owned()),
+        id,
+        ..SchemaDraft::default()
+    };
+    let mut site = Site::new();
+    site.set_mode("", RegistryMode::Import).unwrap();
+    let mut guid_of = |subject: &str, text: &str, id| {
+        let draft = draft(text, Some(id));
+        site.change(|registry| registry.register(&Subject::new(subject), &draft, false))
+            .unwrap()
+            .schema
+            .guid
+    };
+    assert_eq!(guid_of("a", stored, 7), SchemaGuid::of_text(stored));
+    let commented = format!("// A remark.\n{stored}");
+    assert_ne!(guid_of("b", &commented, 8), SchemaGuid::of_text(&commented));
+    site.set_mode("a", RegistryMode::ReadWrite).unwrap();
+    assert_eq!(site.add("a", &draft(&commented, None)), Ok((7, 1)));
+}

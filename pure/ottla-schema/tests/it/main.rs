@@ -5,3 +5,4 @@ mod avro_oracle;
 mod json;
 mod json_oracle;
 mod protobuf;
+mod typed;

@@ -1,45 +1,147 @@
-//! Cells of CSV (RFC 4180). A cell never becomes a formula.
+//! Cells of CSV (RFC 4180), and the guard that keeps a spreadsheet from computing them.
+
+use std::borrow::Cow;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use crate::json;
+
+/// Spreadsheets compute a cell that begins with one of a few signs, even in quotes. An apostrophe prevents that.
+/// One that splits cells at semicolons or tabs ignores our quotes, and also begins a cell after each line break.
+#[derive(Debug, Default)]
+pub struct FormulaGuard {
+    pub is_off: bool,
+    changed: AtomicU64,
+}
+
+/// JSON's escape for it, which the loader cannot take for a guard.
+pub(super) const APOSTROPHE: &str = r"\u0027";
+
+impl FormulaGuard {
+    /// The number of cells that have got an apostrophe.
+    pub fn changed(&self) -> u64 {
+        self.changed.load(Relaxed)
+    }
+
+    pub fn text_cell(&self, text: &str) -> String {
+        let shown = without_zeros(text);
+        let is_formula = !self.is_off && is_formula(&shown);
+        let mut cell = String::from(if is_formula { "\"'" } else { "\"" });
+        let mut is_changed = is_formula;
+        let mut may_begin_cell = false;
+        for one in shown.chars() {
+            match one {
+                '"' => cell.push('"'),
+                _ if may_begin_cell && !self.is_off && SIGNS.contains(&one) => {
+                    cell.push('\'');
+                    is_changed = true;
+                }
+                _ => {}
+            }
+            cell.push(one);
+            may_begin_cell = may_begin_cell_after(one, may_begin_cell);
+        }
+        if is_changed {
+            self.changed.fetch_add(1, Relaxed);
+        }
+        cell + "\""
+    }
+
+    /// JSON as text that the loader reads exactly.
+    pub fn document_cell(&self, json: &str) -> String {
+        match is_changed(json) {
+            true => self.text_cell(&json.replace('\'', APOSTROPHE)),
+            false => self.text_cell(json),
+        }
+    }
+
+    /// Null is empty, a number keeps its digits, and an array or an object stays JSON.
+    pub(super) fn json_cell(&self, json: &str) -> String {
+        match shown(json) {
+            None if json == "null" => String::new(),
+            None => json.to_owned(),
+            // Schemas write decimals and longs as strings. A negative one is no formula.
+            Some(text) if json::is_number(&text) => format!("\"{text}\""),
+            Some(text) => self.text_cell(&text),
+        }
+    }
+}
 
 pub(super) fn line(cells: impl IntoIterator<Item = String>) -> String {
     cells.into_iter().collect::<Vec<_>>().join(",") + "\r\n"
 }
 
-/// Null is empty, a number keeps its digits, and an array or an object stays JSON.
-pub(super) fn json_cell(json: &str) -> String {
-    match json::string(json) {
-        // Schemas write decimals and longs as strings. A negative one is no formula.
-        Some(text) if json::is_number(&text) => format!("\"{text}\""),
-        Some(text) => text_cell(&text),
-        None if json == "null" => String::new(),
-        None if json.starts_with(['[', '{', '"']) => {
-            let mut compact = String::new();
-            json::push_compact(&mut compact, json);
-            text_cell(&compact)
+pub(super) fn exact_cell(json: &str) -> String {
+    FormulaGuard::default().document_cell(json)
+}
+
+/// The text without the apostrophes that the guard puts into it.
+pub(crate) fn unguarded(cell: &str) -> Cow<'_, str> {
+    if !cell.contains('\'') {
+        return cell.into();
+    }
+    let mut plain = String::with_capacity(cell.len());
+    let mut may_begin_cell = false;
+    for (at, one) in cell.char_indices() {
+        if !(may_begin_cell && one == '\'' && cell[at + 1..].starts_with(SIGNS)) {
+            plain.push(one);
         }
-        None => json.to_owned(),
+        may_begin_cell = may_begin_cell_after(one, may_begin_cell);
+    }
+    if plain.strip_prefix('\'').is_some_and(is_formula) {
+        plain.remove(0);
+    }
+    plain.into()
+}
+
+/// Whether the loader would make another text of this one, with the guard or without it.
+pub(super) fn is_changed(text: &str) -> bool {
+    text.contains('\0') || matches!(unguarded(text), Cow::Owned(plain) if plain != text)
+}
+
+/// Whether the loader would make another value of the cell for this JSON.
+pub(super) fn is_misread(json: &str) -> bool {
+    match json.as_bytes() {
+        b"null" => true,
+        [b'"', first, ..]
+            if b"[{".contains(first) || json.contains('\'') || json.contains('\\') =>
+        {
+            json::string(json).is_none_or(|text| is_changed(&text) || is_document(&text))
+        }
+        [b'[' | b'{', ..] => json.contains('\'') && is_changed(&json::compact(json)),
+        _ => false,
     }
 }
 
-/// Spreadsheets compute a cell that begins with one of a few signs, even in quotes. An apostrophe prevents that.
-/// One that splits cells at semicolons or tabs ignores our quotes, and also begins a cell after each line break.
-pub fn text_cell(text: &str) -> String {
-    let visible = text.trim_start_matches(is_blank);
-    let is_formula = visible.starts_with(SIGNS) || text.starts_with(['\t', '\r', '\n']);
-    let (mut cell, mut may_begin_cell) =
-        (String::from(if is_formula { "\"'" } else { "\"" }), false);
-    for one in text.chars() {
-        match one {
-            '"' => cell.push('"'),
-            _ if may_begin_cell && SIGNS.contains(&one) => cell.push('\''),
-            _ => {}
-        }
-        cell.push(one);
-        may_begin_cell = matches!(one, ';' | '\t' | '\r' | '\n')
-            || may_begin_cell && (one == '"' || is_blank(one));
-    }
-    cell + "\""
+/// Whether the loader takes a quoted cell for a list or an object.
+pub(crate) fn is_document(text: &str) -> bool {
+    text.starts_with(['[', '{']) && json::is_valid(text)
+}
+
+/// Whether a cell is the one that an export writes for this JSON. If not, a user has edited it.
+pub(crate) fn shows(cell: &str, json: &str) -> bool {
+    let Some(text) = shown(json) else { return json == "null" && cell.is_empty() };
+    let guarded = FormulaGuard::default().text_cell(&text);
+    cell == without_zeros(&text) || guarded[1..guarded.len() - 1] == cell.replace('"', "\"\"")
+}
+
+/// The text of a cell that has quotes.
+fn shown(json: &str) -> Option<Cow<'_, str>> {
+    json.starts_with(['[', '{', '"'])
+        .then(|| json::string(json).unwrap_or_else(|| json::compact(json).into()))
+}
+
+/// Readers of CSV take a file with a zero byte for binary.
+fn without_zeros(text: &str) -> Cow<'_, str> {
+    if text.contains('\0') { text.replace('\0', "\u{fffd}").into() } else { text.into() }
+}
+
+fn is_formula(text: &str) -> bool {
+    text.trim_start_matches(is_blank).starts_with(SIGNS) || text.starts_with(['\t', '\r', '\n'])
+}
+
+fn may_begin_cell_after(one: char, may_begin_before: bool) -> bool {
+    matches!(one, ';' | '\t' | '\r' | '\n') || may_begin_before && (one == '"' || is_blank(one))
 }
 
 const SIGNS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
@@ -60,7 +162,10 @@ mod tests {
             ("=a\t+b\r\n=c", "\"'=a\t'+b\r\n'=c\""),
             ("a=1;b=-2, -3", r#""a=1;b=-2, -3""#),
         ] {
-            assert_eq!(text_cell(text), cell);
+            let guard = FormulaGuard::default();
+            assert_eq!(guard.text_cell(text), cell);
+            assert_eq!(guard.changed(), u64::from(cell.contains('\'')));
+            assert_eq!(unguarded(&cell[1..cell.len() - 1].replace("\"\"", "\"")), text);
         }
     }
 }

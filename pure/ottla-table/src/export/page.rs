@@ -1,6 +1,6 @@
 //! The tables of the console's pages as CSV.
 
-use super::cell::{json_cell, line, text_cell};
+use super::cell::{FormulaGuard, line};
 use crate::json;
 
 /// A field of a page's JSON that has a list of objects, either itself or as its `rows`. `None` if there is none.
@@ -12,11 +12,16 @@ pub fn of_page(page: &str, field: &str, blank_row: Option<&str>) -> Option<Strin
         let mut cells = Vec::new();
         json::members(row, |name, value| cells.push(cell(&name, value))).then(|| line(cells))
     };
-    let header =
-        rows.first().copied().or(blank_row).map(|row| cells(row, |name, _| text_cell(name)));
+    let header = rows
+        .first()
+        .copied()
+        .or(blank_row)
+        .map(|row| cells(row, |name, _| FormulaGuard::default().text_cell(name)));
     header
         .into_iter()
-        .chain(rows.iter().map(|row| cells(row, |_, value| json_cell(value))))
+        .chain(
+            rows.iter().map(|row| cells(row, |_, value| FormulaGuard::default().json_cell(value))),
+        )
         .collect()
 }
 

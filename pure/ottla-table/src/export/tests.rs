@@ -16,6 +16,7 @@ fn with_value(json: &str) -> RecordView<'_> {
 #[test]
 fn each_field_of_any_record_has_a_column_and_text_stays_text() {
     let headers = [(&b"h"[..], Some(&b"1"[..])), (b"h", Some(b"2")), (b"raw", Some(b"\xff"))];
+    let late = ottla_schema::TypedJson::untyped(r#"{"late":"-12.30"}"#.to_owned());
     let records = [
         with_value(
             r#"{"a": {"b": "=1+1", "c": [1, 2]}, "a.b": 18446744073709551617, "zip": "01067"}"#,
@@ -28,7 +29,7 @@ fn each_field_of_any_record_has_a_column_and_text_stays_text() {
             ..with_value("plain")
         },
         RecordView {
-            value: PartView::Decoded(r#"{"late":"-12.30"}"#),
+            value: PartView::Decoded(&late),
             key: PartView::Bytes(&[0, 1]),
             ..with_value("")
         },
@@ -36,10 +37,10 @@ fn each_field_of_any_record_has_a_column_and_text_stays_text() {
     assert_eq!(
         exported(ExportColumns::all(false), &records),
         [
-            r#"partition,offset,timestamp,key,key_base64,value.a.b,value.a.c,"value[""a.b""]",value.zip,value,value.late,headers.h,headers_base64.raw"#,
-            r#"0,0,1970-01-01T00:00:00.000Z,,,"'=1+1","[1,2]",18446744073709551617,"01067",,,,"#,
-            r#"0,1,1970-01-01T00:00:01.500Z,"k",,,,,,"plain",,"[""1"",""2""]","/w==""#,
-            r#"0,0,1970-01-01T00:00:00.000Z,,"AAE=",,,,,,"-12.30",,"#,
+            r#"partition,offset,timestamp,key,key_base64,value.a.b,value.a.c,"value[""a.b""]",value.zip,value,value.late,headers.h,headers_base64.raw,exact_json"#,
+            r#"0,0,1970-01-01T00:00:00.000Z,,,"'=1+1","[1,2]",18446744073709551617,"01067",,,,,"#,
+            r#"0,1,1970-01-01T00:00:01.500Z,"k",,,,,,"plain",,"[""1"",""2""]","/w==","{""headers.h"":[""1"",""2""]}""#,
+            r#"0,0,1970-01-01T00:00:00.000Z,,"AAE=",,,,,,"-12.30",,,"#,
         ]
     );
     let chosen = ExportColumns::chosen(&["value.a".to_owned()]).unwrap();

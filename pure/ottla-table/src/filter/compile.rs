@@ -1,21 +1,22 @@
 //! Parses a filter, checks its names, and rewrites it: each path into the record becomes one variable, each pattern is
-//! compiled once, and each read of a loop's variable pays for its size.
+//! compiled once, each read of a loop's variable pays for its size, and operators become functions that know typed values.
 
 use std::sync::Arc;
 
 use cel::common::ast::{CallExpr, EntryExpr, Expr, LiteralValue, SourceInfo, operators};
-use cel::common::types::{CelBool, CelInt, CelString, DYN_TYPE, STRING_TYPE};
+use cel::common::types::{CelBool, STRING_TYPE};
 use cel::common::value::CowVal;
 use cel::parser::Parser;
-use cel::{DeclarationError, Env, ExecutionError, IdedExpr};
+use cel::{Env, IdedExpr};
+use ottla_schema::calendar;
 use regex::RegexBuilder;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::CompiledFilter;
 use super::cost::{self, NODE_STEPS};
 use super::fields::{FieldPlace, FieldPlan, FieldUse};
+use super::functions::{self, ARITHMETIC, COMPARISONS, NO_TIME, SPEND};
 use super::mistake::FilterMistake;
+use super::typed::text_of;
 
 const TEXT_BYTES_MAX: usize = 4096;
 /// The parser, this file and the interpreter recurse on the stack of a network thread.
@@ -29,15 +30,6 @@ const METHODS: &str =
     "contains startsWith endsWith matches size lowerAscii upperAscii trim split substring charAt";
 const TYPES: &str = "int uint double string bytes bool list map null_type type";
 const VARIABLES: &str = "key, value, headers, partition, offset and timestamp";
-const COMPARISONS: [&str; 6] = [
-    operators::EQUALS,
-    operators::NOT_EQUALS,
-    operators::LESS,
-    operators::LESS_EQUALS,
-    operators::GREATER,
-    operators::GREATER_EQUALS,
-];
-const SPEND: &str = "@spend";
 
 struct FilterCompiler<'a> {
     text: &'a str,
@@ -64,7 +56,8 @@ pub(super) fn compile(text: &str) -> Result<CompiledFilter, FilterMistake> {
     let parsed = parser.enable_ident_escape_syntax(true).parse_with_source_info(text);
     let (mut expression, source) =
         parsed.map_err(|errors| FilterMistake::of_syntax(text, &errors))?;
-    let env = environment().map_err(|error| FilterMistake::new(text, 0, error.to_string()))?;
+    let env =
+        functions::environment().map_err(|error| FilterMistake::new(text, 0, error.to_string()))?;
     let (plan, bound) = (FieldPlan::new(), Vec::new());
     let mut compiler =
         FilterCompiler { text, source, env, plan, bound, patterns: 0, steps: 0, round_steps: 0 };
@@ -73,38 +66,37 @@ pub(super) fn compile(text: &str) -> Result<CompiledFilter, FilterMistake> {
     Ok(CompiledFilter { env: Arc::new(env), expression, plan, round_steps })
 }
 
-fn environment() -> Result<Env, DeclarationError> {
-    let mut env = Env::stdlib();
-    env.add_extension(cel::extensions::strings)?;
-    env.add_overload(SPEND, SPEND, vec![DYN_TYPE], spend)?;
-    env.add_overload("timestamp", "timestamp", vec![STRING_TYPE], timestamp)?;
-    Ok(env)
+fn wrap(node: &mut IdedExpr, function: &str) {
+    let args = vec![IdedExpr { id: node.id, expr: std::mem::take(&mut node.expr) }];
+    node.expr = Expr::Call(CallExpr { func_name: function.to_owned(), target: None, args });
 }
 
-fn spend<'b, 'v>(mut arguments: Vec<CowVal<'b, 'v>>) -> Result<CowVal<'b, 'v>, ExecutionError> {
-    let paid = arguments
-        .pop()
-        .filter(|value| cost::spend(0) && cost::spend(cost::size_of(value.as_ref())));
-    paid.ok_or(ExecutionError::Interrupted)
+/// CEL's functions know only its own types, so a typed value gets the form that the function takes.
+fn convert_arguments(name: &str, call: &mut CallExpr) {
+    for (at, node) in call.target.as_deref_mut().into_iter().chain(&mut call.args).enumerate() {
+        let conversion = match (name, at) {
+            _ if matches!(node.expr, Expr::Literal(_)) => continue,
+            ("int" | "uint" | "double" | "type", _) => functions::AS_NUMBER,
+            (operators::INDEX | "substring" | "charAt", 1) | ("substring" | "split", 2) => {
+                functions::AS_INDEX
+            }
+            ("string" | "bytes", _) => functions::AS_TEXT,
+            _ if is_among(METHODS, name) => functions::AS_TEXT,
+            _ => continue,
+        };
+        wrap(node, conversion);
+    }
 }
 
-/// A time is milliseconds since 1970, like the timestamp of a record.
-fn timestamp<'b, 'v>(arguments: Vec<CowVal<'b, 'v>>) -> Result<CowVal<'b, 'v>, ExecutionError> {
-    let millis = first_text(&arguments).and_then(millis_of);
-    let millis = millis.ok_or_else(|| ExecutionError::function_error("timestamp", NO_TIME))?;
-    Ok(CowVal::owned(CelInt::from(millis)))
-}
-
-const NO_TIME: &str = "write a time as 2026-11-22 or 2026-11-22T18:00:00Z";
-
-fn millis_of(text: &str) -> Option<i64> {
-    let whole = if text.contains(':') { text.to_owned() } else { format!("{text}T00:00:00Z") };
-    let nanos = OffsetDateTime::parse(&whole, &Rfc3339).ok()?.unix_timestamp_nanos();
-    nanos.div_euclid(1_000_000).try_into().ok()
-}
-
-fn first_text<'a>(arguments: &'a [CowVal<'_, '_>]) -> Option<&'a str> {
-    Some(arguments.first()?.downcast_ref::<CelString<'_>>()?.inner())
+/// The division of two integers drops the fraction. A quotient that is compared with a double such as 0.5 must keep it.
+fn keep_fraction(node: &mut IdedExpr) {
+    let Expr::Call(call) = &mut node.expr else { return };
+    if ARITHMETIC.contains(&call.func_name.as_str()) && call.func_name != operators::MODULO {
+        call.args.iter_mut().for_each(keep_fraction);
+    }
+    if call.func_name == operators::DIVIDE {
+        functions::RATIO.clone_into(&mut call.func_name);
+    }
 }
 
 fn is_among(names: &str, name: &str) -> bool {
@@ -171,11 +163,7 @@ impl FilterCompiler<'_> {
         match &mut node.expr {
             // The result of a loop is paid for by its rounds.
             Expr::Ident(name) if name.starts_with('@') => {}
-            Expr::Ident(_) => {
-                let args = vec![node.clone()];
-                node.expr =
-                    Expr::Call(CallExpr { func_name: SPEND.to_owned(), target: None, args });
-            }
+            Expr::Ident(_) => wrap(node, SPEND),
             Expr::Literal(literal) => self.steps += cost::size_of(literal.to_val().as_ref()),
             Expr::Select(select) => self.rewrite(&mut select.operand, FieldUse::Value)?,
             Expr::Call(call) => self.rewrite_call(node.id, call)?,
@@ -211,8 +199,15 @@ impl FilterCompiler<'_> {
     }
 
     fn rewrite_call(&mut self, id: u64, call: &mut CallExpr) -> Result<(), FilterMistake> {
-        let (name, known) =
-            (call.func_name.clone(), if call.target.is_some() { METHODS } else { FUNCTIONS });
+        if let Some(Expr::Ident(target)) = call.target.as_deref().map(|target| &target.expr)
+            && let name = format!("@{target}.{}", call.func_name)
+            && functions::BASE64.contains(&name.as_str())
+        {
+            call.func_name = name;
+            call.target = None;
+        }
+        let name = call.func_name.clone();
+        let known = if call.target.is_some() { METHODS } else { FUNCTIONS };
         let is_operator =
             name.contains(|sign: char| !sign.is_alphanumeric() && !"_.".contains(sign));
         if !is_operator && !is_among(known, &name) {
@@ -232,12 +227,34 @@ impl FilterCompiler<'_> {
                 .args
                 .first()
                 .and_then(text_literal)
-                .is_some_and(|text| millis_of(text).is_none())
+                .is_some_and(|text| calendar::nanos_of(text).is_none())
         {
             return Err(self.mistake(call.args[0].id, "", NO_TIME.to_owned()));
         }
-        let is_comparison = COMPARISONS.contains(&name.as_str()) || name == operators::IN;
-        let is_numeric = call.args.iter().any(is_number) && is_comparison;
+        self.rewrite_arguments(&name, call)?;
+        // Each piece takes many times the memory of its text, so the result pays too.
+        if name == "split" {
+            let args = vec![IdedExpr { id, expr: Expr::Call(std::mem::take(call)) }];
+            *call = CallExpr { func_name: SPEND.to_owned(), target: None, args };
+        }
+        Ok(())
+    }
+
+    fn rewrite_arguments(&mut self, name: &str, call: &mut CallExpr) -> Result<(), FilterMistake> {
+        // A macro adds to its result, and compares it. The interpreter recognizes those steps, and does them in place.
+        let is_of_macro = matches!(
+            call.args.first().map(|first| &first.expr),
+            Some(Expr::Ident(first)) if first.starts_with('@')
+        );
+        let is_comparison = COMPARISONS.contains(&name);
+        let is_operator = (is_comparison || ARITHMETIC.contains(&name)) && !is_of_macro;
+        let is_double =
+            |node: &IdedExpr| matches!(node.expr, Expr::Literal(LiteralValue::Double(_)));
+        if is_comparison && call.args.iter().any(is_double) {
+            call.args.iter_mut().for_each(keep_fraction);
+        }
+        let is_numeric =
+            (is_operator || name == functions::RATIO) && call.args.iter().any(is_number);
         for (at, node) in call.target.as_deref_mut().into_iter().chain(&mut call.args).enumerate() {
             let is_container = name == operators::IN && at == 1;
             self.rewrite(
@@ -245,10 +262,9 @@ impl FilterCompiler<'_> {
                 if is_numeric && !is_container { FieldUse::Number } else { FieldUse::Value },
             )?;
         }
-        // Each piece takes many times the memory of its text, so the result pays too.
-        if name == "split" {
-            let args = vec![IdedExpr { id, expr: Expr::Call(std::mem::take(call)) }];
-            *call = CallExpr { func_name: SPEND.to_owned(), target: None, args };
+        convert_arguments(name, call);
+        if is_operator {
+            call.func_name = functions::name_of(name);
         }
         Ok(())
     }
@@ -276,7 +292,7 @@ impl FilterCompiler<'_> {
         self.patterns += 1;
         let name = format!("@matches{}", self.patterns);
         let added = self.env.add_overload_with(&name, &name, vec![STRING_TYPE], move |arguments| {
-            let is_match = first_text(&arguments).is_some_and(|text| {
+            let is_match = text_of(arguments[0].as_ref()).is_some_and(|text| {
                 cost::spend(steps.saturating_mul(text.len())) && pattern.is_match(text)
             });
             Ok(CowVal::owned(CelBool::from(is_match)))

@@ -5,13 +5,16 @@ use std::cell::Cell;
 use std::fmt;
 
 use cel::common::types::{
-    CelBool, CelBytes, CelDouble, CelInt, CelList, CelMap, CelMapKey, CelNull, CelString, CelUInt,
+    CelBool, CelBytes, CelInt, CelList, CelMap, CelMapKey, CelNull, CelString,
 };
 use cel::common::value::{CowVal, Val};
 use cel::context::VariableResolver;
+use ottla_schema::{QuotedType, TypedJson};
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use super::cost;
+use super::number::FilterNumber;
+use super::typed::{self, FieldValue, TypedScalar};
 use crate::json;
 use crate::record::{PartView, RecordView};
 
@@ -84,8 +87,6 @@ impl FieldPlan {
     }
 }
 
-type FieldValue<'a> = Box<dyn Val + 'a>;
-
 #[derive(Default)]
 pub(super) struct FieldValues<'a> {
     /// Each with the steps that a read costs.
@@ -118,17 +119,26 @@ impl<'a> FieldValues<'a> {
                         Some("the key or value is binary, and no known schema decodes it");
                     None
                 }
+                FieldPlace::Node(part, 0 | 1) | FieldPlace::AsText(part)
+                    if *usage == FieldUse::Presence =>
+                {
+                    Some(flag(!matches!(parts[*part], PartView::Null)))
+                }
                 FieldPlace::Node(_, node) if *usage == FieldUse::Presence => {
                     Some(flag(found[*node].is_some()))
                 }
                 FieldPlace::Node(part, node) if *node > 1 => found[*node].and_then(|json| {
-                    let is_loose =
-                        *usage == FieldUse::Number && matches!(parts[*part], PartView::Decoded(_));
-                    let value = from_json(json, is_loose, &left);
+                    let typed = parts[*part].decoded();
+                    let is_loose = *usage == FieldUse::Number && typed.is_some();
+                    let value = from_json(json, typed, is_loose, &left);
                     values.unreadable = values.unreadable.or(value.is_none().then_some(BAD_JSON));
                     value
                 }),
-                FieldPlace::Node(part, _) => Some(whole(parts[*part], *usage, &left)),
+                FieldPlace::Node(part, _) => {
+                    let value = whole(parts[*part], *usage, &left);
+                    values.unreadable = values.unreadable.or(value.is_none().then_some(BAD_JSON));
+                    value
+                }
                 FieldPlace::AsText(part) => {
                     Some(text(String::from_utf8_lossy(parts[*part].bytes())))
                 }
@@ -138,6 +148,7 @@ impl<'a> FieldValues<'a> {
                 FieldPlace::Header(name) => {
                     header(name).map(|(_, value)| plain(PartView::new(*value, None), *usage))
                 }
+                _ if *usage == FieldUse::Presence => Some(flag(true)),
                 FieldPlace::Headers => Some(headers(record, &left)),
                 FieldPlace::Partition => Some(Box::new(CelInt::from(i64::from(record.partition)))),
                 FieldPlace::Offset => Some(Box::new(CelInt::from(record.offset))),
@@ -158,8 +169,7 @@ impl<'a> FieldValues<'a> {
     }
 }
 
-const BAD_JSON: &str =
-    "a field nests too deeply, or has a number or an escape that is out of range";
+const BAD_JSON: &str = "a field nests too deeply, has a number or an escape that is out of range, or is a decimal that needs --json-style plain";
 
 impl VariableResolver for FieldValues<'_> {
     fn resolve<'b>(&'b self, variable: &str) -> Option<CowVal<'b, 'b>> {
@@ -197,14 +207,15 @@ fn text(text: Cow<'_, str>) -> FieldValue<'_> {
     Box::new(CelString::from(text))
 }
 
-/// A whole key or value: JSON if it is an object, an array or a string.
-fn whole<'a>(part: PartView<'a>, usage: FieldUse, left: &Cell<usize>) -> FieldValue<'a> {
-    let is_decoded = matches!(part, PartView::Decoded(_));
-    let json = part
-        .text()
-        .filter(|text| is_decoded || text.trim_ascii_start().starts_with(['{', '[', '"']));
-    let value = json.and_then(|json| from_json(json, usage == FieldUse::Number, left));
-    value.unwrap_or_else(|| plain(part, usage))
+/// A whole key or value: JSON if it is an object, an array or a string. `None` if it has a schema, and cannot be read.
+fn whole<'a>(part: PartView<'a>, usage: FieldUse, left: &Cell<usize>) -> Option<FieldValue<'a>> {
+    let is_loose = usage == FieldUse::Number;
+    if let Some(typed) = part.decoded() {
+        return from_json(&typed.text, Some(typed), is_loose, left);
+    }
+    let json = part.text().filter(|text| text.trim_ascii_start().starts_with(['{', '[', '"']));
+    let value = json.and_then(|json| from_json(json, None, is_loose, left));
+    Some(value.unwrap_or_else(|| plain(part, usage)))
 }
 
 /// Bytes have no type, so they are a number where the filter wants one: as digits, or as Kafka's serializers write it.
@@ -213,7 +224,7 @@ fn plain(part: PartView<'_>, usage: FieldUse) -> FieldValue<'_> {
     let number = match part.text() {
         _ if matches!(part, PartView::Null) => return Box::new(CelNull),
         Some(digits) if wants_number && json::is_number(digits) => {
-            from_json(digits, false, &Cell::new(1))
+            FilterNumber::of_json(digits).map(typed::value_of)
         }
         Some(other) => return text(other.into()),
         None if wants_number => {
@@ -238,29 +249,79 @@ fn headers<'a>(record: &RecordView<'a>, left: &Cell<usize>) -> FieldValue<'a> {
     Box::new(CelMap::from(map))
 }
 
-/// Schemas write decimals and longs as strings. `is_loose` takes such a string as its number.
-fn from_json<'a>(json: &'a str, is_loose: bool, left: &Cell<usize>) -> Option<FieldValue<'a>> {
+/// `json` is a slice of `typed`, if there is one. `is_loose` takes a text of digits as its number.
+fn from_json<'a>(
+    json: &'a str,
+    typed: Option<&'a TypedJson>,
+    is_loose: bool,
+    left: &Cell<usize>,
+) -> Option<FieldValue<'a>> {
+    let maker = ValueMaker { left, typed, rest: &Cell::new(json) };
+    if json.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
+        return maker.number(json);
+    }
     let inner = json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-    let json = inner.filter(|inner| is_loose && json::is_number(inner)).unwrap_or(json);
+    if let Some(digits) = inner.filter(|inner| is_loose && json::is_number(inner))
+        && typed.is_none_or(|typed| typed.type_of(json).is_none())
+    {
+        return FilterNumber::of_json(digits).map(typed::value_of);
+    }
     let mut from = serde_json::Deserializer::from_str(json);
-    ValueMaker(left).deserialize(&mut from).ok().filter(|_| from.end().is_ok())
+    maker.deserialize(&mut from).ok().filter(|_| from.end().is_ok())
 }
 
-/// Makes a value of CEL from JSON, and counts down the values that it may still make.
+/// Makes a value of CEL from JSON.
 #[derive(Clone, Copy)]
-struct ValueMaker<'c>(&'c Cell<usize>);
+struct ValueMaker<'c, 'a> {
+    /// The values that it may still make.
+    left: &'c Cell<usize>,
+    typed: Option<&'a TypedJson>,
+    /// The JSON behind the last string or number. The parser tells neither their places nor their digits.
+    rest: &'c Cell<&'a str>,
+}
 
-impl<'a> DeserializeSeed<'a> for ValueMaker<'_> {
+impl<'a> ValueMaker<'_, 'a> {
+    fn next_literal(self) -> &'a str {
+        let (literal, rest) = json::split_literal(self.rest.get());
+        self.rest.set(rest);
+        literal
+    }
+
+    fn number(self, digits: &str) -> Option<FieldValue<'a>> {
+        let has_integers = self.typed.is_some_and(|typed| typed.has_integers);
+        let whole = has_integers.then(|| digits.parse().ok()).flatten().map(FilterNumber::Integer);
+        Some(typed::value_of(whole.or_else(|| FilterNumber::of_json(digits))?))
+    }
+
+    fn next_number<E: de::Error>(self) -> Result<FieldValue<'a>, E> {
+        self.number(self.next_literal()).ok_or_else(|| E::custom("a number is out of range"))
+    }
+
+    fn next_string<E: de::Error>(self, string: Cow<'a, str>) -> Result<FieldValue<'a>, E> {
+        let literal = self.next_literal();
+        let Some(kind) = self.typed.and_then(|typed| typed.type_of(literal)) else {
+            return Ok(text(string));
+        };
+        let scalar = TypedScalar::parse(kind, &string).ok_or_else(|| E::custom("out of range"))?;
+        Ok(if kind == QuotedType::Double {
+            typed::value_of(scalar.number)
+        } else {
+            Box::new(scalar)
+        })
+    }
+}
+
+impl<'a> DeserializeSeed<'a> for ValueMaker<'_, 'a> {
     type Value = FieldValue<'a>;
 
     fn deserialize<D: Deserializer<'a>>(self, from: D) -> Result<FieldValue<'a>, D::Error> {
-        self.0
-            .set(self.0.get().checked_sub(1).ok_or_else(|| de::Error::custom("too many values"))?);
+        let left = self.left.get().checked_sub(1);
+        self.left.set(left.ok_or_else(|| de::Error::custom("too many values"))?);
         from.deserialize_any(self)
     }
 }
 
-impl<'a> Visitor<'a> for ValueMaker<'_> {
+impl<'a> Visitor<'a> for ValueMaker<'_, 'a> {
     type Value = FieldValue<'a>;
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -275,27 +336,24 @@ impl<'a> Visitor<'a> for ValueMaker<'_> {
         Ok(flag(value))
     }
 
-    fn visit_i64<E>(self, value: i64) -> Result<Self::Value, E> {
-        Ok(Box::new(CelInt::from(value)))
+    fn visit_i64<E: de::Error>(self, _: i64) -> Result<Self::Value, E> {
+        self.next_number()
     }
 
-    fn visit_u64<E>(self, value: u64) -> Result<Self::Value, E> {
-        Ok(match i64::try_from(value) {
-            Ok(value) => Box::new(CelInt::from(value)),
-            Err(_) => Box::new(CelUInt::from(value)),
-        })
+    fn visit_u64<E: de::Error>(self, _: u64) -> Result<Self::Value, E> {
+        self.next_number()
     }
 
-    fn visit_f64<E>(self, value: f64) -> Result<Self::Value, E> {
-        Ok(Box::new(CelDouble::from(value)))
+    fn visit_f64<E: de::Error>(self, _: f64) -> Result<Self::Value, E> {
+        self.next_number()
     }
 
-    fn visit_borrowed_str<E>(self, value: &'a str) -> Result<Self::Value, E> {
-        Ok(text(value.into()))
+    fn visit_borrowed_str<E: de::Error>(self, value: &'a str) -> Result<Self::Value, E> {
+        self.next_string(value.into())
     }
 
-    fn visit_str<E>(self, value: &str) -> Result<Self::Value, E> {
-        Ok(text(value.to_owned().into()))
+    fn visit_str<E: de::Error>(self, value: &str) -> Result<Self::Value, E> {
+        self.next_string(value.to_owned().into())
     }
 
     fn visit_seq<S: SeqAccess<'a>>(self, mut from: S) -> Result<Self::Value, S::Error> {
@@ -309,6 +367,7 @@ impl<'a> Visitor<'a> for ValueMaker<'_> {
     fn visit_map<M: MapAccess<'a>>(self, mut from: M) -> Result<Self::Value, M::Error> {
         let mut map = CelMap::default().into_inner();
         while let Some(name) = from.next_key::<String>()? {
+            self.next_literal();
             map.insert(CelMapKey::from(name), from.next_value_seed(self)?);
         }
         Ok(Box::new(CelMap::from(map)))

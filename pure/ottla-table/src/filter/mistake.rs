@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use cel::{ExecutionError, ParseErrors, Value};
+use cel::{ExecutionError, ParseErrors};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FilterMistake {
@@ -76,21 +76,10 @@ impl std::error::Error for FilterMistake {}
 
 /// The reason why a filter fails on a record, without the record's data.
 pub(super) fn reason(error: &ExecutionError) -> String {
-    let kind = |value: &Value| value.type_of().to_string();
     match error {
         ExecutionError::NoSuchOverload(error) => {
             let name = error.function().trim_matches(['_', '@']).trim_end_matches(char::is_numeric);
             format!("{name} does not take {}", error.argument_types().join(" and "))
-        }
-        ExecutionError::ValuesNotComparable(left, right) => {
-            format!("{} and {} cannot be compared", kind(left), kind(right))
-        }
-        ExecutionError::UnsupportedBinaryOperator(name, left, right) => {
-            format!(
-                "{name} does not take {} and {}; convert with double(), int() or string()",
-                kind(left),
-                kind(right)
-            )
         }
         other => format!("{:.200}", other.to_string()),
     }

@@ -1,3 +1,5 @@
+use ottla_schema::{JsonStyle, ParsedSchema, SchemaFormat, TypedJson};
+
 use super::FilterVerdict::{Lacking, Match, NoMatch, Unfit};
 use super::*;
 use crate::record::PartView;
@@ -61,7 +63,8 @@ fn records_that_lack_a_field_or_have_another_type_are_told_apart() {
         assert_eq!(total(value), Lacking);
     }
     assert!(matches!(total(PartView::Bytes(b"\0\0\0\0\x07\x02")), Unfit(_)));
-    assert_eq!(total(PartView::Decoded(r#"{"total":"120.50"}"#)), Match);
+    let digits = TypedJson::untyped(r#"{"total":"120.50"}"#.to_owned());
+    assert_eq!(total(PartView::Decoded(&digits)), Match);
     assert_eq!(
         judge("key == 7 && value == null", PartView::Bytes(&7_i64.to_be_bytes()), PartView::Null),
         Ok(Match)
@@ -167,4 +170,120 @@ fn a_pattern_pays_for_its_repetitions() {
     let on_text = |filter: &str| judge(filter, PartView::Null, PartView::Bytes(text.as_bytes()));
     assert_eq!(on_text("value.matches('^(ab){3}[ab]{100}')"), Ok(Match));
     assert!(on_text("value.matches('a[ab]{1000}[ab]{1000}c')").unwrap_err().contains("steps"));
+}
+
+fn decoded(format: SchemaFormat, schema: &str, style: JsonStyle, json: &str) -> TypedJson {
+    let schema = ParsedSchema::parse(format, schema, &[]).unwrap();
+    let payload = schema.from_json_in(JsonStyle::Plain, &[], json).unwrap();
+    schema.to_typed_json(style, &[], &payload).unwrap()
+}
+
+fn assert_all_match(value: PartView<'_>, filters: &[&str]) {
+    for filter in filters {
+        assert_eq!(judge(filter, PartView::Null, value), Ok(Match), "{filter}");
+        let opposite = judge(&format!("!({filter})"), PartView::Null, value);
+        assert_eq!(opposite, Ok(NoMatch), "{filter}");
+    }
+}
+
+#[test]
+fn longs_and_durations_of_protobuf_are_numbers_wherever_they_stand() {
+    let schema = r#"syntax = "proto3"; import "google/protobuf/duration.proto";
+        message Bill { int64 paid = 1; int64 due = 2; repeated Item items = 3; repeated uint64 refs = 4;
+        map<string, sint64> by_name = 5; google.protobuf.Duration took = 6; string code = 7; double rate = 8;
+        message Item { string note = 1; int64 sku = 2; } }"#;
+    let json = r#"{"paid":900,"due":1200,"items":[{"note":"a\"1","sku":5}],"refs":[7,"18446744073709551615"],
+        "by_name":{"7":-3},"took":"10s","code":"900","rate":"Infinity"}"#;
+    for style in [JsonStyle::Plain, JsonStyle::Standard] {
+        let bill = decoded(SchemaFormat::Protobuf, schema, style, json);
+        assert_all_match(
+            PartView::Decoded(&bill),
+            &[
+                "value.paid < value.due && value.due - value.paid == 300 && -value.paid == -900",
+                "value.items.exists(i, i.sku == 5) && value.items[0].note == 'a\"1'",
+                "7 in value.refs && value.refs == [7, 18446744073709551615u]",
+                "value.refs[1] != 18446744073709551614u && value.refs.exists_one(r, r > 7)",
+                "value.paid / value.due == 0 && value.paid / value.due > 0.5",
+                "value.paid == '900' && string(value.paid) == value.code && int(value.due) == 1200",
+                "value.paid.startsWith('9') && value.due.matches('^12') && type(value.paid) == int",
+                "value.took > '9s' && value.took == 10000 && value.rate > 1e300",
+            ],
+        );
+    }
+}
+
+#[test]
+fn decimals_and_times_of_avro_are_exact() {
+    let money = r#"{"type":"bytes","logicalType":"decimal","precision":30,"scale":2}"#;
+    let schema = format!(
+        r#"{{"type":"record","name":"R","fields":[{{"name":"price","type":{money}}},{{"name":"cost","type":["null",{money}]}},
+        {{"name":"large","type":{money}}},{{"name":"day","type":{{"type":"int","logicalType":"date"}}}},
+        {{"name":"at","type":{{"type":"array","items":{{"type":"long","logicalType":"timestamp-micros"}}}}}}]}}"#
+    );
+    let json = r#"{"price":"100.10","cost":"20.20","large":"9007199254740992.01","day":"2026-04-03",
+        "at":["2026-04-03T09:05:00Z","2026-04-03T09:05:00.000250Z"]}"#;
+    let sale = decoded(SchemaFormat::Avro, &schema, JsonStyle::Plain, json);
+    assert_all_match(
+        PartView::Decoded(&sale),
+        &[
+            "value.price > value.cost && value.price + value.cost == 120.3 && value.price == '100.1'",
+            "value.cost * 3 == 60.6 && value.price / 10 > 10 && string(value.price) == '100.10'",
+            "value.large > 9007199254740992 && value.large - 9007199254740992 == 0.01",
+            "value.at[0] < value.at[1] && value.at[1] == timestamp('2026-04-03 09:05:00.00025 UTC')",
+            "value.day < value.at[0] && value.day == '2026-04-03' && value.day >= '2026-04'",
+            "timestamp(value.day) < timestamp && value.at[0].startsWith('2026-04-03T')",
+        ],
+    );
+    let packed = decoded(SchemaFormat::Avro, &schema, JsonStyle::Standard, json);
+    let verdict = judge("value.price > value.large", PartView::Null, PartView::Decoded(&packed));
+    assert!(
+        matches!(&verdict, Ok(Unfit(reason)) if reason.contains("--json-style")),
+        "{verdict:?}"
+    );
+}
+
+#[test]
+fn json_has_one_kind_of_number_and_keeps_long_integers() {
+    let json = br#"{"a":3,"b":4,"c":10.5,"at":"2026-04-03T09:05:00","one":1,
+        "ids":[9007199254740993,36893488147419103233,36893488147419103232],"list":[0.30000000000000004,"x"]}"#;
+    assert_all_match(
+        PartView::Bytes(json),
+        &[
+            "value.a / value.b == 0.75 && value.c * value.b == 42 && value.a * 1.5 > value.b",
+            "value.b % 2 == 0 && type(value.a) == double && string(value.a) == '3' && 3 / 4 > 0.5",
+            "value.list[value.one] == 'x' && value.at.substring(value.a, value.b) == '6'",
+            "value.ids[0] != 9007199254740992.0 && value.ids[0] % 2 == 1 && value.ids[1] > value.ids[2]",
+            "value.ids[0] / value.ids[1] > 0 && string(value.ids[1]) == '36893488147419103233'",
+            "value.list[0] == 0.1 + 0.2 && 'x' in value.list && !('y' in value.list)",
+            "value.at > timestamp('2026-04-03T10:00+01:00') && timestamp(value.at) < timestamp",
+        ],
+    );
+}
+
+#[test]
+fn a_comparison_across_types_is_told() {
+    for (filter, reason) in [
+        ("value.text == 250", "== does not take string and int"),
+        ("value.total != '120.5'", "!= does not take double and string"),
+        ("value.city == true", "== does not take string and bool"),
+        ("value.text in [250, 300]", "in does not take string and int"),
+        ("value.items.exists(i, i.count == '7')", "== does not take double and string"),
+        ("value.note == null && [value.text] == [250]", "== does not take string and int"),
+        ("1 in value.address", "in does not take int and string"),
+    ] {
+        assert_eq!(on_order(filter), Ok(Unfit(reason.to_owned())), "{filter}");
+    }
+    assert_eq!(on_order("value.text == 250 || value.text == '250'"), Ok(Match));
+    assert_eq!(on_order("value.total == null || value.note == 1"), Ok(NoMatch));
+}
+
+#[test]
+fn filters_in_the_style_of_kafbat_work() {
+    let token = PartView::Bytes(b"head.eyJzdWIiOiJhbm4ifQ.mark");
+    let filter = "has(record.valueAsText) && has(record.value) && !has(record.key) && !has(record.keyAsText) \
+        && has(record.headers) && record.headers.size() == 2 \
+        && string(base64.decode(record.valueAsText.split('.')[1])).contains('ann')";
+    assert_eq!(judge(filter, PartView::Null, token), Ok(Match));
+    assert_eq!(on_order("has(record.keyAsText) && record.keyAsText.matches('^4')"), Ok(Match));
+    assert_eq!(on_order("base64.encode(bytes(record.keyAsText)) == 'NDI='"), Ok(Match));
 }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use ottla_schema::FieldKind;
+use ottla_schema::{FieldKind, calendar};
 
 use super::options::{DateOrder, DecimalMark, UtcOffset};
 use super::quoted;
@@ -28,6 +28,7 @@ pub(super) enum CellReading {
     /// Any other text, and digits that a number would lose.
     Text,
     Boolean,
+    Date,
 }
 
 /// JavaScript and `jq` read every number as a double, which has all integers up to here, and all decimals of 15 digits.
@@ -36,11 +37,13 @@ const EXACT_DIGITS_MAX: usize = 15;
 /// In 1973. A schema counts milliseconds or less, so a smaller number most likely has another unit.
 const USUAL_MILLIS_MIN: i64 = 100_000_000_000;
 
+const NULL_ADVICE: &str = "--null-word names a word that means no value";
+
 impl CellRules {
     /// Writes a cell that no schema describes.
     pub(super) fn write_any(&self, out: &mut String, cell: &str) -> CellReading {
-        if matches!(cell, "true" | "false") {
-            out.push_str(cell);
+        if let Some(value) = boolean(cell) {
+            out.push_str(value);
             return CellReading::Boolean;
         }
         let is_numeric = cell.starts_with(|first: char| first == '-' || first.is_ascii_digit());
@@ -56,10 +59,24 @@ impl CellRules {
             Some(Err(_)) => CellReading::Ambiguous,
             _ => CellReading::Text,
         };
-        let date = if is_numeric && self.dates.is_some() { self.date(cell) } else { Ok(None) };
-        let is_bad_date = date.is_err() && reading == CellReading::Text;
-        json::push_string(out, date.ok().flatten().as_deref().unwrap_or(cell));
-        if is_bad_date { CellReading::BadDate } else { reading }
+        if is_numeric && reading == CellReading::Text {
+            return self.write_date(out, cell);
+        }
+        json::push_string(out, cell);
+        reading
+    }
+
+    /// Writes a text, as ISO 8601 if the user has asked for dates and it is one.
+    pub(super) fn write_date(&self, out: &mut String, cell: &str) -> CellReading {
+        let is_version = cell.as_bytes().get(4) == Some(&b'.') && !cell.contains(':');
+        let date = if self.dates.is_some() && !is_version { self.date(cell) } else { Ok(None) };
+        let (text, reading) = match &date {
+            Ok(Some(date)) => (date.as_str(), CellReading::Date),
+            Ok(None) => (cell, CellReading::Text),
+            Err(_) => (cell, CellReading::BadDate),
+        };
+        json::push_string(out, text);
+        reading
     }
 
     /// A bad date that fits the other order shows that the other dates get their day and month swapped.
@@ -98,16 +115,17 @@ impl CellRules {
                 ));
             }
             FieldKind::Boolean => out.push_str(match bare.to_ascii_lowercase().as_str() {
-                "true" | "yes" | "1" => "true",
-                "false" | "no" | "0" => "false",
+                "true" | "t" | "yes" | "y" | "1" | "1.0" => "true",
+                "false" | "f" | "no" | "n" | "0" | "0.0" => "false",
                 _ => {
                     return Err(format!(
-                        "{} is none of true, false, yes, no, 1 and 0",
+                        "{} is none of true, false, t, f, yes, no, 1 and 0; {NULL_ADVICE}",
                         quoted(cell)
                     ));
                 }
             }),
             FieldKind::Number => self.write_number(out, bare)?,
+            FieldKind::Integer => self.write_integer(out, bare)?,
             FieldKind::Date | FieldKind::LocalInstant | FieldKind::Instant => {
                 self.write_time(out, bare, kind)?;
             }
@@ -128,8 +146,36 @@ impl CellRules {
             None if matches!(cell, "NaN" | "Infinity" | "-Infinity") => {
                 json::push_string(out, cell)
             }
-            None => return Err(format!("{} is not a number", quoted(cell))),
+            None if matches!(cell, "inf" | "Inf") => json::push_string(out, "Infinity"),
+            None if matches!(cell, "-inf" | "-Inf") => json::push_string(out, "-Infinity"),
+            None if cell == "nan" => json::push_string(out, "NaN"),
+            None => return Err(format!("{} is not a number; {NULL_ADVICE}", quoted(cell))),
         }
+        Ok(())
+    }
+
+    /// A column of integers with a gap is one of doubles in pandas, which writes `3.0`. R writes `1e+05`.
+    fn write_integer(&self, out: &mut String, cell: &str) -> Result<(), String> {
+        if is_digits(cell) && !cell.starts_with('0') {
+            out.push_str(cell);
+            return Ok(());
+        }
+        let start = out.len();
+        self.write_number(out, cell)?;
+        if out[start..].bytes().all(|byte| byte.is_ascii_digit() || byte == b'-') {
+            return Ok(());
+        }
+        let number = out.split_off(start);
+        let (digits, exponent) = number.split_once(['e', 'E']).unwrap_or((&number, "0"));
+        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+        let fraction = fraction.trim_end_matches('0');
+        let zeros = exponent
+            .parse::<u8>()
+            .ok()
+            .and_then(|shift| usize::from(shift).checked_sub(fraction.len()));
+        let integer = zeros
+            .and_then(|zeros| [whole, fraction, &"0".repeat(zeros)].concat().parse::<i128>().ok());
+        *out += &integer.ok_or_else(|| format!("{} is not an integer", quoted(cell)))?.to_string();
         Ok(())
     }
 
@@ -166,9 +212,26 @@ impl CellRules {
                     quoted(cell)
                 ));
             }
+            Ok(_) => {
+                json::push_string(out, cell);
+                return Ok(());
+            }
+            Err(_) => {}
+        }
+        let date = self.date(cell)?;
+        if date.is_none() && calendar::nanos_of(cell).is_none() {
+            return Err(format!(
+                "{} is no date or time such as 2026-12-13T10:00:00Z; {NULL_ADVICE}",
+                quoted(cell)
+            ));
+        }
+        let mut text = date.unwrap_or_else(|| cell.to_owned());
+        // Spreadsheets and pandas leave out the time of day if it is midnight, and add that to a date.
+        match text.strip_suffix("T00:00:00") {
+            Some(date) if kind == FieldKind::Date => text.truncate(date.len()),
+            None if kind != FieldKind::Date && !text.contains(':') => text += "T00:00:00",
             _ => {}
         }
-        let mut text = self.date(cell)?.unwrap_or_else(|| cell.to_owned());
         let time = text.split_once('T').map(|(_, time)| time);
         if kind == FieldKind::Instant
             && time.is_some_and(|time| !time.contains(['Z', 'z', '+', '-']))
@@ -212,8 +275,22 @@ impl CellRules {
     }
 }
 
-/// `9:05`, `9:05 PM` or `09:05:00.5+01:00` as `T09:05:00`, with the fraction and the zone.
+/// The spellings of JSON, of pandas and of Excel.
+pub(super) fn boolean(cell: &str) -> Option<&'static str> {
+    match cell.as_bytes() {
+        b"true" | b"True" | b"TRUE" => Some("true"),
+        b"false" | b"False" | b"FALSE" => Some("false"),
+        _ => None,
+    }
+}
+
+/// `9:05`, `9:05 PM`, `09:05:00 UTC` or `09:05:00.5 +01:00` as `T09:05:00`, with the fraction and the zone.
 fn time_of_day(text: &str) -> Option<String> {
+    let (text, zone) = match text.rsplit_once(' ') {
+        Some((clock, "UTC" | "GMT" | "Z")) => (clock, "Z"),
+        Some((clock, zone)) if zone.starts_with(['+', '-']) => (clock, zone),
+        _ => (text, ""),
+    };
     let (clock, half) = match text.rsplit_once(' ') {
         Some((clock, "AM" | "am")) => (clock, Some(0)),
         Some((clock, "PM" | "pm")) => (clock, Some(12)),
@@ -226,7 +303,7 @@ fn time_of_day(text: &str) -> Option<String> {
         && rest.bytes().all(|byte| byte.is_ascii_digit() || b":.+-Zz".contains(&byte));
     let seconds = if rest.starts_with(':') { "" } else { ":00" };
     is_time.then(|| {
-        format!("T{:02}:{minute}{seconds}{rest}", half.map_or(hour, |half| hour % 12 + half))
+        format!("T{:02}:{minute}{seconds}{rest}{zone}", half.map_or(hour, |half| hour % 12 + half))
     })
 }
 

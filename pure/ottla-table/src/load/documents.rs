@@ -8,6 +8,8 @@ use crate::json::{self, StringTracker};
 #[derive(Default)]
 pub(super) struct JsonDocuments {
     key_field: Option<String>,
+    /// The kind of the key in its schema, once that was looked up.
+    key_kind: Option<FieldKind>,
     place: ArrayPlace,
     /// The documents and the line breaks before the pending text.
     count: u64,
@@ -39,11 +41,15 @@ impl JsonDocuments {
         schemas: LoadSchemas<'_>,
         first_row: u64,
     ) -> Result<Option<LoadedRow>, String> {
+        if let (Some(schema), None) = (schemas.key, self.key_kind) {
+            self.key_kind =
+                Some(schema.fields().outline(&[]).map_or(FieldKind::Any, |key| key.kind));
+        }
         loop {
             let length = self.cut(input, schemas).map_err(|problem| self.refusal(0, &problem))?;
             let Some(length) = length else { return Ok(None) };
             let text = &input.rest()[..length];
-            let row = (self.count + 1 >= first_row).then(|| self.row(text, schemas)).transpose()?;
+            let row = (self.count + 1 >= first_row).then(|| self.row(text)).transpose()?;
             self.lines += text.bytes().filter(|byte| *byte == b'\n').count() as u64;
             (self.count, self.scanned) = (self.count + 1, 0);
             input.start += length;
@@ -136,7 +142,7 @@ impl JsonDocuments {
         Ok(())
     }
 
-    fn row(&self, text: &str, schemas: LoadSchemas<'_>) -> Result<LoadedRow, String> {
+    fn row(&self, text: &str) -> Result<LoadedRow, String> {
         if let Err(error) = serde_json::from_str::<serde::de::IgnoredAny>(text) {
             let reason = error.to_string();
             let reason = reason.split(" at line ").next().unwrap_or_default();
@@ -147,26 +153,23 @@ impl JsonDocuments {
         }
         let mut value = String::with_capacity(text.len());
         json::push_compact(&mut value, text);
-        let key = self.key_field.as_deref().map(|name| key_of(&value, name, schemas));
+        let key = self.key_field.as_deref().map(|name| key_of(&value, name, self.key_kind));
         let key = key.transpose().map_err(|problem| self.refusal(0, &problem))?.flatten();
-        Ok(LoadedRow { number: self.count + 1, key, value })
+        Ok(LoadedRow::new(self.count + 1, key, value))
     }
 }
 
 /// `name` is a member of the document, or a path with dots.
-fn key_of(document: &str, name: &str, schemas: LoadSchemas<'_>) -> Result<Option<String>, String> {
+fn key_of(document: &str, name: &str, kind: Option<FieldKind>) -> Result<Option<String>, String> {
     let found =
         json::member(document, name).or_else(|| name.split('.').try_fold(document, json::member));
     let found = found.ok_or_else(|| format!("it has no field {} for the key", quoted(name)))?;
-    let kind = schemas.key.map(|schema| schema.outline(&[]).map(|outline| outline.kind));
     let mut key = String::new();
     match kind {
         _ if found == "null" => return Ok(None),
         None => key += &json::string(found).unwrap_or(found.into()),
-        Some(Some(FieldKind::Text)) if !found.starts_with('"') => {
-            json::push_string(&mut key, found)
-        }
-        Some(Some(FieldKind::Nested)) if !found.starts_with(['{', '[']) => {
+        Some(FieldKind::Text) if !found.starts_with('"') => json::push_string(&mut key, found),
+        Some(FieldKind::Nested) if !found.starts_with(['{', '[']) => {
             key.push('{');
             json::push_string(&mut key, name);
             key.extend([":", found, "}"]);

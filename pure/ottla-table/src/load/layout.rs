@@ -1,32 +1,43 @@
-//! Finds the delimiter and the header of a CSV file in its first rows.
+//! Finds the dialect and the header of a CSV file in its first rows.
 
-use super::options::LoadOptions;
+use super::cells;
+use super::options::{CellQuoting, LoadOptions};
 use super::quoted;
-use super::rows::CsvRows;
+use super::rows::{CsvDialect, CsvRows};
 
 pub(super) struct SheetLayout {
-    pub(super) delimiter: u8,
+    pub(super) dialect: CsvDialect,
     /// 0 if the file has no header.
     pub(super) header_row: u64,
     /// The first text above a header that was guessed.
     pub(super) title: Option<String>,
-    /// Whether a space follows each delimiter, as people type it.
-    pub(super) has_padding: bool,
 }
 
 /// The rows that decide.
 const SAMPLE_ROWS: usize = 40;
-const SAMPLE_BYTES_MAX: usize = 1 << 20;
+pub(super) const SAMPLE_BYTES_MAX: usize = 1 << 20;
 /// If several fit equally, the one that is rarest in text wins.
 const DELIMITERS: [u8; 4] = *b"\t;,|";
 /// For a table of one column. Text has no zero bytes.
-const NO_DELIMITER: u8 = 0;
+pub(super) const NO_DELIMITER: u8 = 0;
 
 /// A row of the sample that is not blank.
-struct SampleRow {
-    number: u64,
-    cells: Vec<String>,
-    has_sound_quotes: bool,
+pub(super) struct SampleRow {
+    pub(super) number: u64,
+    pub(super) cells: Vec<String>,
+    pub(super) quoted: Vec<bool>,
+    /// Its quotes are sound, and in a file with tabs they hide no rows.
+    is_sound: bool,
+    /// A space follows each of its delimiters.
+    is_padded: bool,
+}
+
+/// The first rows as one dialect reads them.
+struct SheetReading {
+    dialect: CsvDialect,
+    rows: Vec<SampleRow>,
+    /// The position of the header among the rows.
+    header: usize,
 }
 
 /// `None` until enough text has arrived. `is_all` says that no more will.
@@ -36,58 +47,92 @@ pub(super) fn find(
     options: &LoadOptions,
 ) -> Result<Option<SheetLayout>, String> {
     let declared = declared_delimiter(text);
-    let delimiter = options.delimiter.map(|given| given.0).or(declared);
+    let is_export = text.trim_start_matches("topic,").starts_with("partition,offset,timestamp,");
+    let delimiter =
+        options.delimiter.map(|given| given.0).or(declared).or(is_export.then_some(b','));
     let headerless = (!options.columns.is_empty()).then_some(u64::from(declared.is_some()));
-    let header_row = options.header_row.or(headerless);
-    if let (Some(delimiter), Some(header_row)) = (delimiter, header_row) {
-        return Ok(Some(SheetLayout { delimiter, header_row, title: None, has_padding: false }));
-    }
-    let may_wait = !is_all && text.len() < SAMPLE_BYTES_MAX;
-    if may_wait && text.matches(['\r', '\n']).count() < SAMPLE_ROWS {
-        return Ok(None);
-    }
+    let header_row = options.header_row.or(headerless).or(is_export.then_some(1));
+    let is_told = delimiter.is_some() && header_row.is_some();
+    let may_wait = !is_all && !is_told && text.len() < SAMPLE_BYTES_MAX;
     let skipped = header_row.map_or(u64::from(declared.is_some()), |row| row.saturating_sub(1));
     let is_whole = is_all && text.len() <= SAMPLE_BYTES_MAX;
-    let sample = |delimiter| {
-        sample(&text[..text.floor_char_boundary(SAMPLE_BYTES_MAX)], is_whole, delimiter, skipped)
+    let text = &text[..text.floor_char_boundary(SAMPLE_BYTES_MAX)];
+    let read = |dialect| {
+        let rows = sample(text, is_whole, dialect, skipped, SAMPLE_ROWS);
+        let header = if header_row.is_some() { 0 } else { header_among(&rows) };
+        SheetReading { dialect, rows, header }
     };
     let candidates = delimiter.as_ref().map_or(&DELIMITERS[..], std::slice::from_ref);
-    let samples: Vec<_> =
-        candidates.iter().map(|delimiter| (*delimiter, sample(*delimiter))).collect();
-    let is_short = samples.iter().any(|(_, rows)| rows.len() < SAMPLE_ROWS);
-    if is_short && may_wait {
+    let readings = Vec::from_iter(candidates.iter().map(|one| best_reading(*one, options, read)));
+    if may_wait && readings.iter().any(|reading| reading.rows.len() < SAMPLE_ROWS) {
         return Ok(None);
     }
-    if looks_like_json(text) {
+    if !is_told && looks_like_json(text) {
         return Err("the input looks like JSON; read it with -i json".to_owned());
     }
-    let judged = samples.into_iter().filter_map(|(own, rows)| {
-        let at = if header_row.is_some() { 0 } else { header_among(&rows) };
-        Some((fit(&rows, at).or(delimiter.map(|_| 0))?, own, rows, at))
-    });
-    let (_, delimiter, rows, at) = judged
-        .rev()
-        .max_by_key(|(fit, ..)| *fit)
-        .unwrap_or_else(|| (0, NO_DELIMITER, sample(NO_DELIMITER), 0));
+    let SheetReading { dialect, rows, header: at } = chosen(readings, delimiter.is_some())
+        .unwrap_or_else(|| SheetReading {
+            header: 0,
+            ..read(usual_dialect(NO_DELIMITER, options))
+        });
     let Some(header) = rows.get(at) else {
         if header_row.is_none() && !is_whole {
             return Err(
                 "the first MiB has no whole row; add --delimiter and --header-row".to_owned()
             );
         }
-        let header_row = header_row.unwrap_or(skipped);
-        return Ok(Some(SheetLayout { delimiter, header_row, title: None, has_padding: false }));
+        return Ok(Some(SheetLayout {
+            dialect,
+            header_row: header_row.unwrap_or(skipped),
+            title: None,
+        }));
     };
     if header_row.is_none() {
         check_header(&rows, at)?;
     }
     Ok(Some(SheetLayout {
-        delimiter,
+        dialect,
         header_row: header_row.unwrap_or(header.number),
         title: rows[..at].first().and_then(|row| row.filled().next()).map(str::to_owned),
-        has_padding: header.cells.len() > 1
-            && header.cells[1..].iter().all(|cell| cell.starts_with(' ')),
     }))
+}
+
+fn usual_dialect(delimiter: u8, options: &LoadOptions) -> CsvDialect {
+    let has_quotes = options.quoting != Some(CellQuoting::None);
+    CsvDialect { delimiter, has_quotes, has_padding: false }
+}
+
+/// Decides about padding and quotes for one delimiter.
+fn best_reading(
+    delimiter: u8,
+    options: &LoadOptions,
+    read: impl Fn(CsvDialect) -> SheetReading,
+) -> SheetReading {
+    let usual = read(usual_dialect(delimiter, options));
+    if usual.rows.iter().any(|row| row.is_padded) {
+        let padded = read(CsvDialect { has_padding: true, ..usual.dialect });
+        if padded.rows.get(padded.header).is_some_and(|header| header.is_padded) {
+            return padded;
+        }
+    }
+    if delimiter == b'\t' && options.quoting.is_none() && usual.rows.iter().any(|row| !row.is_sound)
+    {
+        let bare = read(CsvDialect { has_quotes: false, ..usual.dialect });
+        if bare.fit() == Some(bare.rows.len() - bare.header) {
+            return bare;
+        }
+    }
+    usual
+}
+
+/// `None` for a table of one column.
+fn chosen(mut readings: Vec<SheetReading>, is_given: bool) -> Option<SheetReading> {
+    if !is_given && readings.iter().all(|reading| reading.fit().is_none()) {
+        // A first row with several cells is a header, even if no row fits it. Those rows then get their refusal.
+        readings.iter_mut().for_each(|reading| reading.header = 0);
+        readings.retain(|reading| reading.fit().is_some());
+    }
+    readings.into_iter().rev().max_by_key(SheetReading::fit)
 }
 
 /// Excel reads a first line `sep=;`.
@@ -105,17 +150,30 @@ fn looks_like_json(text: &str) -> bool {
     matches!((signs.next(), signs.next()), (Some(b'{'), Some(b'"')) | (Some(b'['), Some(b'{')))
 }
 
-fn sample(text: &str, has_ended: bool, delimiter: u8, skipped: u64) -> Vec<SampleRow> {
-    let (mut reader, mut start, mut rows) = (CsvRows::new(delimiter), 0, Vec::new());
-    while rows.len() < SAMPLE_ROWS
+/// Up to `count` rows behind the first `skipped` ones.
+pub(super) fn sample(
+    text: &str,
+    has_ended: bool,
+    dialect: CsvDialect,
+    skipped: u64,
+    count: usize,
+) -> Vec<SampleRow> {
+    let delimiter = dialect.delimiter;
+    let mut reader = CsvRows::new(dialect);
+    let mut start = 0;
+    let mut rows = Vec::new();
+    while rows.len() < count
         && let Ok(Some(row)) = reader.next(text, &mut start, has_ended)
     {
         if row.number > skipped && !row.is_blank() {
-            let cells = row.cells().map(str::to_owned).collect();
+            let mut later_pieces = row.raw.split(char::from(delimiter)).skip(1);
             rows.push(SampleRow {
                 number: row.number,
-                cells,
-                has_sound_quotes: row.has_sound_quotes,
+                cells: row.cells().map(str::to_owned).collect(),
+                quoted: (0..row.len()).map(|at| row.is_quoted(at)).collect(),
+                is_sound: row.has_sound_quotes
+                    && !(delimiter == b'\t' && row.may_hide_rows(delimiter, row.len())),
+                is_padded: row.len() > 1 && later_pieces.all(|piece| piece.starts_with(' ')),
             });
         }
     }
@@ -127,34 +185,46 @@ fn header_among(rows: &[SampleRow]) -> usize {
     let is_header = |at: &usize| {
         let mut below: Vec<usize> = rows[at + 1..].iter().map(SampleRow::width).collect();
         below.sort_unstable();
-        let (row, usual) = (&rows[*at], below.get(below.len() / 2).copied().unwrap_or(0));
+        let row = &rows[*at];
+        let usual = below.get(below.len() / 2).copied().unwrap_or(0);
+        // The column of the index of pandas has no name.
+        let has_index = row.cells[0].is_empty() && row.width() == 2 && usual == 2;
         let is_alone = row.filled().count() == 1 && below.iter().any(|width| *width > 1);
         let is_remark = row
             .filled()
             .next()
             .is_some_and(|first| first.ends_with(':') || first.starts_with("# "));
-        row.width() >= usual && !is_alone && !(is_remark && row.filled().count() <= 2)
+        row.width() >= usual
+            && (has_index || !is_alone)
+            && !(is_remark && row.filled().count() <= 2)
     };
     (0..rows.len().saturating_sub(1)).find(is_header).unwrap_or(0)
 }
 
-/// The number of rows that have the cells of the header. `None` if the delimiter makes no table.
-fn fit(rows: &[SampleRow], at: usize) -> Option<usize> {
-    let (width, table) = (rows.get(at)?.cells.len(), &rows[at..]);
-    let fitting =
-        table.iter().filter(|row| row.has_sound_quotes && row.cells.len() == width).count();
-    // A text with a comma in a table of one column is no header.
-    (width > 1 && (at == 0 || 2 * fitting > table.len())).then_some(fitting)
+impl SheetReading {
+    /// The number of rows that have the cells of the header. `None` if the delimiter makes no table.
+    fn fit(&self) -> Option<usize> {
+        let width = self.rows.get(self.header)?.cells.len();
+        let table = &self.rows[self.header..];
+        let fitting = table.iter().filter(|row| row.is_sound && row.cells.len() == width).count();
+        // A text with a comma in a table of one column is no header.
+        (width > 1 && (self.header == 0 || 2 * fitting > table.len())).then_some(fitting)
+    }
 }
 
 /// A wrong guess would drop a row of data, and name the fields after another.
 fn check_header(rows: &[SampleRow], at: usize) -> Result<(), String> {
-    let (header, number) = (&rows[at], rows[at].number);
+    let header = &rows[at];
+    let number = header.number;
     let is_year = |cell: &str| cell.parse().is_ok_and(|year: u16| (1900..=2100).contains(&year));
     let mut cells = header.filled().enumerate();
-    if let Some((_, cell)) =
-        cells.find(|(at, cell)| is_numeric(cell) && !(*at > 0 && is_year(cell)))
-    {
+    let numeric = cells.find(|(at, cell)| is_numeric(cell) && !(*at > 0 && is_year(cell)));
+    let like_below = header.cells.iter().enumerate().find(|(column, cell)| {
+        let mut below = rows[at + 1..].iter().filter(|row| row.cells != header.cells);
+        let next = below.find_map(|row| row.cells.get(*column).filter(|cell| !cell.is_empty()));
+        value_look(cell).is_some_and(|look| next.and_then(|next| value_look(next)) == Some(look))
+    });
+    if let Some(cell) = numeric.map(|(_, cell)| cell).or(like_below.map(|(_, cell)| &**cell)) {
         return Err(format!(
             "row {number} has {}, so it does not look like a header; add --header-row {number} if it is one, \
             or name the columns with --columns",
@@ -171,6 +241,24 @@ fn check_header(rows: &[SampleRow], at: usize) -> Result<(), String> {
         }
         _ => Ok(()),
     }
+}
+
+/// The look of a cell that is seldom the name of a column. That of a time or a code is its punctuation.
+fn value_look(cell: &str) -> Option<String> {
+    let cell = cell.trim();
+    let digits = cell.bytes().filter(u8::is_ascii_digit).count();
+    // A name may be a year, or have one.
+    let is_code = digits >= 5 && 2 * digits >= cell.len()
+        || digits >= 3 && digits + 1 == cell.len() && cell.contains(':')
+        || cell.len() >= 32 && cell.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+    let look = match cell {
+        _ if cells::boolean(cell).is_some() => "boolean",
+        _ if cell.contains("://") => "link",
+        _ if cell.split_once('@').is_some_and(|(_, host)| host.contains('.')) => "address",
+        _ if is_code && cell.parse::<f64>().is_err() => &cell.replace(char::is_alphanumeric, ""),
+        _ => return None,
+    };
+    Some(look.to_owned())
 }
 
 fn is_numeric(cell: &str) -> bool {

@@ -1,11 +1,15 @@
-//! Makes the JSON object of a row. With a schema, the column `address.city` is a field of `address`.
+//! Plans the columns of a table, and makes the JSON object of a row. With a schema, the column `address.city` is a field
+//! of `address`.
 
 use std::collections::BTreeSet;
 
-use ottla_schema::{EmptyField, FieldKind, FieldOutline};
+use ottla_schema::{EmptyField, FieldKind, FieldOutline, SchemaFields};
 
-use super::cells::{CellReading, CellRules};
-use super::options::LoadOptions;
+use super::cells::CellRules;
+use super::column::{CellType, DATABASE_NULLS, SheetColumn};
+use super::layout::SampleRow;
+use super::options::{ColumnChoice, ColumnType, LoadOptions};
+use super::rows::CsvRow;
 use super::{LoadSchemas, TargetSchema, quoted};
 use crate::json;
 
@@ -13,17 +17,10 @@ pub(super) struct RowShape {
     columns: Vec<SheetColumn>,
     fields: Vec<RowField>,
     key: Option<KeyColumn>,
-}
-
-struct SheetColumn {
-    name: String,
-    /// `None` without a schema.
-    kind: Option<FieldKind>,
-    has_numbers: bool,
-    /// The row and the text of the first cell of that reading.
-    first_text: Option<(u64, String)>,
-    first_ambiguous: Option<(u64, String)>,
-    first_bad_date: Option<(u64, String)>,
+    /// The words of the plan for each column.
+    pub(super) planned: Vec<String>,
+    /// The first column that a JSON Schema does not name. Only the check of a record tells whether it is allowed.
+    pub(super) unnamed_by_schema: Option<String>,
 }
 
 struct RowField {
@@ -44,81 +41,106 @@ struct KeyColumn {
     typed: Option<(FieldKind, Option<String>)>,
 }
 
-/// The cells of a row by their position, with its number.
-pub(super) type RowCells<'a> = (u64, &'a dyn Fn(usize) -> &'a str);
+/// All that decides about the columns.
+pub(super) struct PlanInput<'a> {
+    pub(super) options: &'a LoadOptions,
+    pub(super) rules: &'a CellRules,
+    /// The first rows below the header.
+    pub(super) sample: &'a [SampleRow],
+}
 
 /// A name with more parts is no path.
-const PATH_DEPTH_MAX: usize = 32;
+pub(super) const PATH_DEPTH_MAX: usize = 32;
 
 impl RowShape {
     /// A column without a name is called `column_N`, and its empty cells are left out.
     pub(super) fn new(
-        names: &[String],
-        options: &LoadOptions,
+        given: &[String],
+        input: &PlanInput<'_>,
         schemas: LoadSchemas<'_>,
     ) -> Result<RowShape, String> {
-        let (mut shape, mut seen) =
-            (RowShape { columns: Vec::new(), fields: Vec::new(), key: None }, BTreeSet::new());
-        for (at, given) in names.iter().enumerate() {
-            let name = if given.is_empty() { format!("column_{}", at + 1) } else { given.clone() };
-            if !seen.insert(name.clone()) {
-                return Err(format!(
-                    "two columns are called {}; rename them with --header-row and --columns",
-                    quoted(&name)
-                ));
+        let options = input.options;
+        let names = column_names(given, options)?;
+        let schema = schemas.value.map(TargetSchema::fields);
+        let has_bare_numbers = input.sample.iter().any(|row| {
+            row.cells
+                .iter()
+                .zip(&row.quoted)
+                .any(|(cell, is_quoted)| !is_quoted && json::is_number(cell))
+        });
+        let mut shape = RowShape {
+            columns: Vec::new(),
+            fields: Vec::new(),
+            key: None,
+            planned: Vec::new(),
+            unnamed_by_schema: None,
+        };
+        let mut paths = BTreeSet::new();
+        for (at, name) in names.iter().enumerate() {
+            let mut column = SheetColumn::new(name.clone(), at);
+            column.null_words = null_words(name, &names, options);
+            let (path, outline) = path_of(field_name(name, options), schema.as_ref());
+            let is_index =
+                schema.is_some() && outline.is_none() && is_index(&given[at], at, input.sample);
+            if is_index || options.dropped.contains(name) {
+                shape.planned.push(format!("{} (dropped)", shown_name(name)));
+                shape.columns.push(column);
+                continue;
             }
-            let (path, outline) = path_of(&name, schemas.value);
+            match declared_type(name, outline, schema.as_ref(), options)? {
+                Some(declared) => column.cells = declared,
+                None => column.guess(input.sample, input.rules, has_bare_numbers),
+            }
             let when_empty = match outline {
                 Some(outline) => outline.when_empty,
-                None if given.is_empty() || schemas.value.is_some() => EmptyField::Absent,
+                None if given[at].is_empty() || schema.is_some() => EmptyField::Absent,
                 None => EmptyField::Null,
             };
-            shape.add(&path, at, when_empty, schemas.value).ok_or_else(|| {
-                format!("the column {} gives a field that an earlier column has", quoted(&name))
+            if schema.is_some() && outline.is_none() && column.cells != CellType::Unknown {
+                shape.unnamed_by_schema.get_or_insert_with(|| name.clone());
+            }
+            let field = path.join(".");
+            let new_name =
+                if field == *name { String::new() } else { format!(" as {}", shown_name(&field)) };
+            shape.planned.push(format!("{}{new_name} ({})", shown_name(name), column.type_name()));
+            shape.columns.push(column);
+            let added = shape.add(&path, at, when_empty, schema.as_ref());
+            added.filter(|()| paths.insert(path)).ok_or_else(|| {
+                format!("the column {} gives a field that an earlier column has; use --rename or --drop", quoted(name))
             })?;
-            let as_text = options.text_fields.contains(&name).then_some(FieldKind::Text);
-            let kind = outline
-                .map(|outline| outline.kind)
-                .filter(|kind| *kind != FieldKind::Any)
-                .or(as_text);
-            shape.columns.push(SheetColumn {
-                name,
-                kind,
-                has_numbers: false,
-                first_text: None,
-                first_ambiguous: None,
-                first_bad_date: None,
-            });
         }
-        options.text_fields.iter().try_for_each(|name| shape.position(name).map(drop))?;
-        if let Some(name) = &options.key_field {
-            let typed = schemas.key.map(|schema| match schema.outline(&[name]) {
-                Some(field) => (field.kind, Some(label(name))),
-                None => (schema.outline(&[]).map_or(FieldKind::Any, |whole| whole.kind), None),
-            });
-            shape.key = Some(KeyColumn { at: shape.position(name)?, typed });
-        }
+        shape.share_null_words(input.sample);
+        shape.key = options
+            .key_field
+            .as_ref()
+            .map(|name| key_column(name, &names, options, schemas))
+            .transpose()?;
         Ok(shape)
     }
 
-    fn position(&self, name: &str) -> Result<usize, String> {
-        const NAMED_MAX: usize = 30;
-        self.columns.iter().position(|column| column.name == name).ok_or_else(|| {
-            let names: Vec<_> =
-                self.columns.iter().take(NAMED_MAX).map(|one| quoted(&one.name)).collect();
-            format!("there is no column {}, only {}", quoted(name), names.join(", "))
-        })
+    /// A file that has NULL among its numbers means the same by it among its texts.
+    fn share_null_words(&mut self, sample: &[SampleRow]) {
+        for word in DATABASE_NULLS {
+            let has_word = |column: &SheetColumn| {
+                sample.iter().any(|row| row.cells.get(column.at).is_some_and(|cell| cell == word))
+            };
+            if self.columns.iter().any(|column| column.has_no_text() && has_word(column)) {
+                self.columns.iter_mut().for_each(|column| column.bare_null_words.push(word));
+            }
+        }
     }
 
     /// `None` if another column has this place.
     fn add(
         &mut self,
-        path: &[&str],
+        path: &[String],
         column: usize,
         when_empty: EmptyField,
-        schema: Option<TargetSchema<'_>>,
+        schema: Option<&SchemaFields<'_>>,
     ) -> Option<()> {
-        let (mut fields, (last, above)) = (&mut self.fields, path.split_last()?);
+        let path = Vec::from_iter(path.iter().map(String::as_str));
+        let (last, above) = path.split_last()?;
+        let mut fields = &mut self.fields;
         for (depth, name) in above.iter().enumerate() {
             let label = label(name);
             let at = fields.iter().position(|field| field.label == label).unwrap_or(fields.len());
@@ -142,7 +164,7 @@ impl RowShape {
 
     pub(super) fn value(
         &mut self,
-        row: RowCells<'_>,
+        row: &CsvRow<'_>,
         rules: &CellRules,
         capacity: usize,
     ) -> Result<String, String> {
@@ -151,75 +173,185 @@ impl RowShape {
     }
 
     pub(super) fn key(
-        &self,
-        (_, cell): RowCells<'_>,
+        &mut self,
+        row: &CsvRow<'_>,
         rules: &CellRules,
     ) -> Result<Option<String>, String> {
-        let Some(KeyColumn { at, typed }) =
-            self.key.as_ref().filter(|key| !cell(key.at).is_empty())
-        else {
+        let Some(KeyColumn { at, typed }) = &self.key else { return Ok(None) };
+        if self.columns[*at].is_null(row) {
             return Ok(None);
-        };
-        let Some((kind, label)) = typed else { return Ok(Some(cell(*at).to_owned())) };
+        }
+        let Some((kind, label)) = typed else { return Ok(Some(row.cell(*at).to_owned())) };
         let mut out = String::new();
         rules
-            .write_typed(&mut out, cell(*at), *kind)
+            .write_typed(&mut out, row.cell(*at), *kind)
             .map_err(|problem| self.columns[*at].refusal(&problem))?;
         Ok(Some(label.as_ref().map(|label| format!("{{{label}{out}}}")).unwrap_or(out)))
     }
 
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
-        self.columns.iter().flat_map(|column| {
-            let name = quoted(&column.name);
-            let ambiguous = column.first_ambiguous.as_ref().map(|(row, cell)| {
-                format!("column {name}: cells such as {cell} in row {row} stay text; --decimal comma or --decimal point makes numbers of them")
-            });
-            let mixed = column.first_text.as_ref().filter(|_| column.has_numbers).map(|(row, cell)| {
-                format!("column {name} has numbers, and texts such as {cell} in row {row}; --text-field {name} keeps all as text")
-            });
-            let bad_date = column.first_bad_date.as_ref().map(|(row, cell)| {
-                format!("column {name}: cells such as {cell} in row {row} stay as they are; --dates needs a day of the calendar and a year of four digits")
-            });
-            ambiguous.into_iter().chain(mixed).chain(bad_date)
-        })
+        self.columns.iter().flat_map(SheetColumn::notes)
     }
 }
 
-fn label(name: &str) -> String {
-    let mut label = String::new();
-    json::push_string(&mut label, name);
-    label + ":"
+/// Gives each column a name, and checks that the flags name such columns.
+pub(super) fn column_names(given: &[String], options: &LoadOptions) -> Result<Vec<String>, String> {
+    let named = |(at, name): (usize, &String)| match name.is_empty() {
+        true => format!("column_{}", at + 1),
+        false => name.clone(),
+    };
+    let names = Vec::from_iter(given.iter().enumerate().map(named));
+    let mut seen = BTreeSet::new();
+    if let Some(name) = names.iter().find(|name| !seen.insert(*name)) {
+        return Err(format!(
+            "two columns are called {}; rename them with --header-row and --columns",
+            quoted(name)
+        ));
+    }
+    let chosen =
+        options.types.iter().map(|one| &one.0).chain(options.renamed.iter().map(|one| &one.0));
+    for name in chosen.chain(&options.text_fields).chain(&options.dropped) {
+        position(name, &names)?;
+    }
+    Ok(names)
 }
 
-fn path_of<'a>(
-    name: &'a str,
-    schema: Option<TargetSchema<'_>>,
-) -> (Vec<&'a str>, Option<FieldOutline>) {
-    let paths = [vec![name], name.splitn(PATH_DEPTH_MAX, '.').collect()];
-    let known = paths.into_iter().find_map(|path| Some((schema?.outline(&path)?, path)));
-    known.map_or((vec![name], None), |(outline, path)| (path, Some(outline)))
+fn position(name: &str, names: &[String]) -> Result<usize, String> {
+    const NAMED_MAX: usize = 30;
+    names.iter().position(|own| own == name).ok_or_else(|| {
+        let names: Vec<_> = names.iter().take(NAMED_MAX).map(|one| quoted(one)).collect();
+        format!("there is no column {}, only {}", quoted(name), names.join(", "))
+    })
+}
+
+pub(super) fn field_name<'a>(column: &'a str, options: &'a LoadOptions) -> &'a str {
+    options.renamed.iter().rfind(|one| one.0 == column).map_or(column, |one| &one.1)
+}
+
+fn null_words(column: &str, names: &[String], options: &LoadOptions) -> Vec<String> {
+    let own = options.null_words.iter().filter_map(|word| match word.rsplit_once('=') {
+        Some((name, word)) if names.iter().any(|known| known == name) => {
+            (name == column).then_some(word)
+        }
+        _ => Some(word),
+    });
+    own.map(str::to_owned).collect()
+}
+
+/// `None` leaves the type to the cells of the sample.
+fn declared_type(
+    name: &str,
+    outline: Option<FieldOutline>,
+    schema: Option<&SchemaFields<'_>>,
+    options: &LoadOptions,
+) -> Result<Option<CellType>, String> {
+    let chosen = options.types.iter().rfind(|one| one.0 == name).map(|ColumnChoice(_, of)| *of);
+    let as_text = options.text_fields.iter().any(|own| own == name).then_some(ColumnType::Text);
+    let of_user = chosen.or(as_text).map(ColumnType::declared);
+    match outline.map(|outline| outline.kind) {
+        None if schema.is_some_and(|schema| !schema.may_take_other_fields()) => {
+            Ok(Some(CellType::Unknown))
+        }
+        None => Ok(of_user),
+        Some(FieldKind::Any) => Ok(of_user.or(Some(ColumnType::Auto.declared()))),
+        Some(kind) if chosen.is_none() || of_user == Some(CellType::Declared(kind)) => {
+            Ok(Some(CellType::Declared(kind)))
+        }
+        Some(_) => Err(format!(
+            "the schema gives the column {} another type; leave out its --type",
+            quoted(name)
+        )),
+    }
+}
+
+/// Whether this is the column in which pandas or R numbers the rows.
+fn is_index(given: &str, at: usize, sample: &[SampleRow]) -> bool {
+    let first = |row: &SampleRow| row.cells[0].parse::<u64>().ok();
+    let start = sample.first().and_then(first).filter(|start| *start <= 1);
+    let counts_up = |start| sample.iter().map(first).eq((start..).take(sample.len()).map(Some));
+    at == 0 && matches!(given, "" | "Unnamed: 0") && start.is_some_and(counts_up)
+}
+
+fn key_column(
+    name: &str,
+    names: &[String],
+    options: &LoadOptions,
+    schemas: LoadSchemas<'_>,
+) -> Result<KeyColumn, String> {
+    let renamed = names.iter().position(|own| field_name(own, options) == name);
+    let at = renamed.map_or_else(|| position(name, names), Ok)?;
+    let typed = schemas.key.map(TargetSchema::fields).map(|schema| {
+        match path_of(field_name(&names[at], options), Some(&schema)) {
+            (path, Some(field)) if path.len() == 1 => (field.kind, Some(label(&path[0]))),
+            _ => (schema.outline(&[]).map_or(FieldKind::Any, |whole| whole.kind), None),
+        }
+    });
+    Ok(KeyColumn { at, typed })
+}
+
+/// A name in the plan.
+pub(super) fn shown_name(name: &str) -> String {
+    let is_plain =
+        name.len() <= 60 && name.chars().all(|one| one.is_alphanumeric() || "._".contains(one));
+    if is_plain { name.to_owned() } else { quoted(name) }
+}
+
+fn label(name: &str) -> String {
+    json::quoted(name) + ":"
+}
+
+/// The field of a column. A header may spell it in another case, or with spaces for underscores.
+fn path_of(name: &str, schema: Option<&SchemaFields<'_>>) -> (Vec<String>, Option<FieldOutline>) {
+    let found = schema.and_then(|schema| {
+        let paths = [vec![name], name.splitn(PATH_DEPTH_MAX, '.').collect()];
+        let loose = paths.iter().filter_map(|path| spelled_by(schema, path));
+        paths.iter().cloned().chain(loose).find_map(|path| Some((schema.outline(&path)?, path)))
+    });
+    match found {
+        Some((outline, path)) => (path.into_iter().map(str::to_owned).collect(), Some(outline)),
+        None => (vec![name.to_owned()], None),
+    }
+}
+
+/// `None` unless exactly one field is spelled like each name.
+fn spelled_by<'a>(schema: &'a SchemaFields<'_>, names: &[&str]) -> Option<Vec<&'a str>> {
+    let folded = |name: &str| name.to_lowercase().replace([' ', '_', '-'], "");
+    let mut path = Vec::new();
+    for name in names {
+        let wanted = folded(name);
+        let alike = BTreeSet::from_iter(
+            schema.names_in(&path).into_iter().filter(|own| folded(own) == wanted),
+        );
+        path.push(*alike.first().filter(|_| alike.len() == 1)?);
+    }
+    Some(path)
 }
 
 fn write_object(
     out: &mut String,
     fields: &[RowField],
     columns: &mut [SheetColumn],
-    row: RowCells<'_>,
+    row: &CsvRow<'_>,
     rules: &CellRules,
 ) -> Result<(), String> {
     out.push('{');
     let begin = out.len();
     for field in fields {
-        let blank = field.is_blank(row).then_some(field.when_empty);
-        if blank == Some(EmptyField::Absent) {
+        let is_blank = field.is_blank(columns, row);
+        if is_blank && field.when_empty == EmptyField::Absent {
             continue;
         }
-        out.push_str(if out.len() > begin { "," } else { "" });
+        if out.len() > begin {
+            out.push(',');
+        }
         out.push_str(&field.label);
         match &field.source {
-            _ if blank == Some(EmptyField::Null) => out.push_str("null"),
+            _ if is_blank && field.when_empty == EmptyField::Null => out.push_str("null"),
             FieldSource::Object(inner) => write_object(out, inner, columns, row, rules)?,
-            FieldSource::Column(at) => columns[*at].write(out, (row.0, row.1(*at)), rules)?,
+            FieldSource::Column(at) => {
+                let cell = if is_blank { "" } else { row.cell(*at) };
+                columns[*at].write(out, row.number, cell, rules)?;
+            }
         }
     }
     out.push('}');
@@ -227,41 +359,10 @@ fn write_object(
 }
 
 impl RowField {
-    fn is_blank(&self, row: RowCells<'_>) -> bool {
+    fn is_blank(&self, columns: &mut [SheetColumn], row: &CsvRow<'_>) -> bool {
         match &self.source {
-            FieldSource::Column(at) => row.1(*at).is_empty(),
-            FieldSource::Object(inner) => inner.iter().all(|field| field.is_blank(row)),
+            FieldSource::Column(at) => columns[*at].is_null(row),
+            FieldSource::Object(inner) => inner.iter().all(|field| field.is_blank(columns, row)),
         }
-    }
-}
-
-impl SheetColumn {
-    fn write(
-        &mut self,
-        out: &mut String,
-        (row, cell): (u64, &str),
-        rules: &CellRules,
-    ) -> Result<(), String> {
-        if let Some(kind) = self.kind {
-            return rules.write_typed(out, cell, kind).map_err(|problem| self.refusal(&problem));
-        }
-        let first = match rules.write_any(out, cell) {
-            CellReading::Text => &mut self.first_text,
-            CellReading::Ambiguous => &mut self.first_ambiguous,
-            CellReading::BadDate => {
-                rules.check_date_order(cell).map_err(|problem| self.refusal(&problem))?;
-                &mut self.first_bad_date
-            }
-            reading => {
-                self.has_numbers |= reading == CellReading::Number;
-                return Ok(());
-            }
-        };
-        first.get_or_insert_with(|| (row, quoted(cell)));
-        Ok(())
-    }
-
-    fn refusal(&self, problem: &str) -> String {
-        format!("column {}: {problem}", quoted(&self.name))
     }
 }

@@ -23,6 +23,120 @@ pub struct LoadOptions {
     pub decimal: Option<DecimalMark>,
     pub dates: Option<DateOrder>,
     pub utc_offset: Option<UtcOffset>,
+    pub quoting: Option<CellQuoting>,
+    pub layout: Option<FileLayout>,
+    /// These three name a column as the file does.
+    pub types: Vec<ColumnChoice<ColumnType>>,
+    pub renamed: Vec<ColumnChoice<String>>,
+    pub dropped: Vec<String>,
+    /// `WORD` for all columns, or `COLUMN=WORD`.
+    pub null_words: Vec<String>,
+    /// Whether the rows of an export give their records a partition, and a timestamp.
+    pub keeps_partition: bool,
+    pub keeps_timestamp: bool,
+    /// Whether a row of an export is a tombstone if all cells of its value are empty.
+    pub sends_empty_as_null: bool,
+}
+
+/// `COLUMN=CHOICE`
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ColumnChoice<T>(pub String, pub T);
+
+impl<T: FromStr<Err: ToString>> FromStr for ColumnChoice<T> {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parts = text.rsplit_once('=').filter(|(_, choice)| !choice.is_empty());
+        let (column, choice) =
+            parts.ok_or("write the name of the column, then = and the choice for it")?;
+        Ok(Self(column.to_owned(), choice.parse().map_err(|error: T::Err| error.to_string())?))
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ColumnType {
+    /// Each cell decides for itself.
+    Auto,
+    Text,
+    Number,
+    Integer,
+    Boolean,
+    Date,
+    Timestamp,
+    Json,
+}
+
+impl ColumnType {
+    const ALL: [ColumnType; 8] = [
+        Self::Auto,
+        Self::Text,
+        Self::Number,
+        Self::Integer,
+        Self::Boolean,
+        Self::Date,
+        Self::Timestamp,
+        Self::Json,
+    ];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Auto => "auto",
+            Self::Text => "text",
+            Self::Number => "number",
+            Self::Integer => "integer",
+            Self::Boolean => "boolean",
+            Self::Date => "date",
+            Self::Timestamp => "timestamp",
+            Self::Json => "json",
+        }
+    }
+}
+
+impl FromStr for ColumnType {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let found = Self::ALL.into_iter().find(|one| one.name() == text);
+        found.ok_or_else(|| format!("a type is one of {}", Self::ALL.map(Self::name).join(", ")))
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CellQuoting {
+    Double,
+    None,
+}
+
+impl FromStr for CellQuoting {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text {
+            "double" => Ok(Self::Double),
+            "none" => Ok(Self::None),
+            _ => Err("the quotes are double or none".to_owned()),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FileLayout {
+    /// Each column is a field of the value.
+    Table,
+    /// The columns are the parts of records, as an export writes them.
+    Export,
+}
+
+impl FromStr for FileLayout {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text {
+            "table" => Ok(Self::Table),
+            "export" => Ok(Self::Export),
+            _ => Err("the layout is table or export".to_owned()),
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -1,26 +1,47 @@
-//! Cuts CSV into rows and cells. `csv-core` takes any input, so this file checks the quotes.
+//! Cuts CSV into rows and cells, and remembers which cells had quotes.
 
-use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct CsvDialect {
+    pub(super) delimiter: u8,
+    /// Without them a quote is a sign like any other, as in the files of many databases.
+    pub(super) has_quotes: bool,
+    /// Whether a space follows each delimiter, as people type it. Spaces around a cell are then no part of it.
+    pub(super) has_padding: bool,
+}
 
 pub(super) struct CsvRows {
-    reader: Reader,
-    delimiter: u8,
-    /// The cells of the current row without their quotes, and their ends.
-    bytes: Vec<u8>,
-    ends: Vec<usize>,
-    /// The parts of the input, of `bytes` and of `ends` that belong to an unfinished row.
+    dialect: CsvDialect,
+    /// The cells of the current row without their quotes. Each has its end, and whether it had quotes.
+    text: String,
+    ends: Vec<(usize, bool)>,
+    /// The bytes of the input that belong to an unfinished row, and the place behind them.
     read: usize,
-    written: usize,
-    cells: usize,
+    place: CellPlace,
+    is_quoted: bool,
+    has_sound_quotes: bool,
     is_behind_return: bool,
     /// The rows that were passed, empty lines included.
     pub(super) count: u64,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum CellPlace {
+    Start,
+    Plain,
+    InQuotes,
+    /// The quote ends the cell, unless a second one follows.
+    BehindQuote,
+    /// In the padding behind a closing quote.
+    BehindCell,
+}
+
 pub(super) struct CsvRow<'a> {
     pub(super) number: u64,
+    /// As the file has it, without its line end.
+    pub(super) raw: &'a str,
     text: &'a str,
-    ends: &'a [usize],
+    ends: &'a [(usize, bool)],
+    /// Whether each cell that begins with a quote ends with one, and doubles those between.
     pub(super) has_sound_quotes: bool,
 }
 
@@ -28,67 +49,130 @@ pub(super) struct CsvRow<'a> {
 const CELLS_MAX: usize = 1 << 16;
 
 impl CsvRows {
-    pub(super) fn new(delimiter: u8) -> CsvRows {
+    pub(super) fn new(dialect: CsvDialect) -> CsvRows {
         CsvRows {
-            reader: ReaderBuilder::new().delimiter(delimiter).build(),
-            delimiter,
-            bytes: vec![0; 1024],
-            ends: vec![0; 64],
+            dialect,
+            text: String::new(),
+            ends: Vec::new(),
             read: 0,
-            written: 0,
-            cells: 0,
+            place: CellPlace::Start,
+            is_quoted: false,
+            has_sound_quotes: true,
             is_behind_return: false,
             count: 0,
         }
     }
 
     /// The row at `start` of the text, once it is complete. `start` then moves behind it. The text may grow between calls.
-    pub(super) fn next(
-        &mut self,
-        text: &str,
+    pub(super) fn next<'a>(
+        &'a mut self,
+        text: &'a str,
         start: &mut usize,
         has_ended: bool,
-    ) -> Result<Option<CsvRow<'_>>, String> {
-        let text = text.as_bytes();
-        while let (0, Some(&end @ (b'\r' | b'\n'))) = (self.read, text.get(*start)) {
-            self.count += u64::from(end == b'\r' || !self.is_behind_return);
-            (self.is_behind_return, *start) = (end == b'\r', *start + 1);
-        }
-        loop {
-            let input = &text[*start + self.read..];
-            if input.is_empty() && (!has_ended || self.read == 0) {
-                return Ok(None);
+    ) -> Result<Option<CsvRow<'a>>, String> {
+        if self.read == 0 {
+            while let Some(&end @ (b'\r' | b'\n')) = text.as_bytes().get(*start) {
+                self.count += u64::from(end == b'\r' || !self.is_behind_return);
+                self.is_behind_return = end == b'\r';
+                *start += 1;
             }
-            let (result, read, written, cells) = self.reader.read_record(
-                input,
-                &mut self.bytes[self.written..],
-                &mut self.ends[self.cells..],
-            );
-            (self.read, self.written, self.cells) =
-                (self.read + read, self.written + written, self.cells + cells);
-            match result {
-                ReadRecordResult::InputEmpty => {}
-                ReadRecordResult::OutputFull => self.bytes.resize(2 * self.bytes.len(), 0),
-                ReadRecordResult::OutputEndsFull if self.cells >= CELLS_MAX => {
+            self.text.clear();
+            self.ends.clear();
+            self.has_sound_quotes = true;
+        }
+        let input = &text[*start..];
+        self.scan(input)?;
+        let line_end = input.as_bytes().get(self.read);
+        if line_end.is_none() && (!has_ended || self.read == 0) {
+            return Ok(None);
+        }
+        self.has_sound_quotes &= self.place != CellPlace::InQuotes;
+        self.end_cell();
+        let raw = &input[..std::mem::take(&mut self.read)];
+        self.is_behind_return = line_end == Some(&b'\r');
+        self.count += 1;
+        *start += raw.len() + usize::from(line_end.is_some());
+        let has_sound_quotes = self.has_sound_quotes;
+        Ok(Some(CsvRow {
+            number: self.count,
+            raw,
+            text: &self.text,
+            ends: &self.ends,
+            has_sound_quotes,
+        }))
+    }
+
+    /// The text so far of a quoted cell that has not ended.
+    pub(super) fn open_cell(&self) -> Option<&str> {
+        (self.place == CellPlace::InQuotes).then(|| &self.text[self.cell_start()..])
+    }
+
+    /// Reads up to the end of the row, or else of the input.
+    fn scan(&mut self, input: &str) -> Result<(), String> {
+        let CsvDialect { delimiter, has_quotes, has_padding } = self.dialect;
+        let bytes = input.as_bytes();
+        let length = bytes.len();
+        let mut at = self.read;
+        while at < length {
+            let begin = at;
+            at += 1;
+            match (self.place, bytes[begin]) {
+                (CellPlace::InQuotes, b'"') => self.place = CellPlace::BehindQuote,
+                (CellPlace::InQuotes, _) => {
+                    while at < length && bytes[at] != b'"' {
+                        at += 1;
+                    }
+                    self.text.push_str(&input[begin..at]);
+                }
+                (CellPlace::BehindQuote, b'"') => {
+                    self.text.push('"');
+                    self.place = CellPlace::InQuotes;
+                }
+                (_, b'\r' | b'\n') => {
+                    at = begin;
+                    break;
+                }
+                (_, byte) if byte == delimiter && self.ends.len() >= CELLS_MAX => {
                     return Err(format!("it has more than {CELLS_MAX} cells"));
                 }
-                ReadRecordResult::OutputEndsFull => self.ends.resize(2 * self.ends.len(), 0),
-                ReadRecordResult::Record => break,
-                ReadRecordResult::End => return Ok(None),
+                (_, byte) if byte == delimiter => self.end_cell(),
+                (CellPlace::Start, b' ') if has_padding => {}
+                (CellPlace::BehindQuote | CellPlace::BehindCell, b' ') if has_padding => {
+                    self.place = CellPlace::BehindCell;
+                }
+                (CellPlace::Start, b'"') if has_quotes => {
+                    self.is_quoted = true;
+                    self.place = CellPlace::InQuotes;
+                }
+                _ => {
+                    while at < length
+                        && bytes[at] != delimiter
+                        && !matches!(bytes[at], b'\r' | b'\n')
+                    {
+                        at += 1;
+                    }
+                    self.text.push_str(&input[begin..at]);
+                    self.has_sound_quotes &= !self.is_quoted;
+                    self.place = CellPlace::Plain;
+                }
             }
         }
-        let raw = &text[*start..*start + self.read];
-        let (written, cells) = (self.written, self.cells);
-        (self.read, self.written, self.cells) = (0, 0, 0);
-        (self.is_behind_return, self.count) = (raw.ends_with(b"\r"), self.count + 1);
-        *start += raw.len();
-        // Only signs of ASCII were removed from a text.
-        let text =
-            std::str::from_utf8(&self.bytes[..written]).map_err(|error| error.to_string())?;
-        let mut row =
-            CsvRow { number: self.count, text, ends: &self.ends[..cells], has_sound_quotes: true };
-        row.has_sound_quotes = !raw.contains(&b'"') || row.is_written_as(raw, self.delimiter);
-        Ok(Some(row))
+        self.read = at;
+        Ok(())
+    }
+
+    fn cell_start(&self) -> usize {
+        self.ends.last().map_or(0, |(end, _)| *end)
+    }
+
+    fn end_cell(&mut self) {
+        if self.dialect.has_padding && !self.is_quoted {
+            let start = self.cell_start();
+            self.text.truncate(start + self.text[start..].trim_end_matches(' ').len());
+        }
+        self.ends.push((self.text.len(), self.is_quoted));
+        self.is_quoted = false;
+        self.place = CellPlace::Start;
     }
 }
 
@@ -99,8 +183,13 @@ impl<'a> CsvRow<'a> {
 
     /// Empty beyond the last one.
     pub(super) fn cell(&self, at: usize) -> &'a str {
-        let Some(&end) = self.ends.get(at) else { return "" };
-        &self.text[at.checked_sub(1).map_or(0, |before| self.ends[before])..end]
+        let Some(&(end, _)) = self.ends.get(at) else { return "" };
+        let start = if at == 0 { 0 } else { self.ends[at - 1].0 };
+        &self.text[start..end]
+    }
+
+    pub(super) fn is_quoted(&self, at: usize) -> bool {
+        self.ends.get(at).is_some_and(|(_, is_quoted)| *is_quoted)
     }
 
     pub(super) fn cells(&self) -> impl Iterator<Item = &'a str> {
@@ -112,16 +201,15 @@ impl<'a> CsvRow<'a> {
         self.text.trim_start().is_empty() || self.text == "\x1a"
     }
 
-    /// Whether each cell that begins with a quote ends with one, and doubles those between.
-    fn is_written_as(&self, mut raw: &[u8], delimiter: u8) -> bool {
-        self.cells().all(|cell| {
-            let is_quoted = raw.starts_with(b"\"");
-            let quotes =
-                if is_quoted { 2 + cell.bytes().filter(|byte| *byte == b'"').count() } else { 0 };
-            let Some((own, rest)) = raw.split_at_checked(cell.len() + quotes) else { return false };
-            raw = rest.get(1..).unwrap_or_default();
-            (!is_quoted || own.ends_with(b"\""))
-                && rest.first().is_none_or(|next| [delimiter, b'\r', b'\n'].contains(next))
-        })
+    /// Whether the row has several lines, and each of them would be a row of this width if quotes meant nothing.
+    ///
+    /// A file without quoting may have a cell that begins with a quote, and a later one that ends with one. That is valid
+    /// CSV too, in which all rows between them are the text of one cell. Only the widths of the lines show the mistake.
+    pub(super) fn may_hide_rows(&self, delimiter: u8, width: usize) -> bool {
+        let has_width =
+            |line: &str| line.bytes().filter(|byte| *byte == delimiter).count() + 1 == width;
+        self.ends.iter().any(|(_, is_quoted)| *is_quoted)
+            && self.raw.contains('\n')
+            && self.raw.lines().filter(|line| !line.is_empty()).all(has_width)
     }
 }

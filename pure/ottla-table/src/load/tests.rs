@@ -12,8 +12,8 @@ fn load_for(bytes: &[u8], options: &LoadOptions, schemas: LoadSchemas<'_>) -> Ve
                 Ok(row) => format!(
                     "{} {}{}",
                     row.number,
-                    row.key.map_or(String::new(), |key| key + " "),
-                    row.value
+                    row.key.map_or(String::new(), |key| String::from_utf8(key).unwrap() + " "),
+                    String::from_utf8(row.value.unwrap()).unwrap()
                 ),
                 Err(refusal) => refusal,
             }));
@@ -175,7 +175,12 @@ fn guesses_are_told() {
         .for_each(|piece| loader.push(piece));
     assert_eq!(std::iter::from_fn(|| loader.next_row(LoadSchemas::default())).count(), 2);
     let notes = loader.notes();
-    let wanted = ["--encoding", "the header is row 2", "--text-field \"zip\"", "\"1,5\" in row 3"];
+    let wanted = [
+        "--encoding",
+        "the header is row 2",
+        "\"01067\" in row 3 make its numbers text",
+        "\"1,5\" in row 3",
+    ];
     assert!(
         notes.len() == 4 && notes.iter().zip(wanted).all(|(note, part)| note.contains(part)),
         "{notes:?}"
@@ -264,7 +269,7 @@ fn a_date_in_the_other_order_is_refused_and_a_short_year_is_told() {
     loader.push(b"id;day\n1;03/04/26\n2;25/04/2026\n");
     loader.push(b"");
     let mut next = || loader.next_row(LoadSchemas::default()).unwrap();
-    assert_eq!(next().unwrap().value, r#"{"id":1,"day":"03/04/26"}"#);
+    assert_eq!(next().unwrap().value.unwrap(), br#"{"id":1,"day":"03/04/26"}"#);
     let refusal = next().unwrap_err();
     let wanted = r#"row 3: column "day": "25/04/2026" is a date only with --dates dmy"#;
     assert!(refusal.starts_with(wanted), "{refusal}");
@@ -283,5 +288,139 @@ fn a_count_of_days_or_seconds_is_no_timestamp() {
     {
         let row = load_for(format!("id,at\n1,{cell}").as_bytes(), &csv(), schemas).remove(0);
         assert_eq!(row.contains("seems to count days or seconds"), is_refused, "{row}");
+    }
+}
+
+/// The lines of the plan, and then the notes.
+fn told(text: &str, options: LoadOptions) -> Vec<String> {
+    let mut loader = TableLoader::new(options);
+    loader.push(text.as_bytes());
+    loader.push(b"");
+    while loader.next_row(LoadSchemas::default()).transpose().unwrap().is_some() {}
+    [loader.plan().unwrap(), loader.notes()].concat()
+}
+
+#[test]
+fn a_column_has_one_type_and_the_plan_names_it() {
+    let table = ",zip,excel,pg,n,name,version,day,code\n\
+        0,50667,TRUE,t,1,NULL,2026.1.5,3.4.2026,\"7\"\n1,01067,False,f,NULL,\"NULL\",2026.2.1,NA,\"8\"\n";
+    let options = || LoadOptions { dates: Some(DateOrder::DayFirst), ..csv() };
+    assert_eq!(
+        values(load(table, options())),
+        [
+            r#"{"column_1":0,"zip":"50667","excel":true,"pg":true,"n":1,"name":null,"version":"2026.1.5","day":"2026-04-03","code":"7"}"#,
+            r#"{"column_1":1,"zip":"01067","excel":false,"pg":false,"n":null,"name":"NULL","version":"2026.2.1","day":null,"code":"8"}"#,
+        ]
+    );
+    let columns = "columns column_1 (number), zip (text), excel (boolean), pg (boolean), n (number), \
+        name (auto), version (text), day (date), code (text)";
+    assert_eq!(told(table, options())[..2], ["delimiter \",\", header in row 1", columns]);
+    assert_eq!(load(",name\n0,Ann\n1,Bob", csv())[0], r#"2 {"column_1":0,"name":"Ann"}"#);
+}
+
+#[test]
+fn flags_change_single_columns() {
+    let options = || LoadOptions {
+        types: vec!["zip=integer".parse().unwrap(), "tags=json".parse().unwrap()],
+        renamed: vec!["Full Name=name".parse().unwrap()],
+        dropped: vec!["id".to_owned()],
+        null_words: vec!["zip=-".to_owned()],
+        key_field: Some("id".to_owned()),
+        ..csv()
+    };
+    let table = "id,Full Name,zip,tags\n1,-,01067,[1]\n2,Bob,-,\n";
+    assert_eq!(
+        load(table, options()),
+        [
+            r#"2 1 {"name":"-","zip":1067,"tags":[1]}"#,
+            r#"3 2 {"name":"Bob","zip":null,"tags":null}"#
+        ]
+    );
+    let columns = r#"columns id (dropped), "Full Name" as name (text), zip (integer), tags (json)"#;
+    assert_eq!(told(table, options())[1], columns);
+    assert!(load("id,zip\n1,2", options())[0].starts_with("row 1: there is no column \"tags\""));
+}
+
+#[test]
+fn no_row_vanishes_in_silence() {
+    for first in ["2026-04-03 10:00:00,INFO", "ann@example.org,Ann", "x,True", "9:05,up"] {
+        let refusal = load(&format!("{first}\n{first} \n"), csv()).remove(0);
+        assert!(refusal.contains("does not look like a header"), "{first}: {refusal}");
+    }
+    let stray = "1\t\"Hello\t5\n2\tplain\t6\n3\tsay it\"\t7\n";
+    assert_eq!(load(&format!("id\ttext\tn\n{stray}"), csv()).len(), 3);
+    let late = format!("id\ttext\tn\n{}{stray}", "0\tx\t0\n".repeat(50));
+    assert!(load(&late, csv())[50].contains("--quotes none"));
+    assert_eq!(load(&late, LoadOptions { quoting: Some(CellQuoting::None), ..csv() }).len(), 53);
+    let notes = told(&format!("id,text,n\n,,\n{}", stray.replace('\t', ",")), csv());
+    assert!(
+        notes[2].starts_with("row 2 has only empty") && notes[3].contains("look like rows"),
+        "{notes:?}"
+    );
+    assert!(told("name\nAnn\n\n\nBob\n", csv())[2].starts_with("2 rows have only empty"));
+}
+
+#[test]
+fn a_header_with_several_names_is_no_table_of_one_column() {
+    let typed =
+        "id, name, tags\na, Ann , \"tea\"\nb, Bob, \"tea, cup\" \nc, Cy, \"tea, cup, pot\"\n";
+    assert_eq!(
+        values(load(typed, csv()))[..2],
+        [r#"{"id":"a","name":"Ann","tags":"tea"}"#, r#"{"id":"b","name":"Bob","tags":"tea, cup"}"#]
+    );
+    let joined = format!(
+        "id,name,remark\n{}",
+        "a,Ann,fine\nb,Bob,late, again\nc,Cy,wet, torn, late\n".repeat(20)
+    );
+    assert!(load(&joined, csv())[1].starts_with("row 3: it has 4 cells, but the header has 3"));
+}
+
+#[test]
+fn an_unclosed_quote_is_refused_long_before_the_end_of_the_file() {
+    let mut loader = TableLoader::new(csv());
+    loader.push(b"a,b\n1,\"open\n");
+    let piece = "2,plain\n".repeat(1 << 17);
+    let refusal = (0..9).find_map(|_| {
+        loader.push(piece.as_bytes());
+        loader.next_row(LoadSchemas::default())
+    });
+    assert!(refusal.unwrap().unwrap_err().starts_with("row 2: a quoted cell goes on for 8 MiB"));
+}
+
+#[test]
+fn a_slow_input_gets_its_plan_from_fewer_rows() {
+    let options = LoadOptions { delimiter: ",".parse().ok(), header_row: Some(1), ..csv() };
+    let mut loader = TableLoader::new(options);
+    loader.push(b"a,b\n1,x\n");
+    assert_eq!(loader.next_row(LoadSchemas::default()), None);
+    loader.hurry();
+    let row = loader.next_row(LoadSchemas::default()).unwrap().unwrap();
+    assert_eq!(row.value.unwrap(), br#"{"a":1,"b":"x"}"#);
+}
+
+#[test]
+fn the_exports_of_other_programs_fit_a_schema() {
+    let avro = r#"{"type":"record","name":"R","fields":[{"name":"order_id","type":"long"},
+        {"name":"qty","type":["null","int"]},{"name":"paid","type":["null","boolean"]},
+        {"name":"at","type":["null",{"type":"long","logicalType":"timestamp-millis"}]}]}"#;
+    let schema = ParsedSchema::parse(SchemaFormat::Avro, avro, &[]).unwrap();
+    let schemas = LoadSchemas { key: None, value: Some(TargetSchema(&schema, &[])) };
+    let table = b",Order ID,QTY,Paid,at\n0,1e+05,3.0,t,2026-04-03 09:05:00 UTC\n1,2,NULL,\\N,2026-04-03 09:05:00 +0200\n";
+    let rows = values(load_for(table, &csv(), schemas));
+    assert_eq!(
+        rows,
+        [
+            r#"{"order_id":100000,"qty":3,"paid":true,"at":"2026-04-03T09:05:00Z"}"#,
+            r#"{"order_id":2,"qty":null,"paid":null,"at":"2026-04-03T09:05:00+0200"}"#,
+        ]
+    );
+    rows.iter().for_each(|row| drop(schema.from_json_in(JsonStyle::Plain, &[], row).unwrap()));
+    for (table, refusal) in [
+        ("qty,remark\n1,x", "--drop"),
+        ("qty,paid\n3.5,t", "not an integer"),
+        ("qty,paid\n?,t", "--null-word"),
+    ] {
+        let row = load_for(table.as_bytes(), &csv(), schemas).remove(0);
+        assert!(row.contains(refusal), "{row}");
     }
 }

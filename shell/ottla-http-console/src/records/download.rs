@@ -12,8 +12,7 @@ use ottla_http::answer::{self, HttpResponse, JSON, PieceSender};
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http_records::payload::RecordPart;
-use ottla_table::export::{self, ExportColumns};
-use ottla_table::{PartView, RecordView};
+use ottla_table::export::{self, ExportColumns, FormulaGuard};
 use serde_json::{Value, json};
 
 use super::query::{self, RecordQuery};
@@ -73,7 +72,7 @@ pub(super) async fn list(call: HttpCall) -> HttpResult<HttpResponse> {
     let name = format!("{}.{ending}", call.parameter("topic"));
     // A search may write nothing for long, and must still notice that the browser has left.
     call.peer.is_watched.store(true, Relaxed);
-    let query = RecordQuery::of(Arc::new(call))?;
+    let query = RecordQuery::in_log_order(Arc::new(call))?;
     let mut scan = query.scan(None).await?;
     check_complete(&scan)?;
     let table = match format {
@@ -107,11 +106,12 @@ impl TableShape {
     /// The header comes first, so this reads all records once before the file begins.
     async fn of(call: &HttpCall, scan: &mut RecordScan) -> HttpResult<TableShape> {
         let mut fields = ExportColumns::fields();
+        fields.guard.is_off = call.queries("guard").any(|flag| flag == "false");
         let mut rows = 0;
         while let Some(record) = next_record(call, scan).await? {
             let schemas = Arc::clone(&scan.schemas);
             let learn = move |record: StoredRecord| {
-                viewed(&record, &schemas, |view| fields.learn(view)).map(|()| fields)
+                schemas.view(&record, |view| fields.learn(view)).map(|()| fields)
             };
             fields = query::away_if_large(call, record, learn)
                 .await?
@@ -134,20 +134,6 @@ impl TableShape {
 
 fn comma(fields: &ExportColumns) -> &'static str {
     if fields.is_empty() { "" } else { "," }
-}
-
-fn viewed<T>(
-    record: &StoredRecord,
-    schemas: &KnownSchemas,
-    look: impl FnOnce(&RecordView<'_>) -> T,
-) -> T {
-    let readings =
-        [RecordPart::Key, RecordPart::Value].map(|part| (part, schemas.read_part(record, part)));
-    let [key, value] = readings.each_ref().map(|(part, reading)| {
-        PartView::new(record.bytes(*part), reading.as_ref().map(|reading| reading.json.as_str()))
-    });
-    let headers: Vec<_> = record.header_pairs().collect();
-    look(&RecordView { key, value, headers: &headers, ..RecordView::default() })
 }
 
 async fn next_record(call: &HttpCall, scan: &mut RecordScan) -> HttpResult<Option<StoredRecord>> {
@@ -182,10 +168,14 @@ async fn write_all(
         let topic = call.parameter("topic").to_owned();
         let fields = table.as_ref().map(|table| Arc::clone(&table.fields));
         let write = move |record: StoredRecord| {
-            let text = format.text(&topic, &record, &schemas);
+            let text = format.text(
+                &topic,
+                &record,
+                &schemas,
+                fields.as_deref().map_or(&FormulaGuard::default(), |fields| &fields.guard),
+            );
             let Some(fields) = fields else { return Ok(text) };
-            viewed(&record, &schemas, |view| fields.row(view))
-                .map(|row| text + comma(&fields) + &row)
+            schemas.view(&record, |view| fields.row(view)).map(|row| text + comma(&fields) + &row)
         };
         piece.push_str(if count > 0 { between } else { "" });
         piece += &query::away_if_large(call, record, write)
@@ -205,7 +195,13 @@ async fn write_all(
 }
 
 impl FileFormat {
-    fn text(self, topic: &str, record: &StoredRecord, schemas: &KnownSchemas) -> String {
+    fn text(
+        self,
+        topic: &str,
+        record: &StoredRecord,
+        schemas: &KnownSchemas,
+        guard: &FormulaGuard,
+    ) -> String {
         let StoredRecord { partition, offset, timestamp, .. } = record;
         if self == FileFormat::Lines {
             let mut fields = send::exact_json(
@@ -228,7 +224,7 @@ impl FileFormat {
         let [(key, key_format), (value, value_format)] =
             [RecordPart::Key, RecordPart::Value].map(|part| {
                 match (decoded(record, part, schemas), self) {
-                    ((text, format), FileFormat::Csv) => (export::text_cell(&text), format),
+                    ((text, format), FileFormat::Csv) => (guard.text_cell(&text), format),
                     ((text, format @ ("text" | "base64")), _) => (json!(text).to_string(), format),
                     ((_, "null"), _) => ("null".to_owned(), "null"),
                     (json, _) => json,
@@ -239,7 +235,7 @@ impl FileFormat {
             let mark = mark.unwrap_or_default();
             let time = shown::utc(*timestamp)
                 .map_or(timestamp.to_string(), |time| time.replace(' ', "T") + "Z");
-            let headers = export::text_cell(&headers.to_string());
+            let headers = guard.document_cell(&headers.to_string());
             return format!(
                 "{partition},{offset},{time},{key},{key_format},{value},{value_format},{headers},{mark}"
             );

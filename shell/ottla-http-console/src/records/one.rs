@@ -72,7 +72,7 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<RecordPage> {
             is_append_time: record.is_append_time,
             transaction: record.transaction,
             bytes: (record.size() as u64).into(),
-            key,
+            key: key.with_integer(record.bytes(RecordPart::Key)),
             value,
             headers: headers
                 .map(|(name, value)| {

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_console::link;
-use ottla_console::pages::records::RecordLine;
+use ottla_console::pages::records::{self, RecordLine};
 use ottla_console::payload::{PayloadView, ShownPayload};
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http_records::filtering;
 use ottla_http_records::payload::RecordPart;
+use ottla_table::export::ExportColumns;
 
 use super::scan::{NO_LEADER, RecordScan};
 use super::search::RecordSearch;
@@ -21,6 +22,7 @@ use crate::leaders::{TopicLeaders, TopicPosition};
 const INLINE_BYTES_MAX: usize = 16 << 10;
 /// That work makes copies of a record, with escapes.
 const WORDING_COPIES: usize = 16;
+const COLUMNS_MAX: usize = 12;
 
 pub(super) struct RecordQuery {
     pub(super) call: Arc<HttpCall>,
@@ -31,6 +33,9 @@ pub(super) struct RecordQuery {
     /// The names of the views of keys and of values.
     views: [String; 2],
     reads_uncommitted: bool,
+    /// The fields that the list shows in place of the value.
+    columns: Option<ExportColumns>,
+    column_names: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +47,17 @@ enum ListStart {
 
 impl RecordQuery {
     pub(super) fn of(call: Arc<HttpCall>) -> HttpResult<Arc<RecordQuery>> {
+        RecordQuery::new(call, ListStart::Newest)
+    }
+
+    /// The same records for a file. A file may be loaded again. With the newest record first, the oldest value of each
+    /// key would then win, and deleted keys would be back.
+    pub(super) fn in_log_order(call: Arc<HttpCall>) -> HttpResult<Arc<RecordQuery>> {
+        RecordQuery::new(call, ListStart::Offset(0))
+    }
+
+    /// `usual_start` is that of a list of all records.
+    fn new(call: Arc<HttpCall>, usual_start: ListStart) -> HttpResult<Arc<RecordQuery>> {
         let text = |name: &str| call.queries(name).next().unwrap_or_default();
         let number = |name: &str| {
             let number = text(name).parse::<i64>().ok().filter(|number| *number >= 0);
@@ -50,7 +66,7 @@ impl RecordQuery {
             })
         };
         let start = match text("from").as_str() {
-            "" | "newest" => ListStart::Newest,
+            "" | "newest" => usual_start,
             "oldest" => ListStart::Offset(0),
             "time" => ListStart::Time(number("time")?),
             "offset" => ListStart::Offset(number("offset")?),
@@ -86,6 +102,8 @@ impl RecordQuery {
             search: (search.text.is_some() || search.filter.is_some()).then(|| Arc::new(search)),
             views,
             reads_uncommitted,
+            columns: columns_of(&text("columns"))?,
+            column_names: text("columns"),
             call,
         }))
     }
@@ -179,6 +197,12 @@ impl RecordQuery {
             let find = |text: &str| sought.find(text.as_bytes());
             Some(ShownPayload::line(Some(&pair), None, PayloadView::Text, &find))
         });
+        let texts =
+            self.columns.as_ref().map(|columns| schemas.view(record, |view| columns.texts(view)));
+        let fields = texts.into_iter().flatten().map(|text| {
+            let find = |text: &str| sought("value")?.find(text.as_bytes());
+            Some(ShownPayload::line(Some(text?.as_bytes()), None, PayloadView::Text, &find))
+        });
         let path = link::record(self.call.parameter("topic"), record.partition, record.offset);
         RecordLine {
             link: link::with_query(
@@ -189,12 +213,31 @@ impl RecordQuery {
             offset: record.offset,
             timestamp: record.timestamp.into(),
             transaction: record.transaction,
-            key,
+            key: key.with_integer(record.bytes(RecordPart::Key)),
             value,
+            fields: records::column_names(&self.column_names)
+                .map(str::to_owned)
+                .zip(fields)
+                .collect(),
             headers: record.headers_count,
             found_header,
         }
     }
+}
+
+/// A name without a part is a field of the value.
+fn columns_of(text: &str) -> HttpResult<Option<ExportColumns>> {
+    let path = |name: &str| match name.split_once(['.', '[']) {
+        Some(("key" | "value" | "headers", _)) => name.to_owned(),
+        None if name == "value" => name.to_owned(),
+        _ => format!("value.{name}"),
+    };
+    let paths = Vec::from_iter(records::column_names(text).map(path));
+    if paths.len() > COLUMNS_MAX {
+        return Err(HttpError::new(422, format!("the list has room for {COLUMNS_MAX} columns")));
+    }
+    let columns = (!paths.is_empty()).then(|| ExportColumns::chosen(&paths));
+    columns.transpose().map_err(|problem| HttpError::new(422, problem))
 }
 
 /// Keeps the work on a record from the network threads if it is large, or may be with its schema.

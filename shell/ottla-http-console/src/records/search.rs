@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
-use ottla_console::payload::SchemaReading;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http_records::payload::RecordPart;
 use ottla_protocol::records::RecordRef;
+use ottla_schema::TypedJson;
 use ottla_table::filter::{FilterVerdict, RecordFilter};
 use ottla_table::{PartView, RecordView};
 
@@ -47,19 +47,19 @@ impl RecordSearch {
     ) -> HttpResult<FilterVerdict> {
         let reads = self.filter.as_ref().map_or([false; 2], RecordFilter::reads);
         let parts = [(RecordPart::Key, record.key), (RecordPart::Value, record.value)];
-        let readings: [Option<SchemaReading>; 2] = [0, 1].map(|at| {
+        let readings: [Option<TypedJson>; 2] = [0, 1].map(|at| {
             let (part, bytes) = parts[at];
             let bytes = bytes.filter(|_| reads[at] || self.text_for(part.name()).is_some())?;
             let may_be_framed = bytes.first() == Some(&0) || record.headers_count > 0;
             let framed =
                 may_be_framed.then(|| FramedPayload::of(bytes, part, record.headers()))??;
             lacking.extend(Some(framed.name).filter(|name| schemas.lacks(*name)));
-            schemas.read(&framed)
+            schemas.typed(&framed)
         });
-        let json = readings.each_ref().map(|reading| reading.as_ref().map(|one| one.json.as_str()));
+        let json = readings.each_ref().map(Option::as_ref);
         let is_in_part =
             |at: usize| match (self.text_for(parts[at].0.name()), json[at], parts[at].1) {
-                (Some(text), Some(json), _) => text.is_in(json.as_bytes(), true, false),
+                (Some(text), Some(json), _) => text.is_in(json.text.as_bytes(), true, false),
                 (Some(text), None, Some(bytes)) => {
                     text.is_in(bytes, may_be_in, self.as_numbers[at])
                 }

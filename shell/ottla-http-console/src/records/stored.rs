@@ -17,7 +17,8 @@ use ottla_http_records::payload::RecordPart;
 use ottla_http_records::schemas::RecordSchemas;
 use ottla_protocol::records::RecordRef;
 use ottla_schema::limits::MAX_CACHED_SCHEMA_BYTES;
-use ottla_schema::{JsonStyle, ParsedSchema, SchemaFormat, framing};
+use ottla_schema::{JsonStyle, ParsedSchema, SchemaFormat, TypedJson, framing};
+use ottla_table::{PartView, RecordView};
 
 /// Binary data often looks like an id, and each unknown one costs a request. After so many of them, only ids that a
 /// registry may really have given are looked up.
@@ -190,21 +191,41 @@ impl KnownSchemas {
 
     /// `None` unless the schema is known and all bytes fit it.
     pub(super) fn read(&self, framed: &FramedPayload<'_>) -> Option<SchemaReading> {
-        let schema = self.found.get(&framed.name)?.as_ref()?;
-        let (path, payload) = framing::message_path(schema.format(), framed.rest).ok()?;
-        let (id, payload) = match framed.name {
-            SchemaName::Id(id, _) => (Some(id), payload),
-            SchemaName::Guid(_) => (None, framed.whole),
-        };
-        let json = ottla_env::contained(|| schema.to_json_in(JsonStyle::Plain, &path, payload))
-            .ok()?
-            .ok()?;
+        let (schema, json) = self.decode(framed)?;
+        let id = if let SchemaName::Id(id, _) = framed.name { Some(id) } else { None };
         let kind = match schema.format() {
             SchemaFormat::Avro => "Avro",
             SchemaFormat::Protobuf => "Protobuf",
             SchemaFormat::Json => "JSON Schema",
         };
-        Some(SchemaReading { kind, id, json })
+        Some(SchemaReading { kind, id, json: json.text })
+    }
+
+    /// Like [`Self::read`], for a filter or an export.
+    pub(super) fn typed(&self, framed: &FramedPayload<'_>) -> Option<TypedJson> {
+        self.decode(framed).map(|(_, json)| json)
+    }
+
+    /// Shows a record to a filter or an export. It lacks its place.
+    pub(super) fn view<T>(
+        &self,
+        record: &StoredRecord,
+        look: impl FnOnce(&RecordView<'_>) -> T,
+    ) -> T {
+        let parts = [RecordPart::Key, RecordPart::Value];
+        let typed = parts.map(|part| self.typed(&record.framed(part)?));
+        let [key, value] =
+            [0, 1].map(|at| PartView::new(record.bytes(parts[at]), typed[at].as_ref()));
+        let headers: Vec<_> = record.header_pairs().collect();
+        look(&RecordView { key, value, headers: &headers, ..RecordView::default() })
+    }
+
+    fn decode(&self, framed: &FramedPayload<'_>) -> Option<(&ParsedSchema, TypedJson)> {
+        let schema = self.found.get(&framed.name)?.as_ref()?;
+        let (path, payload) = framing::message_path(schema.format(), framed.rest).ok()?;
+        let payload = if let SchemaName::Guid(_) = framed.name { framed.whole } else { payload };
+        let json = ottla_env::contained(|| schema.to_typed_json(JsonStyle::Plain, &path, payload));
+        Some((schema, json.ok()?.ok()?))
     }
 
     /// Whether the JSON of a part gives its bytes again. It lacks, for example, the fields that its schema does not know.

@@ -4,10 +4,11 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use hyper::StatusCode;
 use ottla_client::ProducerRecord;
 use ottla_console::command::ShellCommand;
-use ottla_console::pages::records::LoadPreview;
-use ottla_console::payload::{PayloadView, ShownPayload};
+use ottla_console::pages::records::{LoadPreview, column_names};
+use ottla_console::payload::{PayloadView, ShownPayload, tokens};
 use ottla_console::shown::counted;
 use ottla_http::answer::{self, HttpResponse, JSON};
 use ottla_http::call::HttpCall;
@@ -15,7 +16,11 @@ use ottla_http::error::HttpResult;
 use ottla_http::request_body;
 use ottla_http::work::HttpWork;
 use ottla_http_records::payload;
-use ottla_table::load::{LoadOptions, LoadSchemas, TableFormat, TableLoader, TargetSchema};
+use ottla_http_records::schemas::{SchemaChoice, WriterSchemas};
+use ottla_protocol::Str;
+use ottla_table::load::{
+    LoadOptions, LoadSchemas, LoadedRow, TableFormat, TableLoader, TargetSchema,
+};
 use serde_json::json;
 
 use super::send::{self, TypedFormat, wrong};
@@ -27,16 +32,36 @@ const PREVIEWS_MAX: usize = 5;
 const PIECE_BYTES: usize = 64 << 10;
 /// The memory of a record on its way, beside its key and its value.
 const RECORD_BYTES: usize = 256;
-/// The fields of the form that are flags of `ottla produce`.
-const FLAGS: [&str; 8] = [
-    "--key-field",
-    "--decimal",
-    "--dates",
-    "--delimiter",
-    "--header-row",
-    "--encoding",
-    "--utc-offset",
-    "--text-field",
+/// The fields of the form that are flags of `ottla produce`, each with its label.
+const FLAGS: [(&str, &str); 11] = [
+    ("--key-field", "Field for the key"),
+    ("--decimal", "Decimal mark"),
+    ("--dates", "Dates"),
+    ("--delimiter", "Delimiter"),
+    ("--header-row", "Header row"),
+    ("--encoding", "Encoding"),
+    ("--utc-offset", "UTC offset"),
+    ("--text-field", "Field that stays text"),
+    ("--quotes", "Quotes"),
+    ("--layout", "Layout"),
+    ("--columns", "Names of the columns"),
+];
+/// Those that take a list, and repeat their flag.
+const LIST_FLAGS: [(&str, &str); 4] = [
+    ("--type", "Types"),
+    ("--rename", "New names"),
+    ("--drop", "Columns to drop"),
+    ("--null-word", "Words for null"),
+];
+/// The words of the form for other texts of the loader.
+const PHRASES: [(&str, &str); 7] = [
+    ("--decimal comma or --decimal point", "a “Decimal mark”"),
+    ("--utc-offset Z or --utc-offset +01:00", "a “UTC offset” such as Z or +01:00"),
+    ("--dates dmy", "“Day first”"),
+    ("--dates mdy", "“Month first”"),
+    ("--short-rows", "“Short rows”"),
+    ("-i json", "the input JSON"),
+    ("-Z", "“Empty values as tombstones”"),
 ];
 
 /// The text of a file in any encoding, for a field of a form.
@@ -58,13 +83,22 @@ pub(super) async fn plan(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Co
     }
     let work = call.work(true)?;
     let options = options_of(&form)?;
-    let format = work.run(TypedFormat::of(&call, &form, "value")).await?;
+    let (format, doubt) = work.run(format_of(&call, &form)).await?;
     let input = if options.format == TableFormat::Csv { "csv" } else { "json" };
     let unit = options.format.unit();
     let mut command =
         ShellCommand::ottla("produce").reading_file(name).arg(&topic.name).option("--input", input);
-    for flag in FLAGS {
+    for (flag, _) in FLAGS {
         command = command.options(flag, given(&form, flag));
+    }
+    for (flag, _) in LIST_FLAGS {
+        command = command.options(flag, listed(&form, flag));
+    }
+    if options.sends_empty_as_null {
+        command = command.flag("--null");
+    }
+    if form.text("value_format") == "text" {
+        command = command.flag("--no-schema");
     }
     if options.allows_short_rows {
         command = command.flag("--short-rows");
@@ -77,19 +111,57 @@ pub(super) async fn plan(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Co
     work.run(table.read(&work, &form, options, &format)).await?;
     let memory =
         call.node()?.memory.hold_if_large(table.bytes + table.rows.len() * RECORD_BYTES)?;
-    let LoadedTable { rows, preview, .. } = table;
+    let LoadedTable { rows, mut preview, .. } = table;
+    preview.notes.extend(doubt);
     let change = ConsoleChange::new(command, async move {
-        let record = |(key, value)| ProducerRecord {
-            topic: topic.name.clone(),
-            key,
-            value,
-            ..ProducerRecord::default()
-        };
+        let record = |row| ProducerRecord { topic: topic.name.clone(), ..row };
         let sent = send::deliver(&call, rows.into_iter().map(record).collect(), bytes_max).await?;
         drop(memory);
         Ok(ChangeDone::new(format!("Sent {}.", counted(sent.len(), "record"))))
     });
     change.with_preview(&preview)
+}
+
+/// Without a choice, the topic's schema is used if it has one. The text says why that is unknown.
+async fn format_of(
+    call: &HttpCall,
+    form: &ActionForm,
+) -> HttpResult<(TypedFormat, Option<String>)> {
+    if !form.text("value_format").is_empty() {
+        return Ok((TypedFormat::of(call, form, "value").await?, None));
+    }
+    let subject = format!("{}-value", call.parameter("topic"));
+    Ok(match WriterSchemas::new(call).find(&subject, None, SchemaChoice::Latest).await {
+        Ok(schema) => (TypedFormat::Schema(schema, subject), None),
+        Err(error) if error.status == StatusCode::NOT_FOUND => (TypedFormat::Text, None),
+        Err(error) => {
+            let doubt =
+                "it is unknown whether the topic has a schema, so the values are plain JSON";
+            (TypedFormat::Text, Some(format!("{doubt}: {}", error.message)))
+        }
+    })
+}
+
+/// A text of the loader, with the labels of the form for its flags. Text in quotes comes from the file, and stays.
+fn in_own_words(text: &str) -> String {
+    let worded = |words: &str| {
+        let words =
+            PHRASES.iter().fold(words.to_owned(), |words, (old, new)| words.replace(old, new));
+        let labels = FLAGS.iter().chain(&LIST_FLAGS);
+        labels.fold(words, |words, (flag, label)| words.replace(flag, &format!("“{label}”")))
+    };
+    let mut whole = String::new();
+    let mut rest = text;
+    while let Some(at) = rest.find('"') {
+        let quoted = tokens(&rest[at..]).next().unwrap_or("\"");
+        whole.extend([&worded(&rest[..at]), quoted]);
+        rest = &rest[at + quoted.len()..];
+    }
+    whole + &worded(rest)
+}
+
+fn listed<'a>(form: &'a ActionForm, flag: &str) -> impl Iterator<Item = &'a str> {
+    column_names(given(form, flag).unwrap_or_default())
 }
 
 /// The field `key_field` stands for `--key-field`.
@@ -101,7 +173,19 @@ fn options_of(form: &ActionForm) -> HttpResult<LoadOptions> {
     fn parsed<T: FromStr<Err = String>>(form: &ActionForm, flag: &str) -> HttpResult<Option<T>> {
         given(form, flag).map(str::parse).transpose().map_err(wrong)
     }
+    fn all_parsed<T: FromStr<Err = String>>(form: &ActionForm, flag: &str) -> HttpResult<Vec<T>> {
+        listed(form, flag).map(|one| one.parse().map_err(wrong)).collect()
+    }
+    let names = given(form, "--columns").into_iter().flat_map(|names| names.split(','));
     Ok(LoadOptions {
+        quoting: parsed(form, "--quotes")?,
+        layout: parsed(form, "--layout")?,
+        columns: names.map(str::to_owned).collect(),
+        types: all_parsed(form, "--type")?,
+        renamed: all_parsed(form, "--rename")?,
+        dropped: listed(form, "--drop").map(str::to_owned).collect(),
+        null_words: listed(form, "--null-word").map(str::to_owned).collect(),
+        sends_empty_as_null: form.is_checked("null"),
         format: if form.text("input") == "json" { TableFormat::Json } else { TableFormat::Csv },
         encoding: parsed(form, "--encoding")?,
         key_field: given(form, "--key-field").map(str::to_owned),
@@ -120,8 +204,8 @@ fn options_of(form: &ActionForm) -> HttpResult<LoadOptions> {
 struct LoadedTable {
     unit: &'static str,
     bytes_max: usize,
-    /// The keys and values to send, and their bytes.
-    rows: Vec<(Option<Bytes>, Option<Bytes>)>,
+    /// The records to send, without their topic, and their bytes.
+    rows: Vec<ProducerRecord>,
     bytes: usize,
     preview: LoadPreview,
 }
@@ -135,6 +219,7 @@ impl LoadedTable {
         format: &TypedFormat,
     ) -> HttpResult<()> {
         let file = file_of(form)?;
+        let sends_null = options.sends_empty_as_null;
         let mut loader = TableLoader::new(options);
         let value = match format {
             TypedFormat::Schema(schema, _) => Some(TargetSchema(&schema.parsed, &[0])),
@@ -144,27 +229,19 @@ impl LoadedTable {
         for piece in file.chunks(PIECE_BYTES).chain([&[][..]]) {
             loader.push(piece);
             while let Some(row) = loader.next_row(LoadSchemas { key: None, value }) {
-                let row = row.map_err(refused)?;
-                let sent = format.read("value", &row.value);
-                let sent = sent
-                    .map_err(|error| {
-                        refused(format!("{} {}: {}", self.unit, row.number, error.message))
-                    })?
-                    .sent;
-                if self.rows.len() < PREVIEWS_MAX {
-                    let shown = |text: Option<&str>| {
-                        ShownPayload::line(
-                            text.map(str::as_bytes),
-                            None,
-                            PayloadView::Auto,
-                            &|_| None,
-                        )
-                    };
-                    self.preview.first.push((shown(row.key.as_deref()), shown(Some(&row.value))));
-                }
-                self.bytes +=
-                    row.key.as_ref().map_or(0, String::len) + sent.as_ref().map_or(0, Bytes::len);
-                self.rows.push((row.key.map(Bytes::from), sent));
+                let mut row = row.map_err(|problem| refused(in_own_words(&problem)))?;
+                row.value.take_if(|value| sends_null && matches!(&value[..], b"" | b"null"));
+                let number = row.number;
+                self.add(row, format).map_err(|error| {
+                    let advice =
+                        loader.advice().map(|advice| format!("; {}", in_own_words(&advice)));
+                    refused(format!(
+                        "{} {number}: {}{}",
+                        self.unit,
+                        error.message,
+                        advice.unwrap_or_default()
+                    ))
+                })?;
                 if self.rows.len() > RECORDS_MAX || self.bytes > self.bytes_max {
                     let mib = self.bytes_max >> 20;
                     return Err(refused(format!(
@@ -174,7 +251,56 @@ impl LoadedTable {
                 work.give_way().await;
             }
         }
-        (self.preview.count, self.preview.notes) = (self.rows.len(), loader.notes());
+        self.preview.count = self.rows.len();
+        self.preview.notes = loader.notes().iter().map(|note| in_own_words(note)).collect();
+        self.preview.plan = loader.plan().unwrap_or_default();
+        self.preview.plan.push(match format {
+            TypedFormat::Schema(_, subject) => format!("values with the schema {subject}"),
+            _ => "no schema".to_owned(),
+        });
         if self.rows.is_empty() { Err(wrong("the file has no records".to_owned())) } else { Ok(()) }
+    }
+
+    fn add(&mut self, row: LoadedRow, format: &TypedFormat) -> HttpResult<()> {
+        if self.rows.len() < PREVIEWS_MAX {
+            let shown = |bytes: &Option<Vec<u8>>| {
+                ShownPayload::line(bytes.as_deref(), None, PayloadView::Auto, &|_| None)
+            };
+            self.preview.first.push((shown(&row.key), shown(&row.value)));
+        }
+        let value = match (row.value, format) {
+            (Some(json), TypedFormat::Schema(..)) => {
+                let json = String::from_utf8(json)
+                    .map_err(|_| wrong("the value is not JSON".to_owned()))?;
+                format.read("value", &json)?.sent
+            }
+            (value, _) => value.map(Bytes::from),
+        };
+        let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        let mut record =
+            ProducerRecord { key: row.key.map(Bytes::from), value, ..ProducerRecord::default() };
+        self.bytes += size(&record.key) + size(&record.value);
+        for (name, value) in row.headers {
+            let value = value.map(Bytes::from);
+            self.bytes += size_of::<(Str, Option<Bytes>)>() + name.len() + size(&value);
+            record.headers.push((Str::from(name), value));
+        }
+        self.rows.push(record);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_names_fields_of_the_form_and_keeps_the_text_of_the_file() {
+        assert_eq!(
+            in_own_words(
+                r#"column "a\"--drop": "1,5" depends on the decimal mark; add --decimal comma or --decimal point, or --drop"#
+            ),
+            r#"column "a\"--drop": "1,5" depends on the decimal mark; add a “Decimal mark”, or “Columns to drop”"#
+        );
     }
 }

@@ -5,7 +5,7 @@ use ottla_client::ConsumedRecord;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http_records::payload::{self, DecodeFault, RecordPart};
 use ottla_http_records::schemas::RecordSchemas;
-use ottla_schema::JsonStyle;
+use ottla_schema::{JsonStyle, TypedJson};
 use ottla_table::filter::{FilterMisses, FilterVerdict, RecordFilter};
 use ottla_table::{PartView, RecordView};
 use serde_json::json;
@@ -21,7 +21,7 @@ pub(super) struct FilteredRecord {
 
 enum FilteredPart {
     Stored(Option<Bytes>),
-    Decoded(String),
+    Decoded(TypedJson),
 }
 
 /// The memory of a header beside its name and its value.
@@ -37,7 +37,7 @@ impl FilteredRecord {
             let Some(stored) = payload::bytes_of(record, part) else { continue };
             *slot = match payload::decode_in(JsonStyle::Plain, schemas, record, part).await {
                 Ok((_, json)) => {
-                    bytes += json.len();
+                    bytes += json.memory_bytes();
                     FilteredPart::Decoded(json)
                 }
                 Err(DecodeFault::Payload(_)) => FilteredPart::Stored(copy(Some(stored))),

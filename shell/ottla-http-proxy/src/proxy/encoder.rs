@@ -21,6 +21,7 @@ pub(super) struct RequestEncoder<'a> {
     grown_bytes: usize,
     grown_bytes_max: usize,
     memory: HeldMemory,
+    compacts_keys: bool,
 }
 
 impl<'a> RequestEncoder<'a> {
@@ -29,7 +30,13 @@ impl<'a> RequestEncoder<'a> {
         let node = call.node()?;
         let grown_bytes_max = request_body::bytes_max(node);
         let memory = node.memory.hold(0)?;
-        Ok(RequestEncoder { work, grown_bytes: 0, grown_bytes_max, memory })
+        Ok(RequestEncoder {
+            work,
+            grown_bytes: 0,
+            grown_bytes_max,
+            memory,
+            compacts_keys: node.gateway.config().ottla.http_compact_keys,
+        })
     }
 
     /// Call it inside [`HttpWork::run`]. `wrong` makes the error for JSON that does not fit.
@@ -56,6 +63,13 @@ impl<'a> RequestEncoder<'a> {
             self.count(more)?;
         }
         Ok(Some(bytes))
+    }
+
+    /// Gives an encoded key its one form, if the node is set to.
+    pub(super) fn compacted(&self, format: PayloadFormat, key: Option<Bytes>) -> Option<Bytes> {
+        let json = key.as_deref().filter(|_| self.compacts_keys && format == PayloadFormat::Json);
+        let json = json.and_then(|json| std::str::from_utf8(json).ok());
+        json.map(|json| ottla_table::normalized_json(json).into()).or(key)
     }
 
     /// Counts bytes that the body does not show. A record has them twice: by itself, and in its batch.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ottla_broker::callers::HttpCaller;
 use ottla_client::Admin;
-use ottla_client::admin::{SHARE_BACKOFF_KEY, SHARE_BACKOFF_USUAL};
+use ottla_client::admin::{ConfigChange, Resource, SHARE_BACKOFF_KEY, SHARE_BACKOFF_USUAL};
 use ottla_client::share::lease::LeaseLine;
 use ottla_env::os::OsEnv;
 use ottla_env::{Env, MonoTime};
@@ -14,7 +14,6 @@ use ottla_http::call::HttpCall;
 use ottla_http::error::HttpResult;
 use ottla_http::idle::IdleTable;
 use ottla_http_records::topics::FoundTopic;
-use ottla_protocol::acl::{AclOperation, AclResourceType};
 use ottla_protocol::{Str, Uuid};
 use parking_lot::Mutex;
 
@@ -32,6 +31,9 @@ pub(super) type StartedMark = Arc<tokio::sync::Mutex<bool>>;
 /// The number of jobs that an answer has room for. A job that is locked and left out loses a delivery, so later takes lock fewer.
 pub(super) type FittingJobs = Arc<std::sync::atomic::AtomicI32>;
 
+/// Whether the last take has met a value whose schema the registry could not give.
+pub(super) type LacksSchema = Arc<std::sync::atomic::AtomicBool>;
+
 pub(crate) struct QueueCallers {
     /// The newest last.
     spare: Mutex<Vec<(HttpCaller, LeaseLine<OsEnv>, MonoTime)>>,
@@ -39,6 +41,7 @@ pub(crate) struct QueueCallers {
     started: IdleTable<(Str, Uuid, i32), StartedMark>,
     /// By group and topic.
     fitting: IdleTable<(Str, Str), FittingJobs>,
+    lacking: IdleTable<(Str, Str), LacksSchema>,
     /// The time until which each silent broker is passed over.
     silent: Mutex<BTreeMap<i32, MonoTime>>,
 }
@@ -51,6 +54,7 @@ impl QueueCallers {
             spare: Mutex::default(),
             started,
             fitting,
+            lacking: IdleTable::new(STARTED_MAX),
             silent: Mutex::default(),
         })
     }
@@ -59,6 +63,7 @@ impl QueueCallers {
         self.spare.lock().retain(|(.., since)| now < *since + SPARE_TIME_MAX);
         self.started.sweep(now);
         self.fitting.sweep(now);
+        self.lacking.sweep(now);
         self.silent.lock().retain(|_, until| now < *until);
     }
 
@@ -83,6 +88,10 @@ impl QueueCallers {
         self.fitting.get(&(group.clone(), Str::copy_from(topic)), now, || Arc::new(i32::MAX.into()))
     }
 
+    pub(super) fn lacks_schema(&self, group: &Str, topic: &str, now: MonoTime) -> LacksSchema {
+        self.lacking.get(&(group.clone(), Str::copy_from(topic)), now, LacksSchema::default)
+    }
+
     pub(super) fn avoid(&self, broker: i32, now: MonoTime) {
         self.silent.lock().insert(broker, now + AVOID_TIME);
     }
@@ -91,8 +100,8 @@ impl QueueCallers {
         self.silent.lock().get(&broker).is_some_and(|until| now < *until)
     }
 
-    /// Sees to it that the group has state in all partitions of the topic. A new group gets a back-off, as from
-    /// `ottla queue work`, if the caller may set one.
+    /// Sees to it that the group has state in all partitions of the topic. A new group gets the settings that
+    /// `ottla queue work` gives it.
     pub(super) async fn start(
         &self,
         call: &HttpCall,
@@ -104,26 +113,40 @@ impl QueueCallers {
         let mut is_started = mark.lock().await;
         if !*is_started {
             let admin = Admin::new(call.client()?);
-            let is_new = admin.share_group_offsets(group).await?.is_empty();
+            if admin.share_group_offsets(group).await?.is_empty() {
+                set_usual_settings(call, group).await?;
+            }
             admin
                 .start_share_group(group, &topic.name, topic.partitions.unsigned_abs() as usize)
                 .await?;
-            if is_new
-                && !call
-                    .node()?
-                    .gateway
-                    .image()
-                    .configs
-                    .group(group)
-                    .contains_key(SHARE_BACKOFF_KEY)
-                && call.may(AclOperation::AlterConfigs, AclResourceType::Group, group)
-            {
-                admin.set_share_group_backoff(group, SHARE_BACKOFF_USUAL).await?;
-            }
             *is_started = true;
         }
         Ok(Arc::clone(&mark))
     }
+}
+
+/// Gives a new group a back-off and only committed records, unless it has such settings.
+///
+/// A worker seldom has the right to change settings. Without these two, its failed jobs would use up their deliveries at
+/// once, and it would run the jobs of aborted transactions. So the node sets them itself. The caller chooses no value,
+/// and may read the group.
+async fn set_usual_settings(call: &HttpCall, group: &Str) -> HttpResult<()> {
+    let node = call.node()?;
+    let image = node.gateway.image();
+    let usual = [
+        (SHARE_BACKOFF_KEY, SHARE_BACKOFF_USUAL.as_millis().to_string()),
+        ("share.isolation.level", "read_committed".to_owned()),
+    ];
+    let missing =
+        usual.into_iter().filter(|(key, _)| !image.configs.group(group).contains_key(*key));
+    let changes = Vec::from_iter(
+        missing.map(|(key, value)| ConfigChange::Set(Str::from_static(key), value.into())),
+    );
+    if !changes.is_empty() {
+        let admin = Admin::new(node.client(&HttpCaller::node()));
+        admin.alter_configs(&Resource::Group(group.clone()), &changes, false).await?;
+    }
+    Ok(())
 }
 
 /// The duration of the group's locks in milliseconds, and its limit of deliveries.

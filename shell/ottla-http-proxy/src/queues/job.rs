@@ -1,12 +1,14 @@
 //! A job as JSON.
 
 use std::fmt::Write as _;
+use std::sync::OnceLock;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ottla_client::ConsumedRecord;
-use ottla_http::error::HttpResult;
 use ottla_http_records::payload::{self, DecodeFault, PayloadFormat, RecordPart};
 use ottla_http_records::schemas::RecordSchemas;
 
+use super::callers::LacksSchema;
 use super::job_id::JobId;
 
 /// The same for all jobs of a take.
@@ -15,18 +17,19 @@ pub(super) struct JobForm {
     /// `None` takes the first that fits: a schema, JSON, text.
     pub(super) format: Option<PayloadFormat>,
     pub(super) delivery_limit: i32,
+    /// The registry's error for a key, and for a value. Each try may take seconds, so a take makes only one.
+    pub(super) faults: [OnceLock<String>; 2],
+    pub(super) lacks_schema: LacksSchema,
 }
 
 /// A larger value comes undecoded: no answer might ever have room for it.
 const DECODED_BYTES_MAX: usize = 16 << 20;
 
 impl JobForm {
-    pub(super) async fn write(
-        &self,
-        text: &mut String,
-        id: JobId,
-        record: &ConsumedRecord,
-    ) -> HttpResult<()> {
+    /// A job is locked before its bytes are known, and giving it back costs it a delivery. If takes failed while the
+    /// registry is away, jobs would be given up that no worker has seen. So a part whose schema cannot be found comes
+    /// undecoded, with the reason. After such a value, takes lock nothing until the registry is back.
+    pub(super) async fn write(&self, text: &mut String, id: JobId, record: &ConsumedRecord) {
         let ConsumedRecord { topic, partition, offset, timestamp, .. } = record;
         let delivery = id.delivery;
         let is_last = i32::from(id.delivery) >= self.delivery_limit;
@@ -40,12 +43,18 @@ impl JobForm {
                 text.push_str("null");
                 continue;
             };
+            let fault = &self.faults[usize::from(part == RecordPart::Value)];
             let decoded = match self.format {
-                None => Some(payload::decode(&self.schemas, record, part).await),
-                Some(_) => None,
+                None if fault.get().is_none() => {
+                    Some(payload::decode(&self.schemas, record, part).await)
+                }
+                _ => None,
             };
+            if let Some(Err(DecodeFault::Registry(error))) = &decoded {
+                fault.get_or_init(|| error.message.clone());
+                self.lacks_schema.fetch_or(part == RecordPart::Value, Relaxed);
+            }
             let used = match decoded {
-                Some(Err(DecodeFault::Registry(error))) => return Err(error),
                 Some(Ok((format, json))) if json.len() <= DECODED_BYTES_MAX => {
                     text.push_str(&json);
                     PayloadFormat::Schema(format)
@@ -53,6 +62,10 @@ impl JobForm {
                 _ => write_fitting(text, self.format, bytes),
             };
             text.extend([",\"", part.name(), "_format\":\"", used.name(), "\""]);
+            if let Some(reason) = fault.get().filter(|_| used == PayloadFormat::Binary) {
+                text.extend([",\"", part.name(), "_error\":"]);
+                payload::write_text(text, reason);
+            }
         }
         text.push_str(",\"headers\":[");
         for (index, (name, value)) in record.headers.iter().enumerate() {
@@ -66,7 +79,6 @@ impl JobForm {
             text.push('}');
         }
         text.push_str("]}");
-        Ok(())
     }
 }
 

@@ -79,7 +79,13 @@ pub(super) async fn serve(callers: Arc<QueueCallers>, call: HttpCall) -> HttpRes
     let (lock_ms, delivery_limit) = callers::limits(&call, &group)?;
     let audience = SchemaAudience::Caller(Arc::clone(call.node()?), call.caller.clone());
     let schemas = RecordSchemas::of(call.node()?)?.for_audience(audience);
-    let form = JobForm { schemas, format, delivery_limit };
+    let lacks_schema = callers.lacks_schema(&group, &body.topic, call.env.now());
+    if format.is_none() && lacks_schema.load(Relaxed) {
+        call.node()?.schemas()?.check_available().await?;
+        lacks_schema.store(false, Relaxed);
+    }
+    let form =
+        JobForm { schemas, format, delivery_limit, faults: Default::default(), lacks_schema };
     let deadline = call.env.now() + Duration::from_millis(wait_ms);
     call.peer.is_watched.store(true, Relaxed);
     let line = callers.line(&call)?;
@@ -279,9 +285,9 @@ impl JobTake<'_> {
                 lease: lease.number,
             };
             let before = text.len();
-            let written = form.write(&mut text, id, record).await;
+            form.write(&mut text, id, record).await;
             text.push(',');
-            match written.and_then(|()| memory.resize(text.len())) {
+            match memory.resize(text.len()) {
                 Ok(()) => count += 1,
                 Err(error) if count == 0 => return Err(error),
                 Err(_) => text.truncate(before),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
+use std::ops::Range;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -51,7 +52,8 @@ pub struct Consume {
     /// Stop at the current end of the topics instead of waiting for more records.
     #[arg(short, long)]
     exit: bool,
-    /// Stop before this place in each partition, written as for --from, or at the current end if that comes first.
+    /// Stop before this place in each partition, written as for --from, or at the current end if that comes first. With a
+    /// time, read to the current end and take each earlier record, because timestamps may be out of order.
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
     until: Option<Position>,
     /// Stop after this many records.
@@ -122,7 +124,7 @@ pub fn run(flags: Consume) -> Exit {
 async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     let mut signals = shutdown_signal()?;
     let is_csv = flags.output == RecordOutput::Csv;
-    let question = RecordQuestion::new(&flags.question, is_csv, flags.topics.len() > 1)?;
+    let mut question = RecordQuestion::new(&flags.question, is_csv, flags.topics.len() > 1)?;
     if flags.group.is_some() && question.needs_end() {
         let text = "a group reads each record once, so -o csv needs --columns";
         return Err(Failure::Input(text.to_owned()));
@@ -136,10 +138,13 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     };
     let admin = Admin::new(client.clone());
     let partitions = partitions(&client, &topics, &flags.partition)?;
+    question.expect_partitions(&partitions);
     let now_ms = client.env().wall_ms();
     let find = |at| position::find(&admin, &partitions, at, isolation, now_ms);
     let starts = find(flags.from).await?;
-    let ends = match flags.until.or((flags.exit || question.needs_end()).then_some(Position::End)) {
+    let times = time_window(flags, now_ms);
+    let until = if times.is_some() { Some(Position::End) } else { flags.until };
+    let ends = match until.or((flags.exit || question.needs_end()).then_some(Position::End)) {
         Some(until) => Some(find(until).await?),
         None => None,
     };
@@ -161,10 +166,25 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
         }
         Ok(consumer)
     };
-    let mut writing = Writing { flags, admin, decoder, failure: None, written: 0, ends, question };
+    let mut writing =
+        Writing { flags, admin, decoder, failure: None, written: 0, ends, times, question };
     let exit = writing.run_passes(open, &mut signals).await;
     writing.question.tell();
     exit
+}
+
+/// The timestamps that `--from` and `--until` enclose, if the second is a time.
+///
+/// Producers choose timestamps, so a partition may have an earlier one behind a later one. Stopping at the first late
+/// record would drop it. A group does stop there: it would otherwise commit the late records that it has passed over.
+fn time_window(flags: &Consume, now_ms: i64) -> Option<Range<i64>> {
+    let time = |position| match position {
+        Position::Time(ms) => Some(ms),
+        Position::Ago(ms) => Some(now_ms - ms),
+        _ => None,
+    };
+    let until = flags.until.filter(|_| flags.group.is_none()).and_then(time)?;
+    Some(time(flags.from).unwrap_or(i64::MIN)..until)
 }
 
 impl Consume {
@@ -281,6 +301,8 @@ struct Writing<'a> {
     written: u64,
     /// Offset to stop at, for each partition.
     ends: Option<BTreeMap<TopicPartition, i64>>,
+    /// The timestamps of the wanted records.
+    times: Option<Range<i64>>,
     question: RecordQuestion<'a>,
 }
 
@@ -413,7 +435,9 @@ impl Writing<'_> {
         is_shown: bool,
         out: &mut Vec<u8>,
     ) -> CommandResult<()> {
-        if !self.question.is_candidate(partition, record)? {
+        let is_outside =
+            self.times.as_ref().is_some_and(|times| !times.contains(&record.timestamp));
+        if is_outside || !self.question.is_candidate(partition, record)? {
             return Ok(());
         }
         let mut parts = [None, None];
@@ -441,7 +465,7 @@ impl Writing<'_> {
         let [key, value] =
             [(&parts[0], &record.key), (&parts[1], &record.value)].map(|(part, bytes)| {
                 part.as_ref()
-                    .map_or(bytes.as_deref().unwrap_or_default(), |part| part.json.as_bytes())
+                    .map_or(bytes.as_deref().unwrap_or_default(), |part| part.json.text.as_bytes())
             });
         if let Some(template) = &self.flags.format {
             template.write_with(record, [key, value], self.written, out);

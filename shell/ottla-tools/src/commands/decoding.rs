@@ -11,7 +11,7 @@ use clap::ValueEnum;
 use ottla_client::{Client, ConsumedRecord};
 use ottla_env::os::OsEnv;
 use ottla_schema::limits::MAX_CACHED_SCHEMA_BYTES;
-use ottla_schema::{JsonStyle, ParsedSchema, PayloadError, framing};
+use ottla_schema::{JsonStyle, ParsedSchema, PayloadError, TypedJson, framing};
 
 use super::registry::{FetchedSchema, RegistryClient, escaped};
 use super::{CommandResult, Failure};
@@ -36,7 +36,7 @@ impl From<JsonLook> for JsonStyle {
 /// A key or a value as JSON.
 pub(super) struct DecodedPart {
     pub(super) schema: SchemaMark,
-    pub(super) json: String,
+    pub(super) json: TypedJson,
 }
 
 /// The way in which a record names a schema.
@@ -134,7 +134,11 @@ impl RecordDecoder {
         let Some(Some(schema)) = self.schemas.get(&route) else { return Ok(None) };
         let json: Result<_, PayloadError> =
             framing::message_path(schema.format(), rest).and_then(|(path, payload)| {
-                schema.to_json_in(self.style, &path, if header.is_some() { bytes } else { payload })
+                schema.to_typed_json(
+                    self.style,
+                    &path,
+                    if header.is_some() { bytes } else { payload },
+                )
             });
         if let Err(error) = &json {
             self.warn(&format!(

@@ -280,6 +280,13 @@ fn partition_json(partition: &TopicPartition) -> Value {
 
 async fn seek(admin: &Admin<OsEnv>, flags: &Seek) -> CommandResult {
     let group = Str::from(&flags.group);
+    if admin.describe_share_group(&group).await.is_ok() {
+        let text = format!(
+            "{} is a share group: move it with `ottla queue reset`, which takes the same flags",
+            output::shown(&group)
+        );
+        return Err(Failure::Input(text));
+    }
     let partitions = if flags.topics.is_empty() {
         admin.group_offsets(&group).await?.into_keys().collect()
     } else {

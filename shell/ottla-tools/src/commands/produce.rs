@@ -1,5 +1,6 @@
-//! `ottla produce`: sends the lines, rows or documents of standard input as records.
+//! `ottla produce`: sends the lines, rows or documents of a file or of standard input as records.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::scripts::properties::{acks, compression};
@@ -8,12 +9,14 @@ use ottla_client::{Acks, Client, Delivered, Delivery, Producer, ProducerOptions}
 use ottla_env::os::OsEnv;
 use ottla_protocol::Str;
 use ottla_protocol::records::Compression;
-use ottla_table::load::TableFormat;
+use ottla_table::load::{LoadOptions, TableFormat};
 
 use super::topic::key_value;
 use super::{ClusterFlags, CommandResult, Failure};
 use crate::exit::Exit;
 use crate::output;
+
+mod source;
 
 mod documents;
 mod encoding;
@@ -34,6 +37,8 @@ use transactions::CommitEvery;
 pub struct Produce {
     /// Topic to write to; created on first use if the broker allows that.
     topic: String,
+    /// File to read. By default standard input.
+    file: Option<PathBuf>,
     /// Key of every record.
     #[arg(short, long)]
     key: Option<String>,
@@ -46,16 +51,21 @@ pub struct Produce {
     /// Partition of every record. By default, the key decides, or any partition is used.
     #[arg(short, long)]
     partition: Option<i32>,
+    /// The hash that chooses the partition of a key. It must be that of the topic's other producers.
+    #[arg(long, value_enum, default_value_t, conflicts_with = "partition")]
+    partitioner: KeyHash,
     /// Compression of batches: none, gzip, snappy, lz4, zstd.
     #[arg(short = 'z', long, default_value = "none", value_parser = compression)]
     compression: Compression,
-    /// Format of the input.
-    #[arg(short, long, value_enum, default_value_t)]
+    /// Format of the input. By default text, or csv or json if the name of the file ends in .csv, .tsv or .json.
+    #[arg(short = 'i', long = "input", value_name = "INPUT", value_enum)]
+    named_input: Option<Input>,
+    #[arg(skip)]
     input: Input,
-    /// With jsonl: use each line's partition.
+    /// With jsonl or the CSV of an export: use each record's partition.
     #[arg(long)]
     keep_partition: bool,
-    /// With jsonl: use each line's timestamp.
+    /// With jsonl or the CSV of an export: use each record's timestamp.
     #[arg(long)]
     keep_timestamp: bool,
     /// Send a null value for each empty value (a tombstone, if there is a key).
@@ -104,6 +114,42 @@ enum Input {
     Json,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
+enum KeyHash {
+    /// As in Java, kafkajs and franz-go.
+    #[default]
+    #[value(alias = "murmur2_random")]
+    Murmur2,
+    /// The default of librdkafka, and so of kcat and of Confluent's clients for Python, Go and .NET.
+    #[value(alias = "consistent_random")]
+    Crc32,
+}
+
+impl Produce {
+    fn chosen_input(&self) -> Result<Input, String> {
+        let ending = self.file.as_ref().and_then(|file| file.extension()?.to_str());
+        match (self.named_input, ending.map(str::to_ascii_lowercase).as_deref()) {
+            (Some(named), _) => Ok(named),
+            (None, Some("csv" | "tsv")) => Ok(Input::Csv),
+            (None, Some("json")) => Ok(Input::Json),
+            (None, Some("jsonl" | "ndjson")) => Err(
+                "add -i json if each line of the file is a value, or -i jsonl if each is a record as `consume` writes it".to_owned(),
+            ),
+            (None, _) => Ok(Input::Text),
+        }
+    }
+
+    /// `None` for lines, which need no loader.
+    fn load_options(&self) -> Result<Option<LoadOptions>, String> {
+        Ok(self.table.options(self.input.table_format())?.map(|options| LoadOptions {
+            keeps_partition: self.keep_partition,
+            keeps_timestamp: self.keep_timestamp,
+            sends_empty_as_null: self.null,
+            ..options
+        }))
+    }
+}
+
 impl Input {
     fn table_format(self) -> Option<TableFormat> {
         match self {
@@ -125,8 +171,13 @@ const DELIVERIES_MAX: usize = 10_000;
 const LARGE_BYTES: usize = 1_000_000;
 /// Without answers the producer cannot learn that its batches are too large. So they have the size of Java's.
 const UNANSWERED_BATCH_BYTES: usize = 16 << 10;
+const DRY_RUN_WAIT_MAX: Duration = Duration::from_secs(1);
 
-pub fn run(flags: Produce) -> Exit {
+pub fn run(mut flags: Produce) -> Exit {
+    flags.input = match flags.chosen_input() {
+        Ok(input) => input,
+        Err(problem) => return Failure::Input(problem).report(),
+    };
     let unused = match flags.input {
         Input::Csv | Input::Json if flags.key_separator.is_some() => {
             return Failure::Input(
@@ -134,14 +185,14 @@ pub fn run(flags: Produce) -> Exit {
             )
             .report();
         }
-        Input::Text | Input::Csv | Input::Json if flags.keep_partition || flags.keep_timestamp => {
+        Input::Text | Input::Json if flags.keep_partition || flags.keep_timestamp => {
             Some("--keep-partition and --keep-timestamp have no effect without -i jsonl")
         }
         Input::Jsonl if flags.key_separator.is_some() => Some("-K has no effect with -i jsonl"),
         _ => None,
     };
     unused.inspect(|text| output::complain(&format!("warning: {text}")));
-    if let Err(problem) = flags.table.options(flags.input.table_format()) {
+    if let Err(problem) = flags.load_options() {
         return Failure::Input(problem).report();
     }
     if flags.dry_run {
@@ -153,7 +204,16 @@ pub fn run(flags: Produce) -> Exit {
 
 async fn dry_run(env: &OsEnv, flags: &Produce) -> CommandResult {
     let topic = Str::from(&flags.topic);
-    let mut input = InputRecords::new(env, &topic, flags).await?;
+    // The cluster only adds the topic's schema to the plan, so a dry run also works without it.
+    let brief = ClusterFlags {
+        timeout: DRY_RUN_WAIT_MAX.min(flags.connection.timeout),
+        ..flags.connection.clone()
+    };
+    let client = match flags.input.table_format() {
+        Some(_) if flags.encoding.leaves_schema_open() => brief.connect(env.clone()).await.ok(),
+        _ => None,
+    };
+    let mut input = InputRecords::new(env, client, &topic, flags).await?;
     while input.read().await? {
         while input.next().transpose()?.is_some() {}
     }
@@ -184,13 +244,13 @@ async fn produce(client: Client<OsEnv>, flags: &Produce) -> CommandResult {
     if let Some(id) = &flags.transactional_id {
         return transactions::produce(client, id, options, &topic, flags).await;
     }
+    let input = InputRecords::new(&env, Some(client.clone()), &topic, flags).await?;
     let producer = Producer::new(client, options)?;
     if flags.input.table_format().is_some() {
-        return loading::load(&producer, InputRecords::new(&env, &topic, flags).await?, flags)
-            .await;
+        return loading::load(&producer, input, flags).await;
     }
     let mut deliveries = Vec::new();
-    let sent = send_input(&env, &producer, &topic, flags, &mut deliveries).await;
+    let sent = send_input(&producer, input, flags, &mut deliveries).await;
     // Records before a bad line are still sent, so that the line's number tells where to continue.
     producer.flush().await;
     settle(&mut deliveries, flags.verbose).await?;
@@ -198,13 +258,11 @@ async fn produce(client: Client<OsEnv>, flags: &Produce) -> CommandResult {
 }
 
 async fn send_input(
-    env: &OsEnv,
     producer: &Producer<OsEnv>,
-    topic: &Str,
+    mut input: InputRecords<'_>,
     flags: &Produce,
     deliveries: &mut Vec<Delivery>,
 ) -> CommandResult<()> {
-    let mut input = InputRecords::new(env, topic, flags).await?;
     while input.read().await? {
         while let Some(record) = input.next() {
             let record = record?;

@@ -65,7 +65,7 @@ pub(super) fn with_decoded(
     for (name, part) in ["key", "value"].into_iter().zip(parts) {
         let Some(DecodedPart { schema, json }) = part else { continue };
         object.remove(&format!("{name}_base64"));
-        object.insert(name.to_owned(), RawValue::from_string(json.clone())?);
+        object.insert(name.to_owned(), RawValue::from_string(json.text.clone())?);
         object.insert(format!("{name}_schema"), serde_json::value::to_raw_value(schema)?);
     }
     if format == Format::Json {
@@ -127,6 +127,21 @@ pub(super) fn from_json(
         headers: headers.unwrap_or_default(),
         timestamp: timestamp.flatten(),
     })
+}
+
+/// A field of a line that [`from_json`] leaves out, unless the line is the output of a consumer. Other lines may be
+/// values that happen to have a field `value`.
+#[cfg(feature = "commands")]
+pub(super) fn unused_field(line: &str, keep: KeptFields) -> Option<String> {
+    let items: JsonItems<'_> = serde_json::from_str(line).ok()?;
+    let names = Vec::from_iter(items.0.into_iter().filter_map(|(name, _)| name));
+    let is_unused = |name: &String| match name.as_str() {
+        "partition" => !keep.partition,
+        "timestamp" | "ts" => !keep.timestamp,
+        name => matches!(name, "topic" | "offset" | "timestamp_type" | "tstype" | "broker"),
+    };
+    let has_place = ["partition", "offset"].iter().all(|name| names.iter().any(|own| own == name));
+    names.into_iter().find(is_unused).filter(|_| !has_place)
 }
 
 /// Fields of a line that are kept.

@@ -14,6 +14,8 @@ mod consume;
 mod metadata;
 mod produce;
 
+pub(crate) use produce::partition_by_crc;
+
 pub(crate) const SCRIPT: ClientScript = ClientScript {
     name: "kcat",
     about: "sends and reads records, and lists metadata.",

@@ -79,11 +79,12 @@ impl WebNode {
         format!("/v3/clusters/{}{path}", self.node.cluster())
     }
 
-    fn run(&self, words: &str) {
+    fn run(&self, words: &str) -> String {
         let ended = finish(
             ottla(&self.folder).args(words.split(' ')).arg(format!("-b{}", self.node.address)),
         );
         assert_eq!(ended.code, Some(0), "{ended:?}");
+        ended.out
     }
 
     fn create_topic(&self, client: &WebClient, name: &str, partitions: i32) {

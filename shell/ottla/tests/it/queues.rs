@@ -260,3 +260,15 @@ and dropped
 ",
     );
 }
+
+#[test]
+fn a_new_queue_runs_no_aborted_job_and_group_seek_names_its_reset() {
+    let script = r#"
+        printf '{"value":"aborted"}\nbad' | ottla produce jobs -i jsonl --transactional-id x 2>/dev/null || true
+        echo kept | ottla produce jobs
+        ottla queue work jobs --exit -- cat 2>/dev/null; echo
+        ottla config get share.isolation.level --group jobs-workers | grep -c read_committed
+        (ottla group seek jobs-workers --to 0 2>&1 || true) | grep -o 'ottla queue reset'
+    "#;
+    prints(script, "kept\n1\nottla queue reset\n");
+}

@@ -354,14 +354,32 @@ fn a_table_gets_the_types_of_its_schema_and_a_filter_sees_its_decimals() {
         code == Some(2) && refusal.contains("row 2: column \"price\": \"1.234,50\" depends on"),
         "{refusal}"
     );
-    assert_eq!(
-        desk.produce("t -i csv --schema --decimal comma", table),
-        (Some(0), "sent 2 records\n".to_owned())
-    );
+    // The topic has a schema, so the table needs no flag for it.
+    let told = "plan: delimiter \";\", header in row 1\nplan: columns id (integer), price (number)\n\
+        plan: values with the schema t-value (AVRO, id 1)\nsent 2 records\n";
+    assert_eq!(desk.produce("t -i csv --decimal comma", table), (Some(0), told.to_owned()));
+    assert_eq!(desk.out("consume t --count --where value.id>value.price"), "2\n");
     assert_eq!(desk.out("consume t --count --where value.price>100"), "1\n");
     let exported = desk.out("consume t -e -o csv --columns value.id,value.price");
     assert!(
         exported.ends_with("\r\n9223372036854775807,\"1234.50\"\r\n2,\"-7.00\"\r\n"),
         "{exported}"
+    );
+}
+
+#[test]
+fn plain_json_for_a_topic_with_a_schema_is_no_accident() {
+    let desk = Desk::new();
+    desk.out("schema add t-value first.avsc");
+    let (code, refusal) = desk.produce("t -i json", r#"{"other":1}"#);
+    assert!(code == Some(2) && refusal.contains("--no-schema sends plain JSON"), "{refusal}");
+    assert_eq!(
+        desk.produce("t -i json --no-schema", "{}"),
+        (Some(0), "sent 1 record\n".to_owned())
+    );
+    let (code, warning) = desk.produce("t", "{}");
+    assert!(
+        code == Some(0) && warning.starts_with("warning: the topic has the schema t-value"),
+        "{warning}"
     );
 }

@@ -22,10 +22,10 @@ fn out(session: &BashSession, line: &str) -> String {
 fn a_refusal_says_which_rows_were_sent_and_the_load_goes_on_from_there() {
     let session = session();
     session.folder.file("t.csv", "id;zip\n1;01067\n\n2;50667\n3\n4;x\n");
-    let (code, shown, _) = run(&session, "ottla produce t -i csv --key-field id --dry-run < t.csv");
+    let (code, shown, _) = run(&session, "ottla produce t t.csv --key-field id --dry-run");
     assert_eq!(
         (code, shown.as_str()),
-        (2, "1\t{\"id\":1,\"zip\":\"01067\"}\n2\t{\"id\":2,\"zip\":50667}\n")
+        (2, "1\t{\"id\":1,\"zip\":\"01067\"}\n2\t{\"id\":2,\"zip\":\"50667\"}\n")
     );
     assert_eq!(run(&session, "ottla topic describe t").0, 5);
     let (code, _, err) = run(&session, "ottla produce t -i csv < t.csv");
@@ -33,7 +33,10 @@ fn a_refusal_says_which_rows_were_sent_and_the_load_goes_on_from_there() {
     assert!(err.ends_with("sent rows 2 to 4 (2 records); to go on, add --first-row 5\n"), "{err}");
     out(&session, "ottla produce t -i csv --first-row 5 --short-rows < t.csv");
     let all = out(&session, "ottla consume t -o csv --columns value.id,value.zip -e");
-    assert_eq!(all, "\u{feff}value.id,value.zip\r\n1,\"01067\"\r\n2,50667\r\n3,\r\n4,\"x\"\r\n");
+    assert_eq!(
+        all,
+        "\u{feff}value.id,value.zip\r\n1,\"01067\"\r\n2,\"50667\"\r\n3,\r\n4,\"x\"\r\n"
+    );
 
     let (code, _, err) = run(&session, "ottla produce once -i csv --transactional-id x < t.csv");
     assert!(code == 2 && err.contains("nothing was committed"), "{err}");
@@ -90,4 +93,84 @@ fn an_emptied_topic_keeps_its_offsets_and_a_compacted_one_names_the_cure() {
     let (code, _, err) =
         run(&session, "ottla topic create c -c cleanup.policy=compact; ottla topic empty c");
     assert!(code == 1 && err.contains("set cleanup.policy=compact,delete"), "{err}");
+}
+
+#[test]
+fn an_export_loads_again_and_tells_of_its_guard() {
+    let session = session();
+    let lines = [
+        r#"{"key":"ann","value":{"phone":"+49 221","zip":"50667","note":null},"headers":{"h":"1"}}"#,
+        r#"{"key":"bob","value":"plain"}"#,
+        r#"{"key":"bob","value":null}"#,
+    ];
+    session.folder.file("in", &lines.join("\n"));
+    out(&session, "ottla produce a -i jsonl in");
+    let (_, _, err) = run(&session, "ottla consume a -o csv > a.csv");
+    assert!(err.starts_with("note: 1 cell has got an apostrophe"), "{err}");
+    let (_, file, err) = run(&session, "ottla consume a -o csv --no-formula-guard");
+    assert!(file.contains(",\"+49 221\",") && err.is_empty(), "{file}{err}");
+    let (_, _, err) = run(&session, "ottla produce b a.csv --keep-timestamp");
+    assert!(
+        err.contains("plan: the file is an export") && err.ends_with("sent 3 records\n"),
+        "{err}"
+    );
+    let records = |topic| out(&session, &format!("ottla consume {topic} -e -o jsonl"));
+    assert_eq!(records("b"), records("a").replace(r#""topic":"a""#, r#""topic":"b""#));
+}
+
+#[test]
+fn a_key_in_two_partitions_has_one_state_and_a_late_timestamp_hides_no_record() {
+    let session = session();
+    let send = |records: &[(&str, &str, i32, i64)]| {
+        let lines = records.iter().map(|(key, value, partition, time)| {
+            format!(
+                r#"{{"key":"{key}","value":{value},"partition":{partition},"timestamp":{time}}}"#
+            )
+        });
+        session.folder.file("in", &lines.collect::<Vec<_>>().join("\n"));
+        out(&session, "ottla produce t -i jsonl --keep-partition --keep-timestamp in");
+    };
+    out(&session, "ottla topic create t -p 2 -c retention.ms=-1");
+    send(&[("a", "1", 1, 30), ("b", "2", 1, 10), ("a", "3", 0, 20), ("b", "null", 0, 40)]);
+    let (_, state, err) = run(&session, "ottla consume t --last-by-key -f %k=%v");
+    assert!(
+        state == "a=1" && err.starts_with("note: 2 keys lie in several partitions"),
+        "{state} {err}"
+    );
+    assert_eq!(out(&session, r"ottla consume t --until @25ms -f '%v\n' | sort"), "2\n3\n");
+    assert_eq!(out(&session, "ottla consume t --from @15ms --until @25ms -f %v"), "3");
+    send(&[("a", "4", 0, 30)]);
+    let (code, state, err) = run(&session, "ottla consume t --last-by-key");
+    assert!(code == 1 && state.is_empty() && err.contains("with the same timestamp"), "{err}");
+}
+
+#[test]
+fn the_partitioner_of_librdkafka_puts_keys_where_kcat_does() {
+    let session = session();
+    out(
+        &session,
+        "ottla topic create a -p 7; ottla topic create b -p 7; seq 20 | sed 's/$/:x/' > in",
+    );
+    out(&session, "ottla produce a in -K : --partitioner crc32; ottla cat -b $B -P -t b -K : < in");
+    let places = |topic| out(&session, &format!(r"ottla consume {topic} -e -f '%k %p\n' | sort"));
+    assert_eq!(places("a"), places("b"));
+}
+
+#[test]
+fn a_field_of_a_line_that_is_not_sent_is_named() {
+    let (_, _, err) =
+        run(&session(), r#"echo '{"ts":17,"value":21.5}' | ottla produce t -i jsonl"#);
+    assert!(err.starts_with("note: line 1: the field ts is not sent"), "{err}");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn output_that_cannot_be_written_is_a_failure() {
+    let session = session();
+    out(&session, "echo 1 | ottla produce t");
+    for command in ["consume t --count", "consume t -o csv --where false", "topic list", "version"]
+    {
+        let (code, _, err) = run(&session, &format!("ottla {command} > /dev/full"));
+        assert!(code == 1 && err.contains("cannot write to standard output"), "{command}: {err}");
+    }
 }

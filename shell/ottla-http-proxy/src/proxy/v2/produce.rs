@@ -118,6 +118,7 @@ async fn encode(
         }
         partition.map(|index| topic.partition(index)).transpose()?;
         let key = encoder.encode((format, key_schema.as_ref()), record.key, wrong("key")).await?;
+        let key = encoder.compacted(format, key);
         let value = encoder.encode((format, value_schema.as_ref()), record.value, wrong("value"));
         let topic = topic.name.clone();
         let value = value.await?;

@@ -207,6 +207,8 @@ impl RecordMaker<'_> {
         let format = of_schema.or(named).unwrap_or(PayloadFormat::Json);
         let unfit = |fault: String| wrong(part, &fault);
         let bytes = self.encoder.encode((format, schema.as_ref()), data, unfit).await?;
+        let bytes =
+            if part == RecordPart::Key { self.encoder.compacted(format, bytes) } else { bytes };
         let size = bytes.as_ref().map_or(0, Bytes::len);
         let mut answer = json!({"type": format.name().to_ascii_uppercase(), "size": size});
         if let Some(WriterSchema { id, subject, version, .. }) = schema {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use ottla_client::Admin;
-use ottla_client::admin::{RequestWaits, WaitSplit};
+use ottla_client::admin::{RequestWaits, WaitShare, WaitSplit};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use serde_json::{Value, json};
@@ -15,6 +15,8 @@ use crate::{output, units};
 
 /// Brokers time all acknowledgements for two minutes after a question, so a long watch asks again.
 const ASK_EVERY: Duration = Duration::from_secs(60);
+/// A shorter mean wait of a request slows no application down, whatever its share.
+const NOTABLE_MS: f64 = 1.0;
 
 #[derive(Debug, Args)]
 pub struct WhySlow {
@@ -63,7 +65,7 @@ fn text(split: &WaitSplit) -> String {
                 one.node.map_or("-".to_owned(), |id| id.to_string()),
                 format!("{:.0}%", one.share * 100.0),
                 one.request_ms.map_or("-".to_owned(), |millis| format!("{millis:.2}")),
-                one.cure.clone(),
+                if is_notable(one) { one.cure.clone() } else { "-".to_owned() },
             ]);
         }
         if !side.waits.is_empty() {
@@ -71,7 +73,36 @@ fn text(split: &WaitSplit) -> String {
         }
         text
     });
-    parts.join("\n")
+    format!("{}\n\n{}", verdict(split), parts.join("\n"))
+}
+
+/// A wait without a request belongs to one that has not ended.
+fn is_notable(wait: &WaitShare) -> bool {
+    wait.request_ms.is_none_or(|millis| millis >= NOTABLE_MS)
+}
+
+fn verdict(split: &WaitSplit) -> String {
+    let sides = [("Produce", &split.produce), ("Fetch", &split.fetch)];
+    let waits = sides.iter().flat_map(|(name, side)| side.waits.iter().map(move |one| (name, one)));
+    let longest =
+        waits.filter(|(_, one)| is_notable(one)).max_by(|a, b| a.1.seconds.total_cmp(&b.1.seconds));
+    match longest {
+        Some((name, one)) => {
+            let time =
+                one.request_ms.map_or(String::new(), |millis| format!(", {millis:.1} ms each"));
+            format!("{name} requests wait longest for the {}{time}. {}", one.wait, one.cure)
+        }
+        None if !split.failed.is_empty() => {
+            "The brokers that have answered are not slow, but others have not answered.".to_owned()
+        }
+        None if split.produce.requests + split.fetch.requests == 0 => {
+            "No client has produced or fetched. Run this command while the application is slow."
+                .to_owned()
+        }
+        None => format!(
+            "The brokers are not slow: no wait takes {NOTABLE_MS} ms of a request. Look at the clients and the network."
+        ),
+    }
 }
 
 fn json(split: &WaitSplit) -> Value {
@@ -89,6 +120,7 @@ fn json(split: &WaitSplit) -> Value {
         json!({ "requests": side.requests, "waits": waits.collect::<Vec<_>>() })
     };
     json!({
+        "verdict": verdict(split),
         "seconds": split.seconds,
         "produce": side(&split.produce),
         "fetch": side(&split.fetch),

@@ -1,22 +1,41 @@
 //! `--last-by-key`: a first pass finds the last record of each key, so only the keys take memory.
+//!
+//! A key lies in several partitions after partitions were added, or if two clients hash it differently. Offsets give no
+//! order between partitions, so the timestamps of the last record in each of them decide. Looking at each partition alone
+//! would show old values, and deleted keys.
 
 use std::collections::BTreeMap;
 
 use ottla_client::{ConsumedRecord, TopicPartition};
+use ottla_protocol::Str;
 
 use crate::commands::{CommandResult, Failure};
 
-/// Like compaction, it looks at each partition alone.
 #[derive(Default)]
 pub(super) struct LastOffsets {
-    by_key: BTreeMap<TopicPartition, BTreeMap<Box<[u8]>, i64>>,
+    /// By topic, and then by the bytes of [`LastOffsets::write_place`].
+    by_key: BTreeMap<Str, BTreeMap<Box<[u8]>, LastRecord>>,
+    place: Vec<u8>,
     bytes: usize,
+    /// Whether a tombstone may outweigh a record of another partition.
+    pub(super) keeps_deleted: bool,
     pub(super) keyless: u64,
+    /// The keys that lie in several partitions.
+    pub(super) scattered: u64,
 }
 
+#[derive(Clone, Copy)]
+struct LastRecord {
+    /// [`DELETED`] for a tombstone, and for a record that another partition outweighs.
+    offset: i64,
+    timestamp: i64,
+}
+
+const DELETED: i64 = -1;
 const BYTES_MAX: usize = 1 << 30;
 /// The memory of an entry beside its key.
-const ENTRY_BYTES: usize = 64;
+const ENTRY_BYTES: usize = 80;
+const NUMBER_BYTES: usize = 4;
 
 impl LastOffsets {
     pub(super) fn add(
@@ -28,13 +47,18 @@ impl LastOffsets {
             self.keyless += 1;
             return Ok(());
         };
-        let (keys, size) =
-            (self.by_key.entry(partition.clone()).or_default(), key.len() + ENTRY_BYTES);
-        match keys.get_mut(key) {
-            _ if record.value.is_none() => self.bytes -= keys.remove(key).map_or(0, |_| size),
-            Some(offset) => *offset = record.offset,
+        self.write_place(key, partition.partition);
+        let keys = self.by_key.entry(partition.topic.clone()).or_default();
+        let size = key.len() + ENTRY_BYTES;
+        let offset = if record.value.is_some() { record.offset } else { DELETED };
+        let last = LastRecord { offset, timestamp: record.timestamp };
+        match keys.get_mut(&self.place[..]) {
+            _ if offset == DELETED && !self.keeps_deleted => {
+                self.bytes -= keys.remove(&self.place[..]).map_or(0, |_| size);
+            }
+            Some(known) => *known = last,
             None => {
-                keys.insert(key.into(), record.offset);
+                keys.insert(self.place[..].into(), last);
                 self.bytes += size;
             }
         }
@@ -47,12 +71,58 @@ impl LastOffsets {
         }
     }
 
-    pub(super) fn has(&self, partition: &TopicPartition, record: &ConsumedRecord) -> bool {
-        let keys = self.by_key.get(partition).zip(record.key.as_deref());
-        keys.and_then(|(keys, key)| keys.get(key)) == Some(&record.offset)
+    /// The length of the key comes first and the partition last, so the entries of one key are neighbours.
+    fn write_place(&mut self, key: &[u8], partition: i32) {
+        self.place.clear();
+        self.place.extend_from_slice(&(key.len() as u32).to_be_bytes());
+        self.place.extend_from_slice(key);
+        self.place.extend_from_slice(&partition.to_be_bytes());
+    }
+
+    /// Ends the first pass.
+    ///
+    /// # Errors
+    /// The last records of a key in two partitions have the same timestamp.
+    pub(super) fn choose_among_partitions(&mut self) -> CommandResult<()> {
+        fn key_of(place: &[u8]) -> &[u8] {
+            &place[NUMBER_BYTES..place.len() - NUMBER_BYTES]
+        }
+        for (topic, keys) in &mut self.by_key {
+            let mut entries = keys.iter_mut().peekable();
+            let mut rivals = Vec::new();
+            while let Some((place, last)) = entries.next() {
+                rivals.push(last);
+                if entries.peek().is_some_and(|(next, _)| key_of(next) == key_of(place)) {
+                    continue;
+                }
+                self.scattered += u64::from(rivals.len() > 1);
+                let latest = rivals.iter().map(|one| one.timestamp).max();
+                let is_latest = |one: &LastRecord| Some(one.timestamp) == latest;
+                let tied = || rivals.iter().filter(|one| is_latest(one));
+                if tied().count() > 1 && tied().any(|one| one.offset != DELETED) {
+                    let key = format!("{:.60}", String::from_utf8_lossy(key_of(place)));
+                    return Err(Failure::Other(format!(
+                        "the key {key:?} lies in several partitions of {topic} with the same timestamp, \
+                        so its last record is unknown; read one partition at a time with -p"
+                    )));
+                }
+                for rival in rivals.drain(..).filter(|one| !is_latest(one)) {
+                    rival.offset = DELETED;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn has(&mut self, partition: &TopicPartition, record: &ConsumedRecord) -> bool {
+        let Some(key) = record.key.as_deref() else { return false };
+        self.write_place(key, partition.partition);
+        let last = self.by_key.get(&partition.topic).and_then(|keys| keys.get(&self.place[..]));
+        last.is_some_and(|last| last.offset == record.offset)
     }
 
     pub(super) fn count(&self) -> u64 {
-        self.by_key.values().map(|keys| keys.len() as u64).sum()
+        let all = self.by_key.values().flat_map(BTreeMap::values);
+        all.filter(|last| last.offset != DELETED).count() as u64
     }
 }

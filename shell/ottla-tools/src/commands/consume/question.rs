@@ -32,6 +32,9 @@ pub(super) struct QuestionFlags {
     /// With -o csv: only these columns, such as key,value.city. Without it the topics are read twice, up to their current end.
     #[arg(long, value_name = "PATHS", value_delimiter = ',')]
     pub(super) columns: Vec<String>,
+    /// With -o csv: put no apostrophe before a text that a spreadsheet would compute, such as +49 221 or =A1.
+    #[arg(long)]
+    no_formula_guard: bool,
 }
 
 /// One reading of the offsets.
@@ -64,11 +67,17 @@ impl<'a> RecordQuestion<'a> {
         is_csv: bool,
         has_topic: bool,
     ) -> CommandResult<Self> {
-        let columns = match &flags.columns[..] {
+        if flags.no_formula_guard && !is_csv {
+            return Err(Failure::Input("--no-formula-guard needs -o csv".to_owned()));
+        }
+        let mut columns = match &flags.columns[..] {
             [] => is_csv.then(|| ExportColumns::all(has_topic)),
             names if is_csv => Some(ExportColumns::chosen(names).map_err(Failure::Input)?),
             _ => return Err(Failure::Input("--columns needs -o csv".to_owned())),
         };
+        if let Some(columns) = &mut columns {
+            columns.guard.is_off = flags.no_formula_guard;
+        }
         Ok(RecordQuestion {
             flags,
             pass: ReadingPass::Answer,
@@ -79,6 +88,12 @@ impl<'a> RecordQuestion<'a> {
             first_unfit: None,
             rows: None,
         })
+    }
+
+    pub(super) fn expect_partitions(&mut self, partitions: &[TopicPartition]) {
+        if let Some(last) = &mut self.last {
+            last.keeps_deleted = partitions.windows(2).any(|pair| pair[0].topic == pair[1].topic);
+        }
     }
 
     pub(super) fn passes(&self) -> Vec<ReadingPass> {
@@ -160,6 +175,9 @@ impl<'a> RecordQuestion<'a> {
             let text = "retention or compaction has removed records during the reading, so the output is not whole; try again";
             return Err(Failure::Other(text.to_owned()));
         }
+        if let Some(last) = self.last.as_mut().filter(|_| self.pass == ReadingPass::Keys) {
+            last.choose_among_partitions()?;
+        }
         match (self.pass, &mut self.columns) {
             (ReadingPass::Columns, Some(columns)) => {
                 columns.sort();
@@ -177,6 +195,22 @@ impl<'a> RecordQuestion<'a> {
             output::complain(&format!(
                 "note: the column {name} is empty: no record has that field"
             ));
+        }
+        match self.columns.as_ref().map_or(0, |columns| columns.guard.changed()) {
+            0 => {}
+            count => output::complain(&format!(
+                "note: {count} {} an apostrophe, so that no spreadsheet computes a text; \
+                `ottla produce` takes it off again, and --no-formula-guard leaves it out",
+                if count == 1 { "cell has got" } else { "cells have got" }
+            )),
+        }
+        match self.last.as_ref().map_or(0, |last| last.scattered) {
+            0 => {}
+            count => output::complain(&format!(
+                "note: {count} {} in several partitions, and the latest timestamp has decided; \
+                -p reads one partition alone",
+                if count == 1 { "key lies" } else { "keys lie" }
+            )),
         }
         let keyless = self.last.as_ref().map_or(0, |last| last.keyless);
         let unfit = format!(
@@ -209,10 +243,8 @@ fn viewed<T>(
 ) -> T {
     let headers: Vec<_> =
         record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref())).collect();
-    let [key, value] =
-        [(&record.key, &parts[0]), (&record.value, &parts[1])].map(|(bytes, part)| {
-            PartView::new(bytes.as_deref(), part.as_ref().map(|part| part.json.as_str()))
-        });
+    let [key, value] = [(&record.key, &parts[0]), (&record.value, &parts[1])]
+        .map(|(bytes, part)| PartView::new(bytes.as_deref(), part.as_ref().map(|part| &part.json)));
     let &ConsumedRecord { ref topic, partition, offset, timestamp, .. } = record;
     look(&RecordView { topic, partition, offset, timestamp, key, value, headers: &headers })
 }

@@ -2,14 +2,15 @@
 
 use bytes::Bytes;
 use clap::Args;
-use ottla_client::ProducerRecord;
+use ottla_client::{Client, ProducerRecord};
 use ottla_env::os::OsEnv;
 use ottla_schema::{JsonStyle, ParsedSchema, framing};
 use ottla_table::load::{LoadSchemas, TargetSchema};
 
 use crate::commands::decoding::JsonLook;
-use crate::commands::registry::{RegistryClient, RegistryFlags, escaped};
+use crate::commands::registry::{FetchedSchema, RegistryClient, RegistryFlags, escaped};
 use crate::commands::{ClusterFlags, CommandResult, Failure};
+use crate::output;
 
 /// The schemas of the records to send.
 #[derive(Debug, Args)]
@@ -20,6 +21,10 @@ pub(super) struct EncodingFlags {
     /// The same for keys, by default with TOPIC-key.
     #[arg(long, value_name = "SUBJECT[@VERSION]", num_args = 0..=1, require_equals = true)]
     pub(super) key_schema: Option<Option<String>>,
+    /// Send plain JSON, also if the topic has a schema. Without this flag, csv and json use the subjects TOPIC-value and
+    /// TOPIC-key if they exist.
+    #[arg(long, conflicts_with_all = ["schema", "key_schema"])]
+    no_schema: bool,
     /// The Protobuf message of the values. By default the first one of the schema.
     #[arg(long, value_name = "NAME", requires = "schema")]
     message: Option<String>,
@@ -39,6 +44,9 @@ pub(super) struct RecordEncoder([Option<PartEncoder>; 2]);
 
 struct PartEncoder {
     id: i32,
+    subject: String,
+    /// The topic has the schema, and the user has not asked for it.
+    is_found: bool,
     schema: ParsedSchema,
     path: Vec<i32>,
     style: JsonStyle,
@@ -46,7 +54,119 @@ struct PartEncoder {
 
 const PARTS: [(&str, &str); 2] = [("key", framing::KEY_HEADER), ("value", framing::VALUE_HEADER)];
 
+impl EncodingFlags {
+    /// Whether the user has said nothing about schemas.
+    pub(super) fn leaves_schema_open(&self) -> bool {
+        !self.no_schema && self.schema.is_none() && self.key_schema.is_none()
+    }
+
+    /// The latest schemas of the topic's own subjects, for each of `parts` that has one.
+    async fn of_topic(
+        &self,
+        env: &OsEnv,
+        client: Option<&Client<OsEnv>>,
+        cluster: &ClusterFlags,
+        topic: &str,
+        parts: [bool; 2],
+    ) -> CommandResult<RecordEncoder> {
+        let mut encoder = RecordEncoder::default();
+        let registry = RegistryClient::new(env.clone(), &self.registry, cluster)?;
+        let Some(registry) = registry.located_if_used(client).await? else { return Ok(encoder) };
+        for at in (0..2).filter(|at| parts[*at]) {
+            let found = match latest(&registry, topic, PARTS[at].0).await {
+                Err(Failure::NotFound(_)) => continue,
+                found => found?,
+            };
+            let subject = format!("{topic}-{}", PARTS[at].0);
+            let part = PartEncoder::new(&registry, &found, subject, self.json_style).await?;
+            encoder.0[at] = Some(PartEncoder { is_found: true, ..part });
+        }
+        Ok(encoder)
+    }
+
+    /// Lines are sent as they are, because scripts rely on that. Consumers of a topic with a schema will fail on them.
+    pub(super) async fn warn_of_schema(
+        &self,
+        client: &Client<OsEnv>,
+        cluster: &ClusterFlags,
+        topic: &str,
+    ) {
+        let found = self.of_topic(client.env(), Some(client), cluster, topic, [false, true]).await;
+        if let Ok(RecordEncoder([_, Some(PartEncoder { subject, .. })])) = found {
+            output::complain(&format!(
+                "warning: the topic has the schema {subject}, but the values are sent as plain JSON; \
+                --schema encodes them, and --no-schema confirms this"
+            ));
+        }
+    }
+}
+
+async fn latest(
+    registry: &RegistryClient,
+    topic: &str,
+    part: &str,
+) -> CommandResult<FetchedSchema> {
+    let topic = escaped(topic);
+    registry.get(&format!("/subjects/{topic}-{part}/versions/latest?topic={topic}")).await
+}
+
+impl PartEncoder {
+    async fn new(
+        registry: &RegistryClient,
+        found: &FetchedSchema,
+        subject: String,
+        look: JsonLook,
+    ) -> CommandResult<PartEncoder> {
+        let schema = registry.parsed(found).await?;
+        let id = found
+            .id
+            .ok_or_else(|| Failure::Other(format!("{registry} names no id for {subject}")))?;
+        Ok(PartEncoder {
+            id,
+            subject,
+            is_found: false,
+            schema,
+            path: Vec::new(),
+            style: look.into(),
+        })
+    }
+}
+
 impl RecordEncoder {
+    /// For a table whose user has said nothing about schemas. Plain JSON in a topic with a schema would stop its consumers,
+    /// and cannot be taken back. So the topic's schemas are used, those of keys only if the table gives the keys.
+    pub(super) async fn of_topic(
+        env: &OsEnv,
+        client: Option<&Client<OsEnv>>,
+        topic: &str,
+        flags: &EncodingFlags,
+        cluster: &ClusterFlags,
+        gives_keys: bool,
+    ) -> Self {
+        let found = flags.of_topic(env, client, cluster, topic, [gives_keys, true]).await;
+        found.unwrap_or_else(|failure| {
+            output::complain(&format!(
+                "warning: it is unknown whether the topic has a schema, so the values are plain JSON: {}; \
+                --schema or --no-schema decides",
+                failure.text()
+            ));
+            Self::default()
+        })
+    }
+
+    /// The line of the plan, unless there is no schema.
+    pub(super) fn planned(&self) -> Option<String> {
+        let each = self.0.iter().zip(PARTS).filter_map(|(encoder, (part, _))| {
+            let PartEncoder { id, subject, schema, .. } = encoder.as_ref()?;
+            Some(format!("{part}s with the schema {subject} ({}, id {id})", schema.format()))
+        });
+        Some(each.collect::<Vec<_>>().join(", ")).filter(|line| !line.is_empty())
+    }
+
+    pub(super) fn is_found(&self) -> bool {
+        self.0.iter().flatten().any(|part| part.is_found)
+    }
+
     pub(super) async fn fetch(
         env: &OsEnv,
         topic: &str,
@@ -59,27 +179,17 @@ impl RecordEncoder {
             let Some(subject) = subject else { continue };
             let registry = RegistryClient::new(env.clone(), &flags.registry, cluster)?;
             let registry = registry.located(cluster, false).await?;
-            let (topic, named) = (escaped(topic), subject);
-            let subject = named.clone().unwrap_or_else(|| format!("{topic}-{part}"));
-            let found = match named {
+            let found = match subject {
                 Some(name) => registry.named_version(name).await?,
-                None => {
-                    registry
-                        .get(&format!("/subjects/{subject}/versions/latest?topic={topic}"))
-                        .await?
-                }
+                None => latest(&registry, topic, part).await?,
             };
-            let schema = registry.parsed(&found).await?;
-            let path = match message {
-                Some(name) => schema
-                    .path_of_message(name)
-                    .ok_or_else(|| Failure::Input(format!("{subject} has no message {name}")))?,
-                None => Vec::new(),
-            };
-            let id = found
-                .id
-                .ok_or_else(|| Failure::Other(format!("{registry} names no id for {subject}")))?;
-            *slot = Some(PartEncoder { id, schema, path, style: flags.json_style.into() });
+            let subject = subject.clone().unwrap_or_else(|| format!("{topic}-{part}"));
+            let mut part = PartEncoder::new(&registry, &found, subject, flags.json_style).await?;
+            if let Some(name) = message {
+                let missing = || Failure::Input(format!("{} has no message {name}", part.subject));
+                part.path = part.schema.path_of_message(name).ok_or_else(missing)?;
+            }
+            *slot = Some(part);
         }
         Ok(encoder)
     }
@@ -102,7 +212,7 @@ impl RecordEncoder {
         for ((encoder, (part, header)), bytes) in
             self.0.iter().zip(PARTS).zip([&mut record.key, &mut record.value])
         {
-            let (Some(PartEncoder { id, schema, path, style }), Some(json)) =
+            let (Some(PartEncoder { id, schema, path, style, .. }), Some(json)) =
                 (encoder, bytes.as_deref())
             else {
                 continue;

@@ -1,25 +1,28 @@
-//! Reads standard input and makes a record of each line, row or document.
+//! Reads the input and makes a record of each line, row or document.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
+use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::ProducerRecord;
+use ottla_client::{Client, ProducerRecord};
 use ottla_env::os::OsEnv;
-use ottla_env::{Env, Stopped};
+use ottla_env::{Env, MonoTime, Stopped};
 use ottla_protocol::Str;
 use ottla_table::load::{LoadedRow, TableLoader};
 
 use super::documents::{self, OpenDocument};
 use super::encoding::RecordEncoder;
 use super::progress::ProgressLine;
-use super::{Input, Produce};
+use super::source::InputSource;
+use super::{Input, KeyHash, Produce};
 use crate::commands::record_json::{self, KeptFields};
-use crate::commands::text_input::{TextInput, read_some};
+use crate::commands::text_input::TextInput;
 use crate::commands::{CommandResult, Failure};
 use crate::output;
+use crate::scripts::cat::partition_by_crc;
 
-/// A read of standard input that has begun.
+/// A read of the input that has begun.
 type InputRead<'a> =
     Pin<Box<dyn Future<Output = Result<std::io::Result<Vec<u8>>, Stopped>> + Send + 'a>>;
 
@@ -28,6 +31,14 @@ pub(super) struct InputRecords<'a> {
     env: &'a OsEnv,
     topic: &'a Str,
     flags: &'a Produce,
+    source: InputSource,
+    /// Until the first line has shown whether the topic's schema matters.
+    client: Option<Client<OsEnv>>,
+    partitions: usize,
+    has_shown_plan: bool,
+    /// A pipe that has not given enough rows for the plan by then is slow.
+    hurry_at: Option<MonoTime>,
+    has_told_unused: bool,
     text: TextInput,
     /// It takes the place of `text` for CSV and JSON, and `number` then counts its rows.
     table: Option<TableLoader>,
@@ -53,15 +64,43 @@ pub(super) struct InputRecords<'a> {
 impl<'a> InputRecords<'a> {
     pub(super) async fn new(
         env: &'a OsEnv,
+        client: Option<Client<OsEnv>>,
         topic: &'a Str,
         flags: &'a Produce,
     ) -> CommandResult<Self> {
-        let table = flags.table.options(flags.input.table_format()).map_err(Failure::Input)?;
+        let table = flags.load_options().map_err(Failure::Input)?;
+        let source = InputSource::open(flags.file.as_deref())?;
+        let Produce { encoding, connection, .. } = flags;
+        let encoder = match &table {
+            Some(options) if encoding.leaves_schema_open() => {
+                let gives_keys =
+                    options.key_field.is_some() || flags.input == Input::Csv && flags.key.is_none();
+                RecordEncoder::of_topic(
+                    env,
+                    client.as_ref(),
+                    topic,
+                    encoding,
+                    connection,
+                    gives_keys,
+                )
+                .await
+            }
+            _ => RecordEncoder::fetch(env, topic, encoding, connection).await?,
+        };
+        let cluster = client.as_ref().map(Client::cluster);
+        let partitions = cluster.and_then(|cluster| Some(cluster.topic(topic)?.partitions.len()));
         Ok(InputRecords {
-            progress: ProgressLine::new(env.now()).filter(|_| table.is_some() && !flags.verbose),
+            progress: ProgressLine::new(&source, env.now())
+                .filter(|_| table.is_some() && !flags.verbose),
+            client: client.filter(|_| flags.input == Input::Text && encoding.leaves_schema_open()),
             table: table.map(TableLoader::new),
             count: 0,
-            encoder: RecordEncoder::fetch(env, topic, &flags.encoding, &flags.connection).await?,
+            encoder,
+            source,
+            partitions: partitions.unwrap_or(1).max(1),
+            has_shown_plan: false,
+            hurry_at: None,
+            has_told_unused: false,
             env,
             topic,
             flags,
@@ -83,13 +122,29 @@ impl<'a> InputRecords<'a> {
             return Ok(false);
         }
         let env = self.env;
-        let read = self.read.get_or_insert_with(|| Box::pin(env.run_blocking(read_some)));
-        let some = read.as_mut().await;
+        let source = self.source.clone();
+        let read =
+            self.read.get_or_insert_with(|| Box::pin(env.run_blocking(move || source.read_some())));
+        let some = match (self.hurry_at.filter(|_| !self.has_shown_plan), &mut self.table) {
+            (Some(at), Some(table)) => tokio::select! {
+                biased;
+                () = env.sleep_until(at) => {
+                    table.hurry();
+                    self.hurry_at = None;
+                    return Ok(true);
+                }
+                some = read.as_mut() => some,
+            },
+            _ => read.as_mut().await,
+        };
         self.read = None;
         let some = some.map_err(|_| Failure::Input("the program is stopping".to_owned()))??;
         self.has_ended = some.is_empty();
         if let Some(table) = &mut self.table {
             table.push(&some);
+            if !self.has_shown_plan && self.source.bytes.is_none() {
+                self.hurry_at.get_or_insert(env.now() + PLAN_WAIT_MAX);
+            }
             if let Some(progress) = &mut self.progress {
                 progress.advance(some.len(), self.count, env.now());
             }
@@ -103,14 +158,23 @@ impl<'a> InputRecords<'a> {
             Input::Jsonl => self.lines.extend(lines.iter().flat_map(|line| split(line))),
             _ => self.lines.extend(lines),
         }
+        if let Some(first) = self.lines.front()
+            && let Some(client) = self.client.take()
+            && text_record(first, &self.separator, self.topic).is_ok_and(|record| {
+                record.value.is_some_and(|value| value.trim_ascii_start().starts_with(b"{"))
+            })
+        {
+            self.flags.encoding.warn_of_schema(&client, &self.flags.connection, self.topic).await;
+        }
         Ok(true)
     }
 
     /// Takes the record of the next line that was read.
     pub(super) fn next(&mut self) -> Option<CommandResult<ProducerRecord>> {
         if let Some(table) = &mut self.table {
-            let row = table.next_row(self.encoder.schemas())?;
-            return Some(row.and_then(|row| self.row_record(row)).map_err(Failure::Input));
+            let row = table.next_row(self.encoder.schemas());
+            self.show_plan();
+            return Some(row?.and_then(|row| self.row_record(row)).map_err(Failure::Input));
         }
         loop {
             if let Some((number, position, item)) = self.items.pop_front() {
@@ -144,17 +208,45 @@ impl<'a> InputRecords<'a> {
         }
     }
 
-    fn row_record(
-        &mut self,
-        LoadedRow { number, key, value }: LoadedRow,
-    ) -> Result<ProducerRecord, String> {
-        let value = Some(value).filter(|json| !self.flags.null || json != "null");
-        let (key, value) = (key.map(Bytes::from), value.map(Bytes::from));
+    fn show_plan(&mut self) {
+        let table = self.table.as_ref().filter(|_| !self.has_shown_plan);
+        let Some(mut lines) = table.and_then(TableLoader::plan) else { return };
+        self.has_shown_plan = true;
+        if self.flags.input == Input::Csv || self.encoder.is_found() {
+            lines.push(self.encoder.planned().unwrap_or_else(|| "no schema".to_owned()));
+        }
+        for line in lines {
+            output::complain(&format!("plan: {}", output::shown(&line)));
+        }
+    }
+
+    fn row_record(&mut self, row: LoadedRow) -> Result<ProducerRecord, String> {
+        let LoadedRow { number, key, value, headers, partition, timestamp } = row;
+        let flags = self.flags;
         self.number = number;
-        let record =
-            ProducerRecord { topic: self.topic.clone(), key, value, ..ProducerRecord::default() };
-        self.completed(record)
-            .map_err(|problem| format!("{} {number}: {problem}", self.flags.input.unit()))
+        let is_unkept = flags.keep_partition && partition.is_none()
+            || flags.keep_timestamp && timestamp.is_none();
+        if is_unkept && flags.input == Input::Csv && self.count == 0 {
+            output::complain(
+                "warning: --keep-partition and --keep-timestamp have no effect, because the file is no export",
+            );
+        }
+        let header =
+            |(name, value): (String, Option<Vec<u8>>)| (Str::from(name), value.map(Bytes::from));
+        let record = ProducerRecord {
+            topic: self.topic.clone(),
+            key: key.map(Bytes::from),
+            value: value.filter(|json| !flags.null || json != b"null").map(Bytes::from),
+            headers: headers.into_iter().map(header).collect(),
+            partition,
+            timestamp,
+        };
+        self.completed(record).map_err(|problem| {
+            let advice = self.table.as_ref().and_then(TableLoader::advice);
+            let plain = self.encoder.is_found().then(|| "--no-schema sends plain JSON".to_owned());
+            let first = format!("{} {number}: {problem}", flags.input.unit());
+            Vec::from_iter([first].into_iter().chain(advice).chain(plain)).join("; ")
+        })
     }
 
     pub(super) fn count(&self) -> u64 {
@@ -223,7 +315,22 @@ impl<'a> InputRecords<'a> {
     }
 
     fn record(&mut self, text: &[u8]) -> Result<ProducerRecord, String> {
-        self.completed(record(text, &self.separator, self.topic, self.flags)?)
+        let record = record(text, &self.separator, self.topic, self.flags)?;
+        // The lines of one file look alike, so a few of them are enough.
+        if self.flags.input == Input::Jsonl
+            && !self.has_told_unused
+            && self.count < CHECKED_LINES_MAX
+            && let Some(name) =
+                record_json::unused_field(&String::from_utf8_lossy(text), kept(self.flags))
+        {
+            self.has_told_unused = true;
+            output::complain(&format!(
+                "note: line {}: the field {name} is not sent; --keep-partition and --keep-timestamp keep those two, \
+                and -i json sends each whole line as a value",
+                self.number
+            ));
+        }
+        self.completed(record)
     }
 
     /// Applies the flags and the schemas. A dry run shows the record as it is before its schemas.
@@ -239,7 +346,11 @@ impl<'a> InputRecords<'a> {
             record.headers.push((Str::from(key), Some(value)));
         }
         let preview = (flags.dry_run && self.count < PREVIEWS_MAX).then(|| preview(&record));
-        let record = self.encoder.encode(record).and_then(fitting)?;
+        let mut record = self.encoder.encode(record).and_then(fitting)?;
+        if flags.partitioner == KeyHash::Crc32 && record.partition.is_none() {
+            let key = record.key.as_deref().filter(|key| !key.is_empty());
+            record.partition = key.map(|key| partition_by_crc(key, self.partitions));
+        }
         preview.inspect(|line| output::print(line));
         self.count += 1;
         Ok(record)
@@ -254,6 +365,8 @@ impl Drop for InputRecords<'_> {
 }
 
 const PREVIEWS_MAX: u64 = 10;
+const CHECKED_LINES_MAX: u64 = 1000;
+const PLAN_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The key, a tab and the value; without a key only the value.
 fn preview(record: &ProducerRecord) -> String {
@@ -301,15 +414,18 @@ fn record(
     match flags.input {
         Input::Jsonl => {
             let line = std::str::from_utf8(line).map_err(|_| "not UTF-8".to_owned())?;
-            let keep = KeptFields {
-                partition: flags.keep_partition,
-                timestamp: flags.keep_timestamp,
-                key_json: flags.encoding.key_schema.is_some(),
-                value_json: flags.encoding.schema.is_some(),
-            };
-            record_json::from_json(line, topic, keep)
+            record_json::from_json(line, topic, kept(flags))
         }
         _ => text_record(line, separator, topic),
+    }
+}
+
+fn kept(flags: &Produce) -> KeptFields {
+    KeptFields {
+        partition: flags.keep_partition,
+        timestamp: flags.keep_timestamp,
+        key_json: flags.encoding.key_schema.is_some(),
+        value_json: flags.encoding.schema.is_some(),
     }
 }
 

@@ -1,10 +1,11 @@
 //! A line on the terminal that shows how much of a large input has been read.
 
 use std::io::{IsTerminal, Write};
-use std::path::Path;
 use std::time::Duration;
 
 use ottla_env::MonoTime;
+
+use super::source::InputSource;
 
 pub(super) struct ProgressLine {
     /// `None` for a pipe.
@@ -20,11 +21,9 @@ const ERASE: &str = "\r\x1b[K";
 
 impl ProgressLine {
     /// `None` unless a person watches, and does not type the input.
-    pub(super) fn new(now: MonoTime) -> Option<ProgressLine> {
-        let file = Path::new("/dev/stdin").metadata().ok().filter(|input| input.is_file());
-        let total = file.map(|file| file.len());
-        (std::io::stderr().is_terminal() && !std::io::stdin().is_terminal()).then(|| ProgressLine {
-            total,
+    pub(super) fn new(source: &InputSource, now: MonoTime) -> Option<ProgressLine> {
+        (std::io::stderr().is_terminal() && !source.is_typed()).then(|| ProgressLine {
+            total: source.bytes,
             read: 0,
             next_at: now + PAUSE,
             is_drawn: false,

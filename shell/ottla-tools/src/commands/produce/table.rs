@@ -2,7 +2,8 @@
 
 use clap::Args;
 use ottla_table::load::{
-    CellDelimiter, DateOrder, DecimalMark, LoadOptions, TableFormat, UtcOffset,
+    CellDelimiter, CellQuoting, ColumnChoice, ColumnType, DateOrder, DecimalMark, FileLayout,
+    LoadOptions, TableFormat, UtcOffset,
 };
 use ottla_table::text::TextEncoding;
 
@@ -29,6 +30,26 @@ pub(super) struct TableFlags {
     /// With csv: a column whose cells never become numbers; repeat the flag for more.
     #[arg(long, value_name = "NAME")]
     text_field: Vec<String>,
+    /// With csv: the type of a column: text, number, integer, boolean, date, timestamp, json, or auto, with which each cell
+    /// decides. Repeat the flag for more.
+    #[arg(long = "type", value_name = "COLUMN=TYPE")]
+    types: Vec<ColumnChoice<ColumnType>>,
+    /// With csv: the name of the field for a column; repeat the flag for more.
+    #[arg(long, value_name = "COLUMN=NAME")]
+    rename: Vec<ColumnChoice<String>>,
+    /// With csv: a column to leave out; repeat the flag for more.
+    #[arg(long, value_name = "COLUMN")]
+    drop: Vec<String>,
+    /// With csv: a cell that counts as empty, in all columns or in one; repeat the flag for more.
+    #[arg(long, value_name = "[COLUMN=]WORD", allow_hyphen_values = true)]
+    null_word: Vec<String>,
+    /// With csv: double, or none if a quote is a sign like any other.
+    #[arg(long, value_name = "KIND")]
+    quotes: Option<CellQuoting>,
+    /// With csv: table makes a field of each column, and export restores the records of `consume -o csv`. By default
+    /// the header decides.
+    #[arg(long, value_name = "KIND")]
+    layout: Option<FileLayout>,
     /// With csv: take a row that lacks its last cells.
     #[arg(long)]
     short_rows: bool,
@@ -62,6 +83,12 @@ impl TableFlags {
             ("--header-row", self.header_row.is_some()),
             ("--columns", !self.columns.is_empty()),
             ("--text-field", !self.text_field.is_empty()),
+            ("--type", !self.types.is_empty()),
+            ("--rename", !self.rename.is_empty()),
+            ("--drop", !self.drop.is_empty()),
+            ("--null-word", !self.null_word.is_empty()),
+            ("--quotes", self.quotes.is_some()),
+            ("--layout", self.layout.is_some()),
             ("--short-rows", self.short_rows),
             ("--decimal", self.decimal.is_some()),
             ("--dates", self.dates.is_some()),
@@ -88,6 +115,13 @@ impl TableFlags {
             decimal: self.decimal,
             dates: self.dates,
             utc_offset: self.utc_offset.clone(),
+            quoting: self.quotes,
+            layout: self.layout,
+            types: self.types.clone(),
+            renamed: self.rename.clone(),
+            dropped: self.drop.clone(),
+            null_words: self.null_word.clone(),
+            ..LoadOptions::default()
         }))
     }
 }

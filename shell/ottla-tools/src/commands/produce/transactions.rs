@@ -61,7 +61,7 @@ pub(super) async fn produce(
         producer,
         ..TransactionOptions::new(Str::copy_from(id))
     };
-    let mut input = InputRecords::new(&env, topic, flags).await?;
+    let mut input = InputRecords::new(&env, Some(client.clone()), topic, flags).await?;
     let mut writer = TransactionWriter::open(client, options).await?;
     let (unit, mut committed) = (flags.input.unit(), 0);
     loop {

@@ -72,6 +72,33 @@ pub(super) async fn set_usual_backoff(
     Ok(())
 }
 
+/// Lets a new group take only committed records, unless its settings say otherwise. With Kafka's default, a worker would run
+/// the jobs of aborted transactions.
+pub(super) async fn set_usual_isolation(
+    admin: &Admin<OsEnv>,
+    group: &Str,
+    settings: Option<&WorkerSettings>,
+) -> CommandResult<()> {
+    const KEY: &str = "share.isolation.level";
+    let change = [ConfigChange::Set(Str::from_static(KEY), Str::from_static("read_committed"))];
+    let cause = match settings {
+        Some(settings) if setting(&settings.own, KEY).is_some() => return Ok(()),
+        None => "this worker may not read its settings".to_owned(),
+        Some(_) => match admin.alter_configs(&Resource::Group(group.clone()), &change, false).await
+        {
+            Err(error) if error.code().is_some() && !error.is_retriable() => {
+                Failure::from(error).text()
+            }
+            set => return Ok(set?),
+        },
+    };
+    output::complain(&format!(
+        "warning: cannot set {KEY}=read_committed for group {}, so it may get records of aborted transactions: {cause}",
+        shown(group)
+    ));
+    Ok(())
+}
+
 /// Carries out `--backoff`.
 pub(super) async fn set_backoff(
     admin: &Admin<OsEnv>,

@@ -144,9 +144,13 @@ async fn prepare(
     if let Some(named) = &flags.dead_letters {
         setup::set_dead_letters(admin, (group, topic), settings.as_ref(), named.as_deref()).await?;
     }
+    let is_new = admin.share_group_offsets(group).await?.is_empty();
+    if is_new {
+        setup::set_usual_isolation(admin, group, settings.as_ref()).await?;
+    }
     if let Some(pause) = flags.backoff {
         setup::set_backoff(admin, group, settings.as_ref(), pause).await?;
-    } else if admin.share_group_offsets(group).await?.is_empty() {
+    } else if is_new {
         setup::set_usual_backoff(admin, group, settings.as_ref()).await?;
     }
     if flags.dead_letters.is_some() {

@@ -8,6 +8,7 @@ use ottla_client::cluster::Broker;
 use ottla_client::{Admin, Client};
 use ottla_config::http_addresses;
 use ottla_env::os::OsEnv;
+use ottla_protocol::{ErrorCode, Str};
 use serde_json::Value;
 
 use super::access::{NODE_PORT, RegistryClient, bootstrap_host};
@@ -59,6 +60,27 @@ impl RegistryClient {
                 Ok(self)
             }
         }
+    }
+
+    /// For a command that nobody has asked to use a registry. `None` if the user has named none, and the cluster has no
+    /// schemas. Without a client only a named registry can be found.
+    pub(in crate::commands) async fn located_if_used(
+        mut self,
+        client: Option<&Client<OsEnv>>,
+    ) -> CommandResult<Option<Self>> {
+        self.timeout = self.timeout.min(BROKER_WAIT_MAX);
+        if !self.is_guessed {
+            return Ok(Some(self));
+        }
+        let silent = || Failure::Unreachable(format!("{} does not answer", self.bootstrap));
+        let client = client.ok_or_else(silent)?;
+        let topic = Str::from_static("_schemas");
+        let cluster = client.metadata(Some(std::slice::from_ref(&topic))).await?;
+        let unknown = ErrorCode::UnknownTopicOrPartition.code();
+        if cluster.topics.get(&topic).is_none_or(|one| one.error_code == unknown) {
+            return Ok(None);
+        }
+        self.located_by(client).await.map(Some)
     }
 
     /// Replaces a guessed address by one that the brokers name.

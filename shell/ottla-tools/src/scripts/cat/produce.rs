@@ -78,9 +78,9 @@ async fn records(
         .unwrap_or("consistent_random")
     {
         "consistent_random" => {
-            |key, count| key.filter(|key| !key.is_empty()).map(|key| by_crc(key, count))
+            |key, count| key.filter(|key| !key.is_empty()).map(|key| partition_by_crc(key, count))
         }
-        "consistent" => |key, count| Some(by_crc(key.unwrap_or_default(), count)),
+        "consistent" => |key, count| Some(partition_by_crc(key.unwrap_or_default(), count)),
         "murmur2" => |key, count| Some(partitioner::for_key(key.unwrap_or_default(), count)),
         "murmur2_random" => |_, _| None,
         other => {
@@ -114,7 +114,7 @@ async fn records(
     })
 }
 
-fn by_crc(key: &[u8], count: usize) -> i32 {
+pub(crate) fn partition_by_crc(key: &[u8], count: usize) -> i32 {
     let mut crc = flate2::Crc::new();
     crc.update(key);
     (crc.sum() as usize % count) as i32

@@ -115,3 +115,50 @@ fn a_take_of_large_jobs_is_cut_and_costs_them_one_delivery_at_most() {
         left -= jobs.len();
     }
 }
+
+#[test]
+fn a_new_group_takes_only_committed_records() {
+    let node = WebNode::start(&[]);
+    let client = node.client();
+    node.create_topic(&client, "jobs", 1);
+    assert_eq!(take(&client, 1, 0), [] as [Value; 0]);
+    let settings = node.run("config get share.isolation.level --group g");
+    assert!(settings.contains("read_committed"), "{settings}");
+}
+
+#[test]
+fn no_take_costs_a_delivery_while_the_schemas_are_away() {
+    const REPLICAS: &str = "offsets.topic.replication.factor=1";
+    let first = WebNode::start(&[
+        "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+        "controller.listener.names=CONTROLLER",
+        REPLICAS,
+    ]);
+    let client = first.client();
+    first.create_topic(&client, "jobs", 1);
+    assert_eq!(take(&client, 1, 0), [] as [Value; 0]);
+    let second =
+        WebNode::with_flags(&[format!("--join={}", first.node.address), format!("-s{REPLICAS}")]);
+    let topic = json!({"topic_name": "_schemas", "replicas_assignments": {"0": [2]}});
+    client.send("POST", &first.v3("/topics"), &topic.to_string()).expect(201);
+    drop(second);
+    // Both the key and the value begin like a record with schema 7.
+    let record = json!({"key": "AAAAAAcBAgM=", "value": "AAAAAAcC"});
+    let binary = client.with("Content-Type: application/vnd.kafka.binary.v2+json");
+    binary
+        .send("POST", "/topics/jobs", &json!({"records": [record, record]}).to_string())
+        .expect(200);
+
+    let jobs = take(&client, 1, 20_000);
+    assert_eq!(seen(&jobs), json!([["AAAAAAcC", 1]]));
+    assert!(jobs[0]["value_error"].is_string(), "{jobs:?}");
+    assert!(
+        client
+            .send("POST", "/queues/g/take", r#"{"topic":"jobs"}"#)
+            .text()
+            .contains("not available")
+    );
+    let raw =
+        client.send("POST", "/queues/g/take", r#"{"topic":"jobs","format":"binary"}"#).expect(200);
+    assert_eq!([&raw["jobs"][0]["offset"], &raw["jobs"][0]["delivery"]], [1, 1]);
+}

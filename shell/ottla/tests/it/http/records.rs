@@ -258,3 +258,20 @@ fn topics_are_created_changed_and_deleted() {
     assert_eq!(client.get(&topic).refusal(), 40401);
     write_numbers(&client, "t", 0..1, 1);
 }
+
+#[test]
+fn a_setting_gives_all_spellings_of_a_json_key_one_form() {
+    let spaced = r#"{"id": 1.50, "in": ["K\u00f6 ln\"", true]}"#;
+    for (is_set, stored) in [(false, spaced), (true, r#"{"id":1.50,"in":["Kö ln\"",true]}"#)] {
+        let node = WebNode::start(&[&format!("ottla.http.compact.keys.enable={is_set}")]);
+        let client = node.client();
+        node.create_topic(&client, "t", 1);
+        let body = format!(r#"{{"records":[{{"key":{spaced},"value":[ 1 ]}}]}}"#);
+        client.with(super::JSON_RECORDS).send("POST", "/topics/t", &body).expect(200);
+        let body = format!(
+            r#"{{"key":{{"type":"JSON","data":{spaced}}},"value":{{"type":"JSON","data":[ 1 ]}}}}"#
+        );
+        client.send("POST", &node.v3("/topics/t/records"), &body).expect(200);
+        assert_eq!(node.run("consume t -e -f %k%v"), format!("{stored}[ 1 ]").repeat(2));
+    }
+}

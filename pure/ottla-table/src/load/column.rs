@@ -1,0 +1,291 @@
+//! The plan for one column of a table, and its work on a cell.
+
+use ottla_schema::FieldKind;
+
+use super::cells::{self, CellReading, CellRules};
+use super::layout::SampleRow;
+use super::options::ColumnType;
+use super::quoted;
+use super::rows::CsvRow;
+use crate::json;
+
+pub(super) struct SheetColumn {
+    /// As the file calls it.
+    pub(super) name: String,
+    pub(super) at: usize,
+    pub(super) cells: CellType,
+    /// The words that the user has named, and those of databases that the file has in other columns.
+    pub(super) null_words: Vec<String>,
+    pub(super) bare_null_words: Vec<&'static str>,
+    has_numbers: bool,
+    /// The row and the text of the first cell of that reading.
+    first_text: Option<(u64, String)>,
+    first_ambiguous: Option<(u64, String)>,
+    first_bad_date: Option<(u64, String)>,
+    first_null_word: Option<(u64, String)>,
+    first_kept_word: Option<(u64, String)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CellType {
+    /// By the schema or by the user. A cell of another type is refused.
+    Declared(FieldKind),
+    /// From the first rows. A cell of another type stays text, because earlier rows are already sent.
+    Guessed(ColumnType),
+    /// The schema has no such field, so the cells must be empty.
+    Unknown,
+}
+
+/// The words of databases. Unlike the others, they are seldom ordinary text.
+pub(super) const DATABASE_NULLS: [&str; 2] = ["NULL", r"\N"];
+
+impl SheetColumn {
+    pub(super) fn new(name: String, at: usize) -> SheetColumn {
+        SheetColumn {
+            name,
+            at,
+            cells: CellType::Guessed(ColumnType::Auto),
+            null_words: Vec::new(),
+            bare_null_words: Vec::new(),
+            has_numbers: false,
+            first_text: None,
+            first_ambiguous: None,
+            first_bad_date: None,
+            first_null_word: None,
+            first_kept_word: None,
+        }
+    }
+
+    /// Chooses the type that all cells of the sample fit. `has_bare_numbers` says that the file does not quote every cell.
+    pub(super) fn guess(
+        &mut self,
+        sample: &[SampleRow],
+        rules: &CellRules,
+        has_bare_numbers: bool,
+    ) {
+        let cells = sample.iter().filter_map(|row| Some((row, row.cells.get(self.at)?.as_str())));
+        let cells = cells.filter(|(_, cell)| {
+            !cell.is_empty() && !self.null_words.iter().any(|word| word == cell)
+        });
+        let (words, cells): (Vec<_>, Vec<_>) = cells.partition(|(_, cell)| is_null_word(cell));
+        let readings =
+            Vec::from_iter(cells.iter().map(|(_, cell)| rules.write_any(&mut String::new(), cell)));
+        let count = |wanted| readings.iter().filter(|reading| **reading == wanted).count();
+        let first = |wanted| {
+            let (row, cell) = cells[readings.iter().position(|reading| *reading == wanted)?];
+            Some((row.number, quoted(cell)))
+        };
+        let is_letter = |(_, cell): &(_, &str)| matches!(*cell, "t" | "f");
+        let is_quoted_text = has_bare_numbers
+            && cells.iter().all(|(row, cell)| row.quoted[self.at] && !cell.contains(','));
+        // A word such as "unknown" leaves the other cells numbers. A code such as 01067 shows that they are codes too.
+        let has_codes = cells.iter().zip(&readings).any(|((_, cell), reading)| {
+            *reading != CellReading::Number && cell.contains(|one: char| one.is_ascii_digit())
+        });
+        let dates = count(CellReading::Date) + count(CellReading::BadDate);
+        let guess = match cells.len() {
+            0 if words.is_empty()
+                || words.iter().all(|(_, word)| DATABASE_NULLS.contains(word)) =>
+            {
+                ColumnType::Auto
+            }
+            0 => ColumnType::Text,
+            all if 2 * dates >= all => ColumnType::Date,
+            _ if cells.iter().all(is_letter) && cells.iter().any(|(_, cell)| *cell == "t") => {
+                ColumnType::Boolean
+            }
+            _ if is_quoted_text => ColumnType::Text,
+            all if count(CellReading::Boolean) == all => ColumnType::Boolean,
+            all if 2 * count(CellReading::Number) >= all && !has_codes => ColumnType::Number,
+            _ => ColumnType::Text,
+        };
+        if guess == ColumnType::Text {
+            self.has_numbers = count(CellReading::Number) > 0 && !is_quoted_text;
+            self.first_ambiguous = first(CellReading::Ambiguous);
+            self.first_text = first(CellReading::Text);
+        }
+        self.cells = CellType::Guessed(guess);
+    }
+
+    /// Whether a word such as NULL cannot be a value of this column.
+    pub(super) fn has_no_text(&self) -> bool {
+        !matches!(
+            self.cells,
+            CellType::Declared(FieldKind::Text | FieldKind::Any)
+                | CellType::Guessed(ColumnType::Text | ColumnType::Auto)
+                | CellType::Unknown
+        )
+    }
+
+    /// Whether the cell has no value.
+    pub(super) fn is_null(&mut self, row: &CsvRow<'_>) -> bool {
+        let cell = row.cell(self.at);
+        if cell.is_empty()
+            || !self.null_words.is_empty() && self.null_words.iter().any(|word| word == cell)
+        {
+            return true;
+        }
+        let is_nan =
+            || self.cells == CellType::Declared(FieldKind::Number) && matches!(cell, "NaN" | "nan");
+        if !is_null_word(cell) || is_nan() {
+            return false;
+        }
+        let is_bare = !row.is_quoted(self.at);
+        let is_null = self.has_no_text() || is_bare && self.bare_null_words.contains(&cell);
+        if is_null {
+            self.first_null_word.get_or_insert_with(|| (row.number, quoted(cell)));
+        } else if is_bare && DATABASE_NULLS.contains(&cell) {
+            self.first_kept_word.get_or_insert_with(|| (row.number, quoted(cell)));
+        }
+        is_null
+    }
+
+    pub(super) fn write(
+        &mut self,
+        out: &mut String,
+        row: u64,
+        cell: &str,
+        rules: &CellRules,
+    ) -> Result<(), String> {
+        let guess = match self.cells {
+            CellType::Guessed(guess) => guess,
+            CellType::Declared(kind) => {
+                return rules
+                    .write_typed(out, cell, kind)
+                    .map_err(|problem| self.refusal(&problem));
+            }
+            CellType::Unknown => {
+                return Err(self.refusal("the schema has no such field; --drop leaves the column out, and --rename gives it another name"));
+            }
+        };
+        let reading = match guess {
+            ColumnType::Text => {
+                json::push_string(out, cell);
+                return Ok(());
+            }
+            ColumnType::Date => rules.write_date(out, cell),
+            ColumnType::Boolean => write_boolean(out, cell),
+            _ => rules.write_any(out, cell),
+        };
+        let first = match reading {
+            CellReading::Number => {
+                self.has_numbers = true;
+                return Ok(());
+            }
+            CellReading::Boolean | CellReading::Date if guess != ColumnType::Number => {
+                return Ok(());
+            }
+            CellReading::Ambiguous => &mut self.first_ambiguous,
+            CellReading::BadDate => {
+                rules.check_date_order(cell).map_err(|problem| self.refusal(&problem))?;
+                &mut self.first_bad_date
+            }
+            _ => &mut self.first_text,
+        };
+        first.get_or_insert_with(|| (row, quoted(cell)));
+        Ok(())
+    }
+
+    pub(super) fn refusal(&self, problem: &str) -> String {
+        format!("column {}: {problem}", quoted(&self.name))
+    }
+
+    pub(super) fn type_name(&self) -> &'static str {
+        let named = match self.cells {
+            CellType::Guessed(guess) => guess,
+            CellType::Unknown => return "not in the schema",
+            CellType::Declared(FieldKind::Text) => ColumnType::Text,
+            CellType::Declared(FieldKind::Boolean) => ColumnType::Boolean,
+            CellType::Declared(FieldKind::Integer) => ColumnType::Integer,
+            CellType::Declared(FieldKind::Number) => ColumnType::Number,
+            CellType::Declared(FieldKind::Date) => ColumnType::Date,
+            CellType::Declared(FieldKind::Instant | FieldKind::LocalInstant) => {
+                ColumnType::Timestamp
+            }
+            CellType::Declared(FieldKind::Nested) => ColumnType::Json,
+            CellType::Declared(FieldKind::Any) => ColumnType::Auto,
+        };
+        named.name()
+    }
+
+    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
+        let name = quoted(&self.name);
+        let about = |first: &Option<(u64, String)>, outcome: &str| {
+            let (row, cell) = first.as_ref()?;
+            Some(format!("column {name}: cells such as {cell} in row {row} {outcome}"))
+        };
+        let mixed = match self.cells {
+            CellType::Guessed(ColumnType::Text | ColumnType::Auto) if !self.has_numbers => None,
+            CellType::Guessed(ColumnType::Text) => about(
+                &self.first_text,
+                "make its numbers text too; --type with the type auto lets each cell decide",
+            ),
+            _ => about(
+                &self.first_text,
+                "stay text among values of another type; --text-field keeps all as text, and --null-word names a word that means no value",
+            ),
+        };
+        let notes = [
+            about(
+                &self.first_ambiguous,
+                "stay text; --decimal comma or --decimal point makes numbers of them",
+            ),
+            mixed,
+            about(
+                &self.first_bad_date,
+                "stay as they are; --dates needs a day of the calendar and a year of four digits",
+            ),
+            about(&self.first_null_word, "count as empty"),
+            about(&self.first_kept_word, "stay text; --null-word names a word that means no value"),
+        ];
+        notes.into_iter().flatten()
+    }
+}
+
+impl ColumnType {
+    /// The type of a column for which the user has chosen this.
+    pub(super) fn declared(self) -> CellType {
+        CellType::Declared(match self {
+            Self::Auto => return CellType::Guessed(self),
+            Self::Text => FieldKind::Text,
+            Self::Number => FieldKind::Number,
+            Self::Integer => FieldKind::Integer,
+            Self::Boolean => FieldKind::Boolean,
+            Self::Date => FieldKind::Date,
+            Self::Timestamp => FieldKind::Instant,
+            Self::Json => FieldKind::Nested,
+        })
+    }
+}
+
+/// The words of databases, R, pandas and Excel for a missing value.
+fn is_null_word(cell: &str) -> bool {
+    matches!(
+        cell.as_bytes(),
+        b"NULL"
+            | b"null"
+            | br"\N"
+            | b"NA"
+            | b"N/A"
+            | b"#N/A"
+            | b"<NA>"
+            | b"None"
+            | b"NaT"
+            | b"NaN"
+            | b"nan"
+    )
+}
+
+/// PostgreSQL writes `t` and `f`.
+fn write_boolean(out: &mut String, cell: &str) -> CellReading {
+    let value = match cell {
+        "t" => Some("true"),
+        "f" => Some("false"),
+        _ => cells::boolean(cell),
+    };
+    match value {
+        Some(value) => out.push_str(value),
+        None => json::push_string(out, cell),
+    }
+    if value.is_some() { CellReading::Boolean } else { CellReading::Text }
+}
