@@ -32,6 +32,18 @@ def kill_mirror(life: Life, dice: random.Random) -> None:
     life.mirror.launch()
 
 
+def kill_push(life: Life, dice: random.Random) -> None:
+    time.sleep(dice.random() * 2)
+    life.webhooks.kill()
+    life.webhooks.launch()
+
+
+def stop_receiver(life: Life, dice: random.Random) -> None:
+    life.webhooks.receiver.stop()
+    time.sleep(2 + dice.random() * 5)
+    life.webhooks.receiver.start()
+
+
 def restore_during_restart(life: Life, dice: random.Random) -> None:
     life.next_point()
     node = dice.choice(life.nodes)
@@ -139,6 +151,7 @@ def delete_before(life: Life, place: TopicPartition) -> None:
 
 def lose_all_disks(life: Life) -> None:
     """Ends the life: the same settings start an empty cluster, which must leave the backup alone."""
+    life.webhooks.kill()
     life.mirror.stop()
     for node in life.nodes:
         node.kill()
@@ -157,4 +170,5 @@ def lose_all_disks(life: Life) -> None:
 ACTS: list[Callable[[Life, random.Random], None]] = [
     kill_broker, kill_mirror, restore_during_restart, create_topic_again, erase_key, damage_pack,
     empty_store, add_partition, move_replicas, empty_target, mirror_twice, delete_records,
+    kill_push, stop_receiver,
 ]

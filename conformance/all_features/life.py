@@ -22,6 +22,7 @@ from reader import (
     record_difference,
     work,
 )
+from webhooks import Webhooks
 
 from harness import LIMIT_SECONDS, Node, free_addresses, ottla_binary, until
 
@@ -69,6 +70,7 @@ class Life:
         self.applications = Applications(self.address, seed)
         self.set_up()
         self.mirror.launch()
+        self.webhooks = ending.enter_context(Webhooks(folder / "push", self.address).launch())
 
     def single(self, name: str) -> Node:
         """A cluster of one node that has Kafka's defaults, and a tier."""
@@ -133,6 +135,10 @@ class Life:
         for name in TOPICS:
             difference = record_difference(self.applications.ledger[name], source[name].records, is_compacted=name == "table")
             self.expect(not difference, f"{name} is not as the ledger says: {difference}")
+        transfers = self.applications.ledger["transfers"]
+        with contextlib.suppress(TimeoutError):
+            until("the receiver has all transfers", lambda: not self.webhooks.difference(transfers))
+        self.expect(not self.webhooks.difference(transfers), f"the receiver of the webhooks: {self.webhooks.difference(transfers)}")
         with self.single("cluster") as node:
             if self.succeeds(f"backup restore {self.url} --data {node.folder}/data"):
                 self.compare("the restored cluster", source, node.start())

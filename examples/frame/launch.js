@@ -14,7 +14,7 @@ import { createTopics, deadLetterTopic, loadSchemas, Topic } from './topics.js'
 export const SERVICES = {
   shop: ['stock', 'payment', 'fraud', 'shipping', 'mail'],
   trading: ['risk', 'matching', 'signals'],
-  sensors: ['mirror', 'alerts', 'trends'],
+  sensors: ['mirror', 'alerts', 'trends', 'pager'],
   logs: ['syslog', 'files', 'parser', 'detector'],
   game: ['engine', 'leaderboard', 'statistics'],
 }

@@ -45,6 +45,9 @@ appTest('sensors', 'after a cut each reading is there once and in order, and no 
   assert.equal(new Set(planted.map(({ kind }) => kind)).size, 3)
   assert.deepEqual(names(rig.of(alerts).filter(({ raised }) => raised)), names(planted))
   assert.deepEqual(names(rig.of(alerts).filter(({ raised }) => !raised)), names(planted))
+  const paged = () => [...rig.processes.get('pager').log.matchAll(/paging for (\S+): (.*)/g)]
+  await until('each alert is paged', () => paged().length >= planted.length)
+  assert.deepEqual(names(paged().map(([, device, kind]) => ({ device, kind }))), names(planted))
 
   const windows = [...groupBy(sent, ({ device, at }) => `${device}/${at - (at % WINDOW_MS)}`)]
   assert.deepEqual(

@@ -11,7 +11,9 @@ use serde_json::Value;
 
 mod web;
 
-use web::{WebAddress, WebEndpoint};
+use web::WebEndpoint;
+
+use crate::web::WebAddress;
 
 pub const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 /// Shorter than the ten seconds that clients wait for a login.

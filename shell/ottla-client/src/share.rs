@@ -209,6 +209,13 @@ impl<E: Env> ShareConsumer<E> {
         }
     }
 
+    /// Returns the records that earlier fetches have brought, without asking for more and without waiting. A member that pauses
+    /// calls this, so that it can renew the locks of a fetch that was under way.
+    pub fn take_arrived(&mut self) -> Vec<LockedRecord> {
+        self.take_answers();
+        self.records.drain(..).collect()
+    }
+
     /// Marks a record as done. The next commit or poll tells its leader.
     pub fn accept(&mut self, record: LockedRecord) {
         self.queue(&record, ShareAck::Accept);

@@ -1,4 +1,4 @@
-//! One request over HTTP/1.1, by hyper on a connection of its own. It uses no proxy and follows no redirect. Ottla's other
+//! Requests over HTTP/1.1 by hyper, on a connection of their own or of a pool. They use no proxy and follow no redirect. Ottla's other
 //! crates share this module; it is no part of the client's stable interface.
 
 use std::error::Error as _;
@@ -15,6 +15,12 @@ use hyper_util::rt::TokioIo;
 use ottla_env::Env;
 use ottla_tls::ClientTls;
 use tokio::io::{AsyncRead, AsyncWrite};
+
+mod address;
+mod pool;
+
+pub use address::WebAddress;
+pub use pool::{ConnectionPool, RequestFailure};
 
 /// The head of a request. `target` is the path with its query.
 pub fn request(method: &Method, authority: &str, target: &str) -> Builder {

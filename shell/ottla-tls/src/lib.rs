@@ -26,4 +26,4 @@ pub use inspection::{CertificateReport, StoreFile, inspect};
 pub use name::distinguished_name;
 pub use server::{AcceptedTls, ServerTls};
 pub use session::TlsSession;
-pub use settings::{STORE_BYTES_MAX, TlsSettings};
+pub use settings::{STORE_BYTES_MAX, SYSTEM_ROOTS, TlsSettings};

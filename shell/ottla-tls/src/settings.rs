@@ -163,7 +163,7 @@ const KEYS: [&str; 18] = [
 ];
 
 /// The CAs of Debian, Red Hat, SUSE and Alpine.
-const SYSTEM_ROOTS: [&str; 4] = [
+pub const SYSTEM_ROOTS: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
     "/etc/ssl/ca-bundle.pem",

@@ -17,6 +17,8 @@ mod connection;
 mod registry;
 #[cfg(feature = "commands")]
 mod decoding;
+#[cfg(feature = "commands")]
+mod filtering;
 pub mod record_json;
 pub mod table;
 #[cfg(feature = "commands")]

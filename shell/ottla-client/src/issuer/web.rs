@@ -1,6 +1,6 @@
 //! The address of an issuer on the web, and its redirects.
 
-use std::{fmt, io};
+use std::io;
 
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION};
 use hyper::{Method, Response};
@@ -8,21 +8,9 @@ use ottla_env::Env;
 use ottla_tls::{ClientTls, TlsSettings};
 
 use super::DOCUMENT_BYTES_MAX;
-use crate::options::host_and_port;
-use crate::web;
+use crate::web::{self, WebAddress};
 
 const REDIRECTS_MAX: usize = 10;
-
-/// A URL of the scheme http or https.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct WebAddress {
-    pub(super) is_secure: bool,
-    authority: String,
-    host: String,
-    port: u16,
-    /// Path and query.
-    target: String,
-}
 
 /// An address, and the settings for https. A URL with http needs these only after a redirect.
 #[derive(Clone, PartialEq, Eq)]
@@ -85,36 +73,11 @@ impl WebEndpoint {
 }
 
 impl WebAddress {
-    /// `None` if the URL has another form, or names a user.
-    pub(super) fn parse(url: &str) -> Option<WebAddress> {
-        let (scheme, rest) = url.split('#').next()?.split_once("://")?;
-        let (is_secure, usual_port) = match scheme.to_ascii_lowercase().as_str() {
-            "http" => (false, 80),
-            "https" => (true, 443),
-            _ => return None,
-        };
-        let (authority, target) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-        let (host, port) = host_and_port(authority)?;
-        if host.is_empty()
-            || authority.contains('@')
-            || !rest.bytes().all(|byte| byte.is_ascii_graphic())
-        {
-            return None;
-        }
-        let has_port = authority.contains(':') && !authority.ends_with(']');
-        Some(WebAddress {
-            is_secure,
-            authority: authority.to_owned(),
-            host: host.to_ascii_lowercase(),
-            port: if has_port { port } else { usual_port },
-            target: format!("/{}", target.strip_prefix('/').unwrap_or(target)),
-        })
-    }
-
     /// The address behind a `Location`, if it is safe to follow.
     fn redirected(&self, location: &str, has_login: bool) -> Result<WebAddress, String> {
         let scheme = if self.is_secure { "https" } else { "http" };
-        let (origin, path) = (format!("{scheme}://{}", self.authority), self.path());
+        let origin = self.origin();
+        let path = self.path();
         let url = match location.find([':', '/', '?']).map(|at| location.split_at(at)) {
             Some((_, rest)) if rest.starts_with(':') => location.to_owned(),
             Some(("", rest)) if rest.starts_with("//") => format!("{scheme}:{location}"),
@@ -136,17 +99,6 @@ impl WebAddress {
 
     fn has_origin_of(&self, other: &WebAddress) -> bool {
         (self.is_secure, &self.host, self.port) == (other.is_secure, &other.host, other.port)
-    }
-
-    fn path(&self) -> &str {
-        self.target.split('?').next().unwrap_or_default()
-    }
-}
-
-/// Leaves out the query, which may hold a secret.
-impl fmt::Display for WebAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.authority, self.path())
     }
 }
 

@@ -26,6 +26,11 @@ impl LockedRecord {
     pub fn delivery_count(&self) -> i16 {
         self.delivery_count
     }
+
+    /// The id of the record's topic. A topic that is deleted and created again has another one.
+    pub fn topic_id(&self) -> Uuid {
+        self.origin.partition.0
+    }
 }
 
 impl Deref for LockedRecord {

@@ -6,7 +6,7 @@ use ottla_client::admin::{ConfigEntry, Resource};
 use ottla_env::os::OsEnv;
 use ottla_protocol::Str;
 
-use super::CommandResult;
+use super::{ClusterFlags, CommandResult};
 use crate::exit::Exit;
 
 pub(super) mod show;
@@ -16,7 +16,9 @@ mod reset;
 mod start;
 mod setup;
 mod tally;
+mod worker;
 mod work;
+mod push;
 
 /// `ottla queue ...`
 #[derive(Debug, Subcommand)]
@@ -32,6 +34,12 @@ pub enum QueueCommand {
     /// group gives it up. Start as many workers as you like: they share the records. The command gets OTTLA_QUEUE_GROUP, OTTLA_QUEUE_TOPIC, OTTLA_QUEUE_PARTITION,
     /// OTTLA_QUEUE_OFFSET and OTTLA_QUEUE_DELIVERY. Ctrl-C waits for running commands; a second one kills them.
     Work(work::WorkFlags),
+    /// Post each committed record of a topic to a URL, at least once.
+    ///
+    /// An answer with 2xx accepts the record. 400, 413, 415 and 422 make it a dead letter. 500 or no answer gives it back for
+    /// another try, ten in all. Any other status, or no connection, pauses the worker until the receiver is back, and costs no
+    /// try; with --exit it fails after five minutes. Redirects are not followed.
+    Push(push::PushFlags),
     /// Send a share group's dead letters back to their topics. The next run sends only new ones.
     Redrive(redrive::RedriveFlags),
     /// Move a share group's start: later records run again, and earlier ones are skipped. Stop its workers first.
@@ -49,6 +57,7 @@ pub fn run(command: &QueueCommand) -> Exit {
         QueueCommand::Work(flags) => {
             flags.connection.run(|client| work::run(Admin::new(client), flags))
         }
+        QueueCommand::Push(flags) => ClusterFlags::run_unconnected(|env| push::run(env, flags)),
         QueueCommand::Redrive(flags) => {
             flags.connection.run(|client| redrive::run(Admin::new(client), flags))
         }

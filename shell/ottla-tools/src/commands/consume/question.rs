@@ -1,18 +1,14 @@
 //! The flags that choose records and shape the answer, and their work on one record. An answer may need several passes
 //! over the same offsets, so that its memory does not grow with the topic.
 
-use std::ffi::OsStr;
-
 use clap::Args;
-use clap::builder::TypedValueParser;
-use clap::error::ErrorKind;
 use ottla_client::{ConsumedRecord, TopicPartition};
 use ottla_table::export::{BYTE_ORDER_MARK, ExportColumns};
-use ottla_table::filter::{FilterMisses, FilterMistake, FilterVerdict, RecordFilter};
-use ottla_table::{PartView, RecordView};
+use ottla_table::filter::{FilterMisses, FilterVerdict, RecordFilter};
 
 use super::last_offsets::LastOffsets;
 use crate::commands::decoding::DecodedPart;
+use crate::commands::filtering::{FilterParser, viewed};
 use crate::commands::{CommandResult, Failure};
 use crate::output;
 
@@ -234,38 +230,4 @@ impl<'a> RecordQuestion<'a> {
 /// A terminal would show the carriage return as an escape.
 fn line_end() -> &'static str {
     if *output::IS_TERMINAL { "\n" } else { "\r\n" }
-}
-
-fn viewed<T>(
-    record: &ConsumedRecord,
-    parts: &DecodedParts,
-    look: impl FnOnce(&RecordView<'_>) -> T,
-) -> T {
-    let headers: Vec<_> =
-        record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref())).collect();
-    let [key, value] = [(&record.key, &parts[0]), (&record.value, &parts[1])]
-        .map(|(bytes, part)| PartView::new(bytes.as_deref(), part.as_ref().map(|part| &part.json)));
-    let &ConsumedRecord { ref topic, partition, offset, timestamp, .. } = record;
-    look(&RecordView { topic, partition, offset, timestamp, key, value, headers: &headers })
-}
-
-/// Shows a mistake below its line, where clap would put both into one.
-#[derive(Clone)]
-struct FilterParser;
-
-impl TypedValueParser for FilterParser {
-    type Value = RecordFilter;
-
-    fn parse_ref(
-        &self,
-        _: &clap::Command,
-        _: Option<&clap::Arg>,
-        text: &OsStr,
-    ) -> Result<RecordFilter, clap::Error> {
-        let refusal = |text: String| clap::Error::raw(ErrorKind::ValueValidation, text);
-        let text = text.to_str().ok_or_else(|| refusal("the filter is not UTF-8\n".to_owned()))?;
-        text.parse().map_err(|mistake: FilterMistake| {
-            refusal(format!("{mistake}\n{}\n", mistake.pointer()))
-        })
-    }
 }

@@ -21,6 +21,7 @@ pub(super) struct WorkerSettings {
     pub(super) delivery_limit: Option<i16>,
 }
 
+const DELIVERY_LIMIT_KEY: &str = "share.delivery.count.limit";
 const TAKES_LETTERS_KEY: &str = "errors.deadletterqueue.group.enable";
 const MESSAGE_BYTES_KEY: &str = "max.message.bytes";
 /// A new topic for dead letters takes batches so much larger than its source's, for the headers of a letter.
@@ -35,7 +36,7 @@ impl WorkerSettings {
             }
             entries => entries?,
         };
-        let delivery_limit = number_in(&entries, "share.delivery.count.limit");
+        let delivery_limit = number_in(&entries, DELIVERY_LIMIT_KEY);
         let mut own = super::own_among(entries);
         // The worker must not call a record kept that the brokers drop.
         if setting(&own, DEAD_LETTER_KEY).is_some() && !writes_letters(admin).await? {
@@ -50,7 +51,7 @@ impl WorkerSettings {
 }
 
 /// Gives a new group a back-off, unless it has one. The worker can do without, so a refusal is only a warning.
-pub(super) async fn set_usual_backoff(
+async fn set_usual_backoff(
     admin: &Admin<OsEnv>,
     group: &Str,
     settings: Option<&WorkerSettings>,
@@ -72,17 +73,39 @@ pub(super) async fn set_usual_backoff(
     Ok(())
 }
 
-/// Lets a new group take only committed records, unless its settings say otherwise. With Kafka's default, a worker would run
-/// the jobs of aborted transactions.
+/// Lets a group take only committed records, unless its settings say otherwise. With Kafka's default, a worker would run the jobs
+/// of aborted transactions.
 pub(super) async fn set_usual_isolation(
     admin: &Admin<OsEnv>,
     group: &Str,
     settings: Option<&WorkerSettings>,
 ) -> CommandResult<()> {
-    const KEY: &str = "share.isolation.level";
-    let change = [ConfigChange::Set(Str::from_static(KEY), Str::from_static("read_committed"))];
+    let risk = "it may get records of aborted transactions";
+    set_if_missing(admin, group, settings, "share.isolation.level", "read_committed", risk).await
+}
+
+/// Raises a new group's limit of deliveries from five to ten, which is the most that brokers allow by default.
+pub(super) async fn set_ten_deliveries(
+    admin: &Admin<OsEnv>,
+    group: &Str,
+    settings: Option<&WorkerSettings>,
+) -> CommandResult<()> {
+    let risk = "a record gets as many deliveries as the brokers' default says";
+    set_if_missing(admin, group, settings, DELIVERY_LIMIT_KEY, "10", risk).await
+}
+
+/// The worker can do without the setting, so a refusal is only a warning that names the `risk`.
+async fn set_if_missing(
+    admin: &Admin<OsEnv>,
+    group: &Str,
+    settings: Option<&WorkerSettings>,
+    key: &'static str,
+    value: &'static str,
+    risk: &str,
+) -> CommandResult<()> {
+    let change = [ConfigChange::Set(Str::from_static(key), Str::from_static(value))];
     let cause = match settings {
-        Some(settings) if setting(&settings.own, KEY).is_some() => return Ok(()),
+        Some(settings) if setting(&settings.own, key).is_some() => return Ok(()),
         None => "this worker may not read its settings".to_owned(),
         Some(_) => match admin.alter_configs(&Resource::Group(group.clone()), &change, false).await
         {
@@ -93,24 +116,28 @@ pub(super) async fn set_usual_isolation(
         },
     };
     output::complain(&format!(
-        "warning: cannot set {KEY}=read_committed for group {}, so it may get records of aborted transactions: {cause}",
+        "warning: cannot set {key}={value} for group {}, so {risk}: {cause}",
         shown(group)
     ));
     Ok(())
 }
 
-/// Carries out `--backoff`.
-pub(super) async fn set_backoff(
+/// Sets the back-off of `--backoff`. Without that flag, only a new group gets one.
+pub(super) async fn choose_backoff(
     admin: &Admin<OsEnv>,
     group: &Str,
     settings: Option<&WorkerSettings>,
-    pause: Duration,
+    flag: Option<Duration>,
+    is_new: bool,
 ) -> CommandResult<()> {
     let known = settings.and_then(|settings| setting(&settings.own, SHARE_BACKOFF_KEY));
-    if known.is_none_or(|known| *known != pause.as_millis().to_string()) {
-        admin.set_share_group_backoff(group, pause).await?;
+    match flag {
+        Some(pause) if known.is_none_or(|known| *known != pause.as_millis().to_string()) => {
+            Ok(admin.set_share_group_backoff(group, pause).await?)
+        }
+        None if is_new => set_usual_backoff(admin, group, settings).await,
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 /// Carries out `--dead-letters`. It changes nothing if the group has such a topic already, and no other is named.
@@ -141,7 +168,8 @@ pub(super) async fn set_dead_letters(
     let source = admin.describe_configs(&Resource::Topic(source.clone())).await?;
     let bytes =
         number_in::<i32>(&source, MESSAGE_BYTES_KEY).map(|bytes| bytes.saturating_add(HEADER_ROOM));
-    let mut configs = vec![pair(TAKES_LETTERS_KEY, "true")];
+    // If the brokers' default compacted this topic, it would refuse letters without a key, and keep one letter of each key.
+    let mut configs = vec![pair(TAKES_LETTERS_KEY, "true"), pair("cleanup.policy", "delete")];
     configs.extend(bytes.map(|bytes| pair(MESSAGE_BYTES_KEY, &bytes.to_string())));
     let set = |(key, value)| ConfigChange::Set(key, value);
     match admin.create_topic(&NewTopic { configs, ..NewTopic::new(&topic) }, false).await {

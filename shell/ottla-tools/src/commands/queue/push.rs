@@ -1,0 +1,130 @@
+//! `ottla queue push`: posts each committed record to a URL, and acknowledges the record by the receiver's answer.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use ottla_client::{Admin, ConsumedRecord, LockedRecord};
+use ottla_env::os::{OsEnv, end_with_parent};
+use ottla_protocol::Str;
+use ottla_table::filter::RecordFilter;
+
+use super::setup::{self, WorkerSettings};
+use super::start;
+use super::worker::{self, JobKind, JobOutcome, PreparedQueue, WorkerFlags};
+use crate::commands::filtering::FilterParser;
+use crate::commands::registry::RegistryFlags;
+use crate::commands::{ClusterFlags, CommandResult, Failure};
+use crate::units;
+
+mod files;
+mod signature;
+mod answer;
+mod payload;
+mod receiver;
+
+use payload::{PayloadBuilder, PayloadForm};
+use receiver::Receiver;
+
+#[derive(Debug, Args)]
+pub struct PushFlags {
+    /// Topic with the records.
+    topic: String,
+    /// The receiver's http or https address. @FILE reads it from a file, which keeps a token out of the list of processes.
+    url: String,
+    /// The share group. By default TOPIC-push. Each receiver of a topic needs its own.
+    #[arg(short, long)]
+    group: Option<String>,
+    #[command(flatten)]
+    worker: WorkerFlags,
+    /// The body of a request.
+    #[arg(short, long, value_enum, default_value_t)]
+    input: PayloadForm,
+    /// Send only records for which this CEL expression is true: 'value.level == "high"'. The others are accepted unsent.
+    #[arg(long = "where", value_name = "FILTER", value_parser = FilterParser, allow_hyphen_values = true)]
+    filter: Option<RecordFilter>,
+    /// Sign requests as Standard Webhooks prescribes, with each secret of this file: whsec_ and base64, one in a line.
+    #[arg(long, value_name = "FILE")]
+    secret_file: Option<PathBuf>,
+    /// Add this header to each request. NAME=@FILE reads the value from a file.
+    #[arg(short = 'H', long = "header", value_name = "NAME=VALUE")]
+    headers: Vec<String>,
+    /// Trust the CAs of this PEM file, besides those of the system.
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    /// Give a record back if its request has no answer after this time.
+    #[arg(long, value_name = "SECONDS", default_value = "30s", value_parser = units::seconds)]
+    time_limit: Duration,
+    /// The topic for the records that the group gives up, which is created if it is missing. By default dlq.TOPIC.
+    #[arg(long, value_name = "TOPIC", require_equals = true)]
+    dead_letters: Option<Option<String>>,
+    /// Ask no schema registry: send keys and values as they are.
+    #[arg(long)]
+    raw: bool,
+    /// Stop when the process with this id ends. It must be the parent.
+    #[arg(long, value_name = "PID")]
+    with_parent: Option<u32>,
+    #[command(flatten)]
+    registry: RegistryFlags,
+    #[command(flatten)]
+    connection: ClusterFlags,
+}
+
+pub(super) async fn run(env: OsEnv, flags: &PushFlags) -> CommandResult {
+    if let Some(parent) = flags.with_parent
+        && !end_with_parent(parent)?
+    {
+        return Err(Failure::Input(format!("process {parent} is not the parent of this process")));
+    }
+    // A mistake in the flags must not leave a group behind.
+    let receiver = Receiver::new(env.clone(), flags)?;
+    let admin = Admin::new(flags.connection.connect(env).await?);
+    let payloads = PayloadBuilder::new(admin.client().clone(), flags)?;
+    let jobs = RequestJobs { receiver: Arc::new(receiver), payloads: Arc::new(payloads) };
+    let queue = prepare(&admin, flags).await?;
+    let result = worker::run(admin, queue, &flags.worker, &jobs).await;
+    jobs.payloads.report_filtered();
+    result
+}
+
+/// Gives the group `read_committed`, dead letters, a back-off and ten deliveries, unless it has settings of its own for them.
+async fn prepare(admin: &Admin<OsEnv>, flags: &PushFlags) -> CommandResult<PreparedQueue> {
+    let topic = Str::from(&flags.topic);
+    let group = Str::from(flags.group.clone().unwrap_or_else(|| format!("{topic}-push")));
+    start::partitions(admin, &topic).await?;
+    let settings = WorkerSettings::read(admin, &group).await?;
+    let named = flags.dead_letters.as_ref().and_then(Option::as_deref);
+    setup::set_dead_letters(admin, (&group, &topic), settings.as_ref(), named).await?;
+    setup::set_usual_isolation(admin, &group, settings.as_ref()).await?;
+    let is_new = admin.share_group_offsets(&group).await?.is_empty();
+    if is_new {
+        setup::set_ten_deliveries(admin, &group, settings.as_ref()).await?;
+    }
+    setup::choose_backoff(admin, &group, settings.as_ref(), flags.worker.backoff, is_new).await?;
+    let settings = WorkerSettings::read(admin, &group).await?;
+    Ok(PreparedQueue { group, topic, settings })
+}
+
+struct RequestJobs {
+    receiver: Arc<Receiver>,
+    payloads: Arc<PayloadBuilder>,
+}
+
+impl JobKind for RequestJobs {
+    const NAME: &'static str = "requests";
+
+    fn start(&self, record: &LockedRecord) -> impl Future<Output = JobOutcome> + Send + 'static {
+        // With the topic's id, a retry has the same webhook-id, and a topic that was created again has new ones.
+        let id = format!("msg_{}_{}_{}", record.topic_id(), record.partition, record.offset);
+        let record = ConsumedRecord::clone(record);
+        let receiver = Arc::clone(&self.receiver);
+        let payloads = Arc::clone(&self.payloads);
+        async move {
+            match payloads.build(&record).await {
+                Ok(payload) => receiver.post(&id, payload).await,
+                Err(outcome) => outcome,
+            }
+        }
+    }
+}

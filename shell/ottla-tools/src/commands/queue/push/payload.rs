@@ -1,0 +1,160 @@
+//! Makes the body of a request from a record: decodes it by its schema, and applies the filter.
+
+use bytes::Bytes;
+use clap::ValueEnum;
+use ottla_client::{Client, ConsumedRecord};
+use ottla_env::os::OsEnv;
+use ottla_table::filter::{FilterVerdict, RecordFilter};
+use parking_lot::Mutex;
+use serde::de::IgnoredAny;
+
+use super::PushFlags;
+use crate::commands::decoding::{DecodedPart, JsonLook, RecordDecoder};
+use crate::commands::filtering::viewed;
+use crate::commands::queue::worker::JobOutcome;
+use crate::commands::registry::{RegistryClient, RegistryFlags};
+use crate::commands::{ClusterFlags, CommandResult, Format, record_json};
+use crate::output::{self, shown};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
+pub(super) enum PayloadForm {
+    /// The record's value: as JSON if it has a schema, and otherwise byte for byte.
+    #[default]
+    Value,
+    /// JSON with key, value and headers, as `ottla consume --decode -o jsonl` writes it.
+    Jsonl,
+}
+
+pub(super) struct Payload {
+    pub(super) content_type: &'static str,
+    pub(super) body: Bytes,
+}
+
+pub(super) struct PayloadBuilder {
+    form: PayloadForm,
+    filter: Option<RecordFilter>,
+    /// Whether the key and the value need their schemas.
+    decoded_parts: [bool; 2],
+    /// A decoder forgets its registry at some failures, so the next job makes a new one. Until then this is `None`.
+    decoder: tokio::sync::Mutex<Option<RecordDecoder>>,
+    client: Client<OsEnv>,
+    registry: RegistryFlags,
+    connection: ClusterFlags,
+    filtered: Mutex<FilteredCounts>,
+}
+
+/// The records that were accepted without a request.
+#[derive(Default)]
+struct FilteredCounts {
+    no_match: u64,
+    missing_field: u64,
+    failed: u64,
+}
+
+impl PayloadBuilder {
+    pub(super) fn new(client: Client<OsEnv>, flags: &PushFlags) -> CommandResult<PayloadBuilder> {
+        let reads_key = flags.filter.as_ref().is_some_and(|filter| filter.reads()[0]);
+        let needs_key = reads_key || flags.input == PayloadForm::Jsonl;
+        let mut builder = PayloadBuilder {
+            form: flags.input,
+            filter: flags.filter.clone(),
+            decoded_parts: [needs_key && !flags.raw, !flags.raw],
+            decoder: tokio::sync::Mutex::default(),
+            client,
+            registry: flags.registry.clone(),
+            connection: flags.connection.clone(),
+            filtered: Mutex::default(),
+        };
+        if !flags.raw {
+            *builder.decoder.get_mut() = Some(builder.new_decoder()?);
+        }
+        Ok(builder)
+    }
+
+    /// # Errors
+    /// The outcome of a job that sends no request.
+    pub(super) async fn build(&self, record: &ConsumedRecord) -> Result<Payload, JobOutcome> {
+        let parts = self.decode(record).await.map_err(|failure| JobOutcome::Unavailable {
+            cause: format!("{} (--raw asks no registry)", failure.text()),
+            retry_after: None,
+        })?;
+        if let Some(filter) = &self.filter {
+            let verdict = viewed(record, &parts, |view| filter.judge(view));
+            let verdict = verdict.map_err(JobOutcome::Reject)?;
+            if verdict != FilterVerdict::Match {
+                self.count_filtered(record, &verdict);
+                return Err(JobOutcome::Accept);
+            }
+        }
+        if self.form == PayloadForm::Jsonl {
+            let line = record_json::with_decoded(record, &parts, Format::Jsonl);
+            let line = line.map_err(|error| JobOutcome::Reject(error.to_string()))?;
+            return Ok(Payload { content_type: JSON, body: line.into() });
+        }
+        if let [_, Some(value)] = parts {
+            return Ok(Payload { content_type: JSON, body: value.json.text.into() });
+        }
+        let body = record.value.clone().unwrap_or_default();
+        let content_type = match std::str::from_utf8(&body) {
+            Ok(text) if serde_json::from_str::<IgnoredAny>(text).is_ok() => JSON,
+            Ok(_) => "text/plain; charset=utf-8",
+            Err(_) => "application/octet-stream",
+        };
+        Ok(Payload { content_type, body })
+    }
+
+    /// Prints how many of the accepted records were not sent.
+    pub(super) fn report_filtered(&self) {
+        let counts = self.filtered.lock();
+        for (count, reason) in [
+            (counts.no_match, "the filter is false"),
+            (counts.missing_field, MISSING_FIELD),
+            (counts.failed, "the filter fails"),
+        ] {
+            if count > 0 {
+                output::complain(&format!("note: {count} accepted unsent: {reason}"));
+            }
+        }
+    }
+
+    fn new_decoder(&self) -> CommandResult<RecordDecoder> {
+        let env = self.client.env().clone();
+        let registry = RegistryClient::new(env, &self.registry, &self.connection)?;
+        Ok(RecordDecoder::new(registry, self.client.clone(), JsonLook::Plain, true))
+    }
+
+    async fn decode(&self, record: &ConsumedRecord) -> CommandResult<[Option<DecodedPart>; 2]> {
+        if !self.decoded_parts.contains(&true) {
+            return Ok([None, None]);
+        }
+        let mut slot = self.decoder.lock().await;
+        let mut decoder = match slot.take() {
+            Some(decoder) => decoder,
+            None => self.new_decoder()?,
+        };
+        let parts = decoder.decode(record, self.decoded_parts).await?;
+        *slot = Some(decoder);
+        Ok(parts)
+    }
+
+    /// The first record of each kind that the filter cannot judge is reported at once, because a worker may run for months.
+    fn count_filtered(&self, record: &ConsumedRecord, verdict: &FilterVerdict) {
+        let mut counts = self.filtered.lock();
+        let (count, reason) = match verdict {
+            FilterVerdict::Lacking => (&mut counts.missing_field, Some(MISSING_FIELD)),
+            FilterVerdict::Unfit(reason) => (&mut counts.failed, Some(reason.as_str())),
+            FilterVerdict::Match | FilterVerdict::NoMatch => (&mut counts.no_match, None),
+        };
+        *count += 1;
+        if let (1, Some(reason)) = (*count, reason) {
+            let ConsumedRecord { topic, partition, offset, .. } = record;
+            output::complain(&format!(
+                "warning: {topic}-{partition} offset {offset} is accepted unsent: {}; further such records are only counted",
+                shown(reason)
+            ));
+        }
+    }
+}
+
+const JSON: &str = "application/json";
+const MISSING_FIELD: &str = "a field of the filter is missing";
