@@ -17,9 +17,11 @@ from reader import (
     Partitions,
     TopicState,
     client,
+    read_keys,
     read_schema,
     read_topics,
     record_difference,
+    table,
     work,
 )
 from webhooks import Webhooks
@@ -135,6 +137,9 @@ class Life:
         for name in TOPICS:
             difference = record_difference(self.applications.ledger[name], source[name].records, is_compacted=name == "table")
             self.expect(not difference, f"{name} is not as the ledger says: {difference}")
+        expected = {place: record[2] for place, record in table(source["table"].records).items()}
+        for node in self.nodes:
+            self.expect(read_keys(http(node), "table") == expected, f"the keys at {http(node)} are not those of the topic")
         transfers = self.applications.ledger["transfers"]
         with contextlib.suppress(TimeoutError):
             until("the receiver has all transfers", lambda: not self.webhooks.difference(transfers))

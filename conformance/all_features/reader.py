@@ -19,6 +19,7 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import AdminClient, ConfigResource
 from harness.commands import page
+from harness.seaweed import DIRECT
 
 from harness import LIMIT_SECONDS
 
@@ -106,6 +107,18 @@ def read_schema(http: str, schema_id: int) -> str | None:
         if error.code != 404:
             raise
         return None
+
+
+def read_keys(http: str, topic: str) -> dict[tuple[int, bytes | None], bytes | None]:
+    """The values that a node lists, by partition and key. Its view has followed the topic since the first rest."""
+    values: dict[tuple[int, bytes | None], bytes | None] = {}
+    url = f"http://{http}/topics/{topic}/keys?format=string&limit=5"
+    while url:
+        with DIRECT.open(url, timeout=LIMIT_SECONDS) as answer:
+            page = json.load(answer)
+        values |= {(record["partition"], record["key"].encode()): record["value"].encode() for record in page["records"]}
+        url = page["next"]
+    return values
 
 
 def work(address: str, topic: str, last: bytes, finishes: Callable[[bytes], bool]) -> list[bytes]:

@@ -9,6 +9,7 @@ import { client } from './client.js'
 import { follow } from './consumer.js'
 import { BadRecord } from './formats.js'
 import { log, onStop } from './lifetime.js'
+import { followState } from './live.js'
 import { Series } from './series.js'
 import { settings } from './settings.js'
 import { deadLetterTopic, loadSchemas } from './topics.js'
@@ -28,13 +29,14 @@ export const from = (topic, fold) => ({ topic, fold })
  * @param {object} page
  * @param {string} page.app
  * @param {Source[]} page.sources
+ * @param {import('./live.js').LiveTopic<any>[]} [page.states] Compacted topics, which a node folds for the page.
  * @param {(query: URLSearchParams) => object} page.view
  * @param {Record<string, (body: unknown) => Promise<object | void>>} [page.actions] Each serves `POST /NAME`.
  * @param {number} [page.everyMs] The time between two views.
  */
-export async function runDashboard({ app, sources, view, actions = {}, everyMs = 250 }) {
-  await loadSchemas(sources.map(({ topic }) => topic))
-  const health = readSources(app, sources, Math.min(100, everyMs / 2))
+export async function runDashboard({ app, sources, states = [], view, actions = {}, everyMs = 250 }) {
+  await loadSchemas([...sources, ...states].map(({ topic }) => topic))
+  const health = readSources(app, sources, states, Math.min(100, everyMs / 2))
   const files = pageFiles(app)
 
   /** @param {Request} request @param {Response} response */
@@ -66,15 +68,23 @@ export async function runDashboard({ app, sources, view, actions = {}, everyMs =
   onStop(() => server.close().closeAllConnections())
 }
 
-/** @param {string} app @param {Source[]} sources @param {number} lingerMs @returns {() => Health} */
-function readSources(app, sources, lingerMs) {
+/**
+ * @param {string} app @param {Source[]} sources @param {import('./live.js').LiveTopic<any>[]} states
+ * @param {number} lingerMs @returns {() => Health}
+ */
+function readSources(app, sources, states, lingerMs) {
   const byName = new Map(sources.map(source => [source.topic.name, source]))
   const traffic = new Series(1000, 10)
   let [deadLetters, lastError] = [0, '']
   const topics = [...byName.keys(), deadLetterTopic(app).name]
-  const reader = follow({ kafka: client(), topics, lingerMs }, async (topic, message) => {
+  /** @param {number} timestamp */
+  function count(timestamp) {
     traffic.add(Date.now(), 'records')
-    traffic.add(Date.now(), 'ageMs', Date.now() - Number(message.timestamp))
+    traffic.add(Date.now(), 'ageMs', Date.now() - timestamp)
+  }
+  if (states.length > 0) followState(states, count)
+  const reader = follow({ kafka: client(), topics, lingerMs }, async (topic, message) => {
+    count(Number(message.timestamp))
     const source = byName.get(topic)
     if (!source) {
       deadLetters++

@@ -32,7 +32,7 @@ export class Topic {
     return { topic: this.name, key: this.key(value), value: this.format.encode(value) }
   }
 
-  /** @param {import('kafkajs').KafkaMessage} message */
+  /** @param {{ value: Buffer | null }} message */
   read({ value }) {
     if (!value) throw new BadRecord('the record has no value')
     if (value.length > VALUE_BYTES) throw new BadRecord(`the value has more than ${VALUE_BYTES} bytes`)

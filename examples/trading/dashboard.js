@@ -2,6 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { z } from 'zod'
 import { from, runDashboard } from '../frame/dashboard.js'
+import { LiveTopic } from '../frame/live.js'
 import { openSender } from '../frame/sender.js'
 import { keepLast, keepRecent } from '../frame/series.js'
 import { loadSchemas } from '../frame/topics.js'
@@ -25,10 +26,8 @@ const PERSON = 'you'
 const CANDLE_SECONDS = 2
 
 const totals = { trades: 0, rejected: 0 }
-/** @type {Map<string, import('./topics.js').Price>} */
-const books = new Map()
-/** @type {Map<string, import('./topics.js').Position>} */
-const holdings = new Map()
+const books = new LiveTopic(prices)
+const holdings = new LiveTopic(positions)
 /** @type {Map<string, { time: number, open: number, high: number, low: number, close: number }[]>} */
 const candles = new Map(SYMBOLS.map(symbol => [symbol, []]))
 const looks = new Map(SYMBOLS.map(symbol => [symbol, 0]))
@@ -61,8 +60,6 @@ function chart({ symbol, cents, at }) {
 }
 
 const sources = [
-  from(prices, price => books.set(price.symbol, price)),
-  from(positions, position => holdings.set(positions.key(position), position)),
   from(signals, signal => keepLast(advice, signal, 6)),
   from(activity, ({ symbol }) => looks.has(symbol) && looks.set(symbol, (looks.get(symbol) ?? 0) + 1)),
   from(rejections, rejection => {
@@ -82,7 +79,7 @@ const sources = [
 function view(query) {
   const symbol = SYMBOLS.find(name => name === query.get('symbol')) ?? SYMBOLS[0]
   const sorted = latenciesMs.toSorted((a, b) => a - b)
-  const held = [...holdings.values()].filter(position => position.symbol === symbol)
+  const held = holdings.values().filter(position => position.symbol === symbol)
   const own = [...mine.values()].filter(order => order.symbol === symbol).reverse()
   return {
     ...totals,
@@ -118,6 +115,7 @@ const send = await openSender()
 await runDashboard({
   app: 'trading',
   sources,
+  states: [books, holdings],
   view,
   everyMs: 100,
   actions: { order: body => send([orders.record({ ...OrderForm.parse(body), account: PERSON, at: Date.now() })]) },

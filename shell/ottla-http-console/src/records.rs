@@ -21,6 +21,8 @@ mod query;
 
 mod list;
 
+mod keys;
+
 mod live;
 
 mod send;
@@ -44,6 +46,12 @@ pub(super) fn routes() -> Vec<HttpRoute> {
     let part = (Method::GET, "/console/topics/{topic}/records/{partition}/{offset}/{part}");
     vec![
         frame::page("/console/topics/{topic}", on(Describe), "A topic's records", list::page),
+        frame::page(
+            "/console/topics/{topic}/keys",
+            on(Read),
+            "The last record of each key",
+            keys::page,
+        ),
         HttpRoute::new(
             (Method::POST, "/console/topics/{topic}/records"),
             on(Read),

@@ -1,5 +1,6 @@
 //! Server-sent events: the committed records of a topic, for browsers. All streams of a topic share one reader of its
 //! newest records (`tail`). A stream that is behind them reads for itself until it has caught up (`backlog`).
+//! A stream of state reads the view of a compacted topic instead (`state`).
 
 use std::sync::Arc;
 
@@ -17,6 +18,8 @@ mod event;
 
 mod reader;
 
+mod output;
+
 mod tail;
 
 mod backlog;
@@ -25,28 +28,79 @@ mod start;
 
 mod stream;
 
-pub(crate) use tail::TopicTails;
+mod key_query;
 
-pub(crate) fn routes(tails: &Arc<TopicTails>) -> Vec<HttpRoute> {
-    let right = RouteRight::Topic(AclOperation::Read);
-    let summary = "The records of a topic as server-sent events";
-    let route = HttpRoute::new(
+mod recent_changes;
+
+mod state;
+
+mod response;
+
+pub(crate) use event::{EventFormat, EventMaker, RecordEvent};
+pub(crate) use filter::StreamFilter;
+pub(crate) use key_query::{KeyQuery, base64url};
+use response::{MEDIA_TYPE, SharedReaders};
+pub(crate) use start::format;
+
+pub(crate) fn routes() -> Vec<HttpRoute> {
+    let shared =
+        Arc::new(SharedReaders { tails: tail::TopicTails::new(), recent: Default::default() });
+    let one = HttpRoute::new(
         (Method::GET, "/topics/{topic}/events"),
-        right,
-        summary,
-        with(tails, stream::serve),
+        RouteRight::Topic(AclOperation::Read),
+        "The records of a topic as server-sent events",
+        with(&shared, response::one_topic),
     );
-    let route = HttpRoute { checks_query: true, try_again: Some(try_again), ..route };
-    vec![route.answers(200, stream::MEDIA_TYPE).query(&[
-        ("from", "string", "latest (default), earliest, or the id of an event. The header Last-Event-ID comes first."),
-        ("time", "string", "Begins at this time: milliseconds since 1970, or 2026-01-31T12:00:00Z"),
-        ("partition", "string", "Only these partitions, separated by commas"),
-        ("where", "string", "Only records for which this CEL expression is true: value.total > 100"),
-        ("format", "string", "auto (default), json, string or binary. A key or value that does not fit comes as binary."),
-    ])]
+    let several = HttpRoute::new(
+        (Method::GET, "/events"),
+        RouteRight::Each("READ on each topic"),
+        "The records of several topics as server-sent events",
+        with(&shared, response::several_topics),
+    );
+    let routes = [
+        one.query(&[FROM, TIME, PARTITION, WHERE, FORMAT, KEY, PREFIX, KEY_FORMAT, STALE]),
+        several.query(&[TOPICS, FROM, TIME, WHERE, FORMAT, KEY, PREFIX, KEY_FORMAT, STALE]),
+    ];
+    let as_stream = |route: HttpRoute| HttpRoute {
+        checks_query: true,
+        try_again: Some(try_again),
+        ..route.answers(200, MEDIA_TYPE)
+    };
+    routes.map(as_stream).into()
 }
 
 /// A passing fault, such as a node that starts. After any status but 200, a browser would never connect again.
 fn try_again(error: &HttpError) -> HttpResponse {
-    answer::whole(stream::MEDIA_TYPE, format!("{}{}", stream::RETRY, stream::failure(error)))
+    answer::whole(MEDIA_TYPE, format!("{}{}", response::RETRY, response::failure(error)))
 }
+
+/// Name, JSON type and description of a parameter of the query.
+type Parameter = (&'static str, &'static str, &'static str);
+
+const TOPICS: Parameter = ("topics", "string", "The names of the topics, separated by commas");
+const FROM: Parameter = (
+    "from",
+    "string",
+    "latest (default), earliest, the id of an event, or state: the last record of each key of a compacted topic, and then its \
+     changes. The header Last-Event-ID comes first, except for state.",
+);
+const TIME: Parameter =
+    ("time", "string", "Begins at this time: milliseconds since 1970, or 2026-01-31T12:00:00Z");
+const KEY: Parameter = ("key", "string", "With from=state: only this key. It may be repeated.");
+pub(crate) const PARTITION: Parameter =
+    ("partition", "string", "Only these partitions, separated by commas");
+pub(crate) const WHERE: Parameter =
+    ("where", "string", "Only records for which this CEL expression is true: value.total > 100");
+pub(crate) const FORMAT: Parameter = (
+    "format",
+    "string",
+    "auto (default), json, string or binary. A key or value that does not fit comes as binary.",
+);
+pub(crate) const PREFIX: Parameter = ("prefix", "string", "Only keys that begin with this text");
+pub(crate) const KEY_FORMAT: Parameter = (
+    "key_format",
+    "string",
+    "The form of keys in the request: string (default), or binary for base64url",
+);
+pub(crate) const STALE: Parameter =
+    ("stale", "boolean", "Does not ask the leaders, so the latest writes may be missing");

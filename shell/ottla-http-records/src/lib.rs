@@ -19,3 +19,5 @@ pub mod payload;
 pub mod reading;
 
 pub mod topics;
+
+pub mod views;

@@ -24,6 +24,12 @@ pub fn find(node: &StartedNode, name: &str) -> HttpResult<FoundTopic> {
     Ok(FoundTopic { name: topic.name.clone(), id: topic.id, partitions })
 }
 
+/// The topic as it is now. Fails if it was deleted, also if another one has its name.
+pub fn current(node: &StartedNode, topic: &FoundTopic) -> HttpResult<FoundTopic> {
+    let found = find(node, &topic.name).ok().filter(|now| now.id == topic.id);
+    found.ok_or_else(|| HttpError::new(40401, format!("topic \"{}\" was deleted", topic.name)))
+}
+
 /// The topic of the path.
 pub fn of_path(call: &HttpCall) -> HttpResult<FoundTopic> {
     find(call.node()?, call.parameter("topic"))

@@ -17,6 +17,7 @@ const FLOORS: &[(&str, &str, u8)] = &[
     ("pure", "ottla-prometheus", 2),
     ("pure", "ottla-queue", 2),
     ("pure", "ottla-balance", 2),
+    ("pure", "ottla-view", 2),
     ("pure", "ottla-format", 2),
     ("pure", "ottla-repair", 3),
     ("pure", "ottla-tier", 3),

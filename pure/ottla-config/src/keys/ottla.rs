@@ -136,6 +136,9 @@ keys! {
         /// Whether the REST proxy stores a JSON key without spaces and needless escapes, as Confluent's does, so that all
         /// spellings of a key reach one partition. A change moves the keys that have another spelling.
         http_compact_keys: bool = "false", Check::Any, "ottla.http.compact.keys.enable", ReadOnly, Low;
+        /// Memory for the last records of keys, which `/topics/T/keys` and streams with `from=state` read. It is a part of HTTP's
+        /// quarter of ottla.memory.budget, and at most three quarters of that. -1 uses half of it.
+        http_keys_bytes: i64 = "-1", at_least(-1), "ottla.http.keys.bytes", ReadOnly, Low;
         /// Whether the addresses of ottla.http.listen serve the web console, and the node keeps the last hour for its
         /// plots.
         console: bool = "true", Check::Any, "ottla.console.enable", ReadOnly, Low;

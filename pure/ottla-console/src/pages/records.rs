@@ -9,7 +9,7 @@ use super::topic::TopicHead;
 use crate::layout::{ConsolePage, ConsoleSection};
 use crate::link;
 use crate::payload::ShownPayload;
-use crate::shown::{ShownBytes, ShownTime, counted};
+use crate::shown::{ShownBytes, ShownCount, ShownTime, counted};
 
 #[derive(Template, Serialize)]
 #[template(path = "topic_records.html")]
@@ -27,6 +27,20 @@ pub struct TopicRecordsPage {
     pub may_read: bool,
     #[serde(skip)]
     pub may_download: bool,
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "topic_keys.html")]
+pub struct TopicKeysPage {
+    pub topic: TopicHead,
+    #[serde(skip)]
+    pub prefix: String,
+    /// The number of keys in the topic. `None` if they cannot be read.
+    pub total: Option<ShownCount>,
+    pub records: RecordLines,
+    /// The link to the next page.
+    pub later: Option<String>,
+    pub notice: String,
 }
 
 /// A position has an offset for each partition: `0:12,1:7`.
@@ -203,6 +217,15 @@ impl RecordPage {
 impl ConsolePage for TopicRecordsPage {
     const SECTION: ConsoleSection = ConsoleSection::Topics;
     const SCRIPT: Option<&'static str> = Some("records.js");
+    const STYLE: Option<&'static str> = Some("records.css");
+
+    fn title(&self) -> String {
+        self.topic.name.clone()
+    }
+}
+
+impl ConsolePage for TopicKeysPage {
+    const SECTION: ConsoleSection = ConsoleSection::Topics;
     const STYLE: Option<&'static str> = Some("records.css");
 
     fn title(&self) -> String {

@@ -34,8 +34,9 @@ pub struct TopicHead {
     pub may_delete: bool,
 }
 
-const TABS: [(&str, &str); 4] = [
+const TABS: [(&str, &str); 5] = [
     ("", "Records"),
+    ("/keys", "Last of each key"),
     ("/partitions", "Partitions"),
     ("/settings", "Settings"),
     ("/groups", "Groups"),
@@ -47,8 +48,9 @@ impl TopicHead {
         link::topic(&self.name) + end
     }
 
-    fn tabs(&self) -> [(String, &'static str, bool); 4] {
-        TABS.map(|(end, label)| (self.path(end), label, end == self.tab))
+    fn tabs(&self) -> Vec<(String, &'static str, bool)> {
+        let shown = TABS.into_iter().filter(|(end, _)| *end != "/keys" || self.marks.is_compacted);
+        shown.map(|(end, label)| (self.path(end), label, end == self.tab)).collect()
     }
 }
 

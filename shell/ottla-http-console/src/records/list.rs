@@ -100,7 +100,7 @@ pub(super) async fn gather(
             return Ok(false);
         }
         match scan.step().await? {
-            ScanStep::Found(record) => records.lines.push(query.line(record, scan).await?),
+            ScanStep::Found(record) => records.lines.push(query.line(record, &scan.schemas).await?),
             ScanStep::Moved => {}
             ScanStep::End => break,
         }

@@ -174,10 +174,10 @@ impl RecordQuery {
     pub(super) async fn line(
         self: &Arc<Self>,
         record: StoredRecord,
-        scan: &RecordScan,
+        schemas: &Arc<KnownSchemas>,
     ) -> HttpResult<RecordLine> {
         let query = Arc::clone(self);
-        let schemas = Arc::clone(&scan.schemas);
+        let schemas = Arc::clone(schemas);
         away_if_large(&self.call, record, move |record| query.line_of(&record, &schemas)).await
     }
 

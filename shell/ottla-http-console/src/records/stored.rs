@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::ConsumedRecord;
 use ottla_console::pages::records::TransactionMark;
 use ottla_console::payload::SchemaReading;
 use ottla_env::Env;
@@ -13,7 +14,7 @@ use ottla_http::memory::{HeldMemory, HttpMemory};
 use ottla_http::started::StartedNode;
 use ottla_http_records::finder::SchemaAudience;
 pub(super) use ottla_http_records::finder::SchemaName;
-use ottla_http_records::payload::RecordPart;
+use ottla_http_records::payload::{self, RecordPart};
 use ottla_http_records::schemas::RecordSchemas;
 use ottla_protocol::records::RecordRef;
 use ottla_schema::limits::MAX_CACHED_SCHEMA_BYTES;
@@ -69,6 +70,31 @@ impl StoredRecord {
                 .map(|(name, value)| (name.to_vec(), value.map(<[u8]>::to_vec)))
                 .collect(),
             headers_count: record.headers_count,
+            size,
+        })
+    }
+
+    pub(super) fn of_consumed(
+        record: &ConsumedRecord,
+        memory: &Arc<HttpMemory>,
+    ) -> HttpResult<StoredRecord> {
+        let size = payload::size_of_record(record);
+        let headers = record.headers.iter().take(HEADERS_KEPT_MAX);
+        Ok(StoredRecord {
+            _memory: Arc::new(memory.hold_if_large(size)?),
+            partition: record.partition,
+            offset: record.offset,
+            timestamp: record.timestamp,
+            is_append_time: false,
+            transaction: None,
+            key: record.key.as_deref().map(<[u8]>::to_vec),
+            value: record.value.as_deref().map(<[u8]>::to_vec),
+            headers: headers
+                .map(|(name, value)| {
+                    (name.as_bytes().to_vec(), value.as_deref().map(<[u8]>::to_vec))
+                })
+                .collect(),
+            headers_count: record.headers.len(),
             size,
         })
     }

@@ -6,34 +6,37 @@ use std::sync::Arc;
 use ottla_broker::callers::HttpCaller;
 use ottla_client::ConsumedRecord;
 use ottla_http::error::{HttpError, HttpResult};
-use ottla_http::memory::HeldMemory;
+use ottla_http::memory::{HeldMemory, HttpMemory};
 use ottla_http::started::StartedNode;
 use ottla_http::work::HttpWork;
 use ottla_http_records::finder::{SchemaAudience, SchemaOwners};
 use ottla_http_records::payload::{self, DecodeFault, PayloadFormat, RecordPart};
 use ottla_http_records::schemas::RecordSchemas;
 
-use super::filter::FilteredRecord;
+use super::filter::{FilteredRecord, StreamFilter};
+
+/// An event of this size has memory of its own. Its holder counts the smaller ones.
+pub(super) const LARGE_EVENT_BYTES: usize = 64 << 10;
 
 /// Streams of the same format share their events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct EventFormat {
+pub(crate) struct EventFormat {
     /// `None` takes the first that fits: a schema, JSON, text.
-    pub(super) wanted: Option<PayloadFormat>,
-    pub(super) is_filtered: bool,
+    pub(crate) wanted: Option<PayloadFormat>,
+    pub(crate) is_filtered: bool,
 }
 
 impl EventFormat {
-    pub(super) fn uses_schemas(self) -> bool {
+    pub(crate) fn uses_schemas(self) -> bool {
         self.wanted.is_none() || self.is_filtered
     }
 }
 
 #[derive(Clone)]
-pub(super) struct RecordEvent {
+pub(crate) struct RecordEvent {
     /// If the text was decoded with schemas of other topics: their subjects, and the event without them.
     pub(super) guarded: Option<Arc<(Vec<SchemaOwners>, RecordEvent)>>,
-    pub(super) partition: i32,
+    pub(crate) partition: i32,
     pub(super) offset: i64,
     /// Bytes of the record, for quotas.
     pub(super) size: usize,
@@ -46,18 +49,25 @@ pub(super) struct RecordEvent {
 }
 
 /// Makes the events for the records of one poll.
-pub(super) struct EventMaker {
+pub(crate) struct EventMaker {
     all: RecordSchemas,
     own: RecordSchemas,
     format: EventFormat,
     bytes_max: usize,
+    memory: Arc<HttpMemory>,
 }
 
 impl EventMaker {
-    pub(super) fn new(node: &StartedNode, format: EventFormat) -> HttpResult<EventMaker> {
+    pub(crate) fn new(node: &StartedNode, format: EventFormat) -> HttpResult<EventMaker> {
         let bytes_max = node.memory.limit_bytes / 4;
         let all = RecordSchemas::of(node)?.for_audience(SchemaAudience::CheckedLater);
-        Ok(EventMaker { all, own: RecordSchemas::of(node)?, format, bytes_max })
+        Ok(EventMaker {
+            all,
+            own: RecordSchemas::of(node)?,
+            format,
+            bytes_max,
+            memory: Arc::clone(&node.memory),
+        })
     }
 
     /// Call it inside [`HttpWork::run`].
@@ -76,14 +86,39 @@ impl EventMaker {
         }
         Ok(event)
     }
+
+    /// Like [`Self::make`]. A large event gets its memory at once, or fails.
+    pub(crate) async fn make_counted(
+        &self,
+        work: &HttpWork,
+        record: &ConsumedRecord,
+    ) -> HttpResult<RecordEvent> {
+        let mut event = self.make(work, record).await?;
+        if event.bytes() >= LARGE_EVENT_BYTES {
+            event.memory = Some(Arc::new(self.memory.hold(event.bytes())?));
+        }
+        Ok(event)
+    }
 }
 
 impl RecordEvent {
     /// The event as one caller may see it.
-    pub(super) fn for_caller(&self, node: &StartedNode, caller: &HttpCaller) -> &RecordEvent {
+    pub(crate) fn for_caller(&self, node: &StartedNode, caller: &HttpCaller) -> &RecordEvent {
         match self.guarded.as_deref() {
             Some((owners, bare)) if !owners.iter().all(|one| one.admit(node, caller)) => bare,
             _ => self,
+        }
+    }
+
+    /// The record as a JSON object, without the frame of the event.
+    pub(crate) fn json(&self) -> &str {
+        self.text.trim_start_matches("data: ").trim_end()
+    }
+
+    pub(crate) fn passes(&self, filter: Option<&mut StreamFilter>) -> HttpResult<bool> {
+        match filter.zip(self.record.as_ref()) {
+            Some((filter, record)) => filter.passes(record),
+            None => Ok(true),
         }
     }
 

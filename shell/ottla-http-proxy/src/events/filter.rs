@@ -5,6 +5,7 @@ use ottla_client::ConsumedRecord;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http_records::payload::{self, DecodeFault, RecordPart};
 use ottla_http_records::schemas::RecordSchemas;
+use ottla_protocol::Str;
 use ottla_schema::{JsonStyle, TypedJson};
 use ottla_table::filter::{FilterMisses, FilterVerdict, RecordFilter};
 use ottla_table::{PartView, RecordView};
@@ -53,7 +54,9 @@ impl FilteredRecord {
     }
 }
 
-pub(super) struct StreamFilter {
+pub(crate) struct StreamFilter {
+    /// Set in a stream of several topics.
+    topic: Option<Str>,
     filter: RecordFilter,
     /// Since the stream began, and as the caller knows them.
     misses: FilterMisses,
@@ -62,9 +65,9 @@ pub(super) struct StreamFilter {
 }
 
 impl StreamFilter {
-    pub(super) fn new(filter: RecordFilter) -> StreamFilter {
+    pub(crate) fn new(filter: RecordFilter, topic: Option<Str>) -> StreamFilter {
         let (misses, told) = Default::default();
-        StreamFilter { filter, misses, told, first_unfit: None }
+        StreamFilter { topic, filter, misses, told, first_unfit: None }
     }
 
     pub(super) fn passes(&mut self, record: &FilteredRecord) -> HttpResult<bool> {
@@ -89,13 +92,20 @@ impl StreamFilter {
         Ok(verdict == FilterVerdict::Match)
     }
 
+    /// The records that the filter could not judge.
+    pub(crate) fn counts(&self) -> serde_json::Value {
+        let FilterMisses { lacking, unfit } = self.misses;
+        let mut counts =
+            json!({"lacking": lacking, "unfit": unfit, "first_unfit": self.first_unfit});
+        if let Some(topic) = &self.topic {
+            counts["topic"] = topic.as_str().into();
+        }
+        counts
+    }
+
     /// The event `unmatched`, if its counts have changed.
     pub(super) fn news(&mut self) -> Option<String> {
-        let FilterMisses { lacking, unfit } = self.misses;
-        (std::mem::replace(&mut self.told, self.misses) != self.misses).then(|| {
-            let counts =
-                json!({"lacking": lacking, "unfit": unfit, "first_unfit": self.first_unfit});
-            format!("event: unmatched\ndata: {counts}\n\n")
-        })
+        let has_changed = std::mem::replace(&mut self.told, self.misses) != self.misses;
+        has_changed.then(|| format!("event: unmatched\ndata: {}\n\n", self.counts()))
     }
 }

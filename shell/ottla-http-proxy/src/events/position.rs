@@ -1,4 +1,4 @@
-//! The position of a stream, which is the id of its events: `TOPIC_ID/0:12,1:7`.
+//! The position of a stream, which is the id of its events: `TOPIC_ID/0:12,1:7`. Semicolons separate the positions of several topics.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -8,15 +8,14 @@ use ottla_protocol::Uuid;
 /// The next offset in each partition. A partition without an entry is read from its beginning.
 pub(super) type StreamOffsets = BTreeMap<i32, i64>;
 
-/// Appends the line `id:`. `topic` is the text of the topic's id.
-pub(super) fn write_id(out: &mut String, topic: &str, offsets: &StreamOffsets) {
-    out.extend(["id: ", topic]);
+/// Appends the position in one topic. `topic` is the text of the topic's id.
+pub(super) fn write(out: &mut String, topic: &str, offsets: &StreamOffsets) {
+    out.push_str(topic);
     let mut separator = '/';
     for (partition, offset) in offsets {
         let _memory_takes_all = write!(out, "{separator}{partition}:{offset}");
         separator = ',';
     }
-    out.push('\n');
 }
 
 /// The topic's id may be left out.

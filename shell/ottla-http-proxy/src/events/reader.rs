@@ -15,13 +15,11 @@ use ottla_http::work::{HttpWork, WorkOwner};
 use ottla_http_records::payload;
 use ottla_http_records::reading::{self, PollFault};
 
-use super::event::{EventFormat, EventMaker, RecordEvent};
+use super::event::{EventFormat, EventMaker, LARGE_EVENT_BYTES, RecordEvent};
 
 /// No further event joins a part of this size, or after this time of work.
 const PART_BYTES: usize = 512 << 10;
 const PART_TIME: Duration = Duration::from_millis(200);
-/// An event of this size has memory of its own. The holder of a part counts the smaller ones.
-const LARGE_EVENT_BYTES: usize = 64 << 10;
 pub(super) const MEMORY_PAUSE: Duration = Duration::from_millis(100);
 /// A reader gives up after this time without memory. The memory that it holds may be what another one waits for.
 const MEMORY_WAIT_MAX: Duration = Duration::from_secs(30);

@@ -12,9 +12,11 @@ use super::position::{self, StreamOffsets};
 use crate::time_text;
 
 /// Most partitions of a stream. Each event names the position in all of them, and a header has to carry that back.
-const PARTITIONS_MAX: usize = 500;
+pub(super) const PARTITIONS_MAX: usize = 500;
+/// The value of `from` that asks for the last record of each key. A topic that is not compacted then begins at its end.
+pub(super) const STATE: &str = "state";
 
-pub(super) fn format(call: &HttpCall) -> HttpResult<Option<PayloadFormat>> {
+pub(crate) fn format(call: &HttpCall) -> HttpResult<Option<PayloadFormat>> {
     let Some(name) = call.queries("format").next().filter(|name| name != "auto") else {
         return Ok(None);
     };
@@ -26,7 +28,10 @@ pub(super) fn format(call: &HttpCall) -> HttpResult<Option<PayloadFormat>> {
 }
 
 /// `None` stands for all partitions, including later ones.
-pub(super) fn chosen(call: &HttpCall, topic: &FoundTopic) -> HttpResult<Option<BTreeSet<i32>>> {
+pub(super) fn named_partitions(
+    call: &HttpCall,
+    topic: &FoundTopic,
+) -> HttpResult<Option<BTreeSet<i32>>> {
     let mut chosen = BTreeSet::new();
     for text in call.queries("partition") {
         for number in text.split(',') {
@@ -35,8 +40,13 @@ pub(super) fn chosen(call: &HttpCall, topic: &FoundTopic) -> HttpResult<Option<B
             chosen.insert(topic.partition(number.parse().map_err(wrong)?)?.partition);
         }
     }
-    let count =
-        if chosen.is_empty() { topic.partitions.unsigned_abs() as usize } else { chosen.len() };
+    Ok(if chosen.is_empty() { None } else { Some(chosen) })
+}
+
+/// Like [`named_partitions`], for a stream whose events have ids.
+pub(super) fn chosen(call: &HttpCall, topic: &FoundTopic) -> HttpResult<Option<BTreeSet<i32>>> {
+    let chosen = named_partitions(call, topic)?;
+    let count = chosen.as_ref().map_or(topic.partitions.unsigned_abs() as usize, BTreeSet::len);
     if count > PARTITIONS_MAX {
         return Err(HttpError::new(
             400,
@@ -45,7 +55,7 @@ pub(super) fn chosen(call: &HttpCall, topic: &FoundTopic) -> HttpResult<Option<B
             ),
         ));
     }
-    Ok(Some(chosen).filter(|chosen| !chosen.is_empty()))
+    Ok(chosen)
 }
 
 pub(super) async fn offsets(
@@ -69,7 +79,9 @@ pub(super) async fn offsets(
     let time = call.queries("time").next().filter(|_| resumed.is_none());
     match (from.as_deref(), time) {
         (Some(_), Some(_)) => Err(HttpError::new(400, "send either from or time, not both")),
-        (None | Some("latest"), None) => list(OffsetSpec::Latest, Isolation::ReadCommitted).await,
+        (None | Some("latest" | STATE), None) => {
+            list(OffsetSpec::Latest, Isolation::ReadCommitted).await
+        }
         (Some("earliest"), None) => list(OffsetSpec::Earliest, Isolation::ReadCommitted).await,
         (None, Some(time)) => {
             let millis = time.parse().ok().filter(|millis| *millis >= 0);
@@ -88,14 +100,19 @@ pub(super) async fn offsets(
                 HttpError::new(
                     400,
                     format!(
-                        "{id:?} is not a position; use latest, earliest, or PARTITION:OFFSET,…"
+                        "{id:?} is not a position; use latest, earliest, state, or PARTITION:OFFSET,…"
                     ),
                 )
             };
-            let (of_topic, named) = position::read_id(id).ok_or_else(wrong)?;
+            let positions: Option<Vec<_>> = id.split(';').map(position::read_id).collect();
+            let positions = positions.ok_or_else(wrong)?;
+            if call.parameter("topic").is_empty() && positions.iter().any(|(id, _)| id.is_none()) {
+                return Err(HttpError::new(400, "with topics, from takes only the id of an event"));
+            }
+            let own = positions.into_iter().find(|(id, _)| id.is_none_or(|id| id == topic.id));
             let mut offsets = list(OffsetSpec::Earliest, Isolation::ReadCommitted).await?;
             // Otherwise the topic was created again, and all its records are new to the caller.
-            if of_topic.is_none_or(|id| id == topic.id) {
+            if let Some((_, named)) = own {
                 for (partition, end) in list(OffsetSpec::Latest, Isolation::ReadUncommitted).await?
                 {
                     let Some(&offset) = named.get(&partition) else { continue };

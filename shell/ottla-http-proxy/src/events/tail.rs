@@ -164,12 +164,6 @@ pub(super) fn reader_options() -> ConsumerOptions {
     }
 }
 
-/// The topic as it is now.
-pub(super) fn current(node: &StartedNode, topic: &FoundTopic) -> HttpResult<FoundTopic> {
-    let found = topics::find(node, &topic.name).ok().filter(|now| now.id == topic.id);
-    found.ok_or_else(|| HttpError::new(40401, format!("topic \"{}\" was deleted", topic.name)))
-}
-
 struct TailReader {
     tails: Arc<TopicTails>,
     node: Arc<StartedNode>,
@@ -215,7 +209,7 @@ impl TailReader {
         let mut woken_at = node.env.now();
         let mut source = EventSource::new(&node, WorkOwner::Topic(self.topic.id), self.format);
         loop {
-            let count = current(&node, &self.topic)?.partitions;
+            let count = topics::current(&node, &self.topic)?.partitions;
             if count > self.topic.partitions {
                 consumer.assign(all(count));
                 let mut added = all(count).filter(|one| one.partition >= self.topic.partitions);

@@ -31,7 +31,8 @@ impl Receiver {
     /// Checks the flags and reads their files. It opens no connection.
     pub(super) fn new(env: OsEnv, flags: &PushFlags) -> CommandResult<Receiver> {
         let invalid_url = || Failure::Input(URL_FORM.to_owned());
-        let address = WebAddress::parse(&files::text_or_file(&flags.url)?).ok_or_else(invalid_url)?;
+        let address =
+            WebAddress::parse(&files::text_or_file(&flags.url)?).ok_or_else(invalid_url)?;
         if flags.time_limit.is_zero() {
             return Err(Failure::Input("--time-limit must be more than 0".to_owned()));
         }
@@ -73,7 +74,8 @@ impl Receiver {
         request = request.header("content-length", payload.body.len());
         request = request.header("webhook-id", id).header("webhook-timestamp", timestamp);
         if let Some(signer) = &self.signer {
-            request = request.header("webhook-signature", signer.sign(id, timestamp, &payload.body));
+            request =
+                request.header("webhook-signature", signer.sign(id, timestamp, &payload.body));
         }
         let request = match request.body(payload.body) {
             Ok(request) => request,

@@ -42,7 +42,8 @@ impl WebhookSigner {
     }
 }
 
-const FORM: &str = "write whsec_ and base64 in one line, as `echo whsec_$(openssl rand -base64 32)` does";
+const FORM: &str =
+    "write whsec_ and base64 in one line, as `echo whsec_$(openssl rand -base64 32)` does";
 const SECRETS_MAX: usize = 8;
 
 #[cfg(test)]

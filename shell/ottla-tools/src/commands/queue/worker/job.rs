@@ -24,7 +24,13 @@ pub(in crate::commands::queue) enum JobOutcome {
     /// The record has failed this time. That costs one of its deliveries.
     Release(String),
     /// A service is unavailable, and the record is not to blame. The worker keeps it locked, and starts its job again later.
-    Unavailable { cause: String, retry_after: Option<Duration> },
+    Unavailable {
+        cause: String,
+        retry_after: Option<Duration>,
+    },
     /// No job can succeed. The worker releases the record and stops, so that it does not use up the deliveries of all records.
-    Fatal { cause: String, failure: Failure },
+    Fatal {
+        cause: String,
+        failure: Failure,
+    },
 }

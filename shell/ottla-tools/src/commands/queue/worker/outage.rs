@@ -40,7 +40,8 @@ impl Outage {
         if is_probe {
             self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
         }
-        let wait = retry_after.map_or(self.backoff, |wait| wait.clamp(BACKOFF_MIN, RETRY_AFTER_MAX));
+        let wait =
+            retry_after.map_or(self.backoff, |wait| wait.clamp(BACKOFF_MIN, RETRY_AFTER_MAX));
         self.retry_at = self.retry_at.max(now + wait);
         self.cause = cause;
     }

@@ -1,0 +1,82 @@
+//! The entries of a view in the order of their changes. They lie in chunks, so that growth never copies all of them.
+
+use std::ops::Index;
+
+use crate::entry::{Entry, EntryState};
+
+/// The position of an entry in the changelog. It holds until the next compaction.
+pub(crate) type Position = u32;
+
+#[derive(Debug, Default)]
+pub(crate) struct Changelog {
+    /// All but the last are full.
+    chunks: Vec<Vec<Entry>>,
+    len: Position,
+    obsolete: Position,
+    heap_bytes: usize,
+}
+
+impl Changelog {
+    pub(crate) fn len(&self) -> Position {
+        self.len
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.heap_bytes + self.len as usize * size_of::<Entry>()
+    }
+
+    pub(crate) fn push(&mut self, entry: Entry) -> Position {
+        self.heap_bytes += entry.heap_bytes();
+        match self.chunks.last_mut() {
+            Some(chunk) if chunk.len() < CHUNK_ENTRIES => chunk.push(entry),
+            _ => self.chunks.push(vec![entry]),
+        }
+        self.len += 1;
+        self.len - 1
+    }
+
+    pub(crate) fn make_obsolete(&mut self, position: Position) {
+        let at = position as usize;
+        let entry = &mut self.chunks[at / CHUNK_ENTRIES][at % CHUNK_ENTRIES];
+        self.heap_bytes -= entry.heap_bytes();
+        self.obsolete += 1;
+        entry.make_obsolete();
+    }
+
+    /// The position of the first entry with a higher change number.
+    pub(crate) fn position_after(&self, change: u64) -> Position {
+        let is_passed = |entry: &Entry| entry.change <= change;
+        let full = self.chunks.partition_point(|chunk| chunk.last().is_some_and(is_passed));
+        match self.chunks.get(full) {
+            Some(chunk) => (full * CHUNK_ENTRIES + chunk.partition_point(is_passed)) as Position,
+            None => self.len,
+        }
+    }
+
+    /// Removes the obsolete entries once they are a quarter of all. Then it returns the new position for each old one.
+    pub(crate) fn compact_if_due(&mut self) -> Option<Vec<Position>> {
+        if self.obsolete < (self.len / 4).max(OBSOLETE_MIN) {
+            return None;
+        }
+        let old = std::mem::take(self);
+        let mut positions = Vec::with_capacity(old.len as usize);
+        for entry in old.chunks.into_iter().flatten() {
+            positions.push(self.len);
+            if entry.state != EntryState::Obsolete {
+                self.push(entry);
+            }
+        }
+        Some(positions)
+    }
+}
+
+impl Index<Position> for Changelog {
+    type Output = Entry;
+
+    fn index(&self, position: Position) -> &Entry {
+        &self.chunks[position as usize / CHUNK_ENTRIES][position as usize % CHUNK_ENTRIES]
+    }
+}
+
+const CHUNK_ENTRIES: usize = 1024;
+const OBSOLETE_MIN: Position = 64;

@@ -1,0 +1,116 @@
+//! One record of a view. It is a copy in one allocation, because a slice of the fetched bytes would keep the whole batch in memory.
+
+/// A record as the view takes it.
+#[derive(Debug, Clone, Copy)]
+pub struct NewRecord<'a> {
+    pub partition: i32,
+    pub offset: i64,
+    pub timestamp: i64,
+    pub key: &'a [u8],
+    /// `None` is a tombstone.
+    pub value: Option<&'a [u8]>,
+    pub headers: &'a [(&'a [u8], Option<&'a [u8]>)],
+}
+
+/// The last record of a key in one partition, or the note that the key was deleted.
+#[derive(Debug)]
+pub struct Entry {
+    /// Each change of the view has a higher number than all earlier ones.
+    pub change: u64,
+    pub partition: i32,
+    /// In a deletion, offset and timestamp are those of the tombstone, or of the record that retention has removed.
+    pub offset: i64,
+    pub timestamp: i64,
+    pub(crate) state: EntryState,
+    key_bytes: u32,
+    value_bytes: u32,
+    /// The key, the value, and then the name and the value of each header after their lengths.
+    bytes: Box<[u8]>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EntryState {
+    Current,
+    Deletion,
+    /// The entry was replaced or forgotten. It has no bytes, and only keeps its position in the changelog.
+    Obsolete,
+}
+
+impl Entry {
+    pub(crate) fn new(change: u64, record: &NewRecord<'_>) -> Entry {
+        let value = record.value.unwrap_or_default();
+        let header_bytes = |(name, value): &(&[u8], Option<&[u8]>)| {
+            2 * size_of::<u32>() + name.len() + value.map_or(0, <[u8]>::len)
+        };
+        let headers_bytes: usize = record.headers.iter().map(header_bytes).sum();
+        let mut bytes = Vec::with_capacity(record.key.len() + value.len() + headers_bytes);
+        bytes.extend_from_slice(record.key);
+        bytes.extend_from_slice(value);
+        for part in record.headers.iter().flat_map(|(name, value)| [Some(*name), *value]) {
+            bytes.extend(part.map_or(NULL_LENGTH, length).to_le_bytes());
+            bytes.extend_from_slice(part.unwrap_or_default());
+        }
+        Entry {
+            change,
+            partition: record.partition,
+            offset: record.offset,
+            timestamp: record.timestamp,
+            state: if record.value.is_some() { EntryState::Current } else { EntryState::Deletion },
+            key_bytes: length(record.key),
+            value_bytes: length(value),
+            bytes: bytes.into_boxed_slice(),
+        }
+    }
+
+    pub fn key(&self) -> &[u8] {
+        &self.bytes[..self.key_bytes as usize]
+    }
+
+    /// `None` if the key was deleted.
+    pub fn value(&self) -> Option<&[u8]> {
+        let value = &self.bytes[self.key_bytes as usize..self.headers_start()];
+        (self.state == EntryState::Current).then_some(value)
+    }
+
+    pub fn headers(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        let mut rest = &self.bytes[self.headers_start()..];
+        let mut next_part = move || {
+            let (length, after) = rest.split_first_chunk()?;
+            rest = after;
+            match u32::from_le_bytes(*length) {
+                NULL_LENGTH => Some(None),
+                length => rest.split_off(..length as usize).map(Some),
+            }
+        };
+        std::iter::from_fn(move || Some((next_part()??, next_part()?)))
+    }
+
+    /// The bytes of key, value and headers.
+    pub fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// The size of the allocation. The allocator rounds up to one of four sizes between two powers of two, and at least to 16 bytes.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let step = (self.bytes.len().next_power_of_two() / 8).max(16);
+        self.bytes.len().next_multiple_of(step)
+    }
+
+    pub(crate) fn make_obsolete(&mut self) {
+        self.state = EntryState::Obsolete;
+        self.key_bytes = 0;
+        self.value_bytes = 0;
+        self.bytes = Box::default();
+    }
+
+    fn headers_start(&self) -> usize {
+        self.key_bytes as usize + self.value_bytes as usize
+    }
+}
+
+/// Kafka's format gives each part of a record a length of 31 bits.
+fn length(part: &[u8]) -> u32 {
+    part.len() as u32
+}
+
+const NULL_LENGTH: u32 = u32::MAX;

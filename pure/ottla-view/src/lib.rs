@@ -1,0 +1,14 @@
+//! The last record of each key of a compacted topic, like a KTable of Kafka Streams. Begin to read in `view`. ADR 61 has the reasons.
+//!
+//! A module uses only modules that stand before it in this file.
+
+mod entry;
+
+mod changelog;
+
+mod key_index;
+
+mod view;
+
+pub use entry::{Entry, NewRecord};
+pub use view::{ChangeCursor, CursorExpired, KeyView};

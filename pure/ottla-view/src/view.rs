@@ -1,0 +1,183 @@
+//! The view of one topic, and the cursor of a reader that follows its changes.
+
+use crate::changelog::{Changelog, Position};
+use crate::entry::{Entry, EntryState, NewRecord};
+use crate::key_index::KeyIndex;
+
+/// The last record of each key. Each partition has its own keys, as in compaction, so one key can have several entries.
+#[derive(Debug, Default)]
+pub struct KeyView {
+    log: Changelog,
+    index: KeyIndex,
+    last_change: u64,
+    /// The memory of the deletions that the changelog remembers for its readers.
+    deletion_bytes: usize,
+    /// The changelog has forgotten all deletions up to this change number.
+    forgotten_through: u64,
+}
+
+/// The position of a reader that first gets all current records, and then each change.
+///
+/// The changelog has only the newest entry of each key. So a slow reader skips the values in between, and costs no memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ChangeCursor {
+    /// The last change when the reader began. The reader has never seen a key that was deleted before.
+    began_at: u64,
+    read_through: u64,
+}
+
+/// The view has forgotten a deletion that the reader needs. The reader must drop its keys, and begin with a new cursor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CursorExpired;
+
+impl KeyView {
+    /// The records of each partition must come in the order of their offsets.
+    pub fn apply(&mut self, record: &NewRecord<'_>) {
+        if record.value.is_some() {
+            self.last_change += 1;
+            let position = self.log.push(Entry::new(self.last_change, record));
+            if let Some(replaced) = self.index.insert(&self.log, position) {
+                self.log.make_obsolete(replaced);
+            }
+        } else {
+            self.delete(record);
+        }
+        self.tidy();
+    }
+
+    /// Deletes the keys whose last record lies below the log start offset of its partition. It reads the whole changelog.
+    pub fn expire(&mut self, log_start_offset: impl Fn(i32) -> i64) {
+        for position in 0..self.log.len() {
+            let entry = &self.log[position];
+            if entry.state == EntryState::Current
+                && entry.offset < log_start_offset(entry.partition)
+            {
+                let Entry { partition, offset, timestamp, .. } = *entry;
+                let key = &entry.key().to_vec();
+                self.delete(&NewRecord {
+                    partition,
+                    offset,
+                    timestamp,
+                    key,
+                    value: None,
+                    headers: &[],
+                });
+            }
+        }
+        self.tidy();
+    }
+
+    /// The number of current entries.
+    pub fn len(&self) -> usize {
+        self.index.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.log.memory_bytes() + self.index.memory_bytes()
+    }
+
+    pub fn last_change(&self) -> u64 {
+        self.last_change
+    }
+
+    /// The current entries of one key, in the order of their partitions.
+    pub fn get<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a Entry> {
+        self.list(key, None).take_while(move |entry| entry.key() == key)
+    }
+
+    /// The current entries whose keys begin with `prefix` and are greater than `after`, in the order of the keys' bytes.
+    pub fn list<'a>(
+        &'a self,
+        prefix: &'a [u8],
+        after: Option<&[u8]>,
+    ) -> impl Iterator<Item = &'a Entry> + use<'a> {
+        let is_before =
+            |entry: &Entry| entry.key() < prefix || after.is_some_and(|after| entry.key() <= after);
+        let entries = self.index.entries_from(&self.log, &is_before);
+        entries.take_while(move |entry| entry.key().starts_with(prefix))
+    }
+
+    pub fn cursor(&self) -> ChangeCursor {
+        ChangeCursor { began_at: self.last_change, read_through: 0 }
+    }
+
+    /// Hands the next changes to `take`, until it returns false. Returns whether the cursor has reached the end. If so, the reader
+    /// has the current state.
+    ///
+    /// # Errors
+    /// If the reader was too slow.
+    pub fn read_changes(
+        &self,
+        cursor: &mut ChangeCursor,
+        mut take: impl FnMut(&Entry) -> bool,
+    ) -> Result<bool, CursorExpired> {
+        if self.forgotten_through > cursor.read_through.max(cursor.began_at) {
+            return Err(CursorExpired);
+        }
+        for position in self.log.position_after(cursor.read_through)..self.log.len() {
+            let entry = &self.log[position];
+            cursor.read_through = entry.change;
+            let is_wanted = match entry.state {
+                EntryState::Current => true,
+                EntryState::Deletion => cursor.may_know_key_of(entry.change),
+                EntryState::Obsolete => false,
+            };
+            if is_wanted && !take(entry) {
+                return Ok(position + 1 == self.log.len());
+            }
+        }
+        Ok(true)
+    }
+
+    fn delete(&mut self, tombstone: &NewRecord<'_>) {
+        let Some(deleted) = self.index.remove(&self.log, tombstone.key, tombstone.partition) else {
+            return;
+        };
+        // A header may name the schema of the key. The deletion keeps the headers, so that readers decode the key as they did before.
+        let headers = Vec::from_iter(self.log[deleted].headers());
+        let entry =
+            Entry::new(self.last_change + 1, &NewRecord { headers: &headers, ..*tombstone });
+        self.last_change += 1;
+        self.deletion_bytes += deletion_bytes(&entry);
+        self.log.make_obsolete(deleted);
+        self.log.push(entry);
+    }
+
+    /// Forgets the oldest deletions if they take more than a quarter of the memory, and compacts the changelog.
+    fn tidy(&mut self) {
+        let limit = (self.log.memory_bytes() / 4).max(DELETION_BYTES_MIN);
+        if self.deletion_bytes > limit {
+            let mut position: Position = self.log.position_after(self.forgotten_through);
+            while self.deletion_bytes > limit {
+                let entry = &self.log[position];
+                if entry.state == EntryState::Deletion {
+                    self.deletion_bytes -= deletion_bytes(entry);
+                    self.forgotten_through = entry.change;
+                    self.log.make_obsolete(position);
+                }
+                position += 1;
+            }
+        }
+        if let Some(new_positions) = self.log.compact_if_due() {
+            self.index.relocate(&new_positions);
+        }
+    }
+}
+
+impl ChangeCursor {
+    /// Whether the reader may have got an earlier value of the key that this change concerns.
+    pub fn may_know_key_of(&self, change: u64) -> bool {
+        change > self.began_at
+    }
+}
+
+fn deletion_bytes(entry: &Entry) -> usize {
+    size_of::<Entry>() + entry.heap_bytes()
+}
+
+/// Even a small view remembers some thousand deletions.
+const DELETION_BYTES_MIN: usize = 256 << 10;

@@ -1,0 +1,127 @@
+//! The connection of a stream, which the topics of that stream share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_env::{Env, MonoTime};
+use ottla_http::answer::PieceSender;
+use ottla_http::started::StartedNode;
+use tokio::sync::{Mutex, MutexGuard};
+
+use super::event::RecordEvent;
+use super::position::{self, StreamOffsets};
+use super::reader::MEMORY_PAUSE;
+
+/// No further event joins a piece of this size.
+pub(super) const PIECE_BYTES: usize = 32 << 10;
+/// A silent stream sends a comment after this time, so that proxies keep it and a lost client is noticed.
+const SILENCE_MAX: Duration = Duration::from_secs(15);
+
+/// The id of an event is the position in all topics of the stream, and a client that resumes there must lose nothing. So one topic
+/// at a time writes, and the id has the positions of the other topics as of the events that went before it.
+pub(super) struct StreamOutput(Mutex<EventWriter>);
+
+pub(super) struct EventWriter {
+    node: Arc<StartedNode>,
+    sender: PieceSender,
+    /// The position of each topic as text. It is empty for a topic that is sent as state.
+    positions: Vec<String>,
+    piece: String,
+    sent_at: MonoTime,
+}
+
+impl StreamOutput {
+    pub(super) fn new(node: Arc<StartedNode>, sender: PieceSender, topics: usize) -> StreamOutput {
+        let sent_at = node.env.now();
+        let positions = vec![String::new(); topics];
+        StreamOutput(Mutex::new(EventWriter {
+            node,
+            sender,
+            positions,
+            piece: String::new(),
+            sent_at,
+        }))
+    }
+
+    /// The caller must flush before it drops the writer.
+    pub(super) async fn lock(&self) -> MutexGuard<'_, EventWriter> {
+        self.0.lock().await
+    }
+}
+
+impl EventWriter {
+    pub(super) fn set_position(
+        &mut self,
+        topic_index: usize,
+        topic_id: &str,
+        offsets: &StreamOffsets,
+    ) {
+        let text = &mut self.positions[topic_index];
+        text.clear();
+        position::write(text, topic_id, offsets);
+    }
+
+    /// Adds the line `id:`, unless all topics are sent as state.
+    pub(super) fn push_id(&mut self) {
+        let mut separator = "id: ";
+        for position in self.positions.iter().filter(|position| !position.is_empty()) {
+            self.piece.extend([separator, position]);
+            separator = ";";
+        }
+        if separator == ";" {
+            self.piece.push('\n');
+        }
+    }
+
+    pub(super) fn push(&mut self, text: &str) {
+        self.piece.push_str(text);
+    }
+
+    /// Adds the data of an event, and sends the piece if it is full. A large event is not copied for each stream.
+    pub(super) async fn push_event(&mut self, event: &RecordEvent) {
+        if event.text.len() >= PIECE_BYTES {
+            self.flush().await;
+            return self.send(SharedText(event.clone())).await;
+        }
+        self.piece.push_str(&event.text);
+        if self.piece.len() >= PIECE_BYTES {
+            self.flush().await;
+        }
+    }
+
+    pub(super) async fn flush(&mut self) {
+        if !self.piece.is_empty() {
+            let piece = std::mem::take(&mut self.piece);
+            self.send(piece).await;
+        }
+    }
+
+    /// Sends the rest without counting its memory, because the first and the last event must not wait for that.
+    pub(super) async fn flush_uncounted(&mut self) {
+        self.sender.send(std::mem::take(&mut self.piece)).await;
+    }
+
+    pub(super) fn is_silent(&self) -> bool {
+        self.node.env.now() >= self.sent_at + SILENCE_MAX
+    }
+
+    /// The piece counts as memory until the socket has taken it.
+    async fn send(&mut self, piece: impl AsRef<[u8]> + Send + 'static) {
+        let bytes = piece.as_ref().len().min(2 * PIECE_BYTES);
+        loop {
+            match self.node.memory.hold(bytes) {
+                Ok(memory) => break self.sender.send(memory.with(piece)).await,
+                Err(_) => self.node.env.sleep(MEMORY_PAUSE).await,
+            }
+        }
+        self.sent_at = self.node.env.now();
+    }
+}
+
+struct SharedText(RecordEvent);
+
+impl AsRef<[u8]> for SharedText {
+    fn as_ref(&self) -> &[u8] {
+        self.0.text.as_bytes()
+    }
+}

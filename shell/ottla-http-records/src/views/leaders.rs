@@ -1,0 +1,232 @@
+//! Asks the leaders of a view's partitions for their offsets: when a fresh read waits, and at least once a second.
+
+use std::convert::Infallible;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
+
+use ottla_client::client::Target;
+use ottla_client::offsets::FoundOffset;
+use ottla_client::{Admin, Isolation, OffsetSpec, TopicPartition};
+use ottla_env::Env;
+use ottla_env::os::OsEnv;
+use ottla_http::error::HttpError;
+use ottla_http::started::StartedNode;
+use ottla_http::work;
+use ottla_protocol::messages::OffsetForLeaderEpochRequest;
+use ottla_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+
+use super::progress::{PartitionProgress, Round};
+use super::registry::ViewRegistry;
+use super::topic_view::TopicView;
+use crate::topics;
+
+/// Why one load of a view does not go on.
+pub(super) enum Interruption {
+    /// The view may have records that the log lacks. The text says why.
+    Reload(String),
+    End(HttpError),
+}
+
+impl From<HttpError> for Interruption {
+    fn from(error: HttpError) -> Interruption {
+        Interruption::End(error)
+    }
+}
+
+enum RoundFailure {
+    /// The next round may succeed.
+    Unanswered(String),
+    Interrupted(Interruption),
+}
+
+impl From<ottla_client::Error> for RoundFailure {
+    fn from(error: ottla_client::Error) -> RoundFailure {
+        RoundFailure::Unanswered(error.to_string())
+    }
+}
+
+pub(super) struct LeaderWatch<'a> {
+    pub(super) node: &'a StartedNode,
+    pub(super) registry: &'a ViewRegistry,
+    pub(super) view: &'a TopicView,
+    pub(super) admin: Admin<OsEnv>,
+}
+
+impl LeaderWatch<'_> {
+    pub(super) async fn run(&self) -> Result<Infallible, Interruption> {
+        let env = &self.node.env;
+        let mut answered_at = env.now();
+        let mut upkeep_at = env.now();
+        loop {
+            let outcome = env.timeout(ROUND_MAX, self.round()).await;
+            let cause = match outcome.unwrap_or_else(|_| Err(self.silence())) {
+                Ok(()) => None,
+                Err(RoundFailure::Unanswered(cause)) => Some(cause),
+                Err(RoundFailure::Interrupted(interruption)) => return Err(interruption),
+            };
+            if env.now() >= upkeep_at {
+                upkeep_at = env.now() + ROUND_INTERVAL;
+                self.registry.end_if_idle(self.view, env.now());
+                // The streams check their rights when they wake.
+                self.view.changed.send_replace(());
+            }
+            let Some(cause) = cause else {
+                answered_at = env.now();
+                let _is_due = env.timeout(ROUND_INTERVAL, self.view.round_wanted.notified()).await;
+                continue;
+            };
+            // A stream must not look alive while its view stands still.
+            if env.now().since(answered_at) >= UNANSWERED_MAX {
+                let text = format!("cannot follow topic \"{}\": {cause}", self.view.topic.name);
+                return Err(HttpError::new(503, text).into());
+            }
+            self.view.state.write().leader_fault = Some(cause);
+            self.admin.client().forget(&self.view.topic.name);
+            env.sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn round(&self) -> Result<(), RoundFailure> {
+        let number = self.view.last_round.fetch_add(1, SeqCst) + 1;
+        let began_at = self.node.env.now();
+        let topic = topics::current(self.node, &self.view.topic);
+        let count = topic.map_err(|error| RoundFailure::Interrupted(error.into()))?.partitions;
+        let (starts, ends) = tokio::try_join!(
+            biased;
+            self.list(count, OffsetSpec::Earliest, Isolation::ReadUncommitted),
+            self.list(count, OffsetSpec::Latest, Isolation::ReadUncommitted),
+        )?;
+        let known = self.view.state.read().progress.partitions.clone();
+        for (index, (own, end)) in known.iter().zip(&ends).enumerate() {
+            if own.leader_epoch != end.leader_epoch {
+                self.check_truncation(index, end.leader_epoch).await?;
+            }
+        }
+        // The load ends at the last stable offsets, so that an open transaction does not keep stale reads waiting.
+        let mut load_ends = Vec::new();
+        if known.is_empty() {
+            load_ends = self.list(count, OffsetSpec::Latest, Isolation::ReadCommitted).await?;
+        }
+
+        let mut guard = self.view.state.write();
+        let state = &mut *guard;
+        let partitions = &mut state.progress.partitions;
+        let mut has_start_moved = false;
+        for (index, (start, end)) in starts.iter().zip(&ends).enumerate() {
+            match partitions.get_mut(index) {
+                Some(own) => {
+                    has_start_moved |= start.offset > own.log_start_offset;
+                    own.log_start_offset = own.log_start_offset.max(start.offset);
+                    own.leader_epoch = end.leader_epoch;
+                }
+                None => partitions.push(PartitionProgress {
+                    position: start.offset,
+                    load_end: load_ends.get(index).map_or(0, |end| end.offset),
+                    log_start_offset: start.offset,
+                    leader_epoch: end.leader_epoch,
+                    record_epoch: -1,
+                    last_stable_offset: -1,
+                }),
+            }
+        }
+        if has_start_moved {
+            let log_start_offset = |index: i32| partitions[index as usize].log_start_offset;
+            work::aside(true, || state.keys.expire(log_start_offset));
+            self.view.changed.send_replace(());
+        }
+        let high_watermarks = ends.iter().map(|end| end.offset).collect();
+        state.progress.add_round(Round { number, began_at, high_watermarks });
+        state.progress.complete_rounds();
+        state.leader_fault = None;
+        drop(guard);
+        self.view.progressed.send_replace(());
+        Ok(())
+    }
+
+    /// One offset for each partition, in order.
+    async fn list(
+        &self,
+        partitions: i32,
+        spec: OffsetSpec,
+        isolation: Isolation,
+    ) -> Result<Vec<FoundOffset>, RoundFailure> {
+        let partition = |index| (TopicPartition::new(&self.view.topic.name, index), spec);
+        let wanted = Vec::from_iter((0..partitions).map(partition));
+        Ok(self.admin.list_offsets(&wanted, isolation).await?.into_values().collect())
+    }
+
+    /// Checks that the log of a new leader has all that the view has read (KIP-320).
+    ///
+    /// After an unclean election, the new leader may lack records, and give their offsets to others. The view would then keep values
+    /// that no longer exist, and skip the new ones. So the loader applies no record of a later epoch before this check has passed.
+    async fn check_truncation(&self, index: usize, new_epoch: i32) -> Result<(), RoundFailure> {
+        let partition = TopicPartition::new(&self.view.topic.name, index as i32);
+        let leader_epoch = self
+            .view
+            .state
+            .read()
+            .progress
+            .partitions
+            .get(index)
+            .map_or(-1, |own| own.leader_epoch);
+        if new_epoch < leader_epoch {
+            return Err(RoundFailure::Unanswered(format!(
+                "a former leader of {partition} answers"
+            )));
+        }
+        let asked = OffsetForLeaderPartition {
+            partition: partition.partition,
+            current_leader_epoch: new_epoch,
+            leader_epoch,
+            ..Default::default()
+        };
+        let topic = OffsetForLeaderTopic {
+            topic: partition.topic.clone(),
+            partitions: vec![asked],
+            ..Default::default()
+        };
+        let request = OffsetForLeaderEpochRequest {
+            replica_id: -1,
+            topics: vec![topic],
+            ..Default::default()
+        };
+        let leader = Target::Broker(self.leader_of(partition.partition).unwrap_or(-1));
+        let response = self.admin.client().retry(leader, &request, |_| Ok(())).await?;
+        let mut answers = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let Some(answer) = answers.find(|answer| answer.error_code == 0) else {
+            return Err(RoundFailure::Unanswered(format!("the leader of {partition} is changing")));
+        };
+        let own = self.view.state.read().progress.partitions.get(index).copied();
+        if own.is_some_and(|own| {
+            own.position > answer.end_offset.max(own.log_start_offset)
+                || own.record_epoch > answer.leader_epoch
+        }) {
+            let cause = format!("the new leader of {partition} may lack records");
+            return Err(RoundFailure::Interrupted(Interruption::Reload(cause)));
+        }
+        Ok(())
+    }
+
+    fn leader_of(&self, index: i32) -> Option<i32> {
+        let image = self.node.gateway.image();
+        let partition = image.topics.get(&self.view.topic.name)?.partitions.get(&index)?;
+        partition.has_leader().then_some(partition.leader)
+    }
+
+    fn silence(&self) -> RoundFailure {
+        let count =
+            topics::current(self.node, &self.view.topic).map_or(0, |topic| topic.partitions);
+        RoundFailure::Unanswered(match (0..count).find(|index| self.leader_of(*index).is_none()) {
+            Some(index) => format!("partition {index} has no leader"),
+            None => "a leader does not answer".to_owned(),
+        })
+    }
+}
+
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// Shorter than the wait of a request, so that its refusal can name the cause.
+const ROUND_MAX: Duration = Duration::from_secs(4);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+const UNANSWERED_MAX: Duration = Duration::from_secs(30);

@@ -1,0 +1,283 @@
+//! The task of a view: it reads the topic's committed records from the beginning, and then follows them.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::StatusCode;
+use ottla_broker::callers::HttpCaller;
+use ottla_client::{Admin, ConsumedRecord, Consumer, ConsumerOptions, Isolation, TopicPartition};
+use ottla_env::os::OsEnv;
+use ottla_env::{Env, MonoTime};
+use ottla_http::error::HttpError;
+use ottla_http::started::StartedNode;
+use ottla_http::work::{self, WorkOwner};
+use ottla_protocol::ErrorCode;
+use ottla_view::NewRecord;
+
+use super::leaders::{Interruption, LeaderWatch};
+use super::registry::{FETCH_BYTES, ViewRegistry};
+use super::topic_view::{TopicView, ViewState};
+use crate::reading::{self, PollFault};
+use crate::topics;
+
+pub(super) async fn run(node: Arc<StartedNode>, registry: Arc<ViewRegistry>, view: Arc<TopicView>) {
+    let mut changed = view.changed.subscribe();
+    let evicted = async {
+        while view.state.read().end.is_none() {
+            let _sender_is_in_the_view = changed.changed().await;
+        }
+    };
+    let error = tokio::select! {
+        biased;
+        () = node.gateway.draining() => HttpError::new(503, "the node is stopping"),
+        () = evicted => return,
+        error = load_repeatedly(&node, &registry, &view) => error,
+    };
+    registry.end(&view, error, node.env.now());
+}
+
+async fn load_repeatedly(
+    node: &StartedNode,
+    registry: &ViewRegistry,
+    view: &TopicView,
+) -> HttpError {
+    loop {
+        let client = node.client(&HttpCaller::node());
+        client.forget(&view.topic.name);
+        let leaders = LeaderWatch { node, registry, view, admin: Admin::new(client.clone()) };
+        let mut loader = Loader {
+            node,
+            registry,
+            view,
+            consumer: Consumer::new(client, consumer_options()),
+            partitions: Vec::new(),
+            reserved_bytes: 0,
+            blocked_since: None,
+        };
+        let Err(interruption) = tokio::select! {
+            biased;
+            outcome = leaders.run() => outcome,
+            outcome = loader.run() => outcome,
+        };
+        match (interruption, topics::current(node, &view.topic)) {
+            (_, Err(error)) | (Interruption::End(error), _) => return error,
+            (Interruption::Reload(cause), _) => {
+                tracing::info!("loading the keys of topic {} again: {cause}", view.topic.name);
+            }
+        }
+        view.clear();
+        node.env.sleep(RELOAD_PAUSE).await;
+    }
+}
+
+struct Loader<'a> {
+    node: &'a StartedNode,
+    registry: &'a ViewRegistry,
+    view: &'a TopicView,
+    consumer: Consumer<OsEnv>,
+    partitions: Vec<TopicPartition>,
+    reserved_bytes: usize,
+    /// The time since which the next records cannot be read, or have got no memory.
+    blocked_since: Option<MonoTime>,
+}
+
+impl Loader<'_> {
+    async fn run(&mut self) -> Result<Infallible, Interruption> {
+        self.wait_for(|state| !state.progress.partitions.is_empty()).await;
+        loop {
+            self.assign_new_partitions().map_err(interruption_of)?;
+            let mut fault = match self.poll().await {
+                Ok(records) => {
+                    self.wait_for_epochs(&records).await;
+                    work::aside(records.len() > QUICK_RECORDS_MAX, || self.apply(&records))?;
+                    reading::check_readable(&self.consumer).err()
+                }
+                Err(PollFault::Client(error))
+                    if error.is_retriable() && !is_out_of_range(&error) =>
+                {
+                    Some(error.into())
+                }
+                Err(PollFault::Client(error)) => return Err(interruption_of(error)),
+                Err(PollFault::Node(error)) => Some(error),
+            };
+            fault = self.reserve_memory()?.or(fault);
+            self.note_fault(fault).await?;
+        }
+    }
+
+    fn assign_new_partitions(&mut self) -> ottla_client::Result<()> {
+        let state = self.view.state.read();
+        let known = &state.progress.partitions;
+        let assigned = self.partitions.len();
+        if known.len() > assigned {
+            let partition = |index| TopicPartition::new(&self.view.topic.name, index as i32);
+            self.partitions = (0..known.len()).map(partition).collect();
+            self.consumer.assign(self.partitions.iter().cloned());
+            for (partition, own) in self.partitions.iter().zip(known).skip(assigned) {
+                self.consumer.seek(partition, own.position)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Also returns when a fetch has brought only markers, because a fresh read may wait for the position after them.
+    async fn poll(&mut self) -> Result<Vec<ConsumedRecord>, PollFault> {
+        let deadline = self.node.env.now() + POLL_MAX;
+        if !self.consumer.wait_for_batches(deadline).await.map_err(PollFault::Client)? {
+            return Ok(Vec::new());
+        }
+        let owner = WorkOwner::Topic(self.view.topic.id);
+        reading::poll(&mut self.consumer, (self.node, &owner), Duration::ZERO).await
+    }
+
+    /// Waits until the log of each record's leader has been checked for truncation.
+    async fn wait_for_epochs(&self, records: &[ConsumedRecord]) {
+        self.wait_for(|state| {
+            let partitions = &state.progress.partitions;
+            records.iter().all(|record| {
+                let own = partitions.get(record.partition as usize);
+                own.is_some_and(|own| record.leader_epoch <= own.leader_epoch)
+            })
+        })
+        .await;
+    }
+
+    /// The wait has no limit of its own: the view ends if the leaders do not answer.
+    async fn wait_for(&self, is_reached: impl Fn(&ViewState) -> bool) {
+        let mut progressed = self.view.progressed.subscribe();
+        while !is_reached(&self.view.state.read()) {
+            self.view.round_wanted.notify_one();
+            let _sender_is_in_the_view = progressed.changed().await;
+            if !is_reached(&self.view.state.read()) {
+                self.node.env.sleep(FAULT_PAUSE).await;
+            }
+        }
+    }
+
+    fn apply(&self, records: &[ConsumedRecord]) -> Result<(), Interruption> {
+        let mut guard = self.view.state.write();
+        let state = &mut *guard;
+        if let Some(error) = &state.end {
+            return Err(error.clone().into());
+        }
+        let last_change = state.keys.last_change();
+        let before = (state.progress.is_loaded(), state.progress.completed_round);
+        let mut counts = vec![0; self.partitions.len()];
+        for record in records {
+            let &ConsumedRecord { partition, offset, timestamp, leader_epoch, .. } = record;
+            let own = &mut state.progress.partitions[partition as usize];
+            // Within one log the epochs never fall. A log that was restored or migrated may have any, so the load itself is exempt.
+            if before.0 && leader_epoch < own.record_epoch {
+                return Err(Interruption::Reload(format!("partition {partition} has another log")));
+            }
+            own.record_epoch = leader_epoch;
+            counts[partition as usize] += 1;
+            // A topic may have records without a key from the time before it was compacted. The cleaner drops them too.
+            let Some(key) = &record.key else { continue };
+            let headers =
+                record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()));
+            let headers = &Vec::from_iter(headers);
+            // Retention may have removed the record since it was fetched.
+            let value = if offset < own.log_start_offset { None } else { record.value.as_deref() };
+            state.keys.apply(&NewRecord { partition, offset, timestamp, key, value, headers });
+        }
+        for (index, partition) in self.partitions.iter().enumerate() {
+            if let Some(position) = self.consumer.position(partition) {
+                state.progress.advance(index, position, counts[index]);
+            }
+            state.progress.partitions[index].last_stable_offset =
+                self.consumer.end_offset(partition).unwrap_or(-1);
+        }
+        if state.progress.skipping_since().is_some_and(|since| self.is_past_tombstones(since)) {
+            // No request may see this state.
+            state.progress = Default::default();
+            return Err(Interruption::Reload(
+                "it has lagged for longer than delete.retention.ms".to_owned(),
+            ));
+        }
+        state.progress.complete_rounds();
+        let has_progressed = before != (state.progress.is_loaded(), state.progress.completed_round);
+        let has_changed = state.keys.last_change() != last_change;
+        drop(guard);
+        if has_progressed {
+            self.view.progressed.send_replace(());
+        }
+        if has_changed {
+            self.view.changed.send_replace(());
+        }
+        Ok(())
+    }
+
+    fn is_past_tombstones(&self, since: MonoTime) -> bool {
+        let lag = self.node.env.now().since(since);
+        let retention = || super::topic_setting(self.node, &self.view.topic, "delete.retention.ms");
+        lag > LAG_MIN && lag.as_millis() > retention().trim().parse().unwrap_or(0)
+    }
+
+    /// Returns the refusal of HTTP's memory, if other requests use it at the moment.
+    fn reserve_memory(&mut self) -> Result<Option<HttpError>, Interruption> {
+        let bytes = FETCH_BYTES + self.view.state.read().keys.memory_bytes();
+        if bytes == self.reserved_bytes {
+            return Ok(None);
+        }
+        self.registry.reserve(self.view, bytes, self.node.env.now())?;
+        let resized = self.view.state.write().memory.as_mut().map(|memory| memory.resize(bytes));
+        let refusal = resized.and_then(Result::err);
+        if refusal.is_none() {
+            self.reserved_bytes = bytes;
+        }
+        Ok(refusal)
+    }
+
+    /// Tells waiting requests why the view stands still, and ends the view if that lasts.
+    async fn note_fault(&mut self, mut fault: Option<HttpError>) -> Result<(), Interruption> {
+        if fault.is_none() && self.blocked_since.take().is_some() {
+            self.view.state.write().read_fault = None;
+        }
+        while let Some(error) = fault {
+            let now = self.node.env.now();
+            let is_too_long = now.since(*self.blocked_since.get_or_insert(now)) >= BLOCKED_MAX;
+            if is_too_long || error.status != StatusCode::SERVICE_UNAVAILABLE {
+                return Err(error.into());
+            }
+            self.view.state.write().read_fault = Some(error.message);
+            self.node.env.sleep(FAULT_PAUSE).await;
+            // The view must not grow while it has no memory.
+            fault = self.reserve_memory()?;
+        }
+        Ok(())
+    }
+}
+
+fn is_out_of_range(error: &ottla_client::Error) -> bool {
+    error.code() == Some(ErrorCode::OffsetOutOfRange)
+}
+
+fn interruption_of(error: ottla_client::Error) -> Interruption {
+    if is_out_of_range(&error) {
+        return Interruption::Reload(error.to_string());
+    }
+    HttpError::new(503, format!("cannot read all keys: {error}")).into()
+}
+
+fn consumer_options() -> ConsumerOptions {
+    ConsumerOptions {
+        reset: None,
+        isolation: Isolation::ReadCommitted,
+        auto_commit: None,
+        fetch_max_bytes: FETCH_BYTES as i32,
+        partition_max_bytes: FETCH_BYTES as i32,
+        poll_records_max: 4096,
+        ..ConsumerOptions::default()
+    }
+}
+
+/// More records than these are applied off the network threads.
+const QUICK_RECORDS_MAX: usize = 500;
+const POLL_MAX: Duration = Duration::from_millis(500);
+const FAULT_PAUSE: Duration = Duration::from_millis(100);
+const RELOAD_PAUSE: Duration = Duration::from_millis(200);
+const BLOCKED_MAX: Duration = Duration::from_secs(30);
+/// A view that keeps up is confirmed once a second. With a shorter `delete.retention.ms` it would be loaded again all the time.
+const LAG_MIN: Duration = Duration::from_secs(5);

@@ -1,0 +1,169 @@
+//! The views of a node, and the memory that they share.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::StatusCode;
+use ottla_env::{Env, MonoTime};
+use ottla_http::error::{HttpError, HttpResult};
+use ottla_http::started::StartedNode;
+use ottla_protocol::Uuid;
+use parking_lot::Mutex;
+
+use super::topic_view::{TopicView, ViewHandle};
+use crate::topics::FoundTopic;
+
+/// The most bytes that a view fetches from a broker at a time. They count as its memory even while it has no key.
+pub(super) const FETCH_BYTES: usize = 256 << 10;
+
+pub(super) struct ViewRegistry {
+    /// `ottla.http.keys.bytes`, as far as HTTP's memory allows.
+    limit_bytes: usize,
+    is_limit_capped: bool,
+    inner: Mutex<RegisteredViews>,
+}
+
+#[derive(Default)]
+struct RegisteredViews {
+    /// Each view with its memory, by the id of its topic.
+    views: BTreeMap<Uuid, (Arc<TopicView>, usize)>,
+    /// The topics that did not fit, with the time of their next chance. Otherwise each request would read the topic again.
+    refused: BTreeMap<Uuid, (HttpError, MonoTime)>,
+}
+
+impl ViewRegistry {
+    pub(super) fn new(node: &StartedNode) -> ViewRegistry {
+        let http_bytes = node.memory.limit_bytes;
+        let wanted = usize::try_from(node.gateway.config().ottla.http_keys_bytes);
+        let wanted = wanted.unwrap_or(http_bytes / 2);
+        // The rest must remain for the requests that read the views.
+        let most = http_bytes / 4 * 3;
+        ViewRegistry {
+            limit_bytes: wanted.min(most),
+            is_limit_capped: wanted > most,
+            inner: Mutex::default(),
+        }
+    }
+
+    /// Also returns whether the view is new. Then the caller must start its task.
+    pub(super) fn join(
+        &self,
+        node: &StartedNode,
+        topic: &FoundTopic,
+    ) -> HttpResult<(ViewHandle, bool)> {
+        let mut inner = self.inner.lock();
+        if let Some((view, _)) = inner.views.get(&topic.id) {
+            return Ok((ViewHandle::new(view), false));
+        }
+        let now = node.env.now();
+        inner.refused.retain(|_, (_, until)| now < *until);
+        if let Some((error, _)) = inner.refused.get(&topic.id) {
+            return Err(error.clone());
+        }
+        let evicted = if inner.views.len() < VIEWS_MAX {
+            None
+        } else {
+            let text =
+                format!("this node has its limit of {VIEWS_MAX} views in use; ask another node");
+            Some(inner.remove_unused(now).ok_or_else(|| HttpError::new(503, text))?)
+        };
+        let joined = node.memory.hold(FETCH_BYTES).map(|memory| {
+            let view = Arc::new(TopicView::new(&node.env, topic.clone(), memory));
+            inner.views.insert(topic.id, (Arc::clone(&view), FETCH_BYTES));
+            (ViewHandle::new(&view), true)
+        });
+        drop(inner);
+        evicted.inspect(|view| view.end(evicted_error()));
+        joined
+    }
+
+    /// Notes the memory of a view. If all views then need too much, unused ones are evicted.
+    ///
+    /// # Errors
+    /// Status 507 if that is not enough.
+    pub(super) fn reserve(&self, view: &TopicView, bytes: usize, now: MonoTime) -> HttpResult<()> {
+        loop {
+            let mut inner = self.inner.lock();
+            let Some((_, own)) = inner.find(view) else { return Err(evicted_error()) };
+            *own = bytes;
+            let total: usize = inner.views.values().map(|(_, bytes)| bytes).sum();
+            if total <= self.limit_bytes {
+                return Ok(());
+            }
+            let unused = if bytes > self.limit_bytes { None } else { inner.remove_unused(now) };
+            drop(inner);
+            unused.ok_or_else(|| self.too_large(view, total - bytes))?.end(evicted_error());
+        }
+    }
+
+    /// Ends a view if nobody has used it for some minutes. Under the lock, no request can join it meanwhile.
+    pub(super) fn end_if_idle(&self, view: &TopicView, now: MonoTime) {
+        let mut inner = self.inner.lock();
+        let is_idle = view.unused_since().is_some_and(|since| now.since(since) >= IDLE_MAX);
+        if is_idle && inner.find(view).is_some() {
+            inner.views.remove(&view.topic.id);
+            drop(inner);
+            view.end(evicted_error());
+        }
+    }
+
+    pub(super) fn end(&self, view: &TopicView, error: HttpError, now: MonoTime) {
+        let mut inner = self.inner.lock();
+        if inner.find(view).is_some() {
+            inner.views.remove(&view.topic.id);
+            // A topic or a batch that is too large would end the next load in the same way.
+            if matches!(
+                error.status,
+                StatusCode::INSUFFICIENT_STORAGE | StatusCode::UNPROCESSABLE_ENTITY
+            ) {
+                inner.refused.insert(view.topic.id, (error.clone(), now + REFUSAL_TIME));
+            }
+        }
+        drop(inner);
+        view.end(error);
+    }
+
+    fn too_large(&self, view: &TopicView, others_bytes: usize) -> HttpError {
+        let mib = |bytes: usize| bytes as f64 / f64::from(1 << 20);
+        let advice = if self.is_limit_capped {
+            "raise ottla.memory.budget, because views get at most 3/16 of it"
+        } else {
+            "raise it"
+        };
+        let text = format!(
+            "the keys of topic \"{}\" do not fit into ottla.http.keys.bytes, which allows {:.1} MiB, of which other topics use \
+             {:.1}; {advice}, or use `ottla consume --last-by-key`",
+            view.topic.name,
+            mib(self.limit_bytes),
+            mib(others_bytes),
+        );
+        HttpError::new(507, text)
+    }
+}
+
+impl RegisteredViews {
+    /// The topic may have a newer view already, so the id alone does not tell.
+    fn find(&mut self, view: &TopicView) -> Option<&mut (Arc<TopicView>, usize)> {
+        self.views.get_mut(&view.topic.id).filter(|(own, _)| std::ptr::eq(&**own, view))
+    }
+
+    /// Removes the view that was used least recently. One that was used in the last seconds stays: two topics that do not fit
+    /// together would otherwise evict each other at every request.
+    fn remove_unused(&mut self, now: MonoTime) -> Option<Arc<TopicView>> {
+        let unused =
+            self.views.iter().filter_map(|(id, (view, _))| Some((view.unused_since()?, *id)));
+        let (_, id) = unused.min().filter(|(since, _)| now.since(*since) >= UNUSED_MIN)?;
+        self.views.remove(&id).map(|(view, _)| view)
+    }
+}
+
+fn evicted_error() -> HttpError {
+    HttpError::new(503, "the view was evicted; try again")
+}
+
+/// Each view has a connection to each of its leaders.
+const VIEWS_MAX: usize = 256;
+const UNUSED_MIN: Duration = Duration::from_secs(10);
+const IDLE_MAX: Duration = Duration::from_secs(300);
+const REFUSAL_TIME: Duration = Duration::from_secs(60);

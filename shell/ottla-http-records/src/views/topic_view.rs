@@ -1,0 +1,226 @@
+//! The view of one topic, as its task and the requests share it.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_client::ConsumedRecord;
+use ottla_env::os::OsEnv;
+use ottla_env::{Env, MonoTime};
+use ottla_http::error::{HttpError, HttpResult};
+use ottla_http::memory::HeldMemory;
+use ottla_http::work;
+use ottla_protocol::Str;
+use ottla_protocol::records::TimestampType;
+use ottla_view::{Entry, KeyView};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Notify, watch};
+
+use super::progress::ViewProgress;
+use crate::topics::FoundTopic;
+
+pub struct TopicView {
+    pub topic: FoundTopic,
+    env: OsEnv,
+    pub(super) state: RwLock<ViewState>,
+    /// The number of the last round of ListOffsets that has begun.
+    pub(super) last_round: AtomicU64,
+    pub(super) round_wanted: Notify,
+    /// Wakes the requests that wait for the view, and its task.
+    pub(super) progressed: watch::Sender<()>,
+    /// Wakes the streams after a change, and at least every few seconds.
+    pub(super) changed: watch::Sender<()>,
+    /// The requests and streams that have a [`ViewHandle`].
+    users: AtomicUsize,
+    used_at: Mutex<MonoTime>,
+}
+
+pub(super) struct ViewState {
+    pub(super) keys: KeyView,
+    /// Names one load of the view. No other load in this process has the same number.
+    pub(super) generation: u64,
+    pub(super) progress: ViewProgress,
+    /// Why the leaders do not answer, and why they cannot read the next records.
+    pub(super) leader_fault: Option<String>,
+    pub(super) read_fault: Option<String>,
+    pub(super) memory: Option<HeldMemory>,
+    /// Once it is set, the view has no keys and never changes again.
+    pub(super) end: Option<HttpError>,
+}
+
+/// The state that a reader asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Freshness {
+    /// It has every write that was acknowledged before the request.
+    Fresh,
+    /// The view is loaded, and may lag.
+    Stale,
+}
+
+/// Keeps a view from being evicted.
+pub struct ViewHandle(Arc<TopicView>);
+
+impl TopicView {
+    pub(super) fn new(env: &OsEnv, topic: FoundTopic, memory: HeldMemory) -> TopicView {
+        let state = ViewState {
+            keys: KeyView::default(),
+            generation: next_generation(),
+            progress: ViewProgress::default(),
+            leader_fault: None,
+            read_fault: None,
+            memory: Some(memory),
+            end: None,
+        };
+        TopicView {
+            topic,
+            env: env.clone(),
+            state: RwLock::new(state),
+            last_round: AtomicU64::new(0),
+            round_wanted: Notify::new(),
+            progressed: watch::Sender::new(()),
+            changed: watch::Sender::new(()),
+            users: AtomicUsize::new(0),
+            used_at: Mutex::new(env.now()),
+        }
+    }
+
+    /// Calls `read` with the keys and their generation. Change numbers and cursors hold only within one generation. The view cannot
+    /// change meanwhile, so `read` must be short.
+    ///
+    /// # Errors
+    /// If the view has ended, or is loading again. A view that is not whole must never say that a key is absent.
+    pub fn read<T>(&self, read: impl FnOnce(&KeyView, u64) -> T) -> HttpResult<T> {
+        let state = self.state.read();
+        match &state.end {
+            Some(error) => Err(error.clone()),
+            None if state.progress.is_loaded() => Ok(read(&state.keys, state.generation)),
+            None => Err(self.not_ready(&state)),
+        }
+    }
+
+    /// Wakes after each change, and at least every few seconds.
+    pub fn subscribe(&self) -> watch::Receiver<()> {
+        self.changed.subscribe()
+    }
+
+    /// # Errors
+    /// If the view ends, or is not that fresh within five seconds.
+    pub async fn wait_until(&self, freshness: Freshness) -> HttpResult<()> {
+        let mut progressed = self.progressed.subscribe();
+        let mut needed_round = 0;
+        if freshness == Freshness::Fresh {
+            needed_round = self.last_round.load(SeqCst) + 1;
+            self.round_wanted.notify_one();
+        }
+        let outcome = || {
+            let state = self.state.read();
+            let is_ready =
+                state.progress.is_loaded() && state.progress.completed_round >= needed_round;
+            state.end.clone().map(Err).or(is_ready.then_some(Ok(())))
+        };
+        let waiting = async {
+            loop {
+                match outcome() {
+                    Some(outcome) => return outcome,
+                    None => drop(progressed.changed().await),
+                }
+            }
+        };
+        let waited = self.env.timeout(WAIT_MAX, waiting).await;
+        waited.unwrap_or_else(|_| Err(self.not_ready(&self.state.read())))
+    }
+
+    /// The time since which nobody has used the view. `None` while a request or a stream does.
+    pub(super) fn unused_since(&self) -> Option<MonoTime> {
+        (self.users.load(SeqCst) == 0).then(|| *self.used_at.lock())
+    }
+
+    /// Drops all keys, so that the view can be loaded again.
+    pub(super) fn clear(&self) {
+        let keys = {
+            let mut state = self.state.write();
+            state.generation = next_generation();
+            state.progress = ViewProgress::default();
+            state.read_fault = None;
+            std::mem::take(&mut state.keys)
+        };
+        self.changed.send_replace(());
+        work::aside(keys.len() > QUICK_DROP_KEYS_MAX, || drop(keys));
+    }
+
+    /// Frees the view's memory. Its requests and streams get `error`.
+    pub(super) fn end(&self, error: HttpError) {
+        let memory = {
+            let mut state = self.state.write();
+            state.end.get_or_insert(error);
+            state.memory.take()
+        };
+        self.clear();
+        drop(memory);
+        self.progressed.send_replace(());
+    }
+
+    fn not_ready(&self, state: &ViewState) -> HttpError {
+        let fault = state.leader_fault.clone().or_else(|| state.read_fault.clone());
+        let cause = fault.or_else(|| state.progress.describe_lag());
+        let cause = cause.unwrap_or_else(|| "the leaders have not answered".to_owned());
+        let topic = &self.topic.name;
+        HttpError::new(503, format!("the view of topic \"{topic}\" is not current: {cause}"))
+    }
+}
+
+impl ViewHandle {
+    pub(super) fn new(view: &Arc<TopicView>) -> ViewHandle {
+        view.users.fetch_add(1, SeqCst);
+        ViewHandle(Arc::clone(view))
+    }
+
+    pub(super) fn shared(&self) -> Arc<TopicView> {
+        Arc::clone(&self.0)
+    }
+}
+
+impl Deref for ViewHandle {
+    type Target = TopicView;
+
+    fn deref(&self) -> &TopicView {
+        &self.0
+    }
+}
+
+impl Drop for ViewHandle {
+    fn drop(&mut self) {
+        *self.used_at.lock() = self.env.now();
+        self.users.fetch_sub(1, SeqCst);
+    }
+}
+
+/// A copy of an entry. A deletion becomes a tombstone. The view keeps neither the leader epoch nor the kind of the timestamp.
+pub fn record_of(topic: &Str, entry: &Entry) -> ConsumedRecord {
+    let header = |(name, value): (&[u8], Option<&[u8]>)| {
+        (Str::copy_from(&String::from_utf8_lossy(name)), value.map(Bytes::copy_from_slice))
+    };
+    ConsumedRecord {
+        topic: topic.clone(),
+        partition: entry.partition,
+        offset: entry.offset,
+        timestamp: entry.timestamp,
+        timestamp_type: TimestampType::CreateTime,
+        leader_epoch: -1,
+        key: Some(Bytes::copy_from_slice(entry.key())),
+        value: entry.value().map(Bytes::copy_from_slice),
+        headers: entry.headers().map(header).collect(),
+    }
+}
+
+fn next_generation() -> u64 {
+    static GENERATIONS: AtomicU64 = AtomicU64::new(0);
+    GENERATIONS.fetch_add(1, Relaxed)
+}
+
+const WAIT_MAX: Duration = Duration::from_secs(5);
+/// Freeing more keys than these would hold up a network thread.
+const QUICK_DROP_KEYS_MAX: usize = 10_000;
