@@ -18,7 +18,7 @@ use crate::fault::{Failed, LogError, OpenError};
 use crate::migration;
 use crate::options::{DataDirOptions, DirIndex, TopicIdPartition};
 use crate::partition::PartitionLog;
-use crate::repair::last_run::refuse_missing_wal;
+use crate::repair::last_run::{refuse_missing_wal, replace_lost_wal};
 use crate::repair::manifest;
 use crate::repair::removal_log::RemovalReason;
 
@@ -156,7 +156,8 @@ impl<E: Env> DataDirs<E> {
             let cluster_id = planned.first().map(|first| first.identity.cluster_id.clone());
             let cluster_id = cluster_id.or(options.cluster_id);
             let options = DataDirOptions { dir_index, cluster_id, ..options }.share(count);
-            match refuse_missing_wal(env.disk(), &path)
+            match replace_lost_wal(env.disk(), &path)
+                .and_then(|()| refuse_missing_wal(env.disk(), &path))
                 .and_then(|()| PlannedDir::new(env.clone(), options))
             {
                 Ok(dir) => planned.push(dir),

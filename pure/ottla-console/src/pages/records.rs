@@ -9,7 +9,7 @@ use super::topic::TopicHead;
 use crate::layout::{ConsolePage, ConsoleSection};
 use crate::link;
 use crate::payload::ShownPayload;
-use crate::shown::{ShownBytes, ShownTime, counted};
+use crate::shown::{ShownBytes, ShownCount, ShownTime, counted};
 
 #[derive(Template, Serialize)]
 #[template(path = "topic_records.html")]
@@ -27,6 +27,20 @@ pub struct TopicRecordsPage {
     pub may_read: bool,
     #[serde(skip)]
     pub may_download: bool,
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "topic_keys.html")]
+pub struct TopicKeysPage {
+    pub topic: TopicHead,
+    #[serde(skip)]
+    pub prefix: String,
+    /// The number of keys in the topic. `None` if they cannot be read.
+    pub total: Option<ShownCount>,
+    pub records: RecordLines,
+    /// The link to the next page.
+    pub later: Option<String>,
+    pub notice: String,
 }
 
 /// A position has an offset for each partition: `0:12,1:7`.
@@ -57,6 +71,8 @@ pub struct RecordLine {
     pub transaction: Option<TransactionMark>,
     pub key: ShownPayload,
     pub value: ShownPayload,
+    /// The chosen columns by their names, in place of the value. A cell is `None` if the record lacks the field.
+    pub fields: Vec<(String, Option<ShownPayload>)>,
     pub headers: usize,
     /// The header in which a search has a hit.
     pub found_header: Option<ShownPayload>,
@@ -69,6 +85,8 @@ pub struct LoadPreview {
     /// Keys and values.
     pub first: Vec<(ShownPayload, ShownPayload)>,
     pub count: usize,
+    /// The lines of the plan for the file.
+    pub plan: Vec<String>,
     /// Sentences about what the reader has guessed.
     pub notes: Vec<String>,
 }
@@ -102,7 +120,20 @@ impl TransactionMark {
     }
 }
 
+/// The names in the parameter `columns`.
+pub fn column_names(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|name| !name.is_empty())
+}
+
 impl TopicRecordsPage {
+    fn columns(&self) -> Vec<&str> {
+        column_names(self.asked("columns")).collect()
+    }
+
+    fn unguarded_download(&self) -> String {
+        self.download("csv") + "&guard=false"
+    }
+
     fn asked(&self, name: &str) -> &str {
         self.query.get(name).map_or("", String::as_str)
     }
@@ -112,7 +143,8 @@ impl TopicRecordsPage {
     }
 
     fn download(&self, format: &str) -> String {
-        let query = self.query.iter().filter(|(name, _)| *name != "format");
+        let query =
+            self.query.iter().filter(|(name, _)| !matches!(name.as_str(), "format" | "guard"));
         let query = query.map(|(name, value)| (name.as_str(), value.as_str()));
         let mark = (format == "csv").then_some(("bom", "true"));
         link::with_query(
@@ -185,6 +217,15 @@ impl RecordPage {
 impl ConsolePage for TopicRecordsPage {
     const SECTION: ConsoleSection = ConsoleSection::Topics;
     const SCRIPT: Option<&'static str> = Some("records.js");
+    const STYLE: Option<&'static str> = Some("records.css");
+
+    fn title(&self) -> String {
+        self.topic.name.clone()
+    }
+}
+
+impl ConsolePage for TopicKeysPage {
+    const SECTION: ConsoleSection = ConsoleSection::Topics;
     const STYLE: Option<&'static str> = Some("records.css");
 
     fn title(&self) -> String {

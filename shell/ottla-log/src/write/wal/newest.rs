@@ -34,6 +34,11 @@ pub(crate) fn list_notes<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<NewestN
     Ok(notes)
 }
 
+pub(crate) fn note_name(start_lsn: u64, epoch: u64) -> String {
+    format!("{}-{epoch}", file_name(start_lsn))
+}
+
+/// note does not pass for a cut file.
 /// The content of a marker. It has the position, because a marker that was just renamed still has the length of the previous file.
 /// The line is written twice, so that damage in the marker is not mistaken for a shortened file.
 fn content(start_lsn: u64, file_bytes: u64) -> String {
@@ -85,7 +90,7 @@ impl NewestWriter {
         start_lsn: u64,
         file_bytes: u64,
     ) {
-        let path = folder.join(format!("{}-{}", file_name(start_lsn), self.epoch));
+        let path = folder.join(note_name(start_lsn, self.epoch));
         let written = match self.path.take() {
             Some(old) => disk.rename(&old, &path),
             None => disk.open(&path, &OpenOptions::read_write_create()).map(drop),
