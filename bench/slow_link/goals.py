@@ -24,9 +24,10 @@ import confluent_kafka as kafka
 from confluent_kafka import admin
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "harness/python"))
-from harness import Node, free_addresses
 from harness.kafka import KafkaNode, kafka_jars
 from harness.node import voter_settings
+
+from harness import Node, free_addresses
 
 BYTES_PER_SECOND = {2: 2e6, 3: 1e6}
 RECORD = b"x" * 10_000

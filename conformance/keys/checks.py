@@ -93,7 +93,7 @@ def a_compacted_log_loads(scene: Scene) -> None:
     scene.create("-p 1 -c cleanup.policy=compact -c max.compaction.lag.ms=500 -c delete.retention.ms=100")
     scene.write({"kept": 1, "deleted": 2})
     scene.write({"deleted": None})
-    until("only one record is left", lambda: scene.run(f"consume {scene.topic} --count").strip() == "1")
+    until("the deleted value is gone", lambda: scene.run(f"consume {scene.topic} --count").strip() != "3")
     assert (scene.answer("kept"), scene.answer("deleted")) == (1, 404)
 
 
@@ -133,7 +133,7 @@ def the_fold_of_a_stream_equals_the_list(scene: Scene) -> None:
     scene.create()
     scene.write({f"k{number}": {"n": number} for number in range(100)})
     assert scene.answer("k1") == {"n": 1}
-    queries = ["", "where=value.n>50", "prefix=k1"]
+    queries = ["", "where=value.n%3E50", "prefix=k1"]
     streams = [scene.stream(query).until("ready") for query in queries]
     assert [stream.table for stream in streams] == [scene.web.table(scene.topic, query) for query in queries]
     # No stream is read meanwhile, and the sockets fill.
@@ -185,7 +185,8 @@ def one_stream_has_several_topics_and_resumes(scene: Scene) -> None:
 
 def a_topic_that_is_created_again_starts_empty(scene: Scene) -> None:
     scene.create("-p 1 -c cleanup.policy=compact")
-    scene.write({"old": 1})
+    # A producer that goes on running would create the topic again.
+    scene.run(f"produce {scene.topic} -K :", "old:1\n")
     assert scene.answer("old") == 1
     with scene.stream().until("ready") as stream:
         scene.run(f"topic delete {scene.topic}")

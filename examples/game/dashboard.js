@@ -27,7 +27,8 @@ const sources = [
 /** @param {URLSearchParams} query */
 function view(query) {
   const room = query.get('room') ?? 'lobby'
-  const ranked = standings.values()
+  const ranked = standings
+    .values()
     .sort((a, b) => b.wins - a.wins || b.coins - a.coins)
     .map((standing, index) => ({ ...standing, rank: index + 1 }))
   return {
@@ -35,7 +36,10 @@ function view(query) {
     room: boards.get(room) ?? newRoom(room),
     chat: chats.get(room) ?? [],
     leaders: ranked.filter(({ rank, player }) => rank <= 6 || player === query.get('player')),
-    statistics: figures.values().sort((a, b) => b.matches - a.matches).slice(0, 6),
+    statistics: figures
+      .values()
+      .sort((a, b) => b.matches - a.matches)
+      .slice(0, 6),
   }
 }
 

@@ -23,7 +23,7 @@ pub struct ConnectionPool<E: Env> {
     address: WebAddress,
     tls: Option<ClientTls>,
     /// Each with the end of its last request. The most recent one is last.
-    idle: Mutex<Vec<(Connection, MonoTime)>>,
+    idle: Mutex<Vec<(RequestSender, MonoTime)>>,
 }
 
 /// Why a request has no answer. The texts contain nothing of the URL's path and query, which may hold a secret.
@@ -37,7 +37,7 @@ pub enum RequestFailure {
     TimedOut,
 }
 
-type Connection = SendRequest<Full<Bytes>>;
+type RequestSender = SendRequest<Full<Bytes>>;
 
 trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -76,7 +76,7 @@ impl<E: Env> ConnectionPool<E> {
         }
     }
 
-    fn take_idle(&self) -> Option<Connection> {
+    fn take_idle(&self) -> Option<RequestSender> {
         let now = self.env.now();
         let mut idle = self.idle.lock();
         let expired = idle.partition_point(|(_, since)| now.since(*since) > IDLE_MAX);
@@ -86,7 +86,7 @@ impl<E: Env> ConnectionPool<E> {
 
     async fn send_on(
         &self,
-        mut connection: Connection,
+        mut connection: RequestSender,
         request: Request<Bytes>,
         time_limit: Duration,
     ) -> Result<Parts, RequestFailure> {
@@ -108,7 +108,7 @@ impl<E: Env> ConnectionPool<E> {
         Ok(head)
     }
 
-    async fn open(&self) -> io::Result<Connection> {
+    async fn open(&self) -> io::Result<RequestSender> {
         let socket = TokioIo::new(self.open_socket().await?);
         let (connection, driver) = http1::handshake(socket).await.map_err(fault)?;
         // The driver ends when the connection is dropped. Its errors reach the request that is under way.

@@ -25,7 +25,7 @@ pub(super) enum PayloadForm {
     Jsonl,
 }
 
-pub(super) struct Payload {
+pub(super) struct RequestBody {
     pub(super) content_type: &'static str,
     pub(super) body: Bytes,
 }
@@ -73,7 +73,7 @@ impl PayloadBuilder {
 
     /// # Errors
     /// The outcome of a job that sends no request.
-    pub(super) async fn build(&self, record: &ConsumedRecord) -> Result<Payload, JobOutcome> {
+    pub(super) async fn build(&self, record: &ConsumedRecord) -> Result<RequestBody, JobOutcome> {
         let parts = self.decode(record).await.map_err(|failure| JobOutcome::Unavailable {
             cause: format!("{} (--raw asks no registry)", failure.text()),
             retry_after: None,
@@ -89,10 +89,10 @@ impl PayloadBuilder {
         if self.form == PayloadForm::Jsonl {
             let line = record_json::with_decoded(record, &parts, Format::Jsonl);
             let line = line.map_err(|error| JobOutcome::Reject(error.to_string()))?;
-            return Ok(Payload { content_type: JSON, body: line.into() });
+            return Ok(RequestBody { content_type: JSON, body: line.into() });
         }
         if let [_, Some(value)] = parts {
-            return Ok(Payload { content_type: JSON, body: value.json.text.into() });
+            return Ok(RequestBody { content_type: JSON, body: value.json.text.into() });
         }
         let body = record.value.clone().unwrap_or_default();
         let content_type = match std::str::from_utf8(&body) {
@@ -100,7 +100,7 @@ impl PayloadBuilder {
             Ok(_) => "text/plain; charset=utf-8",
             Err(_) => "application/octet-stream",
         };
-        Ok(Payload { content_type, body })
+        Ok(RequestBody { content_type, body })
     }
 
     /// Prints how many of the accepted records were not sent.

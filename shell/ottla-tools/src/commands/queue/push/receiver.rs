@@ -10,7 +10,7 @@ use ottla_env::Env as _;
 use ottla_env::os::{OsEnv, read_input};
 use ottla_tls::{ClientTls, STORE_BYTES_MAX, TlsSettings};
 
-use super::payload::Payload;
+use super::payload::RequestBody;
 use super::signature::WebhookSigner;
 use super::{PushFlags, answer, files};
 use crate::commands::queue::worker::JobOutcome;
@@ -63,7 +63,7 @@ impl Receiver {
     }
 
     /// Each attempt is signed when it is sent, because receivers refuse a timestamp that is older than a few minutes.
-    pub(super) async fn post(&self, id: &str, payload: Payload) -> JobOutcome {
+    pub(super) async fn post(&self, id: &str, payload: RequestBody) -> JobOutcome {
         let timestamp = self.env.wall_ms() / 1000;
         let mut request = Request::builder().method(Method::POST).uri(self.target.clone());
         if let Some(headers) = request.headers_mut() {
