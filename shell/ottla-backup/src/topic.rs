@@ -30,7 +30,7 @@ mod settings;
 use groups::StoredGroups;
 use records::TopicLoader;
 use schemas::UsedSchemas;
-use settings::TopicPlan;
+use settings::CopyPlan;
 
 #[derive(Debug, Clone)]
 pub struct RestoreTopic {
@@ -98,7 +98,7 @@ pub async fn restore_topic<E: Env>(
         }
     };
     let chain = point.topic(&wanted.topic).expect("the point was chosen for this topic");
-    let plan = TopicPlan::new(client, (&point, chain), wanted, unfinished.is_some()).await?;
+    let plan = CopyPlan::new(client, (&point, chain), wanted, unfinished.is_some()).await?;
     let groups = match wanted.with_groups {
         true => StoredGroups::read(&access, (&point, chain), &mut restored.losses).await?,
         false => StoredGroups::default(),

@@ -24,7 +24,7 @@ use super::{RestoreTopic, RestoredTopic};
 use crate::error::{BackupError, BackupResult};
 
 /// A topic that the target has agreed to create.
-pub(super) struct TopicPlan {
+pub(super) struct CopyPlan {
     original: TopicDescription,
     name: Str,
     replicas: usize,
@@ -35,14 +35,14 @@ pub(super) struct TopicPlan {
     differences: Vec<String>,
 }
 
-impl TopicPlan {
+impl CopyPlan {
     /// Asks the target whether it would take the topic with its final settings, unless it `exists` already.
     pub(super) async fn new<E: Env>(
         target: &Client<E>,
         (point, chain): (&BackupPoint, &TopicChain),
         wanted: &RestoreTopic,
         exists: bool,
-    ) -> BackupResult<TopicPlan> {
+    ) -> BackupResult<CopyPlan> {
         let original = description(point, chain);
         let replicas = original.replicas.min(count_brokers(target).await?).max(1);
         let DescribedSettings { values, own, .. } = &original.settings;
@@ -68,7 +68,7 @@ impl TopicPlan {
             differences.push(OLD_POINT.to_owned());
         }
         let name = wanted.name.clone();
-        let mut plan = TopicPlan { original, name, replicas, settings, left_out, differences };
+        let mut plan = CopyPlan { original, name, replicas, settings, left_out, differences };
         // A default of the source becomes the topic's own, unless the target is known to have the same.
         let defaults = check(target, &plan.new_topic(&plan.settings)).await.unwrap_or_default();
         let inherited =
