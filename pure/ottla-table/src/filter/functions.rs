@@ -44,7 +44,7 @@ pub(super) const NULL: &str = "@null";
 pub(super) const NO_TIME: &str = "write a time as 2026-11-22 or 2026-11-22T18:00:00Z";
 
 type Arguments<'b, 'v> = Vec<CowVal<'b, 'v>>;
-type Outcome<'b, 'v> = Result<CowVal<'b, 'v>, ExecutionError>;
+type FunctionOutcome<'b, 'v> = Result<CowVal<'b, 'v>, ExecutionError>;
 
 /// The name of our function for an operator.
 pub(super) fn name_of(operator: &str) -> String {
@@ -189,7 +189,7 @@ fn is_among<'a>(
     mismatch.filter(|_| !has_own_type).map_or(Ok(false), Err)
 }
 
-fn calculate<'b, 'v>(operator: &str, both: &[CowVal<'b, 'v>]) -> Outcome<'b, 'v> {
+fn calculate<'b, 'v>(operator: &str, both: &[CowVal<'b, 'v>]) -> FunctionOutcome<'b, 'v> {
     let left = both[0].as_ref();
     let right = both[1].as_ref();
     let (Some(one), Some(other)) = (number_of(left), number_of(right)) else {
@@ -211,7 +211,7 @@ fn calculate<'b, 'v>(operator: &str, both: &[CowVal<'b, 'v>]) -> Outcome<'b, 'v>
     result.ok_or_else(|| ExecutionError::function_error(UNFIT, fault()))
 }
 
-fn ratio<'b, 'v>(both: Arguments<'b, 'v>) -> Outcome<'b, 'v> {
+fn ratio<'b, 'v>(both: Arguments<'b, 'v>) -> FunctionOutcome<'b, 'v> {
     match (number_of(both[0].as_ref()), number_of(both[1].as_ref())) {
         (Some(FilterNumber::Integer(left)), Some(FilterNumber::Integer(right))) if right != 0 => {
             Ok(CowVal::Owned(typed::value_of(FilterNumber::Double(left as f64 / right as f64))))
@@ -236,20 +236,20 @@ fn unfit(operator: &str, left: &dyn Val, right: &dyn Val) -> ExecutionError {
     )
 }
 
-fn spend<'b, 'v>(mut arguments: Arguments<'b, 'v>) -> Outcome<'b, 'v> {
+fn spend<'b, 'v>(mut arguments: Arguments<'b, 'v>) -> FunctionOutcome<'b, 'v> {
     let paid = arguments
         .pop()
         .filter(|value| cost::spend(0) && cost::spend(cost::size_of(value.as_ref())));
     paid.ok_or(ExecutionError::Interrupted)
 }
 
-fn as_text<'b, 'v>(mut arguments: Arguments<'b, 'v>) -> Outcome<'b, 'v> {
+fn as_text<'b, 'v>(mut arguments: Arguments<'b, 'v>) -> FunctionOutcome<'b, 'v> {
     let value = arguments.remove(0);
     let text = value.downcast_ref::<TypedScalar>().map(TypedScalar::text);
     Ok(text.map_or(value, |text| CowVal::owned(CelString::from(text))))
 }
 
-fn as_number<'b, 'v>(mut arguments: Arguments<'b, 'v>) -> Outcome<'b, 'v> {
+fn as_number<'b, 'v>(mut arguments: Arguments<'b, 'v>) -> FunctionOutcome<'b, 'v> {
     let value = arguments.remove(0);
     let builtin = value.downcast_ref::<TypedScalar>().map(TypedScalar::builtin);
     match builtin {
@@ -258,7 +258,7 @@ fn as_number<'b, 'v>(mut arguments: Arguments<'b, 'v>) -> Outcome<'b, 'v> {
     }
 }
 
-fn as_index<'b, 'v>(mut arguments: Arguments<'b, 'v>) -> Outcome<'b, 'v> {
+fn as_index<'b, 'v>(mut arguments: Arguments<'b, 'v>) -> FunctionOutcome<'b, 'v> {
     let value = arguments.remove(0);
     let whole = number_of(value.as_ref()).and_then(FilterNumber::whole).and_then(typed::integer);
     match whole {
@@ -267,7 +267,7 @@ fn as_index<'b, 'v>(mut arguments: Arguments<'b, 'v>) -> Outcome<'b, 'v> {
     }
 }
 
-fn timestamp<'b, 'v>(mut arguments: Arguments<'b, 'v>) -> Outcome<'b, 'v> {
+fn timestamp<'b, 'v>(mut arguments: Arguments<'b, 'v>) -> FunctionOutcome<'b, 'v> {
     let value = arguments.remove(0);
     if value.downcast_ref::<TypedScalar>().is_some_and(|typed| typed.kind == QuotedType::Time) {
         return Ok(value);
@@ -277,14 +277,14 @@ fn timestamp<'b, 'v>(mut arguments: Arguments<'b, 'v>) -> Outcome<'b, 'v> {
 }
 
 /// Tokens have the alphabet of URLs, and no padding.
-fn base64_decode<'b, 'v>(arguments: Arguments<'b, 'v>) -> Outcome<'b, 'v> {
+fn base64_decode<'b, 'v>(arguments: Arguments<'b, 'v>) -> FunctionOutcome<'b, 'v> {
     let text = text_of(arguments[0].as_ref()).unwrap_or_default().trim_end_matches('=');
     let bytes = STANDARD_NO_PAD.decode(text.replace('-', "+").replace('_', "/"));
     let bytes = bytes.map_err(|_| ExecutionError::function_error(UNFIT, "a text is not base64"))?;
     Ok(CowVal::owned(CelBytes::from(bytes)))
 }
 
-fn base64_encode<'b, 'v>(arguments: Arguments<'b, 'v>) -> Outcome<'b, 'v> {
+fn base64_encode<'b, 'v>(arguments: Arguments<'b, 'v>) -> FunctionOutcome<'b, 'v> {
     let bytes = arguments[0].downcast_ref::<CelBytes<'_>>().map_or(&[][..], CelBytes::inner);
     Ok(CowVal::owned(CelString::from(STANDARD.encode(bytes))))
 }

@@ -86,7 +86,6 @@ pub(super) async fn offsets(
         (None, Some(time)) => {
             let millis = time.parse().ok().filter(|millis| *millis >= 0);
             let millis = millis
-                .or_else(|| ottla_schema::calendar::millis_of(&time).filter(|millis| *millis >= 0))
                 .map_or_else(|| time_text::read(&time), Ok)
                 .map_err(|fault| HttpError::new(400, fault))?;
             // The ends first: a record that arrives between the two questions must not be skipped.
