@@ -1,5 +1,5 @@
-//! `Balancer`: decides which moves of a plan begin, and when. Its memory only delays moves and names their reasons. So
-//! nothing is stored: a new controller begins with an empty one, and its clocks start anew.
+//! `Balancer`: decides which moves of a plan begin, and when. Its state only serves to delay moves and to report their reasons, so
+//! none of it is stored. A new controller begins with an empty state, and all waiting times start again.
 
 use std::collections::BTreeMap;
 
@@ -19,10 +19,12 @@ mod presence;
 use history::LoadHistory;
 use presence::BrokerPresence;
 
-/// Waits, in intervals: after the start of a broker, and while bytes or traffic must stay uneven.
+/// Waiting times, as multiples of the balancer's interval: after a broker has started, and (next constant) for which bytes or
+/// traffic must stay uneven before anything moves.
 const SETTLE_INTERVALS: i64 = 5;
 const PATIENCE_INTERVALS: i64 = 10;
-/// Moves that have begun go on to this distance from the mean bytes, so that they do not end at the edge.
+/// Once moves have begun, they continue until each broker is within this percentage of the mean bytes. It is tighter than the
+/// normal tolerance, so that a small change does not start them again.
 const BUSY_TOLERANCE_PERCENT: i64 = 8;
 /// Least time for a disk to free the space of a removed replica.
 const FREEING_MS_MIN: i64 = 10_000;
@@ -30,7 +32,7 @@ const FREEING_MS_MIN: i64 = 10_000;
 /// The balancer's settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BalancePace {
-    /// False if it only advises.
+    /// False if the balancer only proposes moves, and begins none.
     pub acts: bool,
     pub interval_ms: i64,
     pub absent_ms: i64,
@@ -48,18 +50,19 @@ pub struct BalanceRound {
     pub history: BalanceHistory,
 }
 
-/// The memory of the active controller between its plans.
+/// The state that the active controller keeps between plans.
 #[derive(Debug, Default)]
 pub struct Balancer {
     presence: BrokerPresence,
     history: LoadHistory,
     under_way: BTreeMap<(Str, i32), ProposedMove>,
-    /// The relieved disks and the resting partitions of the moves that go on.
+    /// The goals that carry over while moves continue: the disks being relieved, and the partitions that were already moved for
+    /// bytes.
     goals: PlanGoals,
-    /// The last times at which a disk was being relieved, and at which replicas were being spread.
+    /// The last time at which data was being moved off a full disk, and (next field) at which replicas were being spread.
     relieved_ms: i64,
     spread_ms: Option<i64>,
-    /// The times since which all plans have had moves for bytes, and for traffic.
+    /// The time since which every plan has had moves to even out bytes, and (next field) to even out traffic.
     uneven_bytes_ms: Option<i64>,
     uneven_traffic_ms: Option<i64>,
 }
@@ -76,7 +79,7 @@ impl Balancer {
         self.presence.observe(now_ms, brokers);
     }
 
-    /// Plans, and chooses the moves that begin. `view` has the loads, and `notes` are from the same reports.
+    /// Makes a plan, and chooses the moves that begin now. `view` has the brokers' loads, and `notes` come from the same reports.
     pub fn round(
         &mut self,
         now_ms: i64,
@@ -140,7 +143,7 @@ impl Balancer {
         }
     }
 
-    /// The moves that need not wait. Sizes and rates waver, so they count only if they stay uneven.
+    /// The moves that need not wait. Sizes and rates fluctuate, so moves for them are due only if the imbalance lasts.
     fn due<'a>(
         &mut self,
         now_ms: i64,
@@ -165,7 +168,7 @@ impl Balancer {
         let is_begun = self.spread_ms.is_some() || plan.moves.iter().any(has_reason);
         let moves_bytes = lasts(&mut self.uneven_bytes_ms, "bytes", is_begun);
         let moves_traffic = lasts(&mut self.uneven_traffic_ms, "traffic", false);
-        // The later goals were planned on top of the moves for bytes.
+        // The moves for less urgent goals assume that the moves for bytes are done, so they wait for those.
         let is_due = |one: &&ProposedMove| match one.reason {
             MoveReason::Traffic { .. } => moves_bytes && moves_traffic,
             reason => moves_bytes || reason < MoveReason::Bytes,
@@ -173,7 +176,7 @@ impl Balancer {
         plan.moves.iter().filter(is_due).collect()
     }
 
-    /// Own moves whose new replica is on a broker that stays down, or on a disk that rejects records.
+    /// The moves begun by this balancer whose new replica is on a broker that stays down, or on a disk that rejects records.
     fn stuck(&self, now_ms: i64, pace: BalancePace, view: &BalanceView) -> Vec<ProposedMove> {
         let is_stuck = |begun: &&ProposedMove| {
             let replicas = view.partition(&begun.topic, begun.partition).map(|now| &now.replicas);
@@ -194,7 +197,7 @@ impl Balancer {
         let planned = plan.moves.iter().filter(|one| !begin.contains(one));
         let moves = under_way.chain(planned.map(|one| ReportedMove::of(one, false)));
         let hindrances_total = plan.hindrances.len();
-        // Disks come first: they are few.
+        // List the disks first, because they are few and must survive the truncation.
         plan.hindrances.sort_by_key(|one| one.partition.is_some());
         plan.hindrances.truncate(ROWS_MAX);
         BalanceReport {

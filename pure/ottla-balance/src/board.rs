@@ -1,5 +1,6 @@
-//! `PlanBoard`: the cluster as it will be after the moves so far. The passes change it, and its difference to the view is
-//! the plan. Moves that are under way count as finished. Brokers and partitions are known by their positions.
+//! `ClusterModel`: the cluster as it will be after the moves that are planned so far. The planner's passes change the model, and
+//! its difference from the real cluster (`BalanceView`) is the plan. Moves that are under way count as finished. Brokers ("nodes")
+//! and partitions ("parts") are identified by their indexes in the model.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,14 +12,14 @@ use crate::disk_fill::DiskFill;
 use crate::moves::{MoveReason, ProposedMove, RelievedDisks};
 use crate::view::{BalanceView, BrokerFuture, BrokerView, PartitionView, ReplicaView};
 
-/// Fewer bytes than these are no difference between brokers, and no weight of a replica.
+/// Sizes below this are negligible: such a difference between brokers is ignored, and such a replica counts as empty.
 pub(crate) const LIGHT_BYTES: i64 = 1 << 20;
 /// Replicas of topics with at most this many partitions are counted on demand, which bounds the memory.
 const COUNTED_PARTITIONS_MAX: usize = 4;
 
 pub(crate) struct PlanBoard<'a> {
     pub(crate) seats: Vec<BrokerSeat>,
-    /// The brokers that get equal shares. A slow one keeps what it has.
+    /// The brokers that get equal shares of replicas. A slow broker is not among them, and keeps what it has.
     pub(crate) takers: Vec<usize>,
     /// One broker of each rack.
     pub(crate) rack_seats: Vec<usize>,
@@ -35,10 +36,10 @@ pub(crate) struct BrokerSeat {
     pub(crate) is_up: bool,
     pub(crate) is_slow: bool,
     pub(crate) future: BrokerFuture,
-    /// Sum of the weights of its replicas, and their number.
+    /// The total weight (size for balancing) of the broker's replicas, and (next field) their number.
     pub(crate) weight: i64,
     pub(crate) count: usize,
-    /// At least one.
+    /// The broker's disks. There is at least one.
     pub(crate) disks: Vec<DiskFill>,
 }
 
@@ -53,14 +54,15 @@ pub(crate) struct PlacedPartition<'a> {
     pub(crate) view: &'a PartitionView,
     pub(crate) topic: usize,
     pub(crate) bytes: i64,
-    /// The size by which bytes are spread.
+    /// The size with which the partition counts when bytes are evened out.
     pub(crate) weight: i64,
     pub(crate) slots: Vec<ReplicaSlot>,
     was: Vec<ReplicaSlot>,
-    /// All replicas are whole, up and in sync, and none moves.
+    /// All replicas are undamaged, up and in sync, and none is being moved.
     pub(crate) is_calm: bool,
     pub(crate) reason: Option<MoveReason>,
-    /// The number of its last step. Moves begin in this order, so that the two of an exchange stay together.
+    /// The number of the last planning step that changed the partition. Moves begin in this order, so that the two halves of a swap
+    /// stay together.
     step: usize,
 }
 
@@ -68,7 +70,7 @@ pub(crate) struct PlacedPartition<'a> {
 pub(crate) struct ReplicaSlot {
     pub(crate) seat: usize,
     pub(crate) disk: usize,
-    /// The present size, and the one that the replica needs room for.
+    /// The replica's current size, and (next field) the peak size that it needs room for.
     pub(crate) bytes: i64,
     pub(crate) peak_bytes: i64,
 }
@@ -120,12 +122,13 @@ impl PlacedPartition<'_> {
         self.was.iter().find(|slot| slot.seat == seat)
     }
 
-    /// Whether a goal below full disks may copy the partition.
+    /// Whether the partition may be moved for a goal that is less urgent than relieving a full disk.
     pub(crate) fn is_free(&self) -> bool {
         self.is_calm && !self.view.stalls_in_moves
     }
 
-    /// The copies that a shift adds to the plan. It is negative if the shift takes a planned one back.
+    /// The number of replica copies that moving a replica from `from` to `to` adds to the plan. It is negative if that undoes a
+    /// planned move.
     pub(crate) fn cost(&self, from: usize, to: usize) -> i64 {
         i64::from(self.former(to).is_none()) - i64::from(self.former(from).is_none())
     }
@@ -218,7 +221,7 @@ impl<'a> PlanBoard<'a> {
         self.seats.partition_point(|seat| seat.id < replica.broker)
     }
 
-    /// The replicas of a topic on a broker.
+    /// The number of a topic's replicas on a broker.
     pub(crate) fn count(&self, topic: usize, seat: usize) -> usize {
         let topic = &self.topics[topic];
         match topic.counts.get(seat) {
@@ -227,20 +230,20 @@ impl<'a> PlanBoard<'a> {
         }
     }
 
-    /// The replicas of a partition in the rack of `seat`, without that on `from`.
+    /// The number of the partition's replicas in the rack of `node`, not counting the replica on `from`.
     pub(crate) fn rack_mates(&self, part: usize, from: usize, seat: usize) -> usize {
         let rack = self.seats[seat].rack;
         let is_mate = |slot: &&ReplicaSlot| slot.seat != from && self.seats[slot.seat].rack == rack;
         self.parts[part].slots.iter().filter(is_mate).count()
     }
 
-    /// Whether a shift leaves the partition at least as well spread over racks as it is.
+    /// Whether the move leaves the partition at least as well spread over racks as it is.
     pub(crate) fn keeps_racks(&self, part: usize, from: usize, to: usize) -> bool {
         self.seats[from].rack == self.seats[to].rack
             || self.rack_mates(part, from, to) <= self.rack_mates(part, from, from)
     }
 
-    /// The place that a replica would get on a broker. One that returns keeps its disk.
+    /// The disk and size that a replica would have on a broker. A replica that moves back to its original broker keeps its disk.
     fn slot_on(&self, part: usize, seat: usize) -> ReplicaSlot {
         let part = &self.parts[part];
         let new = || ReplicaSlot {
@@ -262,7 +265,7 @@ impl<'a> PlanBoard<'a> {
         disk.takes(slot.peak_bytes, share_max(disk))
     }
 
-    /// Whether a shift for racks or for equal shares leaves the higher goals as they are.
+    /// Whether a move for rack awareness or for equal shares is allowed, because it does not harm a more urgent goal.
     pub(crate) fn allows(&self, part: usize, from: usize, to: usize) -> bool {
         let Some(slot) = self.parts[part].slot(from) else { return false };
         let giver = &self.seats[from].disks[slot.disk];
@@ -270,7 +273,7 @@ impl<'a> PlanBoard<'a> {
         self.fits(part, to, share_max) && self.keeps_racks(part, from, to)
     }
 
-    /// Whether a shift leaves the topic at least as even as it is.
+    /// Whether the move leaves the topic's replicas at least as evenly spread over the brokers as they are.
     pub(crate) fn keeps_topic_even(&self, part: usize, from: usize, to: usize) -> bool {
         let topic = self.parts[part].topic;
         self.count(topic, from) > self.count(topic, to)
@@ -291,7 +294,7 @@ impl<'a> PlanBoard<'a> {
         self.put(part, from, self.slot_on(part, to), reason);
     }
 
-    /// Replaces the replica on `from`. The first reason of a partition is the most urgent, so it stays.
+    /// Replaces the replica on `from`. A partition keeps the reason of its first move, because that is the most urgent one.
     pub(crate) fn put(&mut self, part: usize, from: usize, new: ReplicaSlot, reason: MoveReason) {
         let placed = &mut self.parts[part];
         let Some(slot) = placed.slots.iter_mut().find(|slot| slot.seat == from) else { return };
@@ -311,7 +314,7 @@ impl<'a> PlanBoard<'a> {
                 *count = count.saturating_add_signed(sign);
             }
         }
-        // Replicas that stay keep their positions, so that a copy changes no leader without need.
+        // Replicas that stay keep their positions in the list, so that a move does not change the preferred leader needlessly.
         for (at, was) in placed.was.iter().enumerate() {
             if let Some(now) = placed.slots.iter().position(|slot| slot.seat == was.seat) {
                 placed.slots.swap(at, now);

@@ -1,4 +1,4 @@
-//! Gives brokers equal bytes, and then equal numbers of replicas. Each topic stays as even as it is.
+//! Evens out the bytes on the brokers, and then their numbers of replicas. No topic becomes less evenly spread.
 
 use std::collections::BTreeSet;
 
@@ -6,15 +6,16 @@ use crate::board::{LIGHT_BYTES, PlanBoard};
 use crate::level::{LevelShares, Levelled};
 use crate::moves::{MoveReason, RestingPartitions};
 
-/// Limit of replicas that one plan looks at. The next plan goes on.
+/// Limit of replicas that one plan examines. The next plan continues the work.
 const EFFORT_MAX: usize = 1_500_000;
-/// Brokers with at most this many replicas compare all steps with all partners. Others take the first good one.
+/// For a broker with at most this many replicas, the search compares all possible moves, with up to `THOROUGH_PARTNERS_MAX` other
+/// brokers. For a larger broker it takes the first useful move.
 const THOROUGH_REPLICAS_MAX: usize = 100;
 const THOROUGH_PARTNERS_MAX: usize = 8;
-/// Replicas on each side of the best size that an exchange considers.
+/// A swap considers this many replicas on each side of the ideal size.
 const NEIGHBOURS: usize = 8;
 
-/// The mean weight of the brokers, and the distance from it that needs no move.
+/// The tolerance band: the mean weight of the brokers, and how far a broker may be from it without any move.
 #[derive(Clone, Copy)]
 pub(crate) struct WeightBand {
     mean: i64,
@@ -29,14 +30,14 @@ impl WeightBand {
     }
 }
 
-/// A replica that goes from a heavy broker to a light one, and perhaps a smaller one that goes back.
+/// A move of a replica from a heavy broker to a light one, or a swap in which a smaller replica moves back.
 #[derive(Clone, Copy)]
 struct ByteStep {
     heavy: usize,
     light: usize,
     out: usize,
     back: Option<usize>,
-    /// The gain in evenness for each copy.
+    /// The gain in evenness per copied replica.
     worth: f64,
 }
 
@@ -45,13 +46,13 @@ struct ByteSearch<'a, 'b> {
     band: WeightBand,
     /// The partitions that each broker may give away, by weight.
     held: Vec<BTreeSet<(i64, usize)>>,
-    /// Pairs of brokers for which this sweep has found no step.
+    /// Pairs of brokers for which this sweep has found no useful move.
     barren: BTreeSet<(usize, usize)>,
     effort: usize,
 }
 
-/// Brings all brokers into the band. Steps that only change the choice of planned copies cost nothing, so they go on to
-/// half of its width.
+/// Brings all brokers into the tolerance band. Steps that only change which replicas are copied add no copy to the plan, so they
+/// continue down to half of the tolerance.
 pub(crate) fn even_out(board: &mut PlanBoard<'_>, band: WeightBand, resting: &RestingPartitions) {
     let has_copies = board.parts.iter().any(|placed| placed.reason.is_some());
     let limit = if has_copies { band.slack / 2 } else { band.slack };
@@ -74,7 +75,8 @@ impl ByteSearch<'_, '_> {
         self.board.seats[seat].weight - self.band.mean
     }
 
-    /// Helps the broker that is furthest from the mean, until none is left that a step helps. Returns whether one did.
+    /// Repeatedly improves the broker that is furthest from the mean, until no step improves any broker. Returns whether it made a
+    /// step.
     fn sweep(&mut self, limit: i64) -> bool {
         let (mut open, mut has_helped) = (self.board.takers.clone(), false);
         self.barren.clear();
@@ -97,7 +99,7 @@ impl ByteSearch<'_, '_> {
     fn best_for(&mut self, worst: usize) -> Option<ByteStep> {
         let (off, mut best) = (self.off(worst), None);
         let may_copy = off.abs() > self.band.slack;
-        // Among many replicas, the choice of single ones changes little.
+        // On a broker with many replicas, changing which single replicas are copied gains too little to be worth the search.
         if !may_copy && self.held[worst].len() > THOROUGH_REPLICAS_MAX {
             return None;
         }
@@ -154,7 +156,8 @@ impl ByteSearch<'_, '_> {
         best
     }
 
-    /// Two replicas of one topic may change places, and so may two that could each go alone.
+    /// Finds the best swap. Two replicas may be swapped if they belong to the same topic, or if each could move alone without
+    /// making its topic less even.
     fn exchange(&mut self, heavy: usize, light: usize, may_copy: bool) -> Option<ByteStep> {
         const ANY_TOPIC: usize = usize::MAX;
         let (board, half) = (&*self.board, (self.off(heavy) - self.off(light)) / 2);
@@ -164,7 +167,7 @@ impl ByteSearch<'_, '_> {
         };
         let mut backs = Vec::new();
         for &(weight, part) in &self.held[light] {
-            // Without a new copy, only a planned one can be exchanged.
+            // If no copy may be added, only a partition that already moves in this plan can be swapped.
             if (may_copy || board.parts[part].reason.is_some()) && board.allows(part, light, heavy)
             {
                 backs.extend(groups(part, light, heavy).map(|group| (group, weight, part)));
@@ -188,8 +191,9 @@ impl ByteSearch<'_, '_> {
         best
     }
 
-    /// Rates a step. One that copies must bring both brokers into the band, or else do more than sizes do by themselves:
-    /// it does not merely turn a difference round, and exchanges no replicas of nearly the same size.
+    /// Rates a step, or returns `None` if it is not useful. A step that adds a copy must either bring both brokers into the
+    /// tolerance band, or gain clearly more than sizes fluctuate: it must not merely reverse the difference, or swap replicas of
+    /// nearly the same size.
     fn rated(&self, step: ByteStep, may_copy: bool) -> Option<ByteStep> {
         let ByteStep { heavy, light, .. } = step;
         let (out, back) = (&self.board.parts[step.out], step.back.map(|at| &self.board.parts[at]));
@@ -205,7 +209,7 @@ impl ByteSearch<'_, '_> {
     }
 
     fn take(&mut self, ByteStep { heavy, light, out, back, .. }: ByteStep) {
-        // A copy that stands in for a planned one of its topic serves the same goal.
+        // A move that replaces a planned move of the same topic keeps that move's reason.
         let parts = &self.board.parts;
         let replaced = back.filter(|back| parts[*back].topic == parts[out].topic);
         let is_for_topic =
@@ -228,7 +232,7 @@ fn better(one: Option<ByteStep>, other: Option<ByteStep>) -> Option<ByteStep> {
     }
 }
 
-/// Evens out the numbers of replicas with those that are nearly empty: they cost nothing to move, and may fill later.
+/// Evens out the brokers' numbers of replicas by moving nearly empty replicas. They cost nothing to move, and may grow later.
 pub(crate) fn even_counts(board: &mut PlanBoard<'_>, band: WeightBand) {
     let mut shares = LevelShares::new(board.seats.len());
     for (part, placed) in board.parts.iter().enumerate() {

@@ -28,7 +28,7 @@ fn spread(board: &mut PlanBoard<'_>, seat: usize, mut parts: Vec<usize>) {
     for slot in parts.iter().filter_map(|part| board.parts[*part].slot(seat)) {
         counts[slot.disk] += 1;
     }
-    // A copy that is planned anyway changes its disk for free.
+    // Prefer replicas that are copied to this broker anyway, because choosing another disk for them costs nothing.
     parts.sort_by_key(|part| board.parts[*part].former(seat).is_some());
     for part in parts {
         let placed = &board.parts[part];

@@ -1,21 +1,22 @@
-//! The fill of one disk in a plan, and the one test of room that every goal uses.
+//! `DiskFill`: how full one disk is in a plan, and the check for free space that every goal uses.
 
 use ottla_protocol::Str;
 
 use crate::view::DiskView;
 
-/// Shares of a disk, in thousandths. A disk above `FULL` is relieved down to `RELIEVED`.
+/// Disk usage in thousandths. If a disk is above `FULL`, replicas are moved off it until it is down to `RELIEVED`.
 pub(crate) const FULL: i64 = 800;
 pub(crate) const RELIEVED: i64 = 700;
-/// Equal shares fill a disk up to here. The distance to `FULL` keeps them from starting a relief.
+/// Moves that even out the brokers fill a disk at most up to here. The margin to `FULL` keeps them from making a disk full.
 const SPREAD_MAX: i64 = 760;
-/// A disk that other files have filled takes copies while it keeps this much free, and twice the bytes of its replicas.
+/// A disk that is mostly filled by other files still accepts replicas, as long as its free space is at least this much and at least
+/// twice the size of its replicas.
 const SHARED_FREE_BYTES_MIN: i64 = 1 << 30;
 
 #[derive(Default)]
 pub(crate) struct DiskFill {
     pub(crate) path: Str,
-    /// 0 if it is unknown.
+    /// The size of the disk; 0 if it is unknown.
     total: i64,
     /// Bytes that belong to no replica.
     pub(crate) other: i64,
@@ -51,12 +52,12 @@ impl DiskFill {
         self.replicas_peak += peak_bytes;
     }
 
-    /// The used thousandths with `more` bytes, rounded up. 0 for a disk of unknown size.
+    /// The disk's usage in thousandths with `more` bytes added, rounded up. 0 for a disk of unknown size.
     pub(crate) fn share(&self, more: i64) -> i64 {
         self.share_of(self.used + more)
     }
 
-    /// The same when all replicas and the write-ahead log have their peak sizes.
+    /// Like `share`, but with all replicas and the write-ahead log at their peak sizes.
     pub(crate) fn peak_share(&self, more: i64) -> i64 {
         self.share_of(self.other + self.reserved + self.replicas_peak + more)
     }
@@ -71,8 +72,8 @@ impl DiskFill {
         !self.is_exhausted && (self.peak_share(more) <= FULL || self.leaves_ample_space(more))
     }
 
-    /// The share up to which the goals for equal shares fill this disk. It may become as full as the one that gives, or brokers on
-    /// well-filled disks, or on one shared disk, could not be balanced at all.
+    /// The usage up to which moves that even out the brokers may fill this disk. It may become as full as the source disk `giver`.
+    /// Otherwise brokers on well-filled disks, or on one shared disk, could not be balanced at all.
     pub(crate) fn spread_limit(&self, giver: &DiskFill) -> i64 {
         let as_full = (giver.peak_share(0) + 10).max(RELIEVED);
         match self.is_relieved {
@@ -82,12 +83,13 @@ impl DiskFill {
         }
     }
 
-    /// Whether it has room for a copy, and stays within `share_max` with it.
+    /// Whether the disk has room for a replica, and its usage stays within `share_max` with it.
     pub(crate) fn takes(&self, peak_bytes: i64, share_max: i64) -> bool {
         self.has_room(peak_bytes) && self.peak_share(peak_bytes) <= share_max
     }
 
-    /// Whether the replicas take little of the disk, as on a developer's machine. Its share then says nothing about their room.
+    /// Whether the replicas are small compared with the free space, as on a developer's machine. The disk's usage in percent then
+    /// says nothing about the room for replicas.
     fn leaves_ample_space(&self, more: i64) -> bool {
         let replicas = self.replicas_peak + more;
         self.total - self.other - self.reserved - replicas

@@ -1,4 +1,4 @@
-//! Brings full disks down: first by moves to the broker's other disks, then to other brokers.
+//! Relieves full disks: first by moving replicas to the broker's other disks, then to other brokers.
 
 use crate::board::{PlanBoard, ReplicaSlot};
 use crate::disk_fill::{FULL, RELIEVED};
@@ -49,7 +49,7 @@ pub(crate) fn relieve_all(board: &mut PlanBoard<'_>, plan: &mut BalancePlan) {
     }
 }
 
-/// Moves the smallest replica that is enough, or else the largest. Those that cannot move stay in `replicas`.
+/// Moves the smallest replica that frees enough space, or else the largest. Replicas that cannot move stay in `replicas`.
 fn relieve(
     board: &mut PlanBoard<'_>,
     (seat, at): (usize, usize),

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::view::{BalanceView, PartitionView};
 
-/// The partitions of each topic, without those that have nothing to tell.
+/// The figures of each topic's partitions. Partitions without any are left out.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BalanceHistory {

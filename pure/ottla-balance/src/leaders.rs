@@ -4,12 +4,12 @@ use crate::board::PlanBoard;
 use crate::level::{LevelShares, Levelled};
 use crate::moves::MoveReason;
 
-/// A broker that leads fewer bytes a second above the mean than these is not busy, whatever its share.
+/// A broker whose leader traffic exceeds the mean by fewer bytes per second than this is never busy, whatever the ratio.
 const EXCESS_TRAFFIC_MIN: f64 = 100_000.0;
-/// A broker above the first multiple of the mean traffic gives leaderships away, down to the second.
+/// A broker with more than `BUSY` times the mean traffic gives leaderships away, until it is down to `EASED` times the mean.
 const BUSY: f64 = 1.2;
 const EASED: f64 = 1.05;
-/// Limit of replicas that one plan looks at for traffic. The next plan goes on.
+/// Limit of replicas that one plan examines for traffic. The next plan continues the work.
 const EFFORT_MAX: usize = 5_000_000;
 
 pub(crate) fn by_number(board: &mut PlanBoard<'_>) {
@@ -17,7 +17,7 @@ pub(crate) fn by_number(board: &mut PlanBoard<'_>) {
     for part in 0..board.parts.len() {
         let placed = &board.parts[part];
         let (is_calm, Some(first)) = (placed.is_calm, placed.slots.first()) else { continue };
-        // A leaving broker that cannot be emptied should at least not lead.
+        // A decommissioned broker whose replicas cannot be moved should at least not lead.
         let takers =
             placed.slots.iter().map(|slot| slot.seat).filter(|at| board.seats[*at].takes());
         let heir = takers.filter(|_| is_calm && !board.seats[first.seat].takes());
@@ -56,7 +56,7 @@ impl Levelled for LeaderLevel<'_, '_> {
         self.0.parts[part].slots.iter().map(|slot| slot.seat)
     }
 
-    /// A partition that changes anyway goes first.
+    /// Prefers a partition that the plan changes anyway.
     fn misfit(&self, part: usize, _from: usize, _to: usize) -> (i64, i64) {
         (i64::from(self.0.parts[part].reason.is_none()), 0)
     }
@@ -76,7 +76,7 @@ struct LedTraffic {
     counts: Vec<usize>,
 }
 
-/// Busy brokers exchange busy leaderships for quiet ones, so the numbers stay as even as they are.
+/// Busy brokers swap leaderships of busy partitions for quiet ones, so that the numbers of leaders stay as even as they are.
 pub(crate) fn by_traffic(board: &mut PlanBoard<'_>) {
     let seats = board.seats.len();
     let mut led = LedTraffic { rates: vec![0.0; seats], counts: vec![0; seats] };
@@ -112,7 +112,8 @@ pub(crate) fn by_traffic(board: &mut PlanBoard<'_>) {
     }
 }
 
-/// The partition that `from` hands over, its new leader, and the partition that comes back.
+/// Finds the best swap: the partition whose leadership `from` gives away, its new leader, and the partition that `from` leads in
+/// return.
 fn best_handover(
     board: &PlanBoard<'_>,
     led: &LedTraffic,
@@ -139,7 +140,7 @@ fn best_handover(
             };
             let net = rate(out) - back.map_or(0.0, rate);
             let rest = led.rates[from] - led.rates[to] - net;
-            // Rates waver: a handover must do more than turn the difference round, or exchange equals.
+            // Rates fluctuate, so a transfer must do more than reverse the difference, or swap partitions with equal traffic.
             if net.min(rest) > rate(out) / 5.0 && net * rest > best.0 {
                 best = (net * rest, Some((out, to, back)));
             }

@@ -1,19 +1,19 @@
-//! Gives brokers equal numbers of something: the replicas of a topic, all replicas, or leaderships. Each step goes from
-//! the broker with the most to one with at least two fewer, so the steps are few and end.
+//! Evens out a count across brokers: the replicas of a topic, all replicas, or leaderships. Each step moves one from the broker
+//! with the most to a broker with at least two fewer, so there are few steps and the loop terminates.
 
 use std::collections::VecDeque;
 
-/// Partitions that are compared after the first one that may go.
+/// After the first partition that may move is found, at most this many more are compared with it.
 const COMPARED_MAX: usize = 48;
 
-/// The thing whose numbers are levelled.
+/// What is evened out: replicas or leaderships, with the rules for moving them.
 pub(crate) trait Levelled {
-    /// Whether a broker may pass a partition on for another, if no direct step is possible.
+    /// Whether a chain of moves through other brokers may be used if no direct move is possible.
     const HAS_CHAINS: bool;
 
     fn allows(&self, part: usize, from: usize, to: usize) -> bool;
 
-    /// The group of a broker, a number below that of the brokers. A search skips whole groups.
+    /// The group of a broker, such as its rack, as an index below the number of brokers. A search skips whole groups.
     fn group(&self, _seat: usize) -> usize {
         0
     }
@@ -23,16 +23,17 @@ pub(crate) trait Levelled {
         std::iter::once(0)
     }
 
-    /// The partition with the lowest value goes.
+    /// The cost of moving a partition. The partition with the lowest cost is moved.
     fn misfit(&self, part: usize, from: usize, to: usize) -> (i64, i64);
 
-    /// Among brokers with equal numbers, the one with the highest load gives, and the one with the lowest takes.
+    /// Breaks ties between brokers with equal counts: the one with the highest load gives, and the one with the lowest load
+    /// receives.
     fn load(&self, seat: usize) -> (i64, usize);
 
     fn shift(&mut self, part: usize, from: usize, to: usize);
 }
 
-/// The numbers of all brokers, and the partitions that each may give away.
+/// The count of each broker, and the partitions that each may give away.
 pub(crate) struct LevelShares {
     pub(crate) counts: Vec<usize>,
     pub(crate) movable: Vec<Vec<usize>>,
@@ -48,10 +49,11 @@ impl LevelShares {
         self.movable[seat].extend(is_movable.then_some(part));
     }
 
-    /// Shifts partitions until the numbers of `takers` differ by at most one, or no step is allowed.
+    /// Moves partitions until the counts of `takers` differ by at most one, or no move is allowed.
     pub(crate) fn level<L: Levelled>(mut self, subject: &mut L, takers: &[usize]) {
         let mut open = takers.to_vec();
-        // For each giver, the brokers to which it had nothing to give. Chains still find what changes later.
+        // For each broker, the brokers to which it could move nothing, so that they are not tried again. If that changes later, the
+        // search for chains still finds the move.
         let mut refused: Vec<Vec<bool>> = vec![Vec::new(); self.counts.len()];
         loop {
             let rank = |seat: &usize| (self.counts[*seat], subject.load(*seat));
@@ -96,8 +98,9 @@ impl LevelShares {
         self.add(to, part, true);
     }
 
-    /// Searches breadth first for steps that end at a broker with two fewer than `giver`; those between keep their
-    /// numbers. Without such steps it returns the brokers that it has reached: none of them can give anything away.
+    /// Searches breadth first for a chain of moves that ends at a broker with two fewer than `giver`; the brokers in between keep
+    /// their counts. If there is no such chain, returns the brokers that it has reached, because none of them can give anything
+    /// away.
     fn chain(
         &self,
         subject: &impl Levelled,
@@ -111,7 +114,7 @@ impl LevelShares {
         let mut reached = vec![giver];
         let mut waiting = VecDeque::from([(giver, Vec::<(usize, usize, usize)>::new())]);
         while let Some((from, steps)) = waiting.pop_front() {
-            // Two steps of one partition could together break a rule that each keeps.
+            // A chain moves each partition at most once, because two moves that are each allowed could together break a rule.
             let is_unused = |part: &&usize| steps.iter().all(|step| step.0 != **part);
             for part in self.movable[from].iter().filter(is_unused) {
                 let mut found = Vec::new();

@@ -3,10 +3,10 @@
 //! - [`BalanceView`]: brokers, disks and partitions at one moment.
 //! - [`BrokerLoad`]: the sizes and the traffic that a broker reports.
 //! - [`plan`]: all moves that balance a view, each with its reason. It serves the command and the controller.
-//! - [`Balancer`]: the active controller's memory. It decides which moves of a plan begin, and when.
+//! - [`Balancer`]: the active controller's state between plans. It decides which moves of a plan begin, and when.
 //! - [`BalanceReport`]: the balancer's state, for the console.
 
-// Lowest floor first; a module uses only those above it.
+// Lowest layer first: a module uses only those listed before it.
 mod load;
 
 mod view;

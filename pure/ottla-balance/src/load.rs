@@ -26,7 +26,7 @@ pub struct BrokerLoad {
 pub struct LoadNotes {
     /// The broker's monotonic clock.
     pub clock_ms: u64,
-    /// Replicas that lack records, or have some that the others lack.
+    /// Replicas that are damaged: they lack records, or have records that the other replicas lack.
     pub damaged: Vec<(String, i32)>,
     pub led: BTreeMap<String, LedTopic>,
     /// For each directory, the bytes by which its write-ahead log may still grow.
@@ -43,7 +43,7 @@ pub struct LedTopic {
     pub ends: BTreeMap<i32, i64>,
 }
 
-/// Bytes a second from and to clients, by topic and partition.
+/// Bytes per second from and to clients, by topic and partition.
 pub type TrafficByPartition = BTreeMap<String, BTreeMap<i32, u64>>;
 
 impl BrokerLoad {
@@ -57,7 +57,8 @@ impl BrokerLoad {
     /// Reads the answer.
     ///
     /// # Errors
-    /// If the broker refused to answer, or its notes are unreadable: they may name damage.
+    /// If the broker refused to answer, or its tagged field cannot be read. The field cannot be ignored, because it may list
+    /// damaged replicas.
     pub fn of(answer: DescribeLogDirsResponse) -> Result<BrokerLoad, String> {
         if answer.error_code != 0 {
             let code = ErrorCode::from_code_or_unknown(answer.error_code);
@@ -73,8 +74,8 @@ impl BrokerLoad {
 
 json_field!(LoadNotes in LoadJson);
 
-/// The traffic between two readings of the brokers' notes. Brokers count bytes by topic, so each partition gets the
-/// share that it has of the new records.
+/// The traffic between two reports of the brokers. Brokers count bytes per topic, so each partition gets a part in proportion to
+/// its new records.
 pub fn traffic_between(
     earlier: &BTreeMap<i32, LoadNotes>,
     later: &BTreeMap<i32, LoadNotes>,

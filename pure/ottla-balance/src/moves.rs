@@ -1,4 +1,4 @@
-//! The result of planning: moves with their reasons, and the things that no move can mend.
+//! The result of planning: moves with their reasons, and the problems that no move can fix.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,8 +15,8 @@ pub struct BalancePlan {
     pub relieved: RelievedDisks,
 }
 
-/// Disks by broker and path, each with the bytes that belong to no replica. A disk frees the space of a removed replica
-/// late, so a plan that believed the later figure would drain it.
+/// The full disks that replicas are being moved off, by broker and path. Each has the bytes that belonged to no replica when that
+/// began. A disk frees the space of a removed replica with a delay, so a plan that used the current figure would move far too much.
 pub type RelievedDisks = BTreeMap<(i32, Str), i64>;
 
 /// Partitions by topic and index.
@@ -67,7 +67,7 @@ pub enum MoveReason {
 }
 
 impl MoveReason {
-    /// One word for programs.
+    /// A machine-readable name of the goal.
     pub fn goal(self) -> &'static str {
         match self {
             Self::Absent { .. } => "absent",
@@ -112,7 +112,7 @@ pub struct Hindrance {
     pub broker: i32,
     /// `None` for a disk.
     pub partition: Option<(String, i32)>,
-    /// The cause and its cure.
+    /// The cause, and how to fix it.
     pub text: String,
 }
 

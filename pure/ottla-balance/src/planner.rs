@@ -1,4 +1,5 @@
-//! Runs the passes in the order of their goals. No pass undoes an earlier one, or changes the number of replicas.
+//! The planner: runs one pass per goal, the most urgent first. No pass undoes an earlier one, or changes a partition's replication
+//! factor.
 
 use crate::board::PlanBoard;
 use crate::bytes::WeightBand;
@@ -12,12 +13,12 @@ pub struct PlanGoals {
     pub relieves_disks: bool,
     /// Spreads replicas over racks and brokers, and leaders over brokers.
     pub spreads: bool,
-    /// The distance from the mean bytes that a broker may have.
+    /// How far a broker's bytes may be from the mean, in percent.
     pub tolerance_percent: i64,
-    /// Disks whose relief has begun. It goes on below the share at which it began.
+    /// Full disks that replicas are being moved off. This continues even after a disk has dropped below the usage that started it.
     pub relieved: RelievedDisks,
-    /// Partitions that have been copied for bytes, and are not copied for them again. Plans are carried out in parts, and
-    /// the next plan could otherwise take half of an exchange back, for ever.
+    /// Partitions that have been moved to even out bytes, and are not moved for that goal again. Plans are carried out in parts, so
+    /// the next plan could otherwise undo half of a swap, again and again.
     pub resting: RestingPartitions,
 }
 

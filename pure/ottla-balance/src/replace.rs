@@ -1,4 +1,4 @@
-//! Replaces the replicas of leaving and absent brokers, as long as a whole copy of each partition stays.
+//! Replaces the replicas of decommissioned and absent brokers, as long as each partition keeps an undamaged replica.
 
 use crate::board::PlanBoard;
 use crate::disk_fill::RELIEVED;
@@ -47,8 +47,8 @@ pub(crate) fn replace_all(board: &mut PlanBoard<'_>, hindrances: &mut Vec<Hindra
     }
 }
 
-/// A new replica checks each batch that it fetches, so it is a whole copy if its source is. If a replica is damaged, the
-/// leader may be no such source, and a whole replica must stay.
+/// Checks that moving the replica leaves an undamaged copy. A new replica verifies each batch that it fetches, so it is undamaged
+/// if its source is. If any replica is damaged, the leader may be too, so an undamaged replica must stay.
 fn check_source(board: &PlanBoard<'_>, part: usize, broker: i32) -> Result<(), &'static str> {
     let replicas = &board.parts[part].view.replicas;
     let seat = |replica: &ReplicaView| &board.seats[board.seat_of(replica)];
@@ -64,7 +64,7 @@ fn check_source(board: &PlanBoard<'_>, part: usize, broker: i32) -> Result<(), &
     Err(if is_damaged { DAMAGED } else { LAST_WHOLE })
 }
 
-/// Prefers a disk that stays well below the share at which its relief would begin.
+/// Chooses the broker that gets the replica. Prefers one whose disk stays well below the usage at which it counts as full.
 fn taker(board: &PlanBoard<'_>, part: usize, from: usize) -> Result<usize, &'static str> {
     let roomy = board.best_taker(part, from, RELIEVED);
     roomy.or_else(|| board.best_taker(part, from, i64::MAX)).ok_or_else(|| {

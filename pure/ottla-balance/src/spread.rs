@@ -5,7 +5,7 @@ use crate::level::{LevelShares, Levelled};
 use crate::moves::MoveReason;
 
 /// Moves replicas that share a rack to racks with fewer replicas of their partition. It waits until each broker has its rack,
-/// because a move would otherwise rest on a guess.
+/// because a move would otherwise be based on a guess.
 pub(crate) fn over_racks(board: &mut PlanBoard<'_>) {
     if board.rack_seats.len() < 2 || board.lacks_racks {
         return;
@@ -75,7 +75,7 @@ impl Levelled for TopicLevel<'_, '_> {
         })
     }
 
-    /// A partition of the usual size goes, so that the bytes follow the numbers.
+    /// Prefers a partition of about the mean size, so that evening out the counts also evens out the bytes.
     fn misfit(&self, part: usize, from: usize, to: usize) -> (i64, i64) {
         let (seats, placed) = (&self.board.seats, &self.board.parts[part]);
         let wanted = ((seats[from].weight - seats[to].weight) / 2).clamp(0, self.usual);

@@ -23,7 +23,7 @@ pub struct BrokerView {
     pub rack: Option<Str>,
     /// The broker is unfenced, and has reported its load.
     pub is_up: bool,
-    /// The controller has the broker as slow. It gets no leaderships, and replicas only if no other broker can take them.
+    /// The controller lists the broker as slow. It gets no leaderships, and replicas only if no other broker can take them.
     pub is_slow: bool,
     pub future: BrokerFuture,
     pub disks: Vec<DiskView>,
@@ -59,11 +59,11 @@ pub struct PartitionView {
     pub index: i32,
     /// The preferred leader comes first.
     pub replicas: Vec<ReplicaView>,
-    /// Writes would stop during a copy, so only a leaving broker or a full disk justifies one.
+    /// Writes would stop while the partition is copied, so it is moved only off a decommissioned broker or a full disk.
     pub stalls_in_moves: bool,
-    /// The largest size of late. Retention makes sizes rise and fall, and that must not move replicas.
+    /// The largest recent size. Retention makes sizes rise and fall, and that must not move replicas.
     pub peak_bytes: i64,
-    /// Bytes a second from and to clients.
+    /// Bytes per second from and to clients.
     pub traffic: u64,
 }
 
@@ -74,7 +74,7 @@ pub struct ReplicaView {
     /// A reassignment adds the replica, or removes it.
     pub is_adding: bool,
     pub is_removing: bool,
-    /// The replica is no whole copy.
+    /// The replica is damaged, so it is not a full copy of the partition.
     pub is_damaged: bool,
     pub bytes: i64,
     /// Position among the broker's disks; `None` if the broker has not reported the replica.
@@ -108,7 +108,8 @@ impl BalanceView {
             let growth =
                 load.notes.wal_growth_bytes.get(dir.log_dir.as_str()).copied().unwrap_or(0);
             disks.push(DiskView {
-                // As the broker has it, also if the limit of that log was set above the size of the disk.
+                // Capped at a quarter of the disk as on the broker, because the limit of the write-ahead log may be set above the
+                // size of the disk.
                 reserved_bytes: i64::try_from(growth).unwrap_or(i64::MAX).min(total_bytes / 4),
                 path: dir.log_dir.detach(),
                 total_bytes,

@@ -41,8 +41,8 @@ impl ServerAssignor {
         }
     }
 
-    /// Assigns every partition of the subscribed topics. Returns one share for each candidate, in the same order.
-    /// `sizes` has the number of partitions of each topic that a candidate is subscribed to.
+    /// Assigns every partition of the subscribed topics. Returns one assignment for each candidate, in the same order. `sizes` has
+    /// the number of partitions of each topic that a candidate is subscribed to.
     pub fn assign(
         self,
         candidates: &[Candidate],
@@ -65,20 +65,20 @@ impl fmt::Display for ServerAssignor {
     }
 }
 
-/// A member that is to get partitions. Kafka's results depend on the order of candidates; here they are sorted by
-/// member id.
+/// A member that takes part in the assignment. Kafka's results depend on the order of the members; here they are sorted by member
+/// id.
 #[derive(Debug, Clone, Default)]
 pub struct Candidate {
     pub member_id: Str,
     pub instance_id: Option<Str>,
     /// The existing topics that the member is subscribed to.
     pub topics: Arc<BTreeSet<Uuid>>,
-    /// The member's share of the previous assignment.
+    /// The member's partitions in the previous assignment.
     pub current: Arc<TopicPartitions>,
 }
 
 impl Candidate {
-    /// Previous partitions that the member may keep, unless another one has them, too.
+    /// The member's previous partitions that it may keep, unless another member has them too.
     fn kept<'a>(
         &'a self,
         sizes: &'a BTreeMap<Uuid, i32>,

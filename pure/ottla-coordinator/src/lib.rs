@@ -1,5 +1,6 @@
-//! Coordinators as replicated machines: groups in `__consumer_offsets`, transactions in `__transaction_state`, and the
-//! progress of share groups in `__share_group_state`. One shard is one partition.
+//! Coordinators as replicated state machines: groups in `__consumer_offsets`, transactions in `__transaction_state`, and the
+//! progress of share groups in `__share_group_state`. A shard is the state machine of one partition of such a topic. The driver is
+//! the broker's code that feeds a shard with commands and writes its records.
 //!
 //! ```text
 //!   request ──► handle(&self, &mut Soft, now, Command) ──► Decision { records, completions }

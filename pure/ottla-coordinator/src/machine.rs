@@ -1,4 +1,5 @@
-//! The shape that all coordinator machines share. One driver loads them, writes their records and sends their replies.
+//! The interface that the state machines of all coordinators share. The same driver in the broker loads them, writes their records
+//! and sends their replies.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -27,8 +28,8 @@ pub struct TransactionalProducer {
     pub epoch: i16,
 }
 
-/// The driver appends `records`, replays them, and waits until everything appended so far is committed. Then it sends
-/// `completions` and carries out `effects`.
+/// The result of one command. The driver appends `records`, replays them, and waits until everything appended so far is committed.
+/// Then it sends `completions` and carries out `effects`.
 #[derive(Debug)]
 pub struct Decision<R, F, U> {
     pub records: Vec<CoordinatorRecord>,
@@ -70,7 +71,7 @@ pub type DecisionOf<M> = Decision<
     <M as CoordinatorMachine>::Undo,
 >;
 
-/// A replicated machine: the state of one partition of a coordinator's topic.
+/// A replicated state machine: the state of one partition of a coordinator's topic.
 pub trait CoordinatorMachine: Sized + Send + 'static {
     type Settings: Send;
     /// State that is not replicated. It is lost with the process.
@@ -100,20 +101,21 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
     /// Applies the control record that ends a producer's transaction.
     fn end_transaction(&mut self, producer_id: i64, commit: bool);
 
-    /// During a load: records are missing at this place of the log, so they may have replaced any state so far. The
-    /// operator has accepted that, and the log has the markers of the transactions that ended there.
+    /// Called during a load at a gap in the log, whose loss the operator has accepted. The missing records may have replaced any
+    /// state that was loaded so far. The log still has the markers of the transactions that ended in the gap.
     fn skip_missing(&mut self) {}
 
-    /// Begins to work after the log has been applied.
+    /// Starts the shard after its log has been replayed.
     fn begin(&self, soft: &mut Self::Soft, now: Now) -> DecisionOf<Self>;
 
     /// Decides on a command. Leaves the replicated state unchanged.
     fn handle(&self, soft: &mut Self::Soft, now: Now, command: Self::Command) -> DecisionOf<Self>;
 
-    /// Takes back the last decision, because its records could not be appended. Its completions and effects are void:
-    /// requests that waited before it go on waiting. The driver answers the command's own request with `error`, unless
-    /// the returned decision answers it. That decision may have records, and is reverted in the same way. The one after
-    /// it has none.
+    /// Undoes the last decision, because its records could not be appended.
+    ///
+    /// Its completions and effects are dropped, so requests that were waiting before it keep waiting. The driver answers the
+    /// command's own request with `error`, unless the returned decision answers it. The returned decision may have records too, and
+    /// is undone in the same way if they fail. The decision that this second undo returns has no records.
     fn revert(
         &self,
         soft: &mut Self::Soft,
@@ -128,6 +130,6 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
     /// The command that handles the earliest timer that is due.
     fn timeout(image: Arc<MetadataImage>) -> Self::Command;
 
-    /// The command that ends the work, because this node does not lead the shard.
+    /// The command that unloads the shard, because this node no longer leads its partition.
     fn unload() -> Self::Command;
 }

@@ -1,4 +1,4 @@
-//! The two clocks of a machine. The driver reads them and passes the time in.
+//! The two clocks of a coordinator's state machine. The driver reads them and passes the time in.
 
 /// One moment on both clocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -9,12 +9,12 @@ pub struct Now {
     pub wall_ms: i64,
 }
 
-/// Differences between the two clocks that are not a jump: the wall clock is corrected all the time.
+/// The two clocks may drift apart by this much without it counting as a jump, because the wall clock is adjusted all the time.
 const DRIFT_MAX_MS: i64 = 60_000;
 
 impl Now {
-    /// Whether the wall clock has moved much further than the monotonic clock since `earlier`. It may then be wrong for
-    /// a while, and data must not expire by it.
+    /// Whether the wall clock has moved much further than the monotonic clock since `earlier`. It may then be wrong for a while, so
+    /// it must not be used to expire data.
     pub(crate) fn has_jumped_since(self, earlier: Now) -> bool {
         let wall_ms = self.wall_ms.saturating_sub(earlier.wall_ms);
         let mono_ms = self.mono_ms.saturating_sub(earlier.mono_ms);

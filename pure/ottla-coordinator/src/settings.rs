@@ -49,11 +49,11 @@ pub struct GroupSettings {
 pub struct ShareGroupSettings {
     /// `group.share.max.size`
     pub max_size: usize,
-    /// `group.share.initialize.retry.interval.ms`: a job that lasts longer is repeated.
+    /// `group.share.initialize.retry.interval.ms`: an initialization or deletion of share state that takes longer is repeated.
     pub job_limit_ms: i32,
     /// `group.share.session.timeout.ms`, for the sessions that begin when the shard is loaded.
     pub session_timeout_ms: i32,
-    /// The same for groups that have settings of their own.
+    /// The session timeouts of groups that override that setting.
     pub own_session_timeouts_ms: BTreeMap<Str, i32>,
 }
 
@@ -114,14 +114,14 @@ impl Default for GroupSettings {
     }
 }
 
-/// The settings of streams groups that no heartbeat brings.
+/// The settings of streams groups that are not passed in with each heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamsSettings {
     /// `group.streams.max.size`
     pub max_size: usize,
     /// `group.streams.session.timeout.ms`, for the sessions that begin when the shard is loaded.
     pub session_timeout_ms: i32,
-    /// The same for groups that have settings of their own.
+    /// The session timeouts of groups that override that setting.
     pub own_session_timeouts_ms: BTreeMap<Str, i32>,
 }
 

@@ -1,6 +1,6 @@
-//! The share coordinator (KIP-932) as a replicated machine: one shard is one partition of `__share_group_state`. It
-//! stores how far each share group has come in each partition. The partition's leader reads and writes that state, and
-//! the group's coordinator creates and deletes it.
+//! The share coordinator (KIP-932) as a replicated state machine: one shard is one partition of `__share_group_state`. It stores
+//! the progress of each share group in each partition. The partition's leader reads and writes that state, and the group's
+//! coordinator creates and deletes it.
 
 pub mod progress;
 

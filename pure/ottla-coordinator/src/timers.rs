@@ -1,4 +1,5 @@
-//! All timers of a shard, in one table. The driver asks for the next deadline and sends a `Timeout` when it has passed.
+//! All timers of a group coordinator's shard, in one table. The driver asks for the next deadline and sends a `Timeout` when it has
+//! passed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,9 +18,9 @@ pub enum Timer {
     Sync { group: Str },
     /// The group's record must get the new ids of static members.
     StaticIds { group: Str },
-    /// The first members of a streams group have had their time to join.
+    /// The initial rebalance delay of a streams group ends.
     FirstTasks { group: Str },
-    /// A member of a consumer group of KIP-848, or of a streams group, must have done something.
+    /// A member of a consumer group of KIP-848, or of a streams group, is removed unless the event in `wait` has happened.
     Member { group: Str, member: Str, wait: MemberWait },
     /// The session of a member of a share group ends.
     ShareSession { group: Str, member: Str },
@@ -86,7 +87,7 @@ impl GroupTimers {
         earlier
     }
 
-    /// The changes so far stay, even if the records of the command cannot be written.
+    /// Keeps the timer changes made so far, even if the records of the command cannot be written and the command is undone.
     pub(crate) fn keep_changes(&mut self) {
         self.changes.clear();
     }

@@ -22,7 +22,8 @@ use crate::image::{Acl, AclSubject, MetadataImage};
 pub const NO_AUTHORIZER: &str =
     "No Authorizer is configured; set authorizer.class.name on every node.";
 
-/// Kind and name of the principal as which a node calls itself. It is a super user. Every login gives the kind `User`.
+/// Type and name of the principal that a node uses for requests to itself. It is a super user. No client can get it, because every
+/// login yields the type `User`.
 pub const NODE_PRINCIPAL: (&str, &str) = ("Ottla", "node");
 
 /// The settings of a node that enforces ACLs.
@@ -86,7 +87,7 @@ pub enum DecidingRule {
 }
 
 impl Requester {
-    /// With its type: `User:ann`.
+    /// The principal with its type, such as `User:ann`.
     pub fn principal(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.principal)
     }
@@ -141,7 +142,8 @@ impl Requester {
         self.granted(image, resource_type, name) & resource_type.operations()
     }
 
-    /// Includes operations that answers do not list for the type, such as DELETE on the cluster.
+    /// The operations that the client may perform on the resource, as bits. Includes operations that responses do not list for the
+    /// resource type, such as DELETE on the cluster.
     fn granted(&self, image: &MetadataImage, resource_type: AclResourceType, name: &str) -> i32 {
         let all = !0;
         if self.is_super_user {
@@ -155,7 +157,7 @@ impl Requester {
         }
     }
 
-    /// Whether the client may perform the operation on at least one name. The resource need not exist (KIP-679).
+    /// Whether the client may perform the operation on at least one resource of the type. The resource need not exist (KIP-679).
     pub fn may_on_some(
         &self,
         image: &MetadataImage,

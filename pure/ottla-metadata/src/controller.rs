@@ -107,8 +107,8 @@ pub enum ControllerCommand {
         request: AlterPartitionRequest,
         version: i16,
     },
-    /// An unclean election is refused with REQUEST_TIMED_OUT while the report of a replica is on its way. The caller
-    /// then asks again.
+    /// An unclean election is rejected with REQUEST_TIMED_OUT while the controller still waits for a replica to report its log end
+    /// offset. The caller then retries.
     ElectLeaders(ElectLeadersRequest),
     AlterPartitionReassignments(AlterPartitionReassignmentsRequest),
     ListPartitionReassignments(ListPartitionReassignmentsRequest),
@@ -123,14 +123,14 @@ pub enum ControllerCommand {
         request: UpdateFeaturesRequest,
         version: i16,
     },
-    /// Starts new leader epochs for partitions of a broker that restarted. Its old process may have
-    /// acknowledged records that are lost, and one epoch must not have two histories. The reply says how
-    /// many partitions are left for the next command.
+    /// Starts new leader epochs for partitions of a broker that restarted. Its old process may have acknowledged records that are
+    /// lost, and two different records must never have the same offset and leader epoch. The reply says how many partitions are
+    /// left for the next command.
     RenewLeaderEpochs {
         broker_id: i32,
     },
     ChangeToken(TokenCommand),
-    /// Removes the delegation tokens that have expired at this time of day.
+    /// Removes the delegation tokens that have expired at this wall-clock time.
     SweepTokens {
         wall_ms: i64,
     },
@@ -240,7 +240,7 @@ impl Controller {
         self.image.next_offset
     }
 
-    /// Decides about one command. `now_ms` must never decrease; it is not the time of day.
+    /// Decides about one command. `now_ms` must never decrease; it is monotonic time, not wall-clock time.
     pub fn handle(
         &self,
         soft: &mut ControllerSoftState,
@@ -375,8 +375,7 @@ impl Controller {
         self.image.next_offset = self.image.next_offset.max(next_offset);
     }
 
-    /// Replaces the image by the committed one if both are at the same offset. They are equal then, and
-    /// share memory afterwards.
+    /// Replaces the image with `committed` if both are at the same offset. The two are equal then, so this only saves memory.
     pub fn share(&mut self, committed: &MetadataImage) {
         let same = self.image.next_offset == committed.next_offset;
         if same && self.before_transaction.is_none() {

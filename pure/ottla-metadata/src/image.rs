@@ -106,8 +106,8 @@ impl MetadataImage {
         self.next_offset > 0
     }
 
-    /// Whether a broker gets no new replicas: all its log directories are cordoned, or its setting says so
-    /// (KIP-1066). The setting counts by itself, because the broker may be down or may not support it.
+    /// Whether a broker gets no new replicas: all its log directories are cordoned, or its setting says so (KIP-1066). The setting
+    /// alone is enough, because the broker may be down or may not support it.
     pub fn is_closed(&self, broker: &BrokerRegistration) -> bool {
         let cordoned = self.configs.broker(broker.id).get(CORDONED_LOG_DIRS);
         broker.is_cordoned() || cordoned.is_some_and(|dirs| dirs == ALL_LOG_DIRS)
@@ -118,7 +118,7 @@ impl MetadataImage {
         self.brokers.iter().filter(|broker| broker.is_active())
     }
 
-    /// Whether all live brokers know a feature. During an upgrade some do not.
+    /// Whether all live brokers support a feature. During a rolling upgrade, some may not.
     pub fn all_know(&self, feature: &str) -> bool {
         self.live_brokers().all(|broker| broker.features.contains_key(feature))
     }

@@ -1,6 +1,6 @@
-//! A broker tells the controller how far its logs reach, for partitions without a leader (ADR 27). The reports
-//! travel in a tagged field of BrokerHeartbeat, which Apache Kafka ignores. BrokerRegistration has the field without
-//! reports: it says that the broker sends them.
+//! For partitions without a leader, a broker reports the offsets and leader epochs of its logs, so that the controller can elect
+//! the replica with the most data (ADR 27). The reports travel in a tagged field of BrokerHeartbeat, which Apache Kafka ignores.
+//! BrokerRegistration carries the same field empty, to announce that the broker sends reports.
 //!
 //! A second field has the [`LogHistory`] of each report. A broker of an earlier release may leave it out.
 
@@ -23,21 +23,21 @@ const OFFLINE: LogExtent =
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogReport {
     pub id: PartitionId,
-    /// The leader epoch in which the partition has no leader. No log grows in it, so the report holds until it ends.
+    /// The leader epoch in which the partition has no leader. No log grows in it, so the report stays valid until the epoch ends.
     pub leader_epoch: i32,
     /// `None` if the replica is offline.
     pub log: Option<LogExtent>,
 }
 
-/// The records that a log has.
+/// The range of offsets in a log, and its last leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogExtent {
     /// Leader epoch of the last record; -1 if the log knows none.
     pub last_epoch: i32,
     pub log_start: i64,
     pub log_end: i64,
-    /// Files of the log are missing, and the operator has not accepted that. The log keeps its end, so the other
-    /// numbers overstate it.
+    /// Segment files of the log are missing, and the operator has not accepted the loss. The log keeps its end offset, so it has
+    /// fewer records than the offsets suggest.
     pub has_gap: bool,
     /// `None` from a broker of an earlier release.
     pub history: Option<LogHistory>,

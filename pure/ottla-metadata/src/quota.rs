@@ -1,4 +1,4 @@
-//! Quotas: the limit that holds for a client, and the meters that measure its use. Each broker counts for itself.
+//! Quotas: the limit that applies to a client, and the meters that measure its use. Each broker counts for itself.
 
 use std::net::IpAddr;
 
@@ -46,7 +46,7 @@ impl QuotaKind {
     }
 }
 
-/// A limit, and the names that clients must have in common to share it.
+/// A quota's limit, and whether it is shared by all clients with the same user, the same client id, or both.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct MatchedQuota {
     pub limit: f64,

@@ -1,7 +1,8 @@
-//! The metadata with which a recovered quorum begins (ADR 28).
+//! Prepares the metadata with which a quorum restarts after a majority of its voters was lost (ADR 28).
 //!
-//! Rule: no epoch and no producer id is given out twice. Reason: the lost voters may have had more than the saved copy.
-//! Without the rule, two leaders could share an epoch, and a new producer's records could count as duplicates.
+//! The lost voters may have had newer metadata than the copy that was saved, so they may have given out epochs and producer ids
+//! that the copy does not know. These must never be given out again, so every counter is raised by a wide margin. Otherwise two
+//! leaders could share an epoch, and a new producer's records could be dropped as duplicates.
 
 use ottla_protocol::messages::ProducerIdsRecord;
 
@@ -9,11 +10,11 @@ use crate::controller::EPOCHS_SKIPPED;
 use crate::image::{NO_LEADER, RECOVERED};
 use crate::record::MetadataRecord;
 
-/// Far more than the lost voters can have given out.
+/// Far more producer ids than the lost voters can have allocated.
 const PRODUCER_IDS_SKIPPED: i64 = 1_000_000_000;
 
-/// The records, with every counter above the values that lost voters may have given out. Those voters may also have
-/// changed any ISR, so no replica counts as complete, and the one with the most data leads (ADR 27).
+/// The records, with every counter above the values that lost voters may have given out. Those voters may also have changed any
+/// ISR, so no replica is assumed to have all committed records, and the replica with the most data leads (ADR 27).
 pub fn raised(records: &[MetadataRecord]) -> Vec<MetadataRecord> {
     let mut next_producer_id = PRODUCER_IDS_SKIPPED;
     let mut records = records.to_vec();

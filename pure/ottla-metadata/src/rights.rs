@@ -108,7 +108,7 @@ const fn of_cluster(key: ApiKey) -> Option<&'static [Right]> {
 pub struct Right {
     pub operation: AclOperation,
     pub resource_type: AclResourceType,
-    /// An operation on the cluster that is as good.
+    /// An operation on the cluster resource that grants this right too.
     pub or_cluster: Option<AclOperation>,
     /// `None` if every request needs the right.
     pub case: Option<RightCase>,

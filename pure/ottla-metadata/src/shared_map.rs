@@ -163,7 +163,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         if self.chunks[index].len() <= CHUNK_MAX {
             return;
         }
-        // Most keys arrive in ascending order, so this leaves a full chunk behind, not two halves.
+        // Most keys arrive in ascending order, so this splits the last chunk into a full one and a new one, not into two halves.
         let keep = if index + 1 == self.chunks.len() { CHUNK_MAX } else { CHUNK_MAX / 2 };
         let lower = Arc::make_mut(&mut self.chunks[index]);
         let upper = lower.split_off(keep);

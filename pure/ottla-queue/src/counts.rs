@@ -1,8 +1,8 @@
-//! Numbers of records by state and by event, for people.
+//! Counters of a share partition's records, by state and by event, for metrics and status output.
 
 pub use ottla_protocol::private_fields::QueueCounts;
 
-/// Records by the event that happened to them, for the metrics.
+/// The number of records to which each event has happened, for the metrics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct QueueTotals {
     pub delivered: u64,
@@ -10,15 +10,15 @@ pub struct QueueTotals {
     pub released: u64,
     pub rejected: u64,
     pub renewed: u64,
-    /// Their lock ended without an acknowledgement.
+    /// Records whose acquisition lock expired without an acknowledgement.
     pub timed_out: u64,
-    /// They were rejected, reached the delivery limit, or outlived their time to live.
+    /// Records that were rejected, reached the delivery limit, or outlived their time to live.
     pub dead: u64,
-    /// The log start passed them before they were finished.
+    /// Records that fell below the log start offset before they were finished.
     pub removed: u64,
-    /// A header with a time cannot be read.
+    /// Records whose header with a delay or expiry time cannot be parsed.
     pub unreadable: u64,
-    /// Their delay was shortened to fit the topic's retention.
+    /// Records whose delay was shortened to fit the topic's retention.
     pub shortened: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Dead letters (KIP-1191): one record in the group's dead-letter topic for each record that it has given up.
+//! Dead letters (KIP-1191): for each record that a share group has given up on, one record is written to the group's dead-letter
+//! topic.
 
 use std::ops::Range;
 
@@ -9,13 +10,13 @@ use ottla_protocol::records::{
 
 use crate::reading::{LogReading, UNPACKED_BYTES_MAX};
 
-/// The beginning of the names of Kafka's headers.
+/// The prefix of the names of Kafka's dead-letter headers.
 const PREFIX: &[u8] = b"__dlq.errors.";
-/// More than the lengths, the timestamp and the offset of a record take, and than the lengths of a header take.
+/// Upper bounds for the encoding overhead of a record (lengths, timestamp and offset), and (next constant) of a header.
 const RECORD_OVERHEAD: usize = 40;
 const HEADER_OVERHEAD: usize = 10;
 
-/// Offsets that wait for their dead letters.
+/// A range of offsets whose dead letters have not been written yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadRange {
     pub offsets: Range<i64>,
@@ -31,7 +32,7 @@ pub enum DeathCause {
 }
 
 impl DeathCause {
-    /// The first two are Kafka's words, which programs compare.
+    /// The text of the header that gives the cause. The first two texts must stay equal to Kafka's, because programs compare them.
     fn message(self) -> &'static str {
         match self {
             DeathCause::Rejected => "Offset rejected by client.",
@@ -41,24 +42,26 @@ impl DeathCause {
     }
 }
 
-/// The form of one batch of dead letters.
+/// The parameters for building one batch of dead letters.
 #[derive(Debug, Clone)]
 pub struct DeadLetterBatch {
     pub group: String,
     pub topic: String,
     pub partition: i32,
-    /// The wall clock. With the record's own timestamp, retention might delete the letter at once.
+    /// The current wall-clock time. With the original record's timestamp, retention might delete the dead letter at once.
     pub timestamp: i64,
     pub keeps_headers: bool,
-    /// A batch may begin before the log start. Its records there are deleted, so no letter copies them.
+    /// An original batch may begin before this start of the log. Its records below it count as deleted, so no dead letter copies
+    /// them.
     pub log_start: i64,
-    /// Only the first letter may pass this size.
+    /// Limit for the size of the batch. Only the first dead letter may exceed it.
     pub max_bytes: usize,
 }
 
 impl DeadLetterBatch {
-    /// Returns the batch and the number of its letters, which are those for the first offsets of `dead`. Letters copy the
-    /// records in `originals`, and end where that reading ends. An offset without a record there gets only the headers.
+    /// Builds a batch of dead letters for the first offsets of `dead`, and returns it with the number of dead letters in it. They
+    /// copy the records in `originals`, and stop at the end of what was read. An offset without an original record gets a dead
+    /// letter with only the headers.
     ///
     /// # Errors
     /// If a batch of `originals` cannot be read.
@@ -68,7 +71,8 @@ impl DeadLetterBatch {
         originals: Option<&LogReading>,
     ) -> Result<(Bytes, usize), BatchError> {
         match self.build_with(Compression::None, dead, originals)? {
-            // Its record may have fitted into its own topic only because it was compressed.
+            // A single dead letter is too large. The original may have fit into its topic only because it was compressed, so
+            // compress too.
             (batch, 1) if batch.len() > self.max_bytes => {
                 self.build_with(Compression::Zstd, dead, originals)
             }
@@ -107,7 +111,7 @@ impl DeadLetterBatch {
         Ok(finish(batch))
     }
 
-    /// Returns whether the letter fitted.
+    /// Adds one dead letter to the batch. Returns whether it fit.
     fn push(
         &self,
         batch: &mut BatchBuilder,

@@ -1,9 +1,9 @@
-//! The time in a header of a record.
+//! Parses a point in time from the value of a record header.
 
 use time::format_description::well_known::{Iso8601, Rfc3339};
 use time::{Date, OffsetDateTime, PrimitiveDateTime};
 
-/// Milliseconds since 1970 of a number, or of a date and time in ISO 8601. Without a zone that is UTC.
+/// Parses a Unix timestamp, or a date and time in ISO 8601, into milliseconds since 1970. A time without a zone is UTC.
 pub(crate) fn time_ms(text: &str) -> Option<i64> {
     let text = text.trim();
     if let Ok(number) = text.parse() {
@@ -16,7 +16,8 @@ pub(crate) fn time_ms(text: &str) -> Option<i64> {
     }
 }
 
-/// From 2001 on, each unit has numbers of its own for thousands of years.
+/// The unit of a timestamp is guessed from its magnitude. For dates from 2001 on, the ranges of the units do not overlap for
+/// thousands of years.
 const SECONDS: std::ops::Range<i64> = 1_000_000_000..100_000_000_000;
 const MICROS_FROM: i64 = 1_000_000_000_000_000;
 const NANOS_FROM: i64 = 1_000_000_000_000_000_000;

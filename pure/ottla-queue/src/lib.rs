@@ -1,5 +1,8 @@
-//! The part of share groups (KIP-932) that runs on the leader of a partition: it decides which worker gets which record,
-//! and what the share coordinator must store. Begin to read in `queue`. ADR 45 has the reasons.
+//! The part of share groups (KIP-932) that runs on the leader of a partition: it decides which consumer gets which record, and what
+//! the share coordinator must store. Start reading in `queue`. ADR 45 has the reasons for the design.
+//!
+//! A queue is what Kafka calls a share partition: one partition as one share group sees it. A worker is a share consumer. A record
+//! is finished once it is accepted or archived.
 //!
 //! A module uses only modules that stand before it in this file.
 

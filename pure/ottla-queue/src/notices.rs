@@ -1,8 +1,8 @@
-//! Events that a person must hear of, collected for the node's log, and the limits that a queue may reach.
+//! Events of a share partition that an operator should know of, collected for the node's log, and the limits that it may reach.
 
 use crate::dead_letters::DeathCause;
 
-/// Records to which the same happened since the last notice.
+/// A number of records to which the same event has happened since the last notice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueueNotice {
     pub kind: NoticeKind,
@@ -14,26 +14,26 @@ pub struct QueueNotice {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NoticeKind {
     GivenUp(DeathCause),
-    /// The log start passed them before they were finished.
+    /// The records fell below the log start offset before they were finished.
     Removed,
-    /// A header with a time cannot be read.
+    /// A header with a delay or expiry time cannot be parsed.
     Unreadable,
-    /// Their delay was shortened to fit the topic's retention.
+    /// The records' delay was shortened to fit the topic's retention.
     Shortened,
 }
 
-/// The reason why waiting records hold up others.
+/// The limit that makes delayed or blocked records hold up the delivery of other records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum QueueLimit {
-    /// The share coordinator stores no more ranges.
+    /// The share coordinator cannot store more offset ranges.
     StoredRanges,
-    /// The partition or the node keeps no more ranges and keys in memory.
+    /// The partition or the node cannot keep more offset ranges and keys in memory.
     Memory,
-    /// Too many records wait for their keys.
+    /// Too many records wait for an older record with the same key.
     Keys,
 }
 
-/// The first notice is due at once. Later ones are summed up for this time.
+/// The first notice is logged at once. Later ones are aggregated for this time.
 const PAUSE_MS: i64 = 5000;
 
 #[derive(Debug, Default)]

@@ -1,9 +1,9 @@
-//! The unfinished records of each key, for groups that keep keys in order.
+//! Tracks the unfinished records of each key, for share groups that deliver the records of a key in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// Keys are known by a hash. Two keys with the same hash wait for each other, and both stay in order.
+/// Keys are identified by a hash. Two keys with the same hash wait for each other, and both stay in order.
 #[derive(Debug, Default)]
 pub(crate) struct KeyOrder {
     by_offset: BTreeMap<i64, u64>,

@@ -1,7 +1,7 @@
-//! `SharedQueue`: one partition as one share group sees it, on the partition's leader.
+//! `SharedQueue`: one partition as one share group sees it, on the partition's leader. Kafka calls it `SharePartition`.
 //!
-//! Locks and waits live only here. The share coordinator stores the start offset, and for ranges behind it the state and
-//! the number of deliveries. An acknowledgement counts once it is stored.
+//! Acquisition locks, delays and back-offs exist only here, in memory. The share coordinator stores the start offset, and the state
+//! and delivery count of the offset ranges after it. An acknowledgement takes effect once it is stored.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -31,28 +31,29 @@ use ahead::DueExcerpts;
 pub use restore::RetryPause;
 use write::SpanChange;
 
-/// Call [`SharedQueue::advance`] before any other method, so that it sees the present.
+/// Call [`SharedQueue::advance`] before any other method, so that the queue knows the current time.
 #[derive(Debug)]
 pub struct SharedQueue {
     rules: QueueRules,
     now: QueueTime,
     spans: SpanMap,
-    /// First offset and end of the ranges in which records were first acquired. Kafka delivers them again in these
-    /// ranges. Empty if the group reorders.
+    /// The ranges in which records were first acquired, as first offset and end. Like Kafka's in-flight batches, they are
+    /// redelivered as a whole. Empty if the group may deliver out of order (`QueueRules::reorders`).
     lots: BTreeMap<i64, i64>,
-    /// If the group scans, only offsets below this one are offered.
+    /// If the group must inspect records before it delivers them (`QueueRules::scans`), only offsets below this one are offered.
     scanned: i64,
     is_node_full: bool,
-    /// The ranges that the share coordinator stores at most.
+    /// The most offset ranges that the share coordinator can store.
     ranges_max: i64,
     /// The wall time at which the last record with a shortened delay is due.
     shortened_until_ms: i64,
     order: KeyOrder,
     ahead: DueExcerpts,
-    /// Changes for the next write, and those of the write under way.
+    /// The changes for the next write to the share coordinator, and (next field) those of the write in flight.
     unwritten: Vec<SpanChange>,
     writing: Option<Vec<SpanChange>>,
-    /// By first offset. They outlast the log start: a letter is due even if its record is gone.
+    /// The ranges that wait for their dead letters, by first offset. They are kept even below the log start offset, because a dead
+    /// letter must be written even if its record is deleted.
     dead: BTreeMap<i64, DeadRange>,
     given_up: u64,
     totals: QueueTotals,
@@ -94,12 +95,12 @@ impl SharedQueue {
         std::mem::take(&mut self.totals)
     }
 
-    /// The notices that are due. With `is_last`, all of them.
+    /// Removes and returns the notices that are due to be logged, or all of them if `is_last` is set.
     pub fn take_notices(&mut self, is_last: bool) -> Vec<QueueNotice> {
         self.notices.take(self.now.monotonic_ms, is_last)
     }
 
-    /// Whether a record waits that will be delivered before its time.
+    /// Whether any waiting record has a shortened delay, and so will be delivered earlier than it asked for.
     pub fn has_shortened_delays(&self) -> bool {
         self.now.wall_ms < self.shortened_until_ms
     }
@@ -118,7 +119,7 @@ impl SharedQueue {
         }
     }
 
-    /// Makes records available, unless they wait for their key.
+    /// Makes records available, unless they must wait for an older record with the same key.
     fn offer(&mut self, offsets: Range<i64>, count: i16) {
         self.spans.set(offsets.clone(), count, SpanState::Available);
         for offset in self.order.blocked(offsets) {
@@ -141,7 +142,7 @@ impl SharedQueue {
         }
     }
 
-    /// Moves the start to the first unfinished offset from `least` on.
+    /// Moves the start offset to the first unfinished offset at or after `least`.
     fn move_start(&mut self, least: i64) {
         let mut start = least;
         while let Some(span) = self.spans.at(start)

@@ -1,4 +1,4 @@
-//! The batches that a queue has asked for, collected from one or more reads of the log.
+//! `LogReading`: the batches that a share partition has asked for, collected from one or more reads of the log.
 
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hasher};
@@ -16,15 +16,16 @@ use crate::rules::{QueueRules, TimeRule};
 
 /// Limit for a decompressed batch. The records of a larger one count as having no key and no headers.
 pub(crate) const UNPACKED_BYTES_MAX: usize = 256 << 20;
-/// Wanted ranges with fewer offsets between them are read in one go.
+/// Wanted ranges that are at most this many offsets apart are fetched with one read.
 const NEAR_OFFSETS: i64 = 64;
-/// A reading ends after so many aborted batches and gaps, which count for no bytes.
+/// A reading ends after this many aborted batches and gaps. They do not count towards the byte limit, so they need a limit of their
+/// own.
 const VOIDS_MAX: usize = 1000;
-/// Batches up to this size are examined in less time than a change of thread takes.
+/// Batches up to this size are examined on the current thread, which is faster than switching to another.
 const LIGHT_BYTES: usize = 32 << 10;
-/// A smaller batch is sent whole.
+/// A batch below this size is always sent whole, and not reduced to the acquired records.
 const EXCERPT_BYTES_MIN: usize = 2 << 10;
-/// So many offsets behind the wanted ones are examined too, so that a backlog of expired records is cleared quickly.
+/// This many offsets after the wanted ones are examined too, so that a backlog of expired records is cleared quickly.
 const LOOK_AHEAD: i64 = 500;
 
 /// The caller reads the log at [`LogReading::next_read`] and passes the result to [`LogReading::absorb`], until nothing
@@ -39,18 +40,18 @@ pub struct LogReading {
     max_bytes: usize,
     /// The first batch is kept even if it is larger than `max_bytes`.
     keeps_first: bool,
-    /// The sums of `batches`.
+    /// The total bytes and (next field) offsets of `batches`.
     bytes: usize,
     offsets: usize,
-    /// Excerpts from memory that spare a read of the log, in order.
+    /// Cached parts of batches that save a read of the log, in offset order.
     excerpts: VecDeque<ReadBatch>,
-    /// In order.
+    /// In offset order.
     pub(crate) batches: Vec<ReadBatch>,
-    /// Offsets without a record for workers: compaction has removed them, or their transaction was aborted.
+    /// Offsets without a record to deliver: compaction has removed them, or their transaction was aborted.
     pub(crate) voids: Vec<Range<i64>>,
     /// The end of the offsets that were read.
     pub(crate) end: i64,
-    /// In order. Empty before [`LogReading::examine`].
+    /// In offset order. Empty before [`LogReading::examine`].
     pub(crate) facts: Vec<RecordFacts>,
 }
 
@@ -58,7 +59,8 @@ pub struct LogReading {
 pub(crate) struct ReadBatch {
     pub(crate) header: BatchHeader,
     pub(crate) bytes: Bytes,
-    /// Set in an excerpt: it has only these offsets. A worker would take any other for a gap, and finish it.
+    /// Set if this is a cached excerpt of a batch, which has only these offsets. No other offset may be acquired from it, because a
+    /// consumer would acknowledge it as a gap, and the record would be lost.
     pub(crate) kept: Option<Arc<[Range<i64>]>>,
 }
 
@@ -72,7 +74,7 @@ impl ReadBatch {
         self.kept.as_deref().map_or_else(|| Vec::from([self.offsets()]), <[_]>::to_vec)
     }
 
-    /// Whether the batch has all of its offsets that are in `ranges`, which are in order.
+    /// Whether this batch or excerpt has every one of the batch's offsets that is in `ranges`. The ranges must be sorted.
     pub(crate) fn has_all_of(&self, ranges: &[Range<i64>]) -> bool {
         let (own, Some(kept)) = (self.offsets(), &self.kept) else { return true };
         overlapping(ranges, &own).iter().all(|one| {
@@ -81,7 +83,8 @@ impl ReadBatch {
         })
     }
 
-    /// The batch without most of the records outside `ranges`, if that pays. The ranges are in order.
+    /// The batch without most of the records outside `ranges`, or the whole batch if that saves too little. The ranges must be
+    /// sorted.
     fn reduced_to(&self, ranges: &[Range<i64>]) -> Bytes {
         let (own, ranges) = (self.offsets(), overlapping(ranges, &self.offsets()));
         let needed = ranges.iter().map(|one| one.end.min(own.end) - one.start.max(own.start));
@@ -130,7 +133,7 @@ impl LogReading {
         self
     }
 
-    /// Goes on until an offset is wanted that only the log has.
+    /// Uses cached excerpts until it reaches a wanted offset that must be read from the log.
     fn take_excerpts(&mut self) {
         while let Some(next) = self.wanted.front().map(|range| range.start)
             && let Some(batch) = self.excerpts.pop_front_if(|one| one.offsets().start <= next)
@@ -164,7 +167,7 @@ impl LogReading {
     /// the group must not see.
     ///
     /// # Errors
-    /// If the bytes are no batches.
+    /// If the bytes are not valid batches.
     pub fn absorb(
         &mut self,
         chunks: &[Bytes],
@@ -235,12 +238,12 @@ impl LogReading {
         self.batches.is_empty() && self.voids.is_empty()
     }
 
-    /// The average size of an offset in the batches.
+    /// The average bytes per offset in the batches.
     pub fn offset_bytes(&self) -> Option<usize> {
         (self.offsets > 0).then(|| self.bytes.div_ceil(self.offsets))
     }
 
-    /// Whether looking at the records takes so long that it belongs on a thread that may block.
+    /// Whether examining the records takes so long that it must run on a thread that may block.
     pub fn is_heavy(&self) -> bool {
         let is_packed = |batch: &ReadBatch| batch.header.compression() != Ok(Compression::None);
         self.bytes > LIGHT_BYTES || self.batches.iter().any(is_packed)
@@ -265,7 +268,7 @@ impl LogReading {
         }
     }
 
-    /// Like [`LogReading::examine`], but costs by the wanted records, and not by the size of their batches.
+    /// Like [`LogReading::examine`], but its cost depends on the number of wanted records, and not on the size of their batches.
     pub fn examine_wanted(&mut self, rules: &QueueRules) {
         if let Some(last) = self.asked.last_mut() {
             last.end = last.end.saturating_add(LOOK_AHEAD);
@@ -296,8 +299,8 @@ impl LogReading {
         within.filter(|record| record.is_expiry_unreadable).map(|record| record.offset)
     }
 
-    /// The batches that contain the acquired offsets. Kafka sends them whole. With `reduces` they may lack the other
-    /// records: a group that reorders takes few records from many batches.
+    /// The batches that contain the acquired offsets. Kafka sends them whole. With `reduces`, the other records may be removed from
+    /// them, because a group that delivers out of order takes few records from many batches.
     pub fn records_of(&self, acquired: &[AcquiredRecords], reduces: bool) -> Bytes {
         let ranges: Vec<_> =
             acquired.iter().map(|one| one.first_offset..one.last_offset + 1).collect();
@@ -312,7 +315,7 @@ impl LogReading {
     }
 }
 
-/// The ranges that share an offset with `offsets`. They are in order.
+/// The ranges that overlap `offsets`. `ranges` must be sorted.
 fn overlapping<'a>(ranges: &'a [Range<i64>], offsets: &Range<i64>) -> &'a [Range<i64>] {
     let later = &ranges[ranges.partition_point(|one| one.end <= offsets.start)..];
     &later[..later.partition_point(|one| one.start < offsets.end)]
@@ -343,7 +346,8 @@ impl RecordFacts {
     }
 }
 
-/// The time that a rule gives a record, and whether its header is unreadable. Of several headers the last counts.
+/// The time that a rule gives a record, and whether its header is unreadable. If the header occurs several times, the last one is
+/// used.
 fn time_of(record: &RecordRef<'_>, rule: &TimeRule, since_ms: Option<i64>) -> (Option<i64>, bool) {
     let header = rule.header.as_ref().and_then(|name| {
         record.headers().filter(|(key, _)| *key == name.as_bytes()).last().map(|(_, value)| value)

@@ -5,7 +5,8 @@
 pub struct QueueRules {
     pub lock_ms: i64,
     pub delivery_limit: i16,
-    /// The width of the window. If records may wait, the limit of held records instead.
+    /// `share.partition.max.record.locks`: the most offsets in flight from the start offset on. If the group may deliver out of
+    /// order, it limits the acquired records instead.
     pub locks_max: i64,
     pub may_renew: bool,
     pub has_dead_letters: bool,
@@ -20,13 +21,13 @@ pub struct QueueRules {
 }
 
 impl QueueRules {
-    /// Whether any addition of Ottla changes the order of delivery. Kafka's window would then stop the partition behind
-    /// one waiting record.
+    /// Whether the group may deliver out of order, because it uses back-off, delays, order by key or a time to live. Kafka's window
+    /// of in-flight offsets does not apply then, because one waiting record would stop the whole partition.
     pub fn reorders(&self) -> bool {
         self.backoff.is_some() || self.scans() || self.time_to_live.is_on()
     }
 
-    /// Whether the leader must look at a record before it can offer it.
+    /// Whether the leader must read a record's key or headers before it can offer it.
     pub(crate) fn scans(&self) -> bool {
         self.orders_by_key || self.delay.is_on()
     }
@@ -64,7 +65,7 @@ impl RetryBackoff {
     }
 }
 
-/// A time for each record: from a header, or else a fixed time after another one.
+/// Computes a time for each record: from a header, or else as a fixed duration after a base time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TimeRule {
     /// The name of a header with a time, as text.

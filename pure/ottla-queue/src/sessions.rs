@@ -29,7 +29,7 @@ pub struct ShareSessionKey {
 /// A topic's id and a partition's index.
 pub type SessionPartition = (Uuid, i32);
 
-/// A request that its session has admitted.
+/// The context of a request that its share session has accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareTurn {
     pub holder: LockHolder,
@@ -46,9 +46,10 @@ struct OpenShareSession {
     next_epoch: i32,
     /// In the order in which they were added.
     partitions: Vec<SessionPartition>,
-    /// Each partition, and whether the next answer must list it even without news.
+    /// Each partition, and whether the next response must list it even if it has no records.
     is_owed: BTreeMap<SessionPartition, bool>,
-    /// The partitions that were added since the last call of [`ShareSessionTable::arrivals`], and the time of that.
+    /// The partitions that were added since the last call of [`ShareSessionTable::arrivals`], and (next field) the time of that
+    /// call.
     added: Vec<SessionPartition>,
     asked_ms: i64,
 }
@@ -67,8 +68,8 @@ impl ShareSessionTable {
         self.sessions.range(first..).next().is_some_and(|(key, _)| key.group == *group)
     }
 
-    /// Opens a session for a request with epoch 0, if there are fewer than `sessions_max`. A session that it replaces
-    /// passes on its locks.
+    /// Opens a session for a request with epoch 0, if there are fewer than `sessions_max`. If it replaces an existing session of
+    /// the member, it inherits that session's locks.
     ///
     /// # Errors
     /// SHARE_SESSION_LIMIT_REACHED, or INVALID_REQUEST for too many partitions.
@@ -143,8 +144,8 @@ impl ShareSessionTable {
         Ok(ShareTurn { holder, partitions, is_final: false })
     }
 
-    /// Counts partitions as added that a fetch names without acknowledgements. A worker that has left its group and joined
-    /// again may have kept them in its session.
+    /// Treats the partitions that a fetch names without acknowledgements as newly added. A consumer that has left its group and
+    /// rejoined may have kept them in its session.
     pub fn add_again(&mut self, key: &ShareSessionKey, named: &[SessionPartition]) {
         if let Some(session) = self.sessions.get_mut(key) {
             session.added.extend(named.iter().filter(|one| session.is_owed.contains_key(one)));
@@ -153,9 +154,9 @@ impl ShareSessionTable {
         }
     }
 
-    /// The partitions to which the worker has just come: those that its fetch has added, or all after a long pause. The
-    /// group may have been empty before, and its offsets changed. Call it for each fetch, with the monotonic time, and the
-    /// shortest session timeout that a member may have.
+    /// The partitions that the consumer has just started to fetch: those that its fetch has added, or all of them after a long
+    /// pause. The group may have been empty before, and an administrator may have changed its offsets. Call it for each fetch, with
+    /// the monotonic time and the shortest session timeout that a member may have.
     pub fn arrivals(
         &mut self,
         key: &ShareSessionKey,
@@ -165,7 +166,7 @@ impl ShareSessionTable {
         let Some(session) = self.sessions.get_mut(key) else { return Vec::new() };
         let added = std::mem::take(&mut session.added);
         let pause_ms = now_ms - std::mem::replace(&mut session.asked_ms, now_ms);
-        // The worker's last heartbeat may be older than its last fetch.
+        // Use half the timeout, because the consumer's last heartbeat may be older than its last fetch.
         if pause_ms >= i64::from(timeout_ms) / 2 { session.partitions.clone() } else { added }
     }
 

@@ -1,9 +1,10 @@
-//! The state of every offset from the start to the end of a queue, as disjoint ranges. It knows nothing of batches.
+//! The state of every offset from the start to the end of a share partition, as disjoint ranges. It knows nothing of batches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// The ranges cover `start..end` without a gap, and equal neighbours are joined. The indexes and sums follow each change.
+/// The ranges cover `start..end` without a gap, and adjacent ranges with equal state are merged. The indexes and sums are updated
+/// with each change.
 #[derive(Debug)]
 pub(crate) struct SpanMap {
     start: i64,
@@ -17,7 +18,7 @@ pub(crate) struct SpanMap {
     sums: SpanSums,
 }
 
-/// A share session or a lease as the owner of locks.
+/// The owner of acquisition locks: a share session, or a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LockHolder(pub u32);
 
@@ -35,7 +36,7 @@ pub(crate) enum SpanState {
     },
     /// The next state is being written to the share coordinator.
     Settling,
-    /// Waits for its next delivery.
+    /// The delivery has failed, and the record waits for its back-off to end.
     Resting {
         until_ms: i64,
     },
@@ -45,7 +46,7 @@ pub(crate) enum SpanState {
     },
     /// Waits for an older record of its key.
     Blocked,
-    /// Waits for its dead letter.
+    /// Waits until its dead letter is written.
     Archiving,
     Finished,
 }
@@ -65,7 +66,7 @@ pub(crate) struct OffsetSpan {
     pub(crate) state: SpanState,
 }
 
-/// Numbers of offsets.
+/// The number of offsets in each state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct SpanSums {
     pub(crate) held: i64,
@@ -164,7 +165,7 @@ impl SpanMap {
         if first >= end {
             return;
         }
-        // All finished offsets are alike, so that they take one range.
+        // The delivery count of finished offsets is dropped, so that adjacent ones merge into one range.
         let count = if state == SpanState::Finished { 0 } else { count };
         let span = StoredSpan { end, count, state };
         if !self.replace_whole(first, span) {
@@ -175,7 +176,8 @@ impl SpanMap {
         }
     }
 
-    /// Changes a range in one search, if its borders stay. A scattered job goes this way at each of its steps.
+    /// Fast path: changes a range with a single search if its boundaries stay the same. A record with a delay of its own takes this
+    /// path at each change of state.
     fn replace_whole(&mut self, first: i64, span: StoredSpan) -> bool {
         let mut near = self.spans.range_mut(..=span.end).rev().peekable();
         let next = near.next_if(|(at, _)| **at == span.end);
@@ -213,7 +215,7 @@ impl SpanMap {
         }
     }
 
-    /// Fills a gap.
+    /// Inserts a range where the map has none, and merges it with equal neighbours.
     fn join(&mut self, mut first: i64, mut span: StoredSpan) {
         let key = (span.count, span.state);
         let is_alike = |other: &StoredSpan| (other.count, other.state) == key;

@@ -1,10 +1,11 @@
 //! Slows producers down while a follower outside the ISR would otherwise not catch up.
 //!
-//! Producers with acks=all wait for the slowest member of the ISR. Once that member has left, they speed up, and it never
-//! gets back: one pause would cost the partition a copy for as long as the load lasts. So the leader lets the high watermark
-//! rise more slowly than the follower advances, until the follower has reached it.
+//! Producers with acks=all wait for the slowest member of the ISR. Once that member has left the ISR, the producers speed up, and
+//! the follower can never catch up with them. A single pause would then cost the partition an in-sync replica for as long as the
+//! load lasts. So the leader lets the high watermark rise more slowly than the follower advances, until the follower has reached
+//! it.
 //!
-//! This only delays commits, so it cannot lose a record. It ends when the follower stalls, or when producers do not slow
+//! This only delays commits, so it cannot lose a record. The slowdown ends when the follower stalls, or when producers do not slow
 //! down and their records would wait for too long.
 
 /// The follower's rate is measured over at least this time.
@@ -14,20 +15,21 @@ const GOAL_MS: i64 = 10_000;
 /// The share of the follower's rate, in thousandths, that reduces its backlog. Producers get the rest.
 const SHARE_MIN: i64 = 125;
 const SHARE_MAX: i64 = 750;
-/// A backlog that takes longer than this to copy gets the least share, because producers would be slowed for too long.
+/// A backlog that takes longer than this to copy gets only [`SHARE_MIN`], because a larger share would slow producers down too much
+/// for too long.
 const LARGE_BACKLOG_MS: i64 = 60_000;
 /// Producers do not wait for a follower whose fetches are further apart than this.
 const FETCH_INTERVAL_MAX_MS: i64 = 5_000;
-/// If a record waits for this long, the leader gives up for [`GIVE_UP_MS`].
+/// If a record waits this long for its commit, the leader stops slowing producers down for [`GIVE_UP_MS`].
 const COMMIT_DELAY_MAX_MS: i64 = 10_000;
 const GIVE_UP_MS: i64 = 300_000;
 
-/// The catching up of one follower.
+/// Tracks how fast one follower outside the ISR catches up, and limits commits if it is too slow.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct CatchUp {
     /// The follower's log end offset at the last check.
     seen_end: Option<i64>,
-    /// The time since it last advanced, and the time that it took for that.
+    /// The time since the follower last advanced, and (next field) the interval between its last two advances.
     idle_ms: i64,
     fetch_interval_ms: i64,
     window: Option<RateWindow>,
@@ -39,12 +41,12 @@ pub(crate) struct CatchUp {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CatchUpCheck {
     pub(crate) now_ms: i64,
-    /// The planned time since the last check.
+    /// The scheduled interval since the last check, not the measured one.
     pub(crate) elapsed_ms: i64,
     /// `ottla.replica.delay.max.ms`
     pub(crate) delay_max_ms: i64,
     pub(crate) follower_end: i64,
-    /// With its last fetch, the follower has stored all records that the leader had at the fetch before.
+    /// At its last fetch, the follower had all records that the leader had at the previous fetch.
     pub(crate) keeps_up: bool,
     /// The follower joins the ISR when it reaches this offset.
     pub(crate) replicated_end: i64,
@@ -53,7 +55,7 @@ pub(crate) struct CatchUpCheck {
     pub(crate) is_awaited: bool,
 }
 
-/// The beginning of a measurement.
+/// One measurement of the follower's rate: its position and backlog at the start, and the time since then.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct RateWindow {
     follower_end: i64,
@@ -69,7 +71,8 @@ struct CommitLimit {
     share: i64,
     /// The producers' part of the follower's progress.
     earned: i64,
-    /// It is released evenly until the follower's next fetch, so that producers do not move in jerks.
+    /// The part of `earned` that may be committed so far. It grows evenly until the follower's next fetch, so that producers see a
+    /// steady rate and not bursts.
     released: i64,
     released_per_second: i64,
     /// The records below this offset have waited for `oldest_wait_ms`.
@@ -110,7 +113,8 @@ impl CatchUp {
         }
     }
 
-    /// Ends a measurement that is long enough, and begins to slow producers if the backlog has not shrunk as it should.
+    /// Ends the current rate measurement once it is long enough, and starts to slow producers down if the backlog shrinks too
+    /// slowly.
     fn measure(&mut self, check: &CatchUpCheck) {
         if self.window.as_ref().is_some_and(|window| window.elapsed_ms < WINDOW_MS) {
             return;

@@ -1,17 +1,17 @@
-//! How long one replica holds up records that enough others have.
+//! Measures how long one replica delays the commit of records that enough other replicas already have.
 //!
-//! Time is counted in the leader's looks, not by the clock. Otherwise a leader that was paused itself would blame the
-//! follower that happened to be second.
+//! The time is the sum of the scheduled intervals between slow-replica checks, and is not read from the clock. Otherwise a leader
+//! whose own process was paused would count that pause as a stall of a follower.
 
-/// The times in which a replica is behind and stores nothing.
+/// The stalls of one replica. A stall is a period in which the replica lags and its log end offset does not advance.
 ///
-/// A replica that is far behind but stores all the time is no case: under full load one follower is always the last.
+/// A replica that lags but keeps advancing does not stall: under full load, one follower is always the slowest.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Stalls {
-    /// Its position at the last look.
+    /// The replica's log end offset at the last slow-replica check.
     seen_end: i64,
     current_ms: i32,
-    /// Stalls of half the limit or more that came before this one, without a quick write between them.
+    /// The number of consecutive long stalls (half the limit or more) right before the current one. A fast write resets it.
     long_before: u8,
 }
 
@@ -20,10 +20,10 @@ impl Stalls {
         end != self.seen_end
     }
 
-    /// Notes a look. `behind_ms` counts unless the replica has advanced.
+    /// Records one slow-replica check. `behind_ms` is added to the current stall, unless the replica has advanced.
     pub(crate) fn note(&mut self, end: i64, behind_ms: i32, limit_ms: i32) {
         if self.has_advanced(end) {
-            // The looks may miss the beginning of a stall, so one that seems a little shorter does not end the row.
+            // The checks may miss the beginning of a stall, so a stall that seems a little too short does not reset the count.
             let long_before = match self.current_ms > limit_ms / 4 {
                 true => self.long_before.saturating_add(self.is_long(limit_ms).into()),
                 false => 0,
@@ -38,7 +38,7 @@ impl Stalls {
         self.current_ms > 0 && self.current_ms >= limit_ms / 2
     }
 
-    /// One stall has lasted for the limit, or two in a row for half of it each, as on a slow disk.
+    /// Whether the current stall has reached the limit, or two consecutive stalls have each reached half of it, as on a slow disk.
     pub(crate) fn is_late(&self, limit_ms: i32) -> bool {
         self.is_long(limit_ms) && (self.current_ms >= limit_ms || self.long_before > 0)
     }

@@ -1,9 +1,9 @@
 //! Follower of one partition in one leader epoch: where it fetches, and how a response changes its log.
 //!
-//! It fetches from its log end, and only when its whole log is on stable storage: the leader counts on every record
-//! below the fetch offset. A response counts only if it belongs to this epoch and to the current log; a delayed one is
-//! ignored (KAFKA-18991). If the logs diverge, the follower truncates its own before anything else (KIP-101, KIP-279,
-//! KAFKA-14704).
+//! The follower fetches from its log end offset, and only when its whole log is on stable storage, because the leader treats every
+//! record below the fetch offset as durable. A response is applied only if it belongs to this leader epoch and to the current state
+//! of the log; a delayed response is ignored (KAFKA-18991). If the logs diverge, the follower truncates its log before anything
+//! else (KIP-101, KIP-279, KAFKA-14704).
 
 use ottla_plant::{Plant, planted};
 
@@ -39,17 +39,17 @@ pub struct EpochEnd {
 pub enum LeaderResponse {
     /// Records from the fetch offset on, or none yet.
     Records { high_watermark: i64, log_start: i64, is_empty: bool },
-    /// The leader's log starts at the fetch offset, inside a batch that begins below the end of our records.
+    /// The leader's log starts at the fetch offset, but in the middle of a batch whose first offsets our log already has.
     Overlapping { log_start: i64 },
-    /// The leader has compacted records away that we never had, so long after our last one that it may also have dropped
-    /// tombstones or markers for our records.
+    /// The leader has compacted away records that we never fetched. So much time has passed since our last record that the leader
+    /// may also have removed tombstones or transaction markers that apply to our records.
     Outdated { log_start: i64 },
-    /// The logs diverge below the fetch offset. `leaders` is the newest epoch that the leader has up to ours. `own` is
-    /// the same epoch in our log, or the newest one before it.
+    /// The logs diverge below the fetch offset. `leaders` is the leader's newest epoch that is not above our last epoch. `own` is
+    /// the same epoch in our log or, if we lack it, the newest epoch before it.
     Diverging { leaders: EpochEnd, own: EpochEnd },
     /// The fetch offset is outside the leader's log.
     OutOfRange,
-    /// The leader has the records at the fetch offset only in the tier.
+    /// The records at the fetch offset are only in tiered storage, no longer on the leader's disk.
     Tiered,
     /// The node returned another error, for example because it does not lead the partition.
     Refused,
@@ -62,15 +62,15 @@ pub enum FollowerEvent {
         point: FetchPoint,
         answer: LeaderResponse,
     },
-    /// Start and end of the leader's log, requested in this epoch.
+    /// The start and end offsets of the leader's log, in response to [`FollowerAction::AskBounds`] in this leader epoch.
     Bounds {
         leader_epoch: i32,
         log_start: i64,
         log_end: i64,
     },
-    /// The actions on the log have ended.
+    /// The caller has finished the actions that change the log.
     Done,
-    /// A cut of the log has failed.
+    /// The truncation of the log has failed.
     CutFailed,
     /// The leader cannot be reached, or its response is unusable.
     Unreachable,
@@ -94,7 +94,7 @@ pub enum FollowerAction {
     RaiseLogStart(i64),
     /// Ask the leader for the start and end of its log.
     AskBounds,
-    /// Delete all records, and continue at the end of the tier.
+    /// Delete all local records, and continue at the first offset after the records in tiered storage.
     BeginAtTierEnd,
 }
 
@@ -119,8 +119,8 @@ pub struct Follower {
     phase: FollowerPhase,
     /// `replica.fetch.backoff.ms`: the longest backoff.
     backoff_ms: i64,
-    /// Backoffs since the last response. The first one is short: one of the two nodes often learns of a new epoch just
-    /// before the other.
+    /// The number of backoffs since the last successful response. The first backoff is short, because the usual cause is that the
+    /// leader and the follower learn of a new leader epoch at slightly different times.
     backoffs: u32,
 }
 
@@ -175,7 +175,8 @@ impl Follower {
         out: &mut Vec<FollowerAction>,
     ) {
         match event {
-            // Two fetchers may have asked while the partition passed between them. A second cut could remove new records.
+            // While the partition moves from one fetcher to another, both may have a fetch in flight. Ignore the second response,
+            // because a second truncation could remove new records.
             FollowerEvent::Answered { .. }
                 if matches!(self.phase, FollowerPhase::Busy | FollowerPhase::WaitingForBounds) => {}
             FollowerEvent::Answered { point, answer }
@@ -201,7 +202,7 @@ impl Follower {
                     self.phase = FollowerPhase::Fetching;
                 }
             }
-            // The fetch of another fetcher has failed, and the change of the log goes on.
+            // The failed fetch was that of another fetcher. The change of the log that is in progress continues.
             FollowerEvent::Unreachable if self.phase == FollowerPhase::Busy => {}
             FollowerEvent::Unreachable | FollowerEvent::CutFailed => self.back_off(now_ms),
         }
@@ -250,8 +251,11 @@ impl Follower {
         }
     }
 
-    /// Whether our log ends with records that nobody can check. A leader forgets the epochs below its log start, so it
-    /// cannot tell whether the uncommitted records of an earlier leader were its own. They may hold an open transaction.
+    /// Whether our log ends with records that cannot be checked for divergence.
+    ///
+    /// A leader forgets the epochs below the start of its log. If our log ends at or below that start with uncommitted records of
+    /// an earlier epoch, the leader cannot tell whether it had the same records. They may contain a transaction that is never
+    /// closed, so the follower must delete its log and restart at the leader's start.
     fn may_differ_below(&self, log: &LogBounds, leaders_start: i64) -> bool {
         leaders_start >= log.log_end
             && log.high_watermark < log.log_end
@@ -278,11 +282,11 @@ impl Follower {
     }
 }
 
-/// Decides where to truncate a diverging log. Truncates below the own high watermark only if the leader has other
-/// records there, which happens only after an unclean election.
+/// Decides where to truncate a diverging log. Truncates below this replica's high watermark only if the leader has other records
+/// there, which happens only after an unclean election.
 fn truncation(log: &LogBounds, leaders: EpochEnd, own: EpochEnd) -> FollowerAction {
     let to = if leaders.epoch < 0 || leaders.end_offset < 0 {
-        // The leader has no epoch up to ours, so it shows no other records: keep the committed ones.
+        // The leader has no epoch at or below ours, so nothing shows that it has different records. Keep the committed ones.
         log.high_watermark
     } else if own.epoch < 0 {
         leaders.end_offset

@@ -1,6 +1,6 @@
 //! In-sync replicas of one partition: those that the controller has stored, and those of a pending proposal.
 //!
-//! The maximal ISR is the union of both. The controller may still decide either way, so a record is committed only when
+//! The maximal ISR is the union of both. The controller may still accept or reject the proposal, so a record is committed only when
 //! every replica of the union has it.
 
 use ottla_plant::{Plant, planted};
@@ -29,7 +29,8 @@ impl IsrMember {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PendingIsr {
     pub(crate) members: SmallVec<[IsrMember; 5]>,
-    /// Time to send the proposal again; `None` while a request is in flight, or the metadata will bring its result.
+    /// When to send the proposal again. `None` while a request is in flight, or while the leader waits for the accepted ISR to
+    /// arrive in the metadata.
     pub(crate) retry_at_ms: Option<i64>,
 }
 

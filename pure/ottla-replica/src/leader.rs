@@ -1,9 +1,9 @@
 //! Leader of one partition in one epoch: progress of the followers, high watermark, and proposals for the ISR.
 //!
-//! `high_watermark <= replicated_end <= durable_end <= log_end`. The high watermark is the lowest durable position in the
-//! maximal ISR. Within an epoch it never falls. It does not rise while the ISR is smaller than `min.insync.replicas`
-//! (KIP-966), so every record acknowledged with acks=all is on at least that many replicas. Both come from one image of the
-//! metadata, because the controller decides by the same pair which replicas stay eligible.
+//! `high_watermark <= replicated_end <= durable_end <= log_end`. The high watermark is the lowest durable position in the maximal
+//! ISR. Within an epoch it never falls. It does not rise while the ISR is smaller than `min.insync.replicas` (KIP-966), so every
+//! record acknowledged with acks=all is on at least that many replicas. The ISR and `min.insync.replicas` must come from the same
+//! metadata image, because the controller uses the same two values to decide which replicas stay eligible leader replicas.
 
 use ottla_plant::{Plant, planted};
 use smallvec::SmallVec;
@@ -57,7 +57,8 @@ pub enum LeaderEvent<'a> {
     Durable { durable_end: i64, log_end: i64 },
     /// A follower fetched.
     Fetched(FollowerFetch),
-    /// The controller stored a new state of the partition, in the same leader epoch. The settings are of the same image.
+    /// The controller stored a new state of the partition, in the same leader epoch. The settings come from the same metadata
+    /// image.
     Changed(PartitionState<'a>, LeaderSettings),
     /// The response to a proposal, see [`LeaderAction::AlterPartition`].
     Altered(Altered<'a>),
@@ -67,7 +68,8 @@ pub enum LeaderEvent<'a> {
     Brokers(&'a [IsrMember]),
     /// Time has passed.
     Tick,
-    /// A short time has passed while acknowledgements wait, or while [`Leader::has_returning_follower`] holds.
+    /// The periodic slow-replica check. It is sent while acknowledgements wait, or while [`Leader::has_returning_follower`] is
+    /// true.
     Look(DelayLook<'a>),
 }
 
@@ -88,7 +90,7 @@ pub struct Proposal {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
     pub isr: SmallVec<[IsrMember; 5]>,
-    /// The leader wants this member to lead in its place. The ISR stays as it is.
+    /// The ISR member to which the leader wants to transfer leadership. The ISR stays as it is.
     pub successor: Option<i32>,
 }
 
@@ -106,11 +108,12 @@ pub struct Leader {
     isr: Isr,
     /// The controller rejected a proposal. The leader proposes no new members before this time.
     no_growth_until_ms: i64,
-    /// Until then, an earlier proposal without a response may still take effect.
+    /// Until this time, an earlier proposal that got no response may still take effect.
     in_flight_until_ms: i64,
     high_watermark: i64,
-    /// The high watermark as it would be without `min.insync.replicas`. A follower must reach it to join the ISR:
-    /// producers with acks=1 go on while too few are in sync, and a new member may be the next leader.
+    /// The high watermark as it would be without `min.insync.replicas`. A follower must reach this offset to join the ISR. The real
+    /// high watermark is not enough: it stands still while too few replicas are in sync, producers with acks=1 keep writing, and
+    /// the new member may become the next leader.
     replicated_end: i64,
     durable_end: i64,
     log_end: i64,
@@ -215,7 +218,7 @@ impl Leader {
         self.settings.min_insync.min(self.followers.len() + 1)
     }
 
-    /// Whether this node is one of the partition's followers.
+    /// Whether broker `id` is one of the partition's followers.
     pub fn follows(&self, id: i32) -> bool {
         self.followers.iter().any(|follower| follower.id == id)
     }
@@ -231,7 +234,7 @@ impl Leader {
         (follower.end != UNKNOWN).then_some(follower.end)
     }
 
-    /// Lag of a follower. It shows why the follower leaves the ISR.
+    /// How far a follower lags in time. It explains why the follower leaves the ISR.
     pub fn lag_of(&self, id: i32, now_ms: i64) -> Option<Lag> {
         let follower = self.followers.iter().find(|follower| follower.id == id)?;
         Some(follower.lag(now_ms))
@@ -247,15 +250,17 @@ impl Leader {
         })
     }
 
-    /// Lowest log start of this leader (`own`) and of the followers that `is_alive`. Those in the ISR or in a pending proposal
-    /// count too, because they may be elected without another fetch. Gaps do not raise the start of a follower.
+    /// The low watermark for DeleteRecords: the lowest log start offset of this leader (`own`) and of the followers for which
+    /// `is_alive` is true. Followers in the ISR or in a pending proposal count even if they are not alive, because they may be
+    /// elected without another fetch. Missing files at the front of a follower's log do not count as deleted.
     pub fn low_watermark(&self, own: i64, is_alive: impl Fn(i32) -> bool) -> i64 {
         let counts = |id: i32| is_alive(id) || self.isr.maximal_contains(id);
         let counted = self.followers.iter().filter(|follower| counts(follower.id));
         counted.map(|follower| follower.deleted_to).chain([own]).min().unwrap_or(own)
     }
 
-    /// Raises the high watermark to the lowest durable position of all replicas that count.
+    /// Raises the high watermark to the lowest durable offset of the leader, the maximal ISR and the followers that are about to
+    /// join. A follower that is catching up may limit it further.
     fn commit(&mut self, now_ms: i64, out: &mut Vec<LeaderAction>) {
         let limit = |follower: &FollowerProgress| {
             let counts =
@@ -274,9 +279,11 @@ impl Leader {
         assert!(self.high_watermark <= self.log_end, "the high watermark is not above the log end");
     }
 
-    /// A follower that is about to join the ISR counts for the high watermark, too. Otherwise it would never catch up with a busy
-    /// leader. Kafka waits for any follower that was caught up within `replica.lag.time.max.ms`, which stops producers for as
-    /// long as its backlog takes. Here that holds only if the ISR needs the follower.
+    /// Whether a follower is about to join the ISR. The high watermark waits for such a follower too, because otherwise it would
+    /// never catch up with a busy leader.
+    ///
+    /// Kafka waits for any follower that was caught up within `replica.lag.time.max.ms`, which blocks producers until the follower
+    /// has copied its backlog. Ottla waits that long only if the ISR is too small without the follower.
     fn is_joining(&self, follower: &FollowerProgress, now_ms: i64) -> bool {
         let was_caught_up = |within_ms| follower.is_caught_up(self.log_end, now_ms, within_ms);
         if !follower.is_eligible || follower.end == UNKNOWN {
@@ -315,7 +322,7 @@ impl Leader {
     }
 }
 
-/// Whether a fetch came from the broker's current registration. Old fetch versions have no broker epoch, and pass.
+/// Whether a fetch came from the broker's current registration. Old fetch versions have no broker epoch, and are accepted.
 fn is_current_epoch(fetched: i64, registered: i64) -> bool {
     fetched == crate::progress::NO_BROKER_EPOCH || fetched == registered
 }

@@ -1,5 +1,5 @@
-//! One replica of one partition as a machine: it takes an event and the time, and returns actions. It never waits, and
-//! never reads a clock, a disk or a socket.
+//! One replica of one partition as a state machine: it takes an event and the time, and returns actions. It never waits, and never
+//! reads a clock, a disk or a socket.
 //!
 //! ```text
 //!   a follower's fetch, durable records,       the leader's response,
@@ -12,8 +12,8 @@
 //!   propose another ISR                        watermark and the log start, ask for bounds
 //! ```
 //!
-//! Leader and follower are different types, so a leader cannot truncate its own log. The controller decides which of
-//! them a replica is. Each change of leader starts a new machine.
+//! Leader and follower are different types, so a leader cannot truncate its own log. The controller decides which of them a replica
+//! is. Each change of leader starts a new state machine.
 //!
 //! Ottla is stricter than Apache Kafka in one point: a replica counts for the high watermark only up to its durable
 //! records. So every committed record is on stable storage of all members of the ISR.

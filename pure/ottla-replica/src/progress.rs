@@ -11,11 +11,11 @@ pub(crate) const UNKNOWN: i64 = -1;
 /// How long a follower has been behind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lag {
-    /// Since its last fetch, or since its leader's epoch began.
+    /// The time since the follower's last fetch, or since the leader epoch began.
     pub silent_ms: i64,
-    /// Since it last had all records.
+    /// The time since the follower last had all of the leader's records.
     pub behind_ms: i64,
-    /// It has held up acknowledgements for `ottla.replica.delay.max.ms`.
+    /// The follower has delayed acknowledgements for `ottla.replica.delay.max.ms`.
     pub is_late: bool,
 }
 
@@ -24,38 +24,40 @@ pub(crate) struct FollowerProgress {
     pub(crate) id: i32,
     /// Epoch of the broker that sent the last fetch.
     pub(crate) broker_epoch: i64,
-    /// All records below are on its stable storage; [`UNKNOWN`] before its first fetch.
+    /// The follower's log end offset: all records below it are on its stable storage. [`UNKNOWN`] before its first fetch.
     pub(crate) end: i64,
-    /// It has deleted the records below this offset. Gaps may have raised its log start further.
+    /// The follower has deleted the records below this offset. Its log may start later still, if segment files at the front are
+    /// missing.
     pub(crate) deleted_to: i64,
-    /// It lacks no record from this offset on.
+    /// The follower's log has no gap (missing segment files) from this offset on.
     pub(crate) whole_from: i64,
-    /// Last time at which it had all records of the leader.
+    /// The last time at which the follower had all of the leader's records.
     pub(crate) caught_up_ms: i64,
-    /// Whether its broker may be in an ISR with this epoch.
+    /// Whether the follower's broker, with this broker epoch, may be in an ISR.
     pub(crate) is_eligible: bool,
-    /// Its log has no record that the leader has deleted, and does not start behind its fetch offset. Once it leads, its start
-    /// counts for all replicas.
+    /// The follower's log has no record that the leader has deleted, and does not start after its fetch offset. Joining the ISR
+    /// requires this, because if the follower becomes leader, its log start offset applies to all replicas.
     pub(crate) has_fitting_start: bool,
-    /// The controller removed it from the ISR, and it has not fetched since. Its broker may still run, without the disk
-    /// of this replica.
+    /// The controller removed the follower from the ISR, and it has not fetched since. Its broker may still run, but have lost the
+    /// disk of this replica.
     pub(crate) is_removed: bool,
-    /// The last list of active brokers lacks it. A fetch may have been judged by an older image.
+    /// The follower's broker is missing from the latest list of active brokers. This overrides a fetch that was found eligible with
+    /// an older metadata image.
     pub(crate) is_inactive: bool,
     pub(crate) stalls: Stalls,
-    /// At the last look it was in the ISR, and had held up acknowledgements for too long.
+    /// At the last slow-replica check, the follower was in the ISR and had delayed acknowledgements for too long.
     pub(crate) is_late: bool,
-    /// Its current stall began while it was in the ISR.
+    /// The follower's current stall began while it was in the ISR.
     pub(crate) has_stalled_in_sync: bool,
-    /// It is outside the ISR, and returns only if the ISR needs it.
+    /// The follower is kept out of the ISR because it is slow. It rejoins only if the ISR is too small without it.
     pub(crate) is_held_back: bool,
-    /// Outside the ISR, commits wait for it only if it has been caught up within this time.
+    /// While the follower is outside the ISR, commits wait for it only if it was caught up within this time.
     pub(crate) awaited_lag_ms: i64,
-    /// With its last fetch it has reached the leader's log end of the fetch before.
+    /// At its last fetch, the follower had reached the log end offset that the leader had at the previous fetch.
     pub(crate) keeps_up: bool,
-    /// Only while it is outside the ISR.
+    /// Slows producers down so that the follower can catch up. Set only while the follower is outside the ISR.
     pub(crate) catch_up: Option<Box<CatchUp>>,
-    /// Producers had to be slowed for it since its broker became slow.
+    /// Since its broker became slow, producers had to be slowed down for this follower to catch up.
     pub(crate) has_slowed_producers: bool,
     /// Time of its last fetch, and the leader's log end at that time.
     fetched_ms: i64,

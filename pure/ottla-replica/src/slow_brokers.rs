@@ -1,9 +1,8 @@
 //! The brokers that this node has found slow. There is one state for each broker, for all partitions that it follows.
 //!
-//! One stall says nothing about a broker, so the leader hides it: the follower leaves the ISR, and returns after a short
-//! probation. A broker that stalls again and again is slow. Removing it each time would make the ISR flap, and keeping it
-//! out would give up a copy for speed. So a slow broker stays in sync, and only a stall far longer than its usual ones
-//! removes it.
+//! A single stall says nothing about a broker. The follower leaves the ISR so that producers do not wait, and rejoins after a short
+//! probation. A broker that stalls again and again is slow. Removing it each time would make the ISR flap, and keeping it out would
+//! trade a replica for speed. So a slow broker stays in sync, and only a stall far longer than its usual ones removes it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,7 +13,7 @@ const SLOW_STALLS: usize = 4;
 const SERIES_GAP_MS: i64 = 30_000;
 /// A broker stops being slow after this time without a stall.
 const RECOVERY_MS: i64 = 120_000;
-/// The stalls that tell the usual length.
+/// The number of recent stalls from which the usual length of a stall is estimated.
 const STALLS_KEPT: usize = 8;
 /// A follower reports its slow disk with each fetch. The report expires after this time, or after the longest pause between
 /// two of its fetches.
@@ -76,7 +75,7 @@ impl SlowBrokers {
         }
     }
 
-    /// Notes that this node gives up a leadership because its own disk is slow.
+    /// Notes that this node transfers a leadership because its own disk is slow.
     pub fn note_hand_over(&mut self, own_id: i32, now_ms: i64) {
         let history = self.by_broker.entry(own_id).or_default();
         history.is_slow = true;
@@ -100,7 +99,7 @@ impl StallHistory {
         if !self.is_slow || quiet_ms >= RECOVERY_MS {
             return (quiet_ms < PROBATION_MS).then_some(BrokerSpeed::OnProbation);
         }
-        // The longest stall is left out, because it may have been a freeze.
+        // The longest stall is left out, because it may have been a one-off pause of the whole process.
         let mut lengths_ms = Vec::from(self.lengths_ms.clone());
         lengths_ms.sort_unstable();
         let usual_ms = lengths_ms.iter().rev().nth(1).copied().unwrap_or(0);

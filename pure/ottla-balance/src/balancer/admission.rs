@@ -1,19 +1,20 @@
-//! Limits the copies that a broker writes at once, so that its producers hardly notice them.
+//! Limits how many replicas are copied to a broker at once, so that its producers hardly notice the moves.
 
 use std::collections::BTreeMap;
 
 use crate::moves::{MoveReason, ProposedMove};
 use crate::view::BalanceView;
 
-/// A broker takes this many copies of any size at once.
+/// A broker may receive this many replicas of any size at once.
 const LARGE_COPIES_MAX: usize = 2;
-/// It takes more, up to this number, while all of them together have no more than these bytes.
+/// A broker may receive up to this many replicas at once, if together they have at most `SMALL_BYTES_MAX` bytes.
 const SMALL_COPIES_MAX: usize = 20;
 const SMALL_BYTES_MAX: i64 = 16 << 20;
 /// Limit of moves in one round.
 const MOVES_MAX: usize = 1_000;
 
-/// The moves that begin, of those that are due. Copies that others have begun count too.
+/// Selects the moves that begin now from those that are due. Reassignments that someone else has begun count towards the limits
+/// too.
 pub(super) fn admit(view: &BalanceView, due: Vec<&ProposedMove>) -> Vec<ProposedMove> {
     let mut copies: BTreeMap<i32, (usize, i64)> = BTreeMap::new();
     let add = |copies: &mut BTreeMap<i32, (usize, i64)>, broker: i32, bytes: i64| {
@@ -21,7 +22,7 @@ pub(super) fn admit(view: &BalanceView, due: Vec<&ProposedMove>) -> Vec<Proposed
         *sums = (sums.0 + 1, sums.1 + bytes);
     };
     for partition in view.topics.values().flatten() {
-        // A copy without a source writes nothing, and must not hold up the others.
+        // A copy without a live in-sync source writes nothing, so it must not hold up other moves.
         let is_up = |id: i32| view.brokers.get(&id).is_some_and(|broker| broker.is_up);
         let has_source =
             || partition.replicas.iter().any(|one| one.is_in_sync && is_up(one.broker));
@@ -32,7 +33,7 @@ pub(super) fn admit(view: &BalanceView, due: Vec<&ProposedMove>) -> Vec<Proposed
             }
         }
     }
-    // The plan spreads leaders over the replicas that there will be.
+    // Leader changes wait for all copies, because the plan spreads leaders over the replicas as they will be afterwards.
     let has_copies = !copies.is_empty() || due.iter().any(|one| one.copies() > 0);
     let mut admitted = Vec::new();
     for proposed in due {

@@ -8,7 +8,7 @@ use super::BalancePace;
 use crate::load::{LoadNotes, TrafficByPartition, traffic_between};
 use crate::view::BalanceView;
 
-/// A peak counts for one to two periods of this many intervals.
+/// Peak sizes are kept per period of this many intervals. A peak is remembered for its own period and the next.
 const PEAK_INTERVALS: i64 = 720;
 
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ pub(super) struct LoadHistory {
 }
 
 impl LoadHistory {
-    /// Takes in the reports of a round, and gives the view its peaks and its traffic.
+    /// Records the reports of a round, and sets the peak sizes and the traffic in the view.
     pub(super) fn apply(
         &mut self,
         now_ms: i64,
@@ -44,7 +44,7 @@ impl LoadHistory {
                 partition.peak_bytes = peaks[0].max(peaks[1]);
             }
         }
-        // Rounds follow each other closely while replicas move, and a short time gives no true rate.
+        // Rounds follow each other closely while replicas move, and a short time gives no reliable rate.
         if self.reading.as_ref().is_none_or(|(at_ms, _)| now_ms - at_ms >= pace.interval_ms) {
             let earlier = self.reading.take().unwrap_or_default().1;
             self.traffic = traffic_between(&earlier, &notes);

@@ -1,5 +1,5 @@
-//! Follows how long each broker has been up or down. A restart must move nothing, and a broker that stays away must be
-//! replaced.
+//! Tracks how long each broker has been up or down. A restart must not move any replica, but the replicas of a broker that stays
+//! down must be replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,8 @@ impl BrokerPresence {
         self.0.get(&id).filter(|spell| spell.epoch.is_none()).map(|spell| now_ms - spell.since_ms)
     }
 
-    /// Marks the absent brokers. Returns whether the cluster is calm enough to spread replicas, and the reasons to wait.
+    /// Marks the brokers that have been down for too long as absent. Returns whether the cluster is stable enough to spread
+    /// replicas, and the reasons to wait.
     pub(super) fn judge(
         &mut self,
         now_ms: i64,
@@ -51,7 +52,8 @@ impl BrokerPresence {
         self.0.retain(|id, _| view.brokers.contains_key(id));
         let up = view.brokers.values().filter(|broker| broker.is_up).count();
         let missing = holders.iter().filter(|id| !view.brokers[id].is_up).count();
-        // So many brokers rarely die at once. More likely the network is split, and the rest could not hold everything.
+        // If more than a third of the brokers are missing, a network partition is more likely than their loss, and the remaining
+        // brokers could not hold all replicas.
         let is_outage = missing * 3 > up + missing;
         let in_lost_rack = brokers_of_lost_racks(view);
         let mut waits = Vec::new();
@@ -86,8 +88,9 @@ impl BrokerPresence {
     }
 }
 
-/// The brokers of the racks in which none is up. Such a zone usually returns, and copies would put two replicas into one of the
-/// others. A rack of one broker cannot be told from the death of that broker.
+/// The brokers of racks in which no broker is up. Such a zone usually returns, and replacing its replicas would put two replicas
+/// into one of the other racks. Racks with a single broker are excluded, because their outage cannot be told from the loss of that
+/// broker.
 fn brokers_of_lost_racks(view: &BalanceView) -> BTreeSet<i32> {
     let mut racks: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (id, broker) in &view.brokers {

@@ -78,7 +78,7 @@ impl Timeline {
     }
 }
 
-/// Goal: no move in a day in which retention halves each partition every few hours, and traffic wavers and has bursts.
+/// Goal: no move in a day in which retention halves each partition every few hours, and traffic fluctuates and has bursts.
 #[test]
 fn a_steady_cluster_moves_nothing_in_a_day() {
     for seed in 0..3 {
@@ -201,7 +201,8 @@ fn the_outage_of_one_zone_in_three_starts_no_copying() {
     assert_eq!(line.pass(1)[0].reason, MoveReason::Absent { broker: 5 });
 }
 
-/// Goal: the command, which sees the sizes of one moment, does not undo what the balancer has left as it is.
+/// Goal: `ottla cluster rebalance`, which sees only the current sizes, uses the balancer's history and so moves nothing that the
+/// balancer has left in place.
 #[test]
 fn a_plan_with_the_balancers_history_is_the_balancers_plan() {
     let mut line = Timeline::balanced(5);

@@ -7,13 +7,13 @@ use crate::world::*;
 
 /// One way to place all replicas.
 struct Placement {
-    /// Pairs of replicas in one rack, and the sum of the squares of each topic's replicas on each broker.
+    /// The number of pairs of replicas in one rack, and the sum of the squares of each topic's replica count on each broker.
     unevenness: (i64, i64),
     has_even_bytes: bool,
     copies: usize,
 }
 
-/// Rates the brokers of each partition, given as bits.
+/// Rates a placement. `masks` has the brokers of each partition as bits.
 fn rate(view: &BalanceView, racks: &[usize], masks: &[u32]) -> Placement {
     let (mut pairs, mut squares, mut copies) = (0, 0, 0);
     let (mut bytes, mut masks) = ([0; 5], masks.iter());
@@ -77,8 +77,8 @@ fn racks_and_topics_are_as_even_as_possible() {
     assert!(fewest > 100 && made * 10 <= fewest * 11, "{made} copies for {fewest}");
 }
 
-/// Goal: a new broker gets its share of each topic and of the bytes, with at most 1.2 times the fewest copies. Equal sums
-/// of a few large numbers are a puzzle that a search by steps does not always solve, so it may miss one cluster in fifty.
+/// Goal: a new broker gets its share of each topic and of the bytes, with at most 1.2 times the fewest copies. A greedy search
+/// cannot always split a few large sizes into equal sums, so the planner may miss one cluster in fifty.
 #[test]
 #[allow(clippy::disallowed_macros)]
 fn a_new_broker_costs_few_copies() {

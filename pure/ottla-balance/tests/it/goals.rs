@@ -29,8 +29,8 @@ fn a_new_broker_gets_a_part_of_each_topic() {
     }
 }
 
-/// Goal: the share of a new broker holds for topics of very different sizes, also if the plan is made anew after each few
-/// moves. No plan can do with fewer copies than the whole shares of all topics.
+/// Goal: a new broker gets its share of the bytes with topics of very different sizes, even if the plan is recomputed after every
+/// few moves. The lower bound for the copies is the sum of its shares of all topics, each rounded down.
 #[test]
 fn a_new_broker_gets_its_bytes() {
     for seed in 0..20 {
@@ -109,7 +109,7 @@ fn a_full_disk_is_relieved_within_its_broker_first() {
     assert_eq!(moves[0].reason.to_string(), "a disk of broker 0 is 90 % full");
 }
 
-/// Goal: a disk that frees space late is not drained, and no lower goal fills it again.
+/// Goal: a disk that frees space late is not drained, and no less urgent goal fills it again.
 #[test]
 fn relief_stops_at_seventy_percent() {
     let mut view = with_full_disk(&[1_000]);
@@ -227,7 +227,7 @@ fn in_any_cluster_the_moves_are_safe_and_end() {
             let is_damaged = is.replicas.iter().any(|one| one.is_damaged);
             assert!(keeps_one || !is_damaged || ids(was) == ids(is), "seed {seed}: {was:?}");
         }
-        // Without the memory of a relief the disks are still below their limit, so the end is an end.
+        // A new plan, which does not know that disks were being relieved, finds them below their limit and moves nothing off them.
         let again = settle(&mut view, usize::MAX);
         assert!(again.iter().all(|one| one.reason.goal() != "disk"), "seed {seed}: {again:?}");
     }

@@ -1,4 +1,4 @@
-//! The planner and the balancer on clusters that are only a view.
+//! Tests of the planner and the balancer on clusters that exist only as a `BalanceView`.
 
 #![allow(clippy::unwrap_used)]
 

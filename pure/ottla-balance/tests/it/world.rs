@@ -1,4 +1,4 @@
-//! Builds views, and carries moves out on them.
+//! Test fixture: builds a `BalanceView` of a cluster, and applies moves to it.
 
 use ottla_balance::{
     BalanceView, BrokerView, DiskView, PartitionView, PlanGoals, ProposedMove, plan,
@@ -51,7 +51,7 @@ pub(crate) fn add<'a>(
     all.push_mut(partition)
 }
 
-/// Adds a topic whose replicas go round the first `brokers`.
+/// Adds a topic whose replicas are placed round-robin on the first `brokers`.
 pub(crate) fn add_even(
     view: &mut BalanceView,
     topic: &str,
@@ -97,7 +97,7 @@ pub(crate) fn apply(view: &mut BalanceView, moves: &[ProposedMove]) {
     }
 }
 
-/// Plans and carries out until a plan is empty, `at_once` copies at a time and then the leaders. Returns all moves.
+/// Plans and applies moves until a plan is empty: `at_once` copies at a time, and then the leader changes. Returns all moves.
 pub(crate) fn settle(view: &mut BalanceView, at_once: usize) -> Vec<ProposedMove> {
     let (mut all, mut goals) = (Vec::new(), PlanGoals::default());
     loop {

@@ -8,7 +8,7 @@ use ottla_protocol::Uuid;
 
 use super::{Candidate, TopicPartitions, give};
 
-/// Each round about halves the imbalance that remains between topics with different subscribers.
+/// Each round roughly halves the imbalance that remains between topics with different subscribers.
 const ROUNDS_MAX: usize = 16;
 
 pub(super) fn assign(
@@ -30,7 +30,7 @@ pub(super) fn assign(
     shares
 }
 
-/// Members are named by their position among the candidates.
+/// An assignment under construction. Members are identified by their index among the candidates.
 struct Plan {
     topics: BTreeMap<Uuid, TopicPlan>,
     /// Number of partitions of each member.
@@ -39,7 +39,7 @@ struct Plan {
 
 struct TopicPlan {
     subscribers: Vec<usize>,
-    /// By partition.
+    /// The owner of each partition, by partition index.
     owners: Vec<Option<usize>>,
 }
 
@@ -70,7 +70,7 @@ impl Plan {
         order.sort_by(|a, b| {
             let (x, y) = (&self.topics[a], &self.topics[b]);
             let (x_members, y_members) = (x.subscribers.len(), y.subscribers.len());
-            // x.partitions / x_members against y.partitions / y_members, without rounding.
+            // Compares x.partitions / x_members with y.partitions / y_members, without rounding.
             (y.owners.len() * x_members)
                 .cmp(&(x.owners.len() * y_members))
                 .then(x_members.cmp(&y_members))
@@ -124,7 +124,7 @@ impl Plan {
     /// Moves partitions from the most to the least loaded subscribers. Returns whether any has moved.
     fn balance_topic(&mut self, topic: &Uuid) -> bool {
         let members = self.by_load(topic);
-        // Members with partitions to give up. One without is replaced by the last member.
+        // Members with partitions to give up. A member that has none left is replaced by the last member.
         let mut givers = members.clone();
         let mut owned: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (index, owner) in self.topics[topic].owners.iter().enumerate() {
@@ -148,7 +148,7 @@ impl Plan {
     }
 }
 
-/// The order of Java's ids, whose halves are signed numbers.
+/// Compares ids as Java's `Uuid` does, which treats both halves as signed numbers.
 fn in_java(a: &Uuid, b: &Uuid) -> Ordering {
     let halves = |id: &Uuid| ((id.as_u128() >> 64) as i64, id.as_u128() as i64);
     halves(a).cmp(&halves(b))

@@ -1,5 +1,5 @@
-//! `uniform` for members with equal subscriptions. The numbers of partitions differ by at most one, and a partition
-//! moves only if that needs it.
+//! `uniform` for members with equal subscriptions. The numbers of partitions differ by at most one, and a partition moves only if
+//! this balance requires it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

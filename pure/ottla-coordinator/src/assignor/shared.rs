@@ -8,7 +8,7 @@ use ottla_protocol::Uuid;
 
 use super::{Candidate, TopicPartitions, give};
 
-/// Assigns those of the `ready` partitions that have subscribers. Returns one share for each candidate.
+/// Assigns those of the `ready` partitions that have subscribers. Returns one assignment for each candidate.
 pub fn assign(candidates: &[Candidate], ready: &TopicPartitions) -> Vec<TopicPartitions> {
     let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
     for (member, candidate) in candidates.iter().enumerate() {
@@ -64,7 +64,8 @@ fn spread(former: &[&TopicPartitions], partitions: &[(Uuid, i32)]) -> Vec<BTreeS
             }
         }
     }
-    // Members take turns, so that each gets a part of every topic. Those that have their least share wait until all do.
+    // Members take turns, so that each gets a part of every topic. Members that have `least` partitions wait until all others have
+    // as many.
     let with = |fits: &dyn Fn(usize) -> bool| -> VecDeque<usize> {
         (0..held.len()).filter(|member| fits(held[*member].len())).collect()
     };

@@ -1,4 +1,4 @@
-//! Commands that a shard takes, and its replies. Neither is ever stored.
+//! Commands that a shard (one partition of `__consumer_offsets`) handles, and its replies. Neither is ever stored.
 
 use std::sync::Arc;
 
@@ -40,8 +40,8 @@ pub struct MemberHeartbeat {
     pub request: ConsumerGroupHeartbeatRequest,
 }
 
-/// One step of a shard. Each client request has a token and is answered exactly once. Each command that depends on
-/// topics brings the current image of the cluster.
+/// The input for one step of a shard. Each client request has a token and is answered exactly once. A command that depends on
+/// topics carries the current metadata image.
 #[derive(Debug, Clone)]
 pub enum ShardCommand {
     JoinGroup {
@@ -97,7 +97,7 @@ pub enum ShardCommand {
         version: i16,
         request: OffsetCommitRequest,
     },
-    /// The same as part of the producer's transaction. The offsets count when it is committed.
+    /// Like `OffsetCommit`, but as part of the producer's transaction. The offsets take effect when the transaction commits.
     TransactionalOffsetCommit {
         token: GroupToken,
         version: i16,
@@ -139,7 +139,8 @@ pub enum ShardCommand {
     Timeout {
         image: Arc<MetadataImage>,
     },
-    /// This node does not lead the shard: waiting requests get NOT_COORDINATOR, and the groups leave memory.
+    /// This node no longer leads the shard's partition: waiting requests get NOT_COORDINATOR, and the groups are dropped from
+    /// memory.
     Unload,
 }
 

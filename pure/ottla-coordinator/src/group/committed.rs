@@ -1,4 +1,4 @@
-//! Committed offsets of all groups of a shard. Offsets of open transactions are kept apart.
+//! Committed offsets of all groups of a shard (one partition of `__consumer_offsets`). Offsets of open transactions are kept apart.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Consumer groups of KIP-848: the coordinator computes the assignment, and leads each member to it with heartbeats.
+//! Consumer groups of KIP-848: the coordinator computes the assignment, and each member reconciles with it through heartbeats.
 //!
 //! ```text
 //!   member joins, leaves, changes its topics;        at most once in an             member gives up partitions,

@@ -1,4 +1,5 @@
-//! The causes of rebalances, and refused joins. They are effects of a decision, so that the broker can log and show them.
+//! Member events: the causes of rebalances, and rejected joins. The shard returns them as effects of a decision, so that the broker
+//! can log and show them.
 
 use std::fmt;
 
@@ -19,9 +20,9 @@ pub struct MemberEvent {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MemberEventKind {
     Joined,
-    /// It has joined again with other topics, or has changed them in a heartbeat.
+    /// The member has rejoined with other topics, or has changed its topics in a heartbeat.
     SubscriptionChanged,
-    /// It has joined again with the same subscription. Some clients give their reason (KIP-800).
+    /// The member has joined again with the same subscription. Some clients give their reason (KIP-800).
     Rejoined {
         reason: Option<Str>,
     },
@@ -34,11 +35,11 @@ pub enum MemberEventKind {
     SessionTimeout {
         timeout_ms: Option<i32>,
     },
-    /// It has not joined again, or not given up its partitions, within its rebalance timeout.
+    /// The member has not joined again, or not given up its partitions, within its rebalance timeout.
     RebalanceTimeout {
         timeout_ms: i32,
     },
-    /// It has joined, and has not asked for its assignment.
+    /// The member has joined, but has not sent SyncGroup in time.
     SyncTimeout,
     TopicsChanged,
     /// The coordinator could not store the assignment, or has loaded a group that needs a new one.
@@ -49,7 +50,7 @@ pub enum MemberEventKind {
 }
 
 impl MemberEventKind {
-    /// One word for programs.
+    /// A machine-readable name of the event.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Joined => "joined",

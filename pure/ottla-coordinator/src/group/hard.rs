@@ -1,4 +1,5 @@
-//! The replicated state of a shard. Only `replay` changes it.
+//! The replicated ("hard") state of a shard, which is one partition of `__consumer_offsets`: its groups and offsets. Only `replay`
+//! changes it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,7 +52,7 @@ impl StoredGroup {
     }
 }
 
-/// Groups and offsets. They depend on the records alone.
+/// Groups and offsets. They are derived from the records alone.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Hard {
     groups: BTreeMap<Str, StoredGroup>,
@@ -138,7 +139,8 @@ impl Hard {
                 if let Some(StoredGroup::Consumer(known)) = self.groups.get_mut(group) {
                     Arc::make_mut(known).apply(change);
                 } else if !change.is_removal() {
-                    // This may replace a classic group: an earlier offset commit looked like one.
+                    // This may replace an empty classic group, which was created when an offset commit was replayed before the
+                    // group's first record.
                     let mut new = ConsumerGroup::default();
                     new.apply(change);
                     self.groups.insert(group.detach(), StoredGroup::Consumer(Arc::new(new)));
@@ -188,7 +190,8 @@ impl Hard {
             }
             Some(StoredGroup::Streams(known)) => Arc::make_mut(known).apply(record),
             _ if record.is_tombstone() => {}
-            // This may replace a classic group: an earlier offset commit looked like one.
+            // This may replace an empty classic group, which was created when an offset commit was replayed before the group's
+            // first record.
             _ => {
                 let mut new = StreamsGroup::default();
                 new.apply(record);

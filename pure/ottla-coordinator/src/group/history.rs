@@ -1,5 +1,5 @@
 //! The recent rebalances of each group, for `ottla group describe`, the console and `ottla cluster health`. A broker keeps them in
-//! memory, so they begin anew when another broker becomes the coordinator.
+//! memory, so the history is lost when another broker becomes the coordinator.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,13 +14,14 @@ const EVENTS_MAX: usize = 20;
 const GROUPS_MAX: usize = 1_000;
 /// Names and reasons come from clients, and are cut to this length.
 const TEXT_BYTES_MAX: usize = 200;
-/// A group keeps rebalancing if it has lost members to timeouts so often within [`RECENT_MS`], or has had a rebalance in so many
-/// of its minutes. Timeouts within [`BURST_MS`] count once, because one process may have several members.
+/// A group counts as constantly rebalancing if, within [`RECENT_MS`], it has lost members to timeouts `TIMEOUTS_MIN` times, or has
+/// rebalanced in `MINUTES_MIN` different minutes. Timeouts within [`BURST_MS`] count once, because one process may have several
+/// members.
 const TIMEOUTS_MIN: usize = 3;
 const MINUTES_MIN: usize = 6;
 const RECENT_MS: i64 = 600_000;
 const BURST_MS: i64 = 2_000;
-/// It has come to rest after this time without an event.
+/// A group counts as stable again after this time without an event.
 const REST_MS: i64 = 180_000;
 
 #[derive(Debug, Default)]
@@ -41,7 +42,7 @@ struct GroupHistory {
 }
 
 impl RebalanceHistory {
-    /// Returns the event as it is shown.
+    /// Records an event, and returns it in the form in which it is shown to users.
     pub fn add(&mut self, now: Now, event: &MemberEvent) -> GroupEvent {
         let shown = GroupEvent {
             time_ms: now.wall_ms,
@@ -77,7 +78,7 @@ impl RebalanceHistory {
 impl GroupHistory {
     fn add(&mut self, now_ms: i64, kind: &MemberEventKind, shown: GroupEvent) {
         self.last_ms = now_ms;
-        // A client that is refused retries at once, and must not push the rebalances out.
+        // A rejected client retries at once. Its repeated events must not evict the rebalances from the history.
         let is_repeated = self.events.back().is_some_and(|last| {
             last.reason == shown.reason
                 && last.client_id == shown.client_id

@@ -127,7 +127,7 @@ pub(crate) fn offset_commit(
     CoordinatorRecord { key: offset_key(group, topic, partition), value: Some(value) }
 }
 
-/// Moves the expiry time from its tag to the field that version 1 has for it.
+/// Moves the expiry time from Ottla's tagged field to `expire_timestamp`, where version 1 of the record has it.
 fn with_expiry(mut value: OffsetCommitValue) -> OffsetCommitValue {
     if let Some(time_ms) = OffsetExpiry::among(&value.unknown_tagged_fields) {
         value.expire_timestamp = time_ms;

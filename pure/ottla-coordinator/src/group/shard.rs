@@ -1,5 +1,5 @@
-//! One partition of `__consumer_offsets` as a machine. `handle` makes decisions, and only `replay` changes the
-//! replicated state. Neither waits.
+//! `GroupShard`: the group coordinator's state machine for one partition of `__consumer_offsets`. `handle` makes decisions, and
+//! only `replay` changes the replicated state. Neither blocks.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ use crate::record::{CoordinatorRecord, GroupRecordError};
 use crate::settings::GroupSettings;
 use crate::timers::Timer;
 
-/// Pause before a timer fires again whose records could not be appended.
+/// If the records of a timer could not be appended, the timer fires again after this pause.
 const RETRY_PAUSE_MS: i32 = 1_000;
 
 /// The replicated state of one shard, and the rules for changing it.
@@ -84,7 +84,7 @@ impl GroupShard {
         })
     }
 
-    /// Runs one step. Its decision gets the state from before it.
+    /// Runs one step, and saves the previous in-memory state in the decision, so that the step can be undone.
     fn step(
         &self,
         soft: &mut GroupSoftState,
@@ -297,7 +297,7 @@ impl GroupShard {
             Timer::ExpireOffsets => {
                 let check_ms = self.settings.offsets_retention_check_interval_ms;
                 step.timers.schedule(step.now, Timer::ExpireOffsets, check_ms);
-                // After a failure the next check is soon enough.
+                // If the write fails, do not retry early: the next periodic check is soon enough.
                 step.timers.keep_changes();
                 step.decision.undo.sequel = None;
                 return offsets::expire::expire(groups, &self.hard, step);

@@ -1,5 +1,6 @@
-//! Share groups (KIP-932): several members read the same partition, so nothing is ever revoked. A partition is assigned
-//! only when the share coordinator has its state. The changes of that state are jobs, which the driver carries out.
+//! Share groups (KIP-932): several members read the same partition, so nothing is ever revoked. A partition is assigned only when
+//! the share coordinator has its state. To initialize or delete that state, the shard returns a job (`StateJob`), which the broker
+//! sends to the share coordinators.
 
 pub mod command;
 

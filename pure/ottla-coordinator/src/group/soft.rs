@@ -1,4 +1,4 @@
-//! State of a shard that is not replicated: rebalances in progress and timers.
+//! The state of a shard (one partition of `__consumer_offsets`) that is not replicated: rebalances in progress and timers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ impl GroupSoftState {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LiveGroups {
     pub(crate) live: BTreeMap<Str, ClassicGroup>,
-    /// The newest image that a command brought.
+    /// The newest metadata image that came with a command.
     pub(crate) image: Arc<MetadataImage>,
     /// Time of the last check for expired offsets, or of the start.
     pub(crate) expiry_checked: Now,
@@ -53,7 +53,7 @@ pub(crate) struct LiveGroups {
     checks: BTreeMap<Str, TopicCheck>,
     pub(crate) share_jobs: ShareJobs,
     pub(crate) streams: BTreeMap<Str, StreamsMemory>,
-    /// The entries of `live`, `checks` and `streams` before the current command.
+    /// The entries of `live`, `checks` and `streams` as they were before the current command, for an undo.
     pub(crate) saved: SavedGroups,
 }
 
@@ -68,14 +68,14 @@ pub(crate) struct SavedGroups {
 /// When the topics of a group were last compared with the metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TopicCheck {
-    /// End of the metadata log and the time, for names and for regular expressions.
+    /// The metadata offset and the time of the last check: for topics subscribed by name, and (next field) for regular expressions.
     names: (i64, i64),
     patterns: (i64, i64),
 }
 
 /// Shortest time between two checks of a group's topics, unless its subscriptions change.
 const TOPIC_CHECK_PAUSE_MS: i64 = 1_000;
-/// The same for regular expressions.
+/// Shortest time between two resolutions of a group's regular expressions.
 const PATTERN_CHECK_PAUSE_MS: i64 = 10_000;
 
 impl LiveGroups {
@@ -85,13 +85,13 @@ impl LiveGroups {
         }
     }
 
-    /// Saves a classic group before a change that may need a record. This copies all members, so requests that cannot
-    /// write leave it out.
+    /// Saves a classic group for an undo, before a change that may write a record. This copies all members, so requests that cannot
+    /// write skip it.
     pub(crate) fn save(&mut self, group: &Str) {
         self.saved.live.push((group.detach(), self.live.get(group).cloned()));
     }
 
-    /// Saves a classic group if it writes a record when `count` members leave: it does when none is left.
+    /// Saves a classic group for an undo if it becomes empty when `count` members leave, because only then a record is written.
     pub(crate) fn save_before_leaving(&mut self, group: &Str, count: usize) {
         let size = |live: &ClassicGroup| live.members.len() + live.pending_members.len();
         if self.live.get(group).is_some_and(|live| size(live) <= count) {

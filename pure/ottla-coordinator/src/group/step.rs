@@ -1,4 +1,4 @@
-//! Context of the transitions during one command.
+//! `GroupStep`: the context that all group transitions share while one command is handled.
 
 use ottla_protocol::Str;
 
@@ -24,12 +24,13 @@ impl GroupStep<'_> {
         self.decision.completions.push(Completion { token, reply });
     }
 
-    /// If state in memory depends on the record, `LiveGroups::save` must have saved it before it changed.
+    /// Adds a record to the decision. If in-memory state depends on the record, the caller must have saved that state with
+    /// `LiveGroups::save` before changing it, so that a failed write can be undone.
     pub(crate) fn append(&mut self, record: CoordinatorRecord) {
         self.decision.records.push(record);
     }
 
-    /// Tells why a group rebalances, or why a client cannot join it.
+    /// Reports a member event: why a group rebalances, or why a client cannot join it.
     pub(crate) fn report(
         &mut self,
         group: &Str,

@@ -1,5 +1,5 @@
-//! Streams groups (KIP-1071): the members of a Kafka Streams application send its topology, and the coordinator derives
-//! the internal topics and the tasks, assigns the tasks, and leads each member to its share with heartbeats.
+//! Streams groups (KIP-1071): the members of a Kafka Streams application send its topology, and the coordinator derives the
+//! internal topics and the tasks, assigns the tasks, and each member reconciles with its part through heartbeats.
 //!
 //! ```text
 //!   topology + topics ──► layout ──► group epoch + 1 ──► target assignment ──► current assignment

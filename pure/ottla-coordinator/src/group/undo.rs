@@ -1,5 +1,5 @@
-//! Takes back a command whose records could not be appended. The state in memory is then the one before the command:
-//! that of its group, of all other groups, and of all timers.
+//! Undoes a command whose records could not be appended. All in-memory state is restored to what it was before the command: its
+//! group, all other groups, and all timers.
 
 use ottla_protocol::Str;
 
@@ -22,14 +22,14 @@ pub struct GroupUndo {
     pub(crate) sequel: Option<Sequel>,
 }
 
-/// The step that follows an undo. Without one, the command's client gets an error and retries.
+/// The step that follows an undo. If there is none, the command's client gets an error and retries.
 #[derive(Debug)]
 pub(crate) enum Sequel {
     /// No client repeats the work of a timer, so it fires again after a pause.
     Timer(Timer),
     /// The leader's assignment is lost, and the members of this group must not wait for it.
     Rebalance(Str),
-    /// The heartbeat is handled again without the changes that its member has not asked for. New topics whose records
-    /// are too large must not stop the group.
+    /// The heartbeat is handled again with only the changes that its member asked for. Otherwise new topics whose records are too
+    /// large for a batch would block the whole group.
     Heartbeat(GroupToken, Box<MemberHeartbeat>),
 }

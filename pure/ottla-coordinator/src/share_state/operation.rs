@@ -1,4 +1,4 @@
-//! The five things that a broker asks of the state of one key, and the decision on each.
+//! The five operations on the state of one share partition (initialize, read, write, delete, summarize), and how each is decided.
 
 use std::cmp::Ordering;
 
@@ -17,15 +17,16 @@ const UNREAD: i32 = -1;
 /// One partition of a request to the share coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StateOperation {
-    /// Replaces the state. If `is_once` is set, the sender uses each epoch for one start offset only. A second request
-    /// with that epoch is then a late copy, and must not undo the progress since the first, unless its stamp is newer.
+    /// Replaces the state. If `is_once` is set, the sender never uses a state epoch for two different start offsets. A second
+    /// request with the same epoch is then a delayed duplicate, and must not undo the progress since the first, unless its stamp is
+    /// newer.
     Initialize { state_epoch: i32, start_offset: i64, is_once: bool, stamp: Option<JobStamp> },
     /// Returns the whole state, and fences earlier leaders.
     Read { leader_epoch: i32 },
-    /// If `follows_read` is set, the sender has read the state first. So a state that nobody has read is not the one that
-    /// it means: the group was deleted and created again, and its epochs began anew.
+    /// Merges progress into the state. If `follows_read` is set, the sender has read the state before. If the stored state has
+    /// never been read, it must then belong to a newer group of the same name, whose epochs started again, and the write is fenced.
     Write { state_epoch: i32, leader_epoch: i32, progress: ShareProgress, follows_read: bool },
-    /// Removes the state, unless the same job or a later one has created it.
+    /// Removes the state, unless it was created by the same job of the group coordinator or by a later one, according to the stamp.
     Delete { stamp: Option<JobStamp> },
     /// Returns the state without its ranges.
     Summarize,
@@ -67,7 +68,8 @@ pub(super) fn decide(
             StateOperation::Initialize { state_epoch, is_once: true, start_offset, stamp },
             Some(stored),
         ) if state_epoch == stored.state_epoch && order != Some(Ordering::Greater) => {
-            // The state may be from an earlier log of the group, so a reset need not be a late copy. Its sender retries.
+            // The stamps cannot be compared, as when `__consumer_offsets` was recreated. A reset of the start offset may then be a
+            // new request and not a duplicate, so fence it: its sender retries.
             let may_be_new = order.is_none() && stamp.is_some() && start_offset >= 0;
             if may_be_new { Err(replaced()) } else { done(StateChange::Nothing) }
         }
@@ -82,7 +84,7 @@ pub(super) fn decide(
             }))
         }
         (_, None) => done(StateChange::Nothing),
-        // A job deletes before it initializes, so this is a late copy.
+        // A job deletes before it initializes, so a deletion by the job that created this state is a delayed duplicate.
         (StateOperation::Delete { .. }, _) if order == Some(Ordering::Equal) => {
             done(StateChange::Nothing)
         }
@@ -115,7 +117,7 @@ fn check_room(ranges: &RangeTree, start: i64, write: &ShareProgress) -> Result<(
         merged.merge(start, &write.ranges);
         merged.len() > STATE_RANGES_MAX
     };
-    // Each range of a write adds two borders at most.
+    // Each range of a write adds at most two ranges to the state, so the exact count is needed only near the limit.
     if write.ranges.len() > RECORD_RANGES_MAX
         || ranges.len() + 2 * write.ranges.len() > STATE_RANGES_MAX && overflows()
     {
@@ -164,7 +166,8 @@ fn check(
     Ok(())
 }
 
-/// Refuses a job that is older than the state. Returns how it compares with the state's job, if that is known.
+/// Rejects an operation whose stamp is older than that of the stored state. Returns how the two stamps compare, if they can be
+/// compared.
 fn check_stamp(
     stored: Option<&StoredShare>,
     operation: &StateOperation,

@@ -13,7 +13,8 @@ pub struct ShareProgress {
     pub start_offset: i64,
     /// Finished records from the start offset on; -1 if unknown (KIP-1226).
     pub complete_count: i32,
-    /// Records that were given up since the start offset was set. A write without such records has 0.
+    /// The number of records that the group has given up on (rejected, at the delivery limit or expired) since the start offset was
+    /// set. It is 0 in a write that gives up on none.
     pub given_up: u64,
     /// An offset in no range is available, and was never delivered. Merged ranges are sorted and disjoint.
     pub ranges: Vec<StateRange>,
@@ -31,7 +32,7 @@ pub struct StateRange {
 
 /// Limit for the ranges of one record of the log. Each takes 20 bytes, and a record must fit in a batch of 1 MiB.
 pub const RECORD_RANGES_MAX: usize = 40_000;
-/// Limit for the ranges of one partition. A waiting record takes two at most: its own, and the finished run behind it.
+/// Limit for the ranges of one partition. A delayed record needs at most two: its own, and the range of finished records after it.
 pub const STATE_RANGES_MAX: usize = 2_400_000;
 
 impl ShareProgress {
@@ -41,12 +42,12 @@ impl ShareProgress {
         Self { start_offset, complete_count, given_up: 0, ranges: Vec::new() }
     }
 
-    /// The same with sorted and disjoint ranges.
+    /// A copy whose ranges are sorted and disjoint.
     pub(super) fn normalized(&self) -> Self {
         Self { ranges: flatten(self.ranges.iter(), self.start_offset), ..*self }
     }
 
-    /// Adds the numbers of a write. `RangeTree` merges its ranges.
+    /// Merges the start offset and the counters of a write. `RangeTree` merges its ranges.
     pub(super) fn merge_numbers(&mut self, write: &Self) {
         self.complete_count = match write.start_offset.cmp(&self.start_offset) {
             Ordering::Greater if planted(Plant::ShareOldCountKept) => self.complete_count,
@@ -65,7 +66,7 @@ pub(super) fn flatten<'a>(
     ranges: impl Iterator<Item = &'a StateRange>,
     start: i64,
 ) -> Vec<StateRange> {
-    // A range may end at the greatest offset, so the place behind it needs a wider number.
+    // A range may end at `i64::MAX`, so the offset after it needs a wider type.
     let mut borders = Vec::new();
     for range in ranges.filter(|range| range.last_offset >= range.first_offset.max(start)) {
         let rank = (range.count, range.state);

@@ -1,8 +1,8 @@
 //! Encodes and decodes the records of `__share_group_state`, as Kafka 4 writes them. A snapshot has the whole state of
 //! a key, and each update after it is merged into that.
 //!
-//! A state that is too large for one record is a snapshot with its first ranges, and updates with the others. Marks on
-//! the first and the last part let Ottla keep the earlier state until all parts are there (ADR 45).
+//! A state that is too large for one record is written in parts: a snapshot with the first ranges, and updates with the rest.
+//! Tagged fields on the first and the last part let Ottla keep the earlier state until it has replayed all parts (ADR 45).
 
 use std::fmt;
 
@@ -36,10 +36,10 @@ pub struct StoredShare {
     pub state_epoch: i32,
     /// Epoch of the last leader that has read the state. It fences earlier leaders.
     pub leader_epoch: i32,
-    /// The job that set the start offset. It fences earlier jobs.
+    /// Identifies the group coordinator's job that set the start offset. It fences earlier jobs.
     pub stamp: Option<JobStamp>,
     pub progress: ShareProgress,
-    /// Only in the answer to a read: the coordinator stores no more ranges than fit in one record.
+    /// Set only in the response to a read, if the share coordinator cannot store more ranges than fit into one record.
     pub is_narrow: bool,
 }
 
@@ -47,7 +47,7 @@ pub(super) enum ShareStateRecord {
     Snapshot(StoredShare),
     /// A snapshot with only the first ranges.
     FirstPart(StoredShare),
-    /// It has no state epoch.
+    /// An update, which has no state epoch.
     Update(StoredShare),
     /// The update that completes a snapshot.
     LastPart(StoredShare),
@@ -75,7 +75,7 @@ impl fmt::Display for ShareStateKey {
     }
 }
 
-/// The state in a summary of a key that has none.
+/// The state that a summary reports for a key without stored state.
 impl Default for StoredShare {
     fn default() -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! One partition of `__share_group_state` as a machine.
+//! The share coordinator's state machine for one partition of `__share_group_state`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::record::{CoordinatorRecord, GroupRecordError};
 pub struct ShareStateShard {
     settings: ShareStateSettings,
     keys: BTreeMap<ShareStateKey, LoggedShare>,
-    /// Offset behind the last record that was replayed.
+    /// The offset after the last record that was replayed.
     log_end: i64,
 }
 
@@ -38,7 +38,7 @@ pub struct ShareStateSettings {
 /// One step of a shard.
 #[derive(Debug, Clone)]
 pub enum ShareStateCommand {
-    /// The reply has one answer for each question, in their order.
+    /// Operations on keys. The reply has one result for each, in the same order.
     Ask {
         token: RequestToken,
         image: Arc<MetadataImage>,
@@ -59,27 +59,28 @@ pub struct ShareStateTimers {
     cold_below: i64,
 }
 
-/// The log may begin at this offset: every key has a later snapshot.
+/// The records below this offset may be deleted, because every key has a snapshot at or after it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PruneBefore(pub i64);
 
 /// A state and its place in the log.
 #[derive(Debug, Clone)]
 struct LoggedShare {
-    /// Without its ranges.
+    /// The state, without its ranges.
     stored: StoredShare,
     ranges: RangeTree,
-    /// Of the last snapshot that is complete.
+    /// Offset of the last complete snapshot.
     snapshot_offset: i64,
-    /// Of a snapshot whose last part has not come.
+    /// Offset of a snapshot in several parts whose last part has not been replayed yet.
     begun_offset: Option<i64>,
-    /// Updates since the snapshot, and their ranges.
+    /// The number of updates since the snapshot, and (next field) the number of ranges in them.
     updates: i32,
     updated_ranges: usize,
 }
 
-/// A state with more ranges gets its next snapshot only after as many were written. So snapshots cost each write the
-/// same, however large the state is. Kafka's widest window has no more ranges than this.
+/// A state with more ranges than this gets its next snapshot only after updates with as many ranges as it has. That keeps the
+/// amortized cost of snapshots per write constant, however large the state is. With Kafka's highest limit of record locks, a state
+/// never has more ranges than this.
 const SMALL_STATE_RANGES: usize = 10_000;
 
 impl ShareStateShard {
@@ -149,7 +150,8 @@ impl ShareStateShard {
                     new.progress.ranges = ranges.to_vec();
                     appended.extend(records::snapshot(&key, &next_snapshot(new), now.wall_ms));
                 }
-                // The parts may be cut off at any record, so they change nothing. The write follows them.
+                // A snapshot in several parts may be truncated at any record, so it must only repeat the old state. The write
+                // follows it as an update.
                 Some(logged) => {
                     let old = next_snapshot(logged.whole());
                     appended.extend(records::snapshot(&key, &old, now.wall_ms));
@@ -168,7 +170,7 @@ impl ShareStateShard {
             && logged.ranges.len() <= written.max(SMALL_STATE_RANGES)
     }
 
-    /// The first record that a load needs.
+    /// The offset of the first record that is needed to load the shard.
     fn needed_from(&self) -> i64 {
         let snapshots = self.keys.values().map(|logged| logged.snapshot_offset);
         let first =
@@ -176,8 +178,8 @@ impl ShareStateShard {
         first.unwrap_or(self.log_end)
     }
 
-    /// New snapshots of the keys that hold the start of the log back. There are none while they would free less than
-    /// they add, so an idle shard writes nothing.
+    /// New snapshots of idle keys whose old snapshots prevent the log from being pruned. None are written if they would add more
+    /// records than they free, so an idle shard writes nothing.
     fn cold_snapshots(&self, now: Now, cold_below: i64) -> Vec<CoordinatorRecord> {
         let parts = self.keys.values().map(|logged| 1 + logged.ranges.len() / RECORD_RANGES_MAX);
         if self.log_end - self.needed_from() <= 2 * parts.sum::<usize>() as i64 {
@@ -264,7 +266,7 @@ impl CoordinatorMachine for ShareStateShard {
                     LoggedShare { begun_offset: Some(offset), ..LoggedShare::new(stored, offset) };
                 self.keys.insert(ShareStateKey { group: key.group.detach(), ..key }, logged);
             }
-            // The log was pruned before such an update, so a later record replaces it.
+            // An update without an earlier snapshot means that the log was pruned, and a later snapshot of the key will replace it.
             (Snapshot(stored), _) | (Update(stored) | LastPart(stored), None) => {
                 let key = ShareStateKey { group: key.group.detach(), ..key };
                 self.keys.insert(key, LoggedShare::new(stored, offset));
@@ -307,7 +309,8 @@ impl CoordinatorMachine for ShareStateShard {
             }
             ShareStateCommand::Timeout if timers.prune_at_ms <= now.mono_ms => {
                 timers.prune_at_ms = after(now, self.settings.prune_interval_ms);
-                // An effect waits for the commit of all records so far, and so of the snapshots that allow it.
+                // Effects run only after all earlier records are committed, so the log is not pruned before the snapshots that
+                // allow it are safe.
                 decision
                     .effects
                     .extend(Some(self.needed_from()).filter(|from| *from > 0).map(PruneBefore));
@@ -317,7 +320,7 @@ impl CoordinatorMachine for ShareStateShard {
         decision
     }
 
-    /// Brokers repeat their requests, and the next round of a timer is soon enough.
+    /// There is nothing to undo: brokers retry their requests, and timers fire again in their next round.
     fn revert(&self, _: &mut ShareStateTimers, _: Now, (): (), _: ErrorCode) -> DecisionOf<Self> {
         DecisionOf::<Self>::default()
     }

@@ -1,4 +1,4 @@
-//! The merged ranges of one partition. A write costs by its own ranges, however many are stored.
+//! The merged ranges of one share partition. The cost of a write depends on its own ranges, not on how many are stored.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ impl RangeTree {
 
     fn add(&mut self, range: StateRange) {
         let StateRange { first_offset, last_offset, state, count } = range;
-        // The parts of a snapshot repeat ranges that are known.
+        // Fast path: the parts of a large snapshot repeat ranges that are already stored.
         if self.0.get(&last_offset) == Some(&(first_offset, state, count)) {
             return;
         }

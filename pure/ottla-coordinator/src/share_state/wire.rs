@@ -1,5 +1,5 @@
-//! Converts between the five APIs of the share coordinator (keys 83 to 87) and questions about single keys, in both
-//! directions. All five have the same shape: a group, its topics, and their partitions.
+//! Converts between the five APIs of the share coordinator (keys 83 to 87) and operations on single keys, in both directions. All
+//! five have the same shape: a group, its topics, and their partitions.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub trait ShareStateRequest: Request {
     /// Whether Kafka answers it without results: it has no group, or a topic without partitions.
     fn is_void(&self) -> bool;
 
-    /// The request for questions of one group. It leaves out those of other APIs.
+    /// Builds the request from the operations of one group. Operations that belong to other APIs are left out.
     fn asking(questions: &[StateQuestion]) -> Self;
 
     fn response(answers: StateAnswers) -> Self::Response;
@@ -155,7 +155,8 @@ state_request!(
             ranges: ranges_of!(result.state_batches),
             ..ShareProgress::at(result.start_offset)
         },
-        // The count came with the same release as snapshots in parts.
+        // The tagged field `GivenUp` was added in the same release as snapshots in several parts, so a coordinator that omits it
+        // lacks those too.
         is_narrow: GivenUp::among(&result.unknown_tagged_fields).is_none(),
         ..StoredShare::default()
     }

@@ -1,3 +1,5 @@
+//! Tests of the table of timers.
+
 use super::*;
 
 fn at(mono_ms: i64) -> Now {

@@ -16,7 +16,7 @@ pub(crate) struct PartitionsAsked {
     pub(crate) partitions: TransactionPartitions,
 }
 
-/// The first partition begins the transaction.
+/// Adds partitions to the transaction. Adding the first partition begins the transaction.
 pub(crate) fn add(step: &mut TransactionStep, asked: &PartitionsAsked, client_version: i16) {
     let outcome = try_add(step, asked, client_version);
     reply(step, asked, |_, _| outcome.err().unwrap_or(ErrorCode::None));
@@ -32,7 +32,7 @@ fn try_add(
     let is_open = known.state == TransactionState::Ongoing;
     let keeps = is_open && !planted(Plant::EarlierPartitionsForgotten);
     let mut partitions = if keeps { known.partitions.clone() } else { Default::default() };
-    // A topic without partitions need not exist. Its name would be written again with every later change.
+    // Skip topics without partitions. Such a topic need not exist, and its name would be written again with every later change.
     for (topic, added) in asked.partitions.iter().filter(|(_, added)| !added.is_empty()) {
         let of_topic: &mut Vec<i32> = partitions.entry(topic.clone()).or_default();
         of_topic.extend(added);

@@ -1,4 +1,4 @@
-//! Commands that a shard of transactions takes, its replies and its effects. None is ever stored.
+//! Commands that a shard of the transaction coordinator handles, its replies and its effects. None is ever stored.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub enum TransactionCommand {
         token: RequestToken,
         id: Str,
         timeout_ms: i32,
-        /// The producer that continues after an error (KIP-360).
+        /// The current id and epoch of a producer that reinitializes after an error (KIP-360).
         current: Option<TransactionalProducer>,
         /// An unused producer id, if the shard has asked for one.
         fresh_producer_id: Option<i64>,
@@ -58,7 +58,7 @@ pub enum TransactionCommand {
     },
     /// Handles the timers that are due.
     Timeout,
-    /// This node does not lead the shard.
+    /// This node no longer leads the shard's partition.
     Unload,
 }
 
@@ -85,7 +85,8 @@ pub struct DueMarkers {
     pub commit: bool,
     pub partitions: TransactionPartitions,
     pub client_version: i16,
-    /// The markers are written, but the shard could not store that. The driver tells it again after a pause.
+    /// The markers are already written, but the record that completes the transaction could not be. The driver sends
+    /// `MarkersWritten` again after a pause.
     pub is_repeat: bool,
 }
 

@@ -70,7 +70,7 @@ fn end_and_bump(
     let is_current = known.producer() == *producer;
     match known.state {
         TransactionState::Ongoing if is_current => bump(step, ending, known),
-        // The last epoch belongs to the coordinator: the client gets another producer id.
+        // `EPOCH_MAX` is reserved for the coordinator's markers, so the client gets a new producer id.
         TransactionState::CompleteAbort
             if is_retry && !*commit && known.producer_epoch == EPOCH_MAX =>
         {

@@ -22,7 +22,7 @@ pub(crate) fn timeout(step: &mut TransactionStep) {
     if is_due(step.soft.expiry_check) {
         step.soft.expiry_check = Some(now_ms + step.settings.expiry_check_ms);
         let last = std::mem::replace(&mut step.soft.expiry_checked, step.now);
-        // A wall clock that has just jumped ahead may soon be corrected, so the next check decides.
+        // If the wall clock has just jumped ahead, nothing expires until the next check, because the clock may soon be corrected.
         if !step.now.has_jumped_since(last) {
             remove_unused(step);
         }
@@ -45,7 +45,8 @@ fn find_overdue(step: &mut TransactionStep) {
     step.soft.timeout_check = (!step.soft.watched.is_empty()).then_some(next_check);
 }
 
-/// Fences the producer, so that its late records are rejected. It may have ended the transaction since the check.
+/// Aborts a transaction that has timed out, and fences its producer so that late records are rejected. Does nothing if the producer
+/// has ended the transaction since the check.
 fn abort_overdue(step: &mut TransactionStep, id: &Str) {
     let start_ms = step.soft.watched.get(id).map(|watched| watched.start_ms);
     let is_same = |open: &&Transaction| {
@@ -70,7 +71,8 @@ fn watch(now: Now, open: &Transaction) -> WatchedTransaction {
 fn remove_unused(step: &mut TransactionStep) {
     step.decision.separable = true;
     let (now_ms, expiration_ms) = (step.now.wall_ms, step.settings.id_expiration_ms);
-    // The tombstones of the last check are written by now, or their ids still exist.
+    // Forget the replaced epochs of ids that the last check has deleted. If its tombstones could not be written, the ids still
+    // exist.
     let transactions = step.transactions;
     step.soft.replaced_epochs.retain(|id, _| transactions.contains_key(id));
     for (id, transaction) in transactions {

@@ -71,7 +71,8 @@ fn try_init(
         ..known.clone()
     };
     if is_retry && known.producer_epoch != EPOCH_MAX {
-        // The answer to the first attempt was lost, or an abort has raised the epoch. No other producer has it.
+        // A retry keeps the current epoch. Either the response to the first attempt was lost, or an abort has bumped the epoch; no
+        // other producer has that epoch.
     } else if known.is_epoch_exhausted() {
         let Some(producer_id) = *fresh_producer_id else { return Ok(None) };
         next.previous_producer_id = known.producer_id;
@@ -85,8 +86,9 @@ fn try_init(
     Ok(Some(next.producer()))
 }
 
-/// Whether a producer may continue with a new epoch: it is the current one, or it missed the answer that replaced it.
-/// Others may have the same exhausted epoch of the previous id, but only the replaced one continues.
+/// Whether a producer may reinitialize and get a new epoch (KIP-360): it is the current producer, or it missed the response that
+/// bumped its epoch. Several producers may have the exhausted epoch of the previous producer id, but only the one in
+/// `replaced_epoch` may continue.
 fn may_continue(
     known: &Transaction,
     replaced_epoch: Option<i16>,
@@ -95,7 +97,8 @@ fn may_continue(
     let had_previous_id = known.previous_producer_id != NO_PRODUCER_ID
         && producer.id == known.previous_producer_id
         && is_exhausted(producer.epoch);
-    // With the newer protocol the record shows which epoch the last end has replaced, also to the next coordinator.
+    // With the protocol of KIP-890, the stored record shows which epoch the last commit or abort replaced, so this also works after
+    // a coordinator failover.
     let has_ended =
         matches!(known.state, TransactionState::CompleteCommit | TransactionState::CompleteAbort);
     producer == known.producer()

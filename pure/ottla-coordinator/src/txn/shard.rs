@@ -1,4 +1,4 @@
-//! One partition of `__transaction_state` as a machine.
+//! The transaction coordinator's state machine for one partition of `__transaction_state`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,7 +28,8 @@ use crate::txn::transaction::{BUMPING_VERSION, Transaction, TransactionState};
 pub struct TransactionShard {
     settings: TransactionSettings,
     transactions: BTreeMap<Str, Transaction>,
-    /// Ids whose last record is a decision, and comes before missing records. Their markers need the stored epoch.
+    /// Ids whose last record is a PrepareCommit or PrepareAbort that comes before a gap in the log. Their markers need the stored
+    /// epoch, so it cannot be exhausted yet.
     decided_before_gap: BTreeSet<Str>,
 }
 
@@ -85,8 +86,9 @@ impl CoordinatorMachine for TransactionShard {
     fn skip_missing(&mut self) {
         for (id, transaction) in &mut self.transactions {
             if transaction.state.is_prepared() {
-                // The gap may hide its completion and the start of the next transaction. In the older protocol that one
-                // has the same epoch, so a repeated marker would commit it.
+                // The missing records may include the completion of this transaction and the start of the next. In the older
+                // protocol the next transaction has the same epoch, so repeating the commit markers would commit it. Write no
+                // markers.
                 if transaction.state == TransactionState::PrepareCommit
                     && transaction.client_version < BUMPING_VERSION
                 {

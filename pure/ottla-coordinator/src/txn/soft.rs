@@ -1,4 +1,4 @@
-//! State of a shard of transactions that is not replicated: timers, and the epochs that InitProducerId has replaced.
+//! State of a transaction coordinator's shard that is not replicated: timers, and the epochs that InitProducerId has replaced.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::now::Now;
 /// An open transaction whose timeout is watched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct WatchedTransaction {
-    /// Tells it from the next transaction of the same id.
+    /// The start time, which distinguishes this transaction from the next one of the same id.
     pub(crate) start_ms: i64,
     /// Monotonic time after which it is aborted.
     pub(crate) due_ms: i64,

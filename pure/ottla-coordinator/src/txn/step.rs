@@ -1,4 +1,4 @@
-//! Context of the transitions during one command.
+//! `TransactionStep`: the context that all transaction transitions share while one command is handled.
 
 use std::collections::BTreeMap;
 
@@ -27,8 +27,8 @@ impl TransactionStep<'_> {
         self.decision.completions.push(Completion { token, reply });
     }
 
-    /// Appends the new state of an id. An ended transaction needs its markers then. Call it before any change of the
-    /// id's state in memory.
+    /// Appends the new state of a transactional id, and schedules the markers if the state is PrepareCommit or PrepareAbort. Call
+    /// it before changing the id's in-memory state, which it saves for an undo.
     pub(crate) fn update(&mut self, id: &Str, next: &Transaction) {
         self.decision.records.push(records::encode(id, next));
         self.decision.undo = Some(TransactionUndo {
@@ -44,8 +44,8 @@ impl TransactionStep<'_> {
         }
     }
 
-    /// Aborts an open transaction, and fences its producer with the next epoch. Unless another producer `replaces` it, it
-    /// may continue with InitProducerId.
+    /// Aborts an open transaction, and fences its producer with the next epoch. Unless a new producer `replaces` it, the fenced
+    /// producer may continue with InitProducerId.
     pub(crate) fn fence(&mut self, id: &Str, open: &Transaction, replaces: bool) {
         let epoch = open.producer_epoch.saturating_add(1);
         self.update(id, &open.prepared(false, epoch, self.now.wall_ms));
@@ -65,8 +65,8 @@ pub(crate) fn due_markers(id: &Str, transaction: &Transaction) -> DueMarkers {
     }
 }
 
-/// While markers are due, all requests have to wait. This check comes first: the producer may already use the id or epoch
-/// that follows (KAFKA-18660).
+/// Rejects requests while the markers of the last transaction are still being written. This check must come first, because the
+/// producer may already use its next id or epoch (KAFKA-18660).
 pub(crate) fn check_completed(
     transactions: &BTreeMap<Str, Transaction>,
     id: &Str,
@@ -77,7 +77,7 @@ pub(crate) fn check_completed(
     }
 }
 
-/// The state of an id whose current producer this is.
+/// The state of a transactional id, or an error if `producer` is not its current producer.
 pub(crate) fn current<'a>(
     transactions: &'a BTreeMap<Str, Transaction>,
     id: &Str,

@@ -75,7 +75,7 @@ pub type TransactionPartitions = BTreeMap<Str, Vec<i32>>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
     pub producer_id: i64,
-    /// The id before the epochs of `producer_id` began, or -1. A client that missed an answer may still use it.
+    /// The producer id before `producer_id`, or -1. A client that missed a response may still use it.
     pub previous_producer_id: i64,
     /// While the transaction ends: the id that follows, because the epochs of `producer_id` are used up. Otherwise -1.
     pub next_producer_id: i64,
@@ -85,7 +85,7 @@ pub struct Transaction {
     /// The partitions that need a marker. Sorted, without repetitions.
     pub partitions: TransactionPartitions,
     pub last_update_ms: i64,
-    /// Time of the first partition, or -1.
+    /// When the first partition was added to the transaction, or -1.
     pub start_ms: i64,
     /// Kafka's `transaction.version` that the client used last.
     pub client_version: i16,

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! uniform 1:3 2:5                    the assignor, and each topic with its number of partitions
-//!   m007 i1 1,2 1:0;2:1,2 1:0,1      member, instance, topics, previous share, new share
+//!   m007 i1 1,2 1:0;2:1,2 1:0,1      member, instance, topics, previous and new partitions
 //! ```
 
 use std::collections::BTreeMap;

@@ -131,7 +131,7 @@ impl Schedule {
         members.get(at).map(|member| ConsumerMember::clone(member))
     }
 
-    /// A member has given up what it had to, or leaves.
+    /// Sends a heartbeat in which a member confirms its revocations, or leaves.
     fn beat(&mut self, group: Str) {
         let Some(member) = self.member(&group) else { return };
         let owned = member.assigned.iter().map(|(topic_id, partitions)| OwnedTopic {
@@ -211,7 +211,7 @@ impl Schedule {
         let stable = outcomes.iter().position(Option::is_none).unwrap_or(log.len());
         let until = self.random.below(stable + 1);
         let has_read = [0, self.random.below(until + 1)][self.random.below(2)];
-        // Tombstones outlive every load that has begun before them.
+        // Compaction keeps a tombstone until every load that began before it has ended.
         let forgotten = if has_read == 0 { self.random.below(until + 1) } else { 0 };
         let mut newest = BTreeMap::new();
         for at in (0..until).filter(|at| outcomes[*at] == Some(true)) {
@@ -234,7 +234,8 @@ impl Schedule {
     }
 }
 
-/// The groups. A classic one that has neither a record nor offsets is only a trace of deleted offsets.
+/// The groups to compare. A classic group that has neither a record nor offsets is skipped: it is only left over from deleted
+/// offsets.
 pub(crate) fn visible(hard: &Hard) -> BTreeMap<&Str, &StoredGroup> {
     let has_offsets = |group: &Str| {
         hard.offsets().committed().of_group(group).is_some()

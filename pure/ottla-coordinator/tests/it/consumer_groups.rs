@@ -1,4 +1,4 @@
-//! Consumer groups of KIP-848: single steps, and bugs that other coordinators had with them.
+//! Consumer groups of KIP-848: single transitions, and regression tests for known bugs.
 
 use ottla_coordinator::group::consumer::ConsumerGroupState;
 use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
@@ -198,7 +198,7 @@ fn commits_need_an_epoch_in_which_the_partition_was_assigned() {
         request.topics[0].partitions[0].partition_index = partition;
         request
     };
-    // Java's producers end for good if they get STALE_MEMBER_EPOCH.
+    // Java's producers treat STALE_MEMBER_EPOCH as fatal.
     let stale = commit_in_transaction(&mut world, 77, request("a", 2, 2));
     assert_eq!(stale, ErrorCode::IllegalGeneration);
     assert_eq!(commit_in_transaction(&mut world, 77, request("a", 2, 0)), ErrorCode::None);
@@ -227,7 +227,8 @@ fn an_administrator_can_remove_members() {
     assert_eq!(partitions(world.beat(join("c")).assignment), [0, 1, 2, 3]);
 }
 
-/// Goal: the topics of the group stay the same when the pattern begins to match, because "a" has named the topic.
+/// Goal: a member's regular expression picks up a new topic, although the group's set of topics does not change, because member "a"
+/// already subscribes to that topic by name.
 #[test]
 fn a_pattern_gets_its_share_of_a_new_topic_that_another_member_names() {
     let mut world = world();

@@ -41,7 +41,7 @@ struct Consumer {
     wanted: TopicPartitions,
     /// The assignment or the partitions have changed since the last request.
     must_report: bool,
-    /// The next request says everything.
+    /// The next request has all fields, not only the changed ones.
     is_full: bool,
     has_new_topics: bool,
     /// The group is full, or another member has the instance id.
@@ -133,7 +133,7 @@ impl Schedule {
                 let consumer = self.consumers.swap_remove(self.random.below(count));
                 self.leave(consumer);
             }
-            // The consumer dies and says nothing.
+            // The consumer crashes without leaving the group.
             4 if count > 0 => drop(self.consumers.swap_remove(self.random.below(count))),
             5 if count > 0 => {
                 let at = self.random.below(count);

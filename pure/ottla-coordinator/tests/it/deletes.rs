@@ -206,8 +206,8 @@ fn describe_shows_state_and_members() {
     assert!(preparing.members[0].member_metadata.is_empty());
 }
 
-/// If the offsets of a deleted topic cannot be removed, members that wait for a rebalance go on waiting. The tombstones
-/// may be split into several batches.
+/// A failed write of the tombstones for a deleted topic must not disturb members that wait for a rebalance. The tombstones may be
+/// split into several batches.
 #[test]
 fn a_failed_clean_up_does_not_disturb_members() {
     let mut world = World::new(settings());

@@ -1,4 +1,4 @@
-//! Bugs in which other coordinators lost or duplicated state, one test each.
+//! Regression tests for known bugs with which a coordinator loses or duplicates state, one test each.
 
 use ottla_coordinator::group::classic::GroupState;
 use ottla_coordinator::{CoordinatorMachine, GroupSettings, GroupShard, ShardCommand};

@@ -1,4 +1,4 @@
-//! A small request causes few records and a small answer.
+//! Tests that a small request cannot cause many records or a large response.
 
 use ottla_coordinator::{GroupReply, ShardCommand};
 use ottla_protocol::messages::OffsetDeleteRequest;

@@ -1,4 +1,4 @@
-//! Groups that move between the classic protocol and that of KIP-848 while their members go on.
+//! Groups that move between the classic protocol and that of KIP-848 while their members keep consuming.
 
 use bytes::Bytes;
 use ottla_coordinator::group::classic::GroupState;
@@ -47,7 +47,7 @@ pub(crate) fn share(partitions: &[i32]) -> Bytes {
     embedded(&ConsumerProtocolAssignment { assigned_partitions, ..Default::default() })
 }
 
-/// A stable classic group with one member for each share. Returns its generation and the ids.
+/// A stable classic group with one member for each list of partitions in `shares`. Returns its generation and the ids.
 pub(crate) fn classic_group(world: &mut World, shares: &[&[i32]]) -> (i32, Vec<Str>) {
     let mut joins: Vec<_> = shares.iter().map(|_| world.join(3, classic_join(""))).collect();
     if shares.len() > 1 {
@@ -112,7 +112,7 @@ fn a_group_that_shares_partitions_is_not_upgraded() {
     assert_eq!(world.heartbeat(&ids[0], generation), ErrorCode::None);
 }
 
-/// Goal: a topic was created again with fewer partitions. The group drops the others.
+/// Goal: when a topic was recreated with fewer partitions, the upgraded group drops the partitions that no longer exist.
 #[test]
 fn partitions_that_do_not_exist_are_not_taken_over() {
     let mut world = world();

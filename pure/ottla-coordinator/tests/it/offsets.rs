@@ -240,7 +240,8 @@ fn offsets_outlive_members_by_the_retention() {
     assert_eq!(world.state(), None);
 }
 
-/// The same for a group of KIP-848, also if the coordinator moves after the last member has left.
+/// Offsets of a group of KIP-848 expire one retention period after the last member has left, even if the coordinator moves in
+/// between.
 #[test]
 fn offsets_of_consumer_groups_outlive_members_by_the_retention() {
     let mut world = short_retention();
@@ -335,7 +336,7 @@ fn a_clock_that_jumps_ahead_expires_nothing() {
         world.advance(600_000);
         assert_eq!(fetch(&mut world, None).len(), 1);
     }
-    // A clock that stays there is right.
+    // If the clock stays ahead, it is taken to be correct, and the offsets expire.
     world.now.wall_ms += 10 * DAY_MS;
     world.advance(1_200_000);
     assert_eq!(fetch(&mut world, None), []);

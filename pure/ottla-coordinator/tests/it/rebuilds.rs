@@ -1,6 +1,6 @@
-//! Goal: a coordinator that has just loaded its log acts as the one that wrote it.
-//! Method: random requests to groups of both protocols. At many points a second shard loads a compaction of the log.
-//! Both get the same heartbeats and the same time, and must give the same answers and reach the same state.
+//! Goal: a coordinator that has just loaded its log behaves like the coordinator that wrote it. Method: random requests to groups
+//! of both protocols. At many points a second shard loads a compacted copy of the log. Both get the same heartbeats and the same
+//! time, and must give the same responses and reach the same state.
 
 use ottla_coordinator::group::classic::GroupState;
 use ottla_coordinator::timers::{MemberWait, Timer};
@@ -85,7 +85,7 @@ fn compare(mut live: World, mut loaded: World) {
         let request = ConsumerGroupHeartbeatRequest { group_id, ..beat(&member_id, epoch, None) };
         let mut beaten = loaded.clone();
         assert_eq!(beaten.beat(request.clone()), live.beat(request));
-        // A heartbeat that changes nothing is left out, so that the session of the load is compared too.
+        // Skip a heartbeat that writes no record, so that the session timer that the load started is compared too.
         if beaten.log.len() != loaded.log.len() {
             loaded = beaten;
         }
@@ -189,7 +189,7 @@ fn a_loaded_group_has_its_own_session_timeout() {
     assert_eq!(world.shard.hard().consumer_group(GROUP).unwrap().member_count(), 0);
 }
 
-/// Goal: a group goes on after its last epoch, with members of both protocols.
+/// Goal: a group with members of both protocols keeps working when its epoch overflows.
 #[test]
 fn a_group_outlives_its_last_epoch() {
     fn encoded(prefix: i16, message: &impl Message) -> bytes::Bytes {

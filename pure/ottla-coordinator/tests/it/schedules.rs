@@ -322,7 +322,7 @@ impl Schedule {
         let instance = self.consumers[index].instance;
         let result = self.world.heartbeat_as(&member_id, instance, generation);
         if !owns {
-            // The response to its SyncGroup decides.
+            // A consumer without an assignment ignores the result, and acts on the response to its SyncGroup.
             return true;
         }
         let consumer = &mut self.consumers[index];

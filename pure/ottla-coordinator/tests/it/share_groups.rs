@@ -178,7 +178,7 @@ fn each_change_of_offsets_has_its_own_state_epoch() {
     );
     finish(&mut world, first);
     assert_eq!(ask(&mut world, alter()).unwrap().1.unwrap().1.state_epoch, 6);
-    // A change that never ends must not make the next member skip to the latest record.
+    // An offset change whose job never finishes must not make the next member skip to the latest record.
     world.restart();
     assert_eq!(beat(&mut world, "a", 0).unwrap().1, None);
 }

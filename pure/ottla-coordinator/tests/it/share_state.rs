@@ -140,7 +140,7 @@ fn random_write(random: &mut SplitMix) -> ShareProgress {
     }
 }
 
-/// The merge, offset by offset.
+/// A reference implementation of the merge that works offset by offset.
 fn model(writes: &[ShareProgress]) -> ShareProgress {
     let (start_offset, complete_count) =
         writes.iter().map(|w| (w.start_offset, w.complete_count)).max().unwrap();
@@ -231,7 +231,7 @@ fn a_late_copy_of_initialize_keeps_the_progress_but_kafkas_reset_does_not() {
     assert_eq!(world.progress(&key), ShareProgress::at(10));
 }
 
-/// The group was deleted and created again, so the epoch of an earlier job may be any.
+/// After a group was deleted and created again, an earlier job may have any epoch, so only the stamps can order the jobs.
 #[test]
 fn only_a_later_job_replaces_or_deletes_a_state() {
     let stamp = |log, leader_epoch, offset| {
@@ -279,7 +279,8 @@ fn only_a_later_job_replaces_or_deletes_a_state() {
     }
 }
 
-/// A leader keeps its queue while a stalled worker has a session. The epochs of a new group may be lower or the same.
+/// A partition leader keeps the state of a deleted group in memory while a stalled consumer still has a session. The epochs of a
+/// new group of the same name may be lower or equal, so they do not fence that leader.
 #[test]
 fn a_leader_that_read_a_deleted_group_cannot_write_to_its_successor() {
     for new_epoch in [1, 2] {

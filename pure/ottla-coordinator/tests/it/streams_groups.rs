@@ -1,4 +1,5 @@
-//! Streams groups: topologies and their topics, the way of a task, static members, and other kinds of group.
+//! Streams groups: topologies and their topics, how a task moves between members, static members, and clashes with other kinds of
+//! group.
 
 use ottla_coordinator::{GroupReply, ShardCommand};
 use ottla_protocol::messages::streams_group_heartbeat_request::{
@@ -27,7 +28,7 @@ fn linked(
     }
 }
 
-/// The same, with all inputs in one copartition group.
+/// Puts all inputs of the subtopology into one copartition group.
 fn joined(mut part: Subtopology) -> Subtopology {
     part.copartition_groups.push(CopartitionGroup {
         source_topics: (0..part.source_topics.len() as i16).collect(),
@@ -37,7 +38,7 @@ fn joined(mut part: Subtopology) -> Subtopology {
     part
 }
 
-/// The error, the status, or the topics to create, if `two` and `six` have so many partitions.
+/// The error, the status, or the topics to create for this topology. The topics `two` and `six` exist, with that many partitions.
 fn outcome(parts: Vec<Subtopology>) -> String {
     let mut streams = StreamsWorld::bare();
     streams.world.create_topic(1, "two", 2);
@@ -81,7 +82,7 @@ fn internal_topics_get_their_sizes_from_the_topology() {
             ],
             "[3] r=6 s=6",
         ),
-        // A Java map has "2" before "10".
+        // A Java `HashMap` iterates over "2" before "10".
         (
             vec![
                 writer("10", "six", "r"),

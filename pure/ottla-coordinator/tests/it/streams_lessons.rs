@@ -1,4 +1,4 @@
-//! Bugs that Apache Kafka's streams groups have had. Each test names the report.
+//! Regression tests for bugs that Apache Kafka's streams groups have had. Each test names its ticket.
 
 use ottla_protocol::messages::streams_group_heartbeat_request::{Endpoint, KeyValue, TaskOffset};
 use ottla_protocol::messages::streams_group_heartbeat_response::EndpointToPartitions;
@@ -165,7 +165,7 @@ fn a_changed_number_of_standbys_starts_one_epoch() {
 fn tasks_go_where_their_state_is_after_a_restart_of_all() {
     let (mut streams, mut all) = (StreamsWorld::with_tasks(4), threads(["a", "b"]));
     streams.options.initial_rebalance_delay_ms = 3_000;
-    // Each also has an older state of the other's tasks.
+    // Each thread also has an older state of the other thread's tasks.
     for (thread, offsets) in all.iter_mut().zip([[5, 9, 9, 5], [9, 5, 5, 9]]) {
         let offsets = offsets.into_iter().zip(0..).map(|(offset, partition)| TaskOffset {
             subtopology_id: Str::from("0"),

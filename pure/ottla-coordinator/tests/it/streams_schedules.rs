@@ -58,7 +58,7 @@ impl StreamsSchedule {
                 self.threads.push(StreamsThread { id, process, instance, ..Default::default() });
             }
             6 => self.streams.options.standby_replicas = self.random.below(3) as i32,
-            // Until the changelog follows, the group has no tasks.
+            // The input topic grows. The group has no tasks until its changelog topic has grown too.
             7 if self.stateful < 8 => {
                 self.stateful += 1;
                 self.streams.world.create_topic(1, "in", self.stateful);

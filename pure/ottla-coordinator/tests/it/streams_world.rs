@@ -53,7 +53,8 @@ pub(crate) struct StreamsThread {
 }
 
 impl StreamsWorld {
-    /// The topology reads `in`, and keeps its state in `log`. Neither exists yet, and no assignment is delayed.
+    /// A group whose topology reads the topic `in`, and has the changelog `log`. Neither topic exists yet, and no assignment is
+    /// delayed.
     pub(crate) fn bare() -> Self {
         let options = StreamsOptions {
             session_timeout_ms: 45_000,
@@ -201,8 +202,8 @@ impl StreamsWorld {
         }
     }
 
-    /// Loads the shard from its log. Records from `read` on count only if they are the last of their keys: the cleaner has
-    /// overtaken the load there.
+    /// Loads the shard from its log. From position `read` on, only the last record of each key is replayed, as if the log cleaner
+    /// had overtaken the load there.
     pub(crate) fn load_compacted(&mut self, read: usize) {
         let log = &self.world.log;
         let last: BTreeMap<_, _> = log.iter().enumerate().map(|(at, one)| (&one.key, at)).collect();
@@ -217,7 +218,7 @@ impl StreamsThread {
         Self { id: Str::copy_from(id), process: Str::copy_from(process), ..Self::default() }
     }
 
-    /// Starts new tasks, but gives up none yet.
+    /// Applies a heartbeat response: starts new tasks, but revokes none yet.
     pub(crate) fn hear(&mut self, answer: &Answer) {
         self.epoch = answer.member_epoch;
         let (Some(active), Some(standby)) = (&answer.active_tasks, &answer.standby_tasks) else {

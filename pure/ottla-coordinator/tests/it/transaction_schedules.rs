@@ -126,8 +126,8 @@ impl TransactionSchedule {
     fn deliver(&mut self) {
         if !self.sent.is_empty() && self.random.below(4) == 0 {
             let again = self.sent.swap_remove(self.random.below(self.sent.len()));
-            // Markers of the older protocol have no epoch that would tell them from the next transaction's. The broker
-            // that has sent them waits for all answers.
+            // A marker of the older protocol cannot be told from one of the next transaction by its epoch. It is never delivered
+            // late, because the broker that sends it waits for all responses.
             if again.client_version == BUMPS {
                 self.partition.end(&again);
             }

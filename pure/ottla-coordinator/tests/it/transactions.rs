@@ -10,13 +10,13 @@ use ottla_protocol::{ErrorCode, Str};
 
 const ID: &str = "t";
 const TIMEOUT_MS: i32 = 60_000;
-/// The protocols of clients: the producer keeps its epoch, or gets a new one with each end.
+/// The client protocols: the producer keeps its epoch, or gets a new one with each commit or abort (KIP-890).
 pub(crate) const KEEPS: i16 = 0;
 pub(crate) const BUMPS: i16 = 2;
 
 type Producer = Result<TransactionalProducer, ErrorCode>;
 
-/// A shard with its log, and the markers that it has ordered.
+/// A shard with its log, and the markers that it has asked to be written.
 pub(crate) struct TransactionWorld {
     shard: TransactionShard,
     soft: <TransactionShard as CoordinatorMachine>::Soft,
@@ -347,8 +347,8 @@ fn a_replaced_producer_with_the_last_epoch_is_fenced() {
     assert_eq!(world.add(other, KEEPS), ErrorCode::None, "it is still the current producer");
 }
 
-/// Goal: a transaction that takes too long is aborted, and its producer cannot commit it. Its clock goes on in the next
-/// coordinator.
+/// Goal: a transaction that takes too long is aborted, and its producer cannot commit it. The timeout keeps running across a
+/// coordinator failover.
 #[test]
 fn an_overdue_transaction_is_aborted() {
     for version in [KEEPS, BUMPS] {
@@ -369,8 +369,8 @@ fn an_overdue_transaction_is_aborted() {
     }
 }
 
-/// Goal: after a timeout, or an abort that its own InitProducerId has caused, a producer continues with a new epoch. It
-/// never gets the last one.
+/// Goal: after a timeout, or an abort that its own InitProducerId has caused, a producer continues with a new epoch. It never gets
+/// `EPOCH_MAX`.
 #[test]
 fn a_producer_continues_after_its_transaction_was_aborted() {
     for (version, times_out, is_last) in [
@@ -402,7 +402,7 @@ fn a_producer_continues_after_its_transaction_was_aborted() {
     }
 }
 
-/// Goal: an abort that cannot be written holds up no other, and is repeated.
+/// Goal: an abort that cannot be written does not block other aborts, and is retried.
 #[test]
 fn an_abort_that_fails_holds_up_no_other() {
     let mut world = TransactionWorld::new();

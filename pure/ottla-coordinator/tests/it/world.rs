@@ -1,4 +1,4 @@
-//! Test environment of a shard: a log, a clock and the responses.
+//! Test environment of a group coordinator's shard: a log, a clock and the responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Describes the controller's decisions for the log: one line per broker, with the cause and the number of
-//! partitions that changed. Decides nothing.
+//! Describes the controller's decisions in log lines: one line per broker, with the cause and the number of partitions that
+//! changed. Decides nothing.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::{ControllerCommand, ControllerSoftState};
 use crate::image::{MetadataImage, NO_LEADER, NO_LEADER_CHANGE, PartitionRegistration, RECOVERING};
 use crate::record::MetadataRecord;
 
-/// Partitions that a line names. It only counts the rest.
+/// The most partitions that a log line lists by name. The rest are only counted.
 const NAMED_MAX: usize = 5;
 
 /// One line for the controller's log.
@@ -69,7 +69,7 @@ struct PartitionEffects {
     uncleanly_led: Vec<String>,
     /// Partitions that lost the last replica that was known to have all committed records.
     in_doubt: Vec<String>,
-    /// Such partitions that got a leader.
+    /// Partitions that had no replica known to have all committed records, and now got a leader.
     led_after_doubt: Vec<String>,
     /// Partitions whose reassignment begins.
     reassigned: usize,
@@ -146,7 +146,8 @@ impl PartitionEffects {
     }
 }
 
-/// A registration writes the whole state of a partition only if the broker's log is later than the metadata.
+/// The log line for partitions whose leader epoch was raised because a broker's log has a higher epoch than the metadata. That is
+/// the only case in which a registration writes a whole `PartitionRecord`.
 fn later_logs(before: &MetadataImage, records: &[MetadataRecord]) -> Option<LogLine> {
     let name = |record: &MetadataRecord| {
         let MetadataRecord::Partition(record) = record else { return None };
@@ -178,7 +179,8 @@ pub fn account(
             let (is_warning, event) = broker_event(before, change, cause, silent_ms)?;
             Some(LogLine { is_warning, text: effects.describe(event, change.broker_id) })
         }
-        // A broker with the only replica of each partition has nothing to catch up with: it leads them again at once.
+        // Skip a broker that has the only replica of each of its partitions. It has nothing to catch up with, and leads them again
+        // at once.
         MetadataRecord::RegisterBroker(record)
             if effects.has_replicated && effects.left_isr.contains_key(&record.broker_id) =>
         {
@@ -280,7 +282,7 @@ fn partition_event(
         }
         Cause::ElectLeaders => elected("leaders elected on request"),
         Cause::Timer => match effects.left_isr.keys().find(|id| !before.brokers.is_active(**id)) {
-            // The broker was fenced in an earlier step, which had no space for all its partitions.
+            // The broker was fenced in an earlier step, whose batch had no space for all its partitions.
             Some(id) => Some(effects.describe(format!("broker {id} is fenced"), *id)),
             None => elected("leaders elected"),
         },

@@ -22,7 +22,7 @@ use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MA
 use crate::authorizer::NO_AUTHORIZER;
 use crate::image::{Acl, AclSelector, HostPattern, METADATA_VERSION, MetadataImage};
 
-/// First `metadata.version` at which all nodes know networks as hosts of ACLs: 4.4-IV1.
+/// First `metadata.version` at which all nodes accept a network (CIDR) as the host of an ACL: 4.4-IV1.
 const NETWORKS_SINCE: i16 = 32;
 /// Limit for the names, principals and hosts in one request, in bytes, so that its records fit into one batch.
 const TEXT_BYTES_MAX: usize = 4 << 20;

@@ -1,5 +1,8 @@
-//! Elects a leader when the replicas return from a crash. A volume that was rolled back to a snapshot looks like a crash, so its
-//! replica may count as complete and lack committed records. A replica whose log continues it leads instead (ADR 48).
+//! Elects a leader when the replicas return from a crash (ADR 48).
+//!
+//! A replica in the ISR or among the eligible leader replicas is assumed to have all committed records; it is called complete here.
+//! But a volume that was rolled back to a snapshot looks like a crash, so such a replica may lack committed records after all. If
+//! another replica's log has all of its records and more, that replica is elected instead.
 
 use super::leaders::Leaders;
 use super::most_data::Winner;
@@ -8,7 +11,8 @@ use super::rivals::LatestLog;
 use crate::image::{PartitionId, PartitionRegistration};
 use crate::log_report::{LogExtent, LogStanding};
 
-/// The replica that leads in place of `candidate`, or the candidate. `is_complete` names those that count as complete.
+/// Returns the replica to elect: `candidate`, or a replica whose log extends the candidate's. `is_complete` tells whether a replica
+/// is assumed to have all committed records.
 pub(super) fn find(
     leaders: &Leaders<'_>,
     (id, partition): (PartitionId, &PartitionRegistration),
@@ -39,14 +43,16 @@ pub(super) fn find(
             Some(ReplicaReport::Unavailable | ReplicaReport::Never) => {}
         }
     }
-    // One of two complete replicas has all committed records, unless both were rolled back.
+    // There is no need to wait once a second complete replica has reported: one of the two has all committed records, unless both
+    // were rolled back.
     if may_wait && is_awaited && !has_witness { Winner::Awaited } else { Winner::Replica(best.1) }
 }
 
 /// Whether `log` has all records of `shorter`, and more.
 fn continues(log: LogExtent, shorter: LogExtent, is_complete: bool) -> bool {
     let Some(latest) = LatestLog::new(log, std::iter::empty()) else { return false };
-    // The start and the standing of a replica that was out of sync prove nothing.
+    // A replica that was out of sync qualifies only if no unclean election has passed it over, and its log starts no later than the
+    // shorter one.
     let is_valid = log.history.is_some_and(|its| its.standing == LogStanding::Valid)
         && log.log_start <= shorter.log_start;
     (is_complete || is_valid)

@@ -117,8 +117,8 @@ fn decide(
     let next = partition.merged(&change);
     let moves = change.leader != leader && change.leader != NO_LEADER_CHANGE;
     records.push(change.into());
-    // The new ISR completed a reassignment, or the leader has handed over. The change is written, but the
-    // sender must stop leading.
+    // The new ISR completed a reassignment, or the leader has transferred its leadership. The change is written, but the sender
+    // must stop leading.
     if moves { Err(ErrorCode::NewLeaderElected) } else { Ok(next) }
 }
 
@@ -133,7 +133,7 @@ fn members(wanted: &AskedPartition, version: i16) -> Vec<ProposedMember> {
     }
 }
 
-/// The checks of Kafka's controller, in its order, and one of the directories.
+/// The checks of Kafka's controller, in the same order, and an additional check of the replicas' log directories.
 fn check(
     image: &MetadataImage,
     soft: &ControllerSoftState,
@@ -142,7 +142,7 @@ fn check(
     wanted: &AskedPartition,
     members: &[ProposedMember],
 ) -> Result<(), ErrorCode> {
-    // The epochs are newer than here, so another controller is active.
+    // The request has newer epochs than this controller, so another controller must be active.
     if wanted.leader_epoch > partition.leader_epoch
         || wanted.partition_epoch > partition.partition_epoch
     {
@@ -180,8 +180,10 @@ fn check(
     }
 }
 
-/// The leader judges by the last fetch, which may be from before a disk failed. Only a heartbeat tells a new controller of
-/// that. A replica on a new disk joins once its broker has reported that directory.
+/// Whether the replica's log directory is known to be online, which it must be to join the ISR.
+///
+/// The leader proposes a follower based on its last fetch, which may be from before its disk failed. A new controller learns of the
+/// failure only from a heartbeat. A replica on a new disk joins once its broker has reported that directory.
 fn has_disk(
     image: &MetadataImage,
     soft: &ControllerSoftState,

@@ -9,8 +9,8 @@ use super::placer::Placer;
 use super::refusal::Refusal;
 use crate::image::{BrokerRegistration, MetadataImage, NO_LEADER};
 
-/// Checks a manual assignment, with Kafka's error messages. A cordoned broker may keep a replica that it
-/// has, which is then among `present`. Kafka's controller rejects that, too.
+/// Checks a manual assignment, with Kafka's error messages. A cordoned broker may keep a replica that it already has (it is then in
+/// `present`), whereas Kafka's controller rejects even that.
 pub(super) fn validate_manual(
     image: &MetadataImage,
     replicas: &[i32],

@@ -1,5 +1,5 @@
-//! Begins and cancels the balancer's reassignments. The balancer plans beside the controller, from an older image, so
-//! each change names the partition epoch that it was planned from.
+//! Begins and cancels the balancer's reassignments. The balancer plans outside the controller, from a metadata image that may be
+//! outdated, so each change names the partition epoch that it was planned from.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use crate::record::MetadataRecord;
 pub struct BalancerChange {
     pub id: PartitionId,
     pub partition_epoch: i32,
-    /// As many as the partition has. `None` cancels its reassignment.
+    /// The new replicas, as many as the partition has now. `None` cancels the partition's reassignment.
     pub replicas: Option<Vec<i32>>,
 }
 

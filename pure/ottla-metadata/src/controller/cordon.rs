@@ -35,7 +35,7 @@ pub(super) fn follow(image: &MetadataImage, records: &mut Vec<MetadataRecord>) {
     records.extend(changes);
 }
 
-/// The record that deletes the setting of a broker, if it has one.
+/// The record that deletes `cordoned.log.dirs` of a broker, if it is set.
 pub(super) fn lift(image: &MetadataImage, id: i32) -> Option<MetadataRecord> {
     image.configs.broker(id).get(CORDONED_LOG_DIRS)?;
     let record = ConfigRecord {

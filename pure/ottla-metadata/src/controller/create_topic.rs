@@ -80,7 +80,8 @@ pub(super) fn validate_name(image: &MetadataImage, name: &Str) -> Result<(), Ref
     }
 }
 
-/// Two topics must not share their folders.
+/// Rejects a name that differs from an existing one only in case. On a case-insensitive file system, the two topics would share
+/// their partition directories.
 fn validate_case(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
     let mut names =
         image.topics.iter().map(|topic| &*topic.name).chain([topic_name::CLUSTER_METADATA]);

@@ -22,7 +22,7 @@ struct Elections<'a> {
     soft: &'a ControllerSoftState,
     election: ElectionKind,
     records: Vec<MetadataRecord>,
-    /// An election needs the report of a live broker that has not arrived yet.
+    /// An election waits for a live broker to report its log end offset.
     is_report_awaited: bool,
 }
 

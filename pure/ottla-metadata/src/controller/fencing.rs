@@ -1,5 +1,5 @@
-//! Fences and unfences brokers. A fenced broker leads no partition and is in no ISR, except as `full_stop` says. Also handles a
-//! controlled shutdown and lost log directories.
+//! Fences and unfences brokers. A fenced broker leads no partition and is in no ISR, except while the whole cluster stops or starts
+//! (see `full_stop`). Also handles a controlled shutdown and lost log directories.
 
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::BrokerRegistrationChangeRecord;
@@ -48,8 +48,9 @@ pub(super) fn fence(
     records.push(fence_record(broker).into());
 }
 
-/// Fences a broker that stops. The record says that it has asked to, also if it had no leadership to hand over: its next
-/// registration must come from a disk that knows this.
+/// Fences a broker that shuts down. The record marks the controlled shutdown even if the broker led no partition. If the broker
+/// later registers with a disk that knows nothing of this shutdown, the controller can tell that the disk was restored from a
+/// backup.
 pub(super) fn fence_for_stop(
     image: &MetadataImage,
     soft: &mut ControllerSoftState,

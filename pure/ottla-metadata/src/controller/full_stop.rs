@@ -3,10 +3,11 @@
 //! A broker that stops leaves its ISRs. With `min.insync.replicas=1` the last broker then commits alone, so no other replica is
 //! known to have all committed records. Two of three nodes could form a quorum after the stop, but could not elect a leader.
 //!
-//! So a voter stays in the ISR if its departure would leave less than a majority there and would not make it an eligible
-//! leader replica, in two situations. In the first, its stop ends the quorum. In the second, this
-//! controller has heard from no other member, so none of them may be running. A larger ISR is always safe, because the leader
-//! commits nothing without all of its members. The price is that acks=all waits on the last node until a second one is back.
+//! So a voter stays in the ISR if its departure would leave less than a majority of the replicas in the ISR, and would not make it
+//! an eligible leader replica. This applies in two situations: when the voter's stop leaves the quorum without a majority, and when
+//! this controller has heard from no other ISR member, so that possibly none of them is running. A larger ISR is always safe,
+//! because the leader commits nothing without all of its members. The price is that acks=all waits on the last node until a second
+//! one is back.
 
 use super::ControllerSoftState;
 use super::leaders::TopicRules;
@@ -14,7 +15,7 @@ use crate::image::{BrokerRegistration, MetadataImage, PartitionRegistration};
 
 const VOTERS_MIN: usize = 3;
 
-/// Decides for one broker that is stopping, stopped or restarting.
+/// Decides in which ISRs a broker stays although it is stopping, stopped or restarting.
 pub(super) struct IsrRetention<'a> {
     image: &'a MetadataImage,
     soft: &'a ControllerSoftState,
@@ -23,8 +24,8 @@ pub(super) struct IsrRetention<'a> {
 }
 
 impl<'a> IsrRetention<'a> {
-    /// `None` unless the broker is one of three or more voters. A smaller quorum ends with each restart of a voter, which must not
-    /// stop the producers.
+    /// `None` unless the broker is one of three or more voters. A smaller quorum loses its majority whenever a voter restarts, and
+    /// such a restart must not block producers.
     pub(super) fn of(
         image: &'a MetadataImage,
         soft: &'a ControllerSoftState,
@@ -48,7 +49,8 @@ impl<'a> IsrRetention<'a> {
     }
 }
 
-/// Whether an ISR may hold an inactive broker for one of the two reasons. It must be checked again after each heartbeat.
+/// Whether an inactive broker may currently be kept in an ISR: the quorum lacks a majority, or this controller has not heard from
+/// some active broker. The ISRs must then be checked again after each heartbeat.
 pub(super) fn may_retain(image: &MetadataImage, soft: &ControllerSoftState) -> bool {
     let is_unheard =
         |broker: &BrokerRegistration| broker.is_active() && !is_known_to_run(soft, broker);

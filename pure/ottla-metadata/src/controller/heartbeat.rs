@@ -1,5 +1,5 @@
-//! BrokerHeartbeat: a broker reports that it is alive, whether it wants to be fenced or to stop, its lost
-//! directories, and how far its logs without a leader reach. The answer tells it whether it is fenced and may shut down.
+//! BrokerHeartbeat: a broker reports that it is alive, whether it wants to be fenced or to stop, its lost directories, and the log
+//! end offsets of its partitions that have no leader. The answer tells it whether it is fenced and may shut down.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
@@ -85,7 +85,7 @@ pub(super) fn heartbeat(
     let is_caught_up = offset >= broker.epoch;
     let state = BrokerPhase::of(broker, shutdown_offset.is_some());
     let mut records = directories(image, soft, broker, request);
-    // If directories were lost, their changes come first and the state stays.
+    // If log directories were lost, this heartbeat only handles them, and the broker's state does not change.
     let next = if records.is_empty() {
         let lowest = soft.sessions.lowest_active_offset(&image.brokers);
         state.next(HeartbeatFacts {

@@ -9,12 +9,12 @@ use super::{ControllerDecision, ControllerReply, ControllerSoftState, create_top
 use crate::image::{MetadataImage, Overrides, TopicImage};
 use crate::topic_name;
 
-/// Assumed replication factor of internal topics.
+/// The usual replication factor of internal topics.
 const REPLICAS_EXPECTED_MAX: usize = 3;
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const COMPACT: &str = "compact";
-/// The share coordinator removes its old records itself. Retention would take state that is in use, and compaction the
-/// updates that follow a snapshot.
+/// The share coordinator removes its old records itself. Retention would delete state that is in use, and compaction would delete
+/// the updates that follow a snapshot.
 const SHARE_STATE_CLEANUP: [(&str, &str); 3] =
     [(CLEANUP_POLICY, "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
 
@@ -89,7 +89,8 @@ fn creatable(
     }
 }
 
-/// Gives the topic of the schema registry its shape where the request leaves that to the defaults. `None` for other topics.
+/// Applies the partition count and settings that the schema registry's topic needs, where the request leaves them to the defaults.
+/// `None` for other topics.
 pub(super) fn shape_schemas(
     image: &MetadataImage,
     soft: &ControllerSoftState,
@@ -133,8 +134,8 @@ pub(super) fn check_growth(topic: &TopicImage) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::InvalidTopicException, message))
 }
 
-/// A topic is in use while a coordinator or the registry can run on it. One that has lost all replicas can be deleted, so that the
-/// coordinators start anew.
+/// Rejects the deletion of an internal topic while a coordinator or the schema registry can run on it. A topic that has lost all
+/// replicas can be deleted, so that the coordinators start again with empty state.
 pub(super) fn check_deletion(image: &MetadataImage, topic: &TopicImage) -> Result<(), Refusal> {
     let is_off = topic.name == topic_name::SHARE_GROUP_STATE && !image.features.has_share_groups();
     let has_schemas = topic.name == topic_name::SCHEMAS;

@@ -1,5 +1,7 @@
-//! A broker registers with logs whose leader epoch is above that of the metadata. Only a controller makes epochs, so the
-//! metadata has gone back in time, and its ISRs are out of date too. The log knows better (ADR 28).
+//! Handles a broker that registers with logs whose leader epoch is higher than the one in the metadata (ADR 28).
+//!
+//! Only a controller creates leader epochs, so the metadata must have been rolled back, for example by a restore from a backup. Its
+//! ISRs are then out of date too. The controller trusts the log, and raises the partition's leader epoch above the log's.
 
 use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_protocol::private_fields::LaterLog;
@@ -10,11 +12,12 @@ use crate::image::{MetadataImage, NO_LEADER, PartitionId, PartitionRegistration,
 use crate::record::MetadataRecord;
 use crate::snapshot;
 
-/// Clients and other replicas may know epochs that the log does not have. Far more than pass without a record.
+/// The leader epoch is raised by this much, because clients and other replicas may know epochs in which the log got no record. It
+/// is far more than the number of elections that happen without a write.
 pub const EPOCHS_SKIPPED: i32 = 1000;
 
-/// The tagged field for the logs that are later than `image`, or unknown to it. `logs` has the last leader epoch of
-/// each. The image may be old: the controller compares again.
+/// The tagged field that lists the logs whose leader epoch is higher than in `image`, or whose partition `image` lacks. `logs` has
+/// the last leader epoch of each log. The image may be outdated, so the controller compares again.
 pub fn report_later_logs(
     image: &MetadataImage,
     logs: impl Iterator<Item = (PartitionId, i32)>,
@@ -41,7 +44,7 @@ pub(super) fn reported(request: &BrokerRegistrationRequest) -> Vec<(PartitionId,
     logs
 }
 
-/// Adds a record for each partition whose log on `broker` is later than the metadata. `records` has the broker's
+/// Adds a record for each partition whose log on `broker` has a higher leader epoch than the metadata. `records` has the broker's
 /// registration, and grows to `records_max` at most.
 pub(super) fn raise_epochs(
     image: &MetadataImage,
@@ -77,8 +80,8 @@ pub(super) fn raise_epochs(
     UpdateProgress::Complete
 }
 
-/// The broker's replica has all that was committed before `epoch`, and no other is known to. So it is the only one in
-/// sync, and leads once the broker is unfenced.
+/// The partition with a leader epoch above `epoch`. The broker's replica has all records that were committed before `epoch`, and no
+/// other replica is known to have them. So it becomes the only member of the ISR, and leads once the broker is unfenced.
 fn raised(
     image: &MetadataImage,
     known: &PartitionRegistration,

@@ -31,11 +31,13 @@ impl TopicRules {
     ) -> Self {
         let overrides = image.configs.topic(&topic.name);
         let text = |name| resolve::scoped_text(Scope::Topic, &soft.config.layers, overrides, name);
-        // The node's own configuration follows the image only after the commit. Eligibility must not lag behind.
+        // Read the setting from the image. The node's own configuration is updated only after the commit, which would be too late
+        // to decide which replicas are eligible.
         let name = "min.insync.replicas";
         let of_cluster = image.configs.all_brokers().get(name);
         let min_isr = match overrides.get(name).or(of_cluster) {
-            // Each node resolves a placeholder by itself, so it counts as 1, by which nobody stays eligible.
+            // A config provider's placeholder may resolve differently on each node. It is treated as 1, with which no replica stays
+            // eligible.
             Some(written) => written.trim().parse().ok(),
             None => text(name).and_then(|text| text.trim().parse().ok()),
         };
@@ -114,8 +116,8 @@ impl<'a> Leaders<'a> {
         self.slow.is_slow(&self.image.brokers, id)
     }
 
-    /// The broker's only directory, if its replica is registered in a lost one. The disk was replaced, so
-    /// the broker's replica can only be in the new directory.
+    /// The broker's only log directory, if its replica is registered in a directory that no longer exists. The disk was then
+    /// replaced, so the replica can only be in the new directory.
     pub(super) fn replaced_directory(
         &self,
         partition: &PartitionRegistration,
@@ -125,7 +127,7 @@ impl<'a> Leaders<'a> {
         let is_active = self.with == Some(id) || broker.is_active();
         match (partition.directory(id), broker.log_dirs.as_slice()) {
             (Some(registered), [only]) if is_active && self.without != Some(id) => {
-                // The broker still has the log on a disk that has failed since its start.
+                // A directory that has failed while the broker runs was not replaced: the log is still on that disk.
                 let has_failed =
                     self.logs.failed_dirs(broker).is_some_and(|dirs| dirs.contains(&registered));
                 (!broker.has_online_dir(registered) && !has_failed).then_some(*only)
@@ -134,7 +136,7 @@ impl<'a> Leaders<'a> {
         }
     }
 
-    /// The broker's report about its replica.
+    /// What the broker has reported about the log of its replica.
     pub(super) fn reported(
         &self,
         id: PartitionId,

@@ -69,14 +69,14 @@ pub(super) fn check(
     }
 }
 
-/// Clears the eligible replicas that a change of `min.insync.replicas` in `records` makes invalid. Kafka's controller
-/// clears all, also those of a partition without a leader, which then does not know its complete replicas.
+/// Clears the eligible leader replicas that a change of `min.insync.replicas` in `records` makes invalid. Kafka's controller clears
+/// them for all partitions, including those without a leader, and so forgets which of their replicas have all committed records.
 pub(super) fn forget_eligible(
     image: &MetadataImage,
     soft: &ControllerSoftState,
     records: &mut Vec<MetadataRecord>,
 ) {
-    // Also while the feature is off: Kafka's controller uses the lists again once it is on.
+    // Do this even while the feature is off, because Kafka's controller uses the lists again once it is turned on.
     let cleared = records.iter().filter_map(|record| match record {
         MetadataRecord::Config(config) if config.name == *MIN_INSYNC_REPLICAS => {
             let topic_name = match config.resource_type == ResourceType::Topic.code() {
@@ -91,15 +91,15 @@ pub(super) fn forget_eligible(
     if cleared.is_empty() {
         return;
     }
-    // The setting and its effects must be in one batch. If they do not fit, whole topics are cleared, and their
-    // partitions without a leader wait for all replicas.
+    // The setting and its effects must be in one batch. If one record per partition does not fit, the eligible replicas of whole
+    // topics are cleared. Their leaderless partitions must then wait for all replicas to return.
     let outdated = outdated(image, soft, records);
     let fits = records.len() + outdated.len() <= RECORDS_MAX;
     records.extend(if fits { outdated } else { cleared });
 }
 
-/// Clears the eligible replicas of partitions with an ISR, when the feature is turned on again. Their leaders may have
-/// committed without them while it was off, by a `min.insync.replicas` of their own.
+/// Clears the eligible replicas of partitions with an ISR, when the feature is turned on again. Their leaders may have committed
+/// without them while it was off, using a `min.insync.replicas` that was set for their broker only.
 pub(super) fn forget_untracked(image: &MetadataImage, records: &mut Vec<MetadataRecord>) {
     let outdated = clear_where(image, |_, partition| !partition.isr.is_empty());
     match records.len() + outdated.len() <= RECORDS_MAX {

@@ -14,36 +14,37 @@ use crate::log_report::LogExtent;
 /// The replicas that an election must compare.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Among {
-    /// All of them. No replica is left out, so the election needs no permission unless the logs contradict each other.
+    /// All replicas. Since none is left out, the election is clean, unless the logs contradict each other.
     All,
-    /// Those that are available. The election loses the records that only the others have.
+    /// Only the available replicas. This is an unclean election: it loses the records that only the other replicas have.
     Available,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Winner {
     Replica(i32),
-    /// The report of a live broker is on its way.
+    /// The election must wait, because a live broker has not reported its log yet.
     Awaited,
     Nobody,
 }
 
-/// How much a replica has, from the least to the most.
+/// Ranks a replica by the data that it has, from the least to the most.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Holding {
     Nothing,
-    /// The files of all its records are missing. It only knows this end of its log.
+    /// All segment files are missing. The replica only knows this log end offset.
     Emptied(i64),
-    /// Its broker sends no reports.
+    /// The replica's broker does not report its logs.
     Unknown,
-    /// A later epoch ranks above a longer log. `rivals` checks that its leader has replaced the end of that log.
+    /// A higher last epoch ranks above a longer log. `divergence` checks that the leader of that epoch has really replaced the end
+    /// of the longer log.
     Records {
         last_epoch: i32,
         log_end: i64,
         is_whole: bool,
         log_start: Reverse<i64>,
     },
-    /// Its broker sends no reports, and it was the last leader. Apache Kafka elects this one.
+    /// The replica's broker does not report its logs, and was the last leader. Apache Kafka elects this replica.
     LastLeader,
 }
 
@@ -62,7 +63,7 @@ impl Holding {
         }
     }
 
-    /// Whether it may have the records in the gap of another replica.
+    /// Whether this replica may have the records that another replica lacks because of missing files.
     fn may_fill_gap(self) -> bool {
         match self {
             Self::Nothing | Self::Emptied(_) => false,
@@ -72,7 +73,7 @@ impl Holding {
     }
 }
 
-/// Compares `replicas`. Of equal ones the first wins.
+/// Finds the replica with the most data among `replicas`. On a tie, the first one wins.
 pub(super) fn find(
     leaders: &Leaders<'_>,
     id: PartitionId,
@@ -101,7 +102,7 @@ pub(super) fn find(
                 Holding::LastLeader
             }
             ReplicaReport::Never if is_online => Holding::Unknown,
-            // The old disk may only be offline, so this takes a permission.
+            // The replica has a new disk. Its old disk may only be offline, so only an unclean election may treat it as empty.
             ReplicaReport::Never if among == Among::Available => Holding::Nothing,
             ReplicaReport::Never | ReplicaReport::Unavailable | ReplicaReport::Awaited => continue,
         };
@@ -113,7 +114,7 @@ pub(super) fn find(
         true => holdings.first(),
         false => holdings.iter().min_by_key(|(holding, _)| Reverse(*holding)),
     };
-    // Without any report the choice would be blind.
+    // A clean election needs to know the state of every replica, and at least one reported log.
     let knows_all = holdings.len() == replicas.len() && (!logs.is_empty() || replicas.len() == 1);
     let whole = holdings.iter().filter(|(holding, _)| holding.may_fill_gap());
     let most_whole = whole.min_by_key(|(holding, _)| Reverse(*holding));
@@ -131,8 +132,9 @@ pub(super) fn find(
         (Some((Holding::LastLeader, replica)), _) => Winner::Replica(*replica),
         _ if is_awaited => Winner::Awaited,
         _ if needs_permission => Winner::Nobody,
-        // Each of the two may have records that the other lacks, so the choice takes a permission. The whole one leads
-        // then: a follower sets aside an end that it cuts off, but it does not fill a gap of its leader.
+        // The longest log has a gap, and a shorter one has none. Each may have records that the other lacks, so only an unclean
+        // election may choose. It elects the log without a gap: a follower saves the records that it truncates to a stray folder,
+        // but it never fills a gap in its leader's log.
         (Some((Holding::Records { is_whole: false, .. }, _)), Some((_, replica))) => match among {
             Among::All => Winner::Nobody,
             Among::Available => face_rivals(*replica, &logs, among),
@@ -144,9 +146,9 @@ pub(super) fn find(
     }
 }
 
-/// Lets the replica with the latest record win if it has all that the other `logs` may have committed. Otherwise the
-/// choice takes a permission, and then the best evidence decides. Even a known commit is no proof: an unclean election
-/// may have given it up.
+/// Elects `latest`, the replica with the latest record, if it has all records that the other `logs` may have committed. Otherwise
+/// only an unclean election may choose, and it elects the replica with the best evidence. Even a known commit is no proof, because
+/// an earlier unclean election may have discarded it.
 fn face_rivals(latest: i32, logs: &[(LogExtent, i32)], among: Among) -> Winner {
     let log = logs.iter().find(|(_, replica)| *replica == latest);
     let all = || logs.iter().map(|(log, _)| *log);
@@ -159,14 +161,14 @@ fn face_rivals(latest: i32, logs: &[(LogExtent, i32)], among: Among) -> Winner {
     let is_stronger = |other: LogExtent| !other.has_gap && log.against(other) == Rivalry::Stronger;
     let stronger = logs.iter().filter(|(other, _)| is_stronger(*other));
     match stronger.min_by_key(|(other, _)| Reverse(Holding::of(*other))) {
-        // Its last record is older, so the recursion ends.
+        // That replica's last record has an older epoch, so the recursion ends.
         Some((_, replica)) => face_rivals(*replica, logs, among),
         None => Winner::Replica(latest),
     }
 }
 
-/// A log without records may know no epoch. The records below its start were committed and deleted, so a log that ends
-/// there or earlier has nothing that is still valid.
+/// Ranks as empty the logs that have only deleted records. An empty log may report no leader epoch, which would rank it last. But
+/// the records below its start were committed and then deleted, so a log that ends there or earlier has no valid record.
 fn rank_deleted_last(holdings: &mut [(Holding, i32)]) {
     let starts = holdings.iter().filter_map(|(holding, _)| match holding {
         Holding::Records { last_epoch: -1, is_whole: true, log_start, .. } => Some(log_start.0),
@@ -181,7 +183,7 @@ fn rank_deleted_last(holdings: &mut [(Holding, i32)]) {
     }
 }
 
-/// An emptied log has nothing to offer beside one that continues it.
+/// Ranks an empty log last if another log continues from its end.
 fn rank_continued_last(holdings: &mut [(Holding, i32)], logs: &[(LogExtent, i32)]) {
     let is_behind = |log: LogExtent| {
         !log.has_gap && logs.iter().any(|(other, _)| !other.has_gap && is_continued(log, *other))

@@ -1,5 +1,5 @@
-//! Ends the throttle of `ottla cluster rebalance` and `decommission` with their moves. The command removes it too, unless it
-//! is interrupted.
+//! Removes the replication throttle that `ottla cluster rebalance` and `decommission` set, once their reassignments have ended. The
+//! commands remove it themselves, but they may be interrupted.
 
 use ottla_protocol::Str;
 use ottla_protocol::messages::ConfigRecord;
@@ -8,7 +8,7 @@ use crate::image::{MetadataImage, ResourceType};
 use crate::record::MetadataRecord;
 
 const KEY: &str = "ottla.move.throttled.rate";
-/// The throttle ends after this time without a reassignment. The command sets it before its moves begin.
+/// The throttle ends after this time without a reassignment. The command sets it before its reassignments begin.
 pub(super) const IDLE_MAX_MS: i64 = 10_000;
 
 /// Whether the throttle is set, and no partition is being reassigned.

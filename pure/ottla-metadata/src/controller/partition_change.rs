@@ -19,13 +19,14 @@ use crate::image::{
 /// Type of an election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ElectionKind {
-    /// The first replica if it is in sync, otherwise as [`Self::Online`].
+    /// The first replica if it is in sync, otherwise like [`Self::Online`].
     Preferred,
-    /// The current leader if it may continue, otherwise the first replica in sync, a slow one last. If no replica is known to have
-    /// all committed records, the one with the most data, once all are available.
+    /// Keeps the current leader if it may continue. Otherwise elects the first replica in the ISR, preferring those on brokers that
+    /// are not slow. If no replica is known to have all committed records, waits until all replicas are available and elects the
+    /// one with the most data.
     Online,
-    /// Like [`Self::Online`]. If no replica is in sync, the available one with the most data, which loses the
-    /// records that it does not have.
+    /// Like [`Self::Online`]. But if no in-sync replica is available, elects the available replica with the most data. The records
+    /// that it lacks are lost.
     Unclean,
 }
 
@@ -35,7 +36,7 @@ pub(super) struct PartitionChange<'a> {
     id: PartitionId,
     rules: TopicRules,
     election: ElectionKind,
-    /// The replica to which the leader hands over.
+    /// The replica to which the leader transfers its leadership.
     successor: Option<i32>,
     isr: Vec<i32>,
     replicas: Vec<i32>,
@@ -47,7 +48,7 @@ pub(super) struct PartitionChange<'a> {
     directories: BTreeMap<i32, Uuid>,
     /// A broker that may have lost records which it acknowledged. It is not eligible (KIP-966).
     unclean_shutdown: Option<i32>,
-    /// That broker's replica is in a new directory, so it does not count as the last leader either.
+    /// The replica of `unclean_shutdown` is in a new log directory, so it does not count as the last known leader either.
     is_replaced: bool,
 }
 
@@ -117,18 +118,19 @@ impl<'a> PartitionChange<'a> {
     }
 
     pub(super) fn unclean_shutdown(mut self, broker: Option<i32>) -> Self {
-        // No other replica can have more than the only one.
+        // A partition's only replica stays eligible, because no other replica can have more records.
         self.unclean_shutdown = broker.filter(|_| self.partition.replicas.len() > 1);
         self
     }
 
-    /// The broker has lost the directory of its replica, and has begun it anew in another one.
+    /// The broker has lost the directory of its replica, and has created an empty replica in another directory.
     pub(super) fn replaced(mut self, broker: i32) -> Self {
         self.is_replaced = true;
         self.unclean_shutdown(Some(broker)).without(Some(broker))
     }
 
-    /// Elects the successor if it is in sync or eligible, and available. Otherwise nothing changes.
+    /// Transfers the leadership to the successor that the leader has named, if that replica is available and either in sync or
+    /// eligible. Otherwise nothing changes.
     pub(super) fn hand_over(mut self, offer: LeadershipOffer, leaders: &Leaders<'_>) -> Self {
         let (leader, successor) = (self.partition.leader, offer.successor);
         let is_in_sync = self.partition.isr.contains(&successor) && self.isr.contains(&successor);
@@ -140,7 +142,8 @@ impl<'a> PartitionChange<'a> {
             return self;
         }
         if !is_in_sync {
-            // The others may have more uncommitted records, so they catch up with it first.
+            // The other replicas may have uncommitted records that the successor lacks, so they must rejoin the ISR by fetching
+            // from it.
             self.isr = vec![successor];
         }
         self.successor = Some(successor);
@@ -175,7 +178,8 @@ impl<'a> PartitionChange<'a> {
             partition_id: self.id.partition,
             ..Default::default()
         };
-        // An epoch must neither wrap nor have two leaders, so the last possible change takes the leader away.
+        // The epochs must not overflow, and one epoch must not have two leaders. So the last change before an overflow leaves the
+        // partition without a leader.
         if self.partition.changes_left() <= 1 {
             record.leader = NO_LEADER;
             let is_due = self.partition.has_leader() && self.partition.changes_left() == 1;
@@ -186,7 +190,7 @@ impl<'a> PartitionChange<'a> {
         self.elect(leaders, &mut record);
         self.begin_epoch_where_replicas_leave(&mut record);
         self.record_eligible(&mut record);
-        // Without eligible replicas, the last replica stays in the ISR, unless it may have lost records.
+        // If eligible leader replicas are disabled, the last replica stays in the ISR, unless it may have lost records.
         if record.isr.is_none()
             && (!self.isr.is_empty()
                 || self.rules.eligible_leader_replicas
@@ -205,7 +209,7 @@ impl<'a> PartitionChange<'a> {
         is_change(&record).then_some(record)
     }
 
-    /// The old replicas are deleted only if a remaining one is available. One that is down may never return.
+    /// The old replicas are deleted only if a remaining one is available. A replica that is down may never return.
     fn complete_reassignment(&mut self, leaders: &Leaders<'_>) {
         let completed =
             reassignment::completed(&self.replicas, &self.removing, &self.adding, &self.isr);
@@ -320,8 +324,8 @@ impl<'a> PartitionChange<'a> {
             || self.partition.isr.iter().any(stays_as_last)
     }
 
-    /// A record that names a leader starts a new leader epoch, even if the leader stays the same. Removed
-    /// replicas notice it.
+    /// Starts a new leader epoch if replicas are removed, so that they notice their removal. A record that names a leader starts a
+    /// new epoch, even if the leader stays the same.
     fn begin_epoch_where_replicas_leave(&self, record: &mut PartitionChangeRecord) {
         let leaves = |id: &i32| !self.replicas.contains(id);
         if record.leader == NO_LEADER_CHANGE && self.partition.replicas.iter().any(leaves) {
@@ -342,7 +346,7 @@ impl<'a> PartitionChange<'a> {
 
     fn record_eligible(&mut self, record: &mut PartitionChangeRecord) {
         let is_unclean = record.isr.is_some();
-        // The leader may commit records that the eligible replicas lack.
+        // From now on the leader may commit records that the eligible replicas lack, so they are no longer eligible.
         let min_isr = if self.rules.eligible_leader_replicas { self.rules.min_isr } else { 1 };
         if is_unclean || self.isr.len() >= min_isr {
             self.eligible.clear();

@@ -110,7 +110,7 @@ impl Placer {
             "the caller has checked the number of brokers"
         );
         if self.partition == self.active_brokers && self.active_brokers > 1 {
-            // Every broker was first once. A new order gives the next partitions other combinations.
+            // Every broker has been the first replica once. Shuffle, so that the next partitions get other combinations of brokers.
             self.shuffle(entropy);
             self.partition = 0;
         }

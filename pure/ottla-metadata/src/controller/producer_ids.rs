@@ -1,7 +1,8 @@
 //! Allocates producer ids to brokers in blocks, so that a thousand producers need only one record.
 //!
-//! Metadata from a backup has forgotten blocks, and a repeated id makes new records look like retries. A controller
-//! cannot tell such metadata from its own. So a block begins no lower than a floor that grows with the time of day.
+//! Metadata that was restored from a backup lacks the blocks allocated since, and a reused id would make new records look like
+//! duplicates. A controller cannot tell whether its metadata was restored. So a block never begins below a minimum that grows with
+//! the wall-clock time.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ProducerIdsRecord;
@@ -30,7 +31,7 @@ pub(super) fn allocate(
     if let Err(refusal) = heartbeat::registered(image, broker_id, broker_epoch) {
         return ControllerDecision::answer(ControllerReply::Refused(refusal));
     }
-    // One block a millisecond is far more than a cluster uses.
+    // The minimum grows by one block per millisecond, which is far more than a cluster uses.
     let floor = soft.wall_ms.map_or(0, |wall_ms| wall_ms.clamp(0, WALL_MAX_MS) * PRODUCER_ID_BLOCK);
     let first = image.producer_ids.next_producer_id.max(floor);
     let Some(next_producer_id) = first.checked_add(PRODUCER_ID_BLOCK) else {

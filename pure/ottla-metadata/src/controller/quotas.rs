@@ -81,7 +81,8 @@ fn changes(
     ops: &[OpData],
 ) -> Result<Vec<MetadataRecord>, String> {
     let present = quotas.get(entity);
-    // Apache Kafka may have stored a host name. It must be possible to remove that.
+    // Only new entities are checked. Apache Kafka may have stored a host name as an `ip` entity, and it must be possible to remove
+    // that.
     if present.is_none() {
         check_entity(entity)?;
     }

@@ -40,7 +40,7 @@ pub(super) fn alter(
             let allow_factor = request.allow_replication_factor_change;
             let key = (&topic.name, wanted.partition_index);
             let outcome = if changed.contains(&key) {
-                // Both changes would start from the same state, and their sum is neither of them.
+                // Both changes would be computed from the same state, and applying both would give a result that neither asked for.
                 Err(Refusal::invalid_request("The request changes this partition twice."))
             } else if records.len() < RECORDS_MAX {
                 alter_one(image, soft, &topic.name, wanted, allow_factor)
@@ -118,7 +118,8 @@ fn reassign<'a>(
     change: PartitionChange<'a>,
 ) -> PartitionChange<'a> {
     let reassignment = ReplicaChange::new(&partition.replicas, target);
-    // The new target alone says which replicas go. Kafka's controller keeps the old removals if it has none.
+    // Only the new target decides which replicas are removed. Kafka's controller keeps the removals of the earlier reassignment if
+    // the new one removes nothing.
     let removing = match reassignment.removing.is_empty() && planted(Plant::OldRemovalsKept) {
         true => partition.removing_replicas.to_vec(),
         false => reassignment.removing,
@@ -132,8 +133,8 @@ fn reassign<'a>(
     change.replicas(reassignment.replicas, removing, adding)
 }
 
-/// Returns to the replicas from before the reassignment. That deletes the added ones, so one of the others must be
-/// available with all committed records: one that is down may never return. Kafka's controller does not insist on that.
+/// Returns to the replicas from before the reassignment. That deletes the added replicas, so one of the original replicas must be
+/// available and have all committed records; a replica that is down may never return. Kafka's controller does not require that.
 fn cancel<'a>(
     topic: &TopicImage,
     id: PartitionId,

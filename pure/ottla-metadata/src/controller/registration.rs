@@ -47,7 +47,8 @@ pub(super) fn register(
     if same.is_none() && !planted(Plant::FormerLifeStaysInSync) {
         let detects = version >= VERSION_WITH_PREVIOUS_EPOCH;
         let is_clean = !detects || existing.is_some_and(|broker| has_all_records(broker, &request));
-        // Without eligible replicas and without reports, only the ISR remembers which replica had the most.
+        // Without eligible leader replicas and without log reports, only the ISR records which replica had the most data, so its
+        // last member must stay in it.
         let is_comparable = sends_reports || image.features.has_eligible_leader_replicas();
         let may_lack_records = !is_clean && is_comparable;
         let restart = RestartKind { is_clean: is_clean && detects, may_lack_records };
@@ -60,20 +61,20 @@ pub(super) fn register(
     let broker_epoch = same.map_or(image.next_offset, |broker| broker.epoch);
     let logs = later_logs::reported(&request);
     let has_crashed = BrokerCrashed::is_among(&request.unknown_tagged_fields);
-    // The node that was decommissioned has left, and these disks know nothing of it.
+    // A new node with fresh disks reuses the id of an unregistered one. It must not inherit the cordon of the decommissioned node.
     let is_successor = existing.is_none() && request.previous_broker_epoch < 0;
     records.push(record(image, request, same, broker_epoch).into());
     records.extend(cordon::lift(image, id).filter(|_| is_successor));
     if same.is_none() {
         soft.sessions.begin(id, broker_epoch, now_ms, unfence);
         soft.logs.begin(id, broker_epoch, sends_reports, now_ms);
-        // The only broker has nobody to wait for.
+        // After a crash, elections wait for the other replicas to report their logs, unless this is the only broker.
         if has_crashed && image.brokers.iter().any(|other| other.id != id) {
             let waits_until_ms = now_ms.saturating_add(soft.session_timeout_ms());
             soft.logs.note_crash(id, waits_until_ms);
         }
     }
-    // Leaves space for unfencing.
+    // Leaves space in the batch for the record that unfences the broker.
     let raised = later_logs::raise_epochs(image, id, &logs, &mut records, RECORDS_MAX - 1);
     if raised == UpdateProgress::More {
         let message = "Some logs of this broker still need a new leader epoch. Register again.";
@@ -86,8 +87,8 @@ pub(super) fn register(
     ControllerDecision { records, reply: ControllerReply::Registered { broker_epoch } }
 }
 
-/// Whether the disks of the new process are those of the registered one, at its end. A disk that knows nothing of a
-/// stop that the broker has asked for is a backup.
+/// Whether the new process has the disks of the registered process, in the state in which that process left them. If the broker had
+/// asked for a controlled shutdown and its disk knows nothing of that, the disk was restored from a backup.
 fn has_all_records(existing: &BrokerRegistration, request: &BrokerRegistrationRequest) -> bool {
     let has_crashed = BrokerCrashed::is_among(&request.unknown_tagged_fields);
     existing.epoch == request.previous_broker_epoch
@@ -131,9 +132,11 @@ fn check(
     check_features(image, request)
 }
 
-/// Whether the new process succeeds the registered one, whose session then need not expire. Kafka's controller
-/// waits for that. A successor has all its directories, but so has a copy of them. The end of a process closes its
-/// connections, so an open one tells the two apart.
+/// Whether the new process is a restart of the registered one, so that it need not wait for the old session to expire, as it must
+/// with Kafka's controller.
+///
+/// A restarted broker has all of the registered log directories, but so does a second broker that runs on a copy of them. The
+/// heartbeat connection tells the two apart: it is closed if the old process has ended.
 fn is_restart(
     soft: &ControllerSoftState,
     existing: &BrokerRegistration,
@@ -230,7 +233,7 @@ fn leave_old_isrs(
         Some((_, partition)) => !is_own || partition.replicas != [id],
         None => false,
     };
-    // Leaves space for the registration and for unfencing.
+    // Leaves space in the batch for the records that register and unfence the broker.
     let records_max = RECORDS_MAX - 2;
     let mut update = |movement, ids: &mut dyn Iterator<Item = PartitionId>| {
         updates::change_partitions_within(image, soft, movement, ids, records, records_max)
@@ -248,7 +251,7 @@ fn leave_old_isrs(
     progress.and(update(movement, &mut image.topics.eligible_of(id).filter(shared)))
 }
 
-/// The batch is full. The broker must register again until no partition is left.
+/// Rejects the registration because the batch is full. The broker must retry until it has been removed from all of its ISRs.
 fn reject_until_removed(
     existing: Option<&BrokerRegistration>,
     mut records: Vec<MetadataRecord>,

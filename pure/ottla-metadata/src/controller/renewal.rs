@@ -24,7 +24,7 @@ pub(super) fn renew_leader_epochs(
     let led = image.topics.led_by(broker_id).skip(from);
     let led: Vec<PartitionId> = led.take(RECORDS_MAX).collect();
     let done = from + led.len();
-    // The last epoch of a partition has no leader.
+    // Skip a partition whose epochs are about to overflow: its last epoch is reserved for having no leader.
     let has_epochs =
         |id: &PartitionId| updates::find(image, *id).is_some_and(|(_, is)| is.changes_left() > 1);
     let renewed = led.into_iter().filter(has_epochs).map(|id| name_leader(id, broker_id)).collect();

@@ -1,5 +1,5 @@
-//! `ReportedLogs`: the brokers' reports about their replicas of partitions without a leader. Not replicated: brokers
-//! repeat the reports in their heartbeats, so a new controller has them again after one interval.
+//! `ReportedLogs`: the log end offsets and leader epochs that brokers report for partitions without a leader. Not replicated:
+//! brokers repeat the reports in their heartbeats, so a new controller has them again after one interval.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub(super) enum ReplicaReport {
     Log(LogExtent),
     /// The replica is offline, or its broker has stopped reading the metadata.
     Unavailable,
-    /// A heartbeat will tell. If none comes, the broker is fenced.
+    /// The report is expected with a heartbeat. If no heartbeat comes, the broker is fenced.
     Awaited,
     /// The broker sends no reports: it is Apache Kafka, or an earlier release.
     Never,
@@ -34,20 +34,20 @@ pub(super) enum CrashWait {
     Over,
 }
 
-/// One process of a broker.
+/// The reports of one broker process, which is identified by its broker epoch.
 #[derive(Debug, Clone)]
 struct Reporter {
     broker_epoch: i64,
     sends_reports: bool,
     reports: BTreeMap<PartitionId, LogReport>,
     metadata_offset: i64,
-    /// The last time at which the broker had read all metadata, or more than before.
+    /// The last time at which the broker was caught up with the metadata log, or had advanced in it.
     advanced_ms: i64,
     is_stuck: bool,
-    /// The directories that have failed while it runs, by its last heartbeat.
+    /// The directories that have failed while the broker runs, according to its last heartbeat.
     failed_dirs: Vec<Uuid>,
     has_crashed: bool,
-    /// The end of the wait for other replicas.
+    /// After a crash of this broker, elections wait until this time for the other replicas to report.
     waits_until_ms: Option<i64>,
 }
 
@@ -83,12 +83,12 @@ impl ReportedLogs {
         }
     }
 
-    /// The end of the next wait.
+    /// The earliest time at which an election stops waiting for other replicas after a crash.
     pub(super) fn deadline_ms(&self) -> Option<i64> {
         self.by_broker.values().filter_map(|reporter| reporter.waits_until_ms).min()
     }
 
-    /// Ends the waits that are over. Returns whether there were any.
+    /// Ends the waits after a crash whose time is up. Returns whether there were any.
     pub(super) fn end_waits(&mut self, now_ms: i64) -> bool {
         let ended = self
             .by_broker
@@ -101,8 +101,8 @@ impl ReportedLogs {
         self.by_broker.remove(&id);
     }
 
-    /// Takes the reports of a heartbeat. Returns whether an election may have become possible. A broker that reads no
-    /// metadata for `patience_ms` is not waited for.
+    /// Stores the reports of a heartbeat. Returns whether an election may have become possible. Elections do not wait for a broker
+    /// that has not advanced in the metadata log for `patience_ms`.
     pub(super) fn note(
         &mut self,
         image: &MetadataImage,
@@ -147,7 +147,7 @@ impl ReportedLogs {
         reporter.filter(|known| known.broker_epoch == broker.epoch).map(|known| &*known.failed_dirs)
     }
 
-    /// The broker's replica of a partition that is in `leader_epoch`.
+    /// What the broker has reported about its replica of a partition, for the current `leader_epoch`.
     pub(super) fn of(
         &self,
         broker: &BrokerRegistration,

@@ -1,29 +1,32 @@
-//! Checks whether the log with the latest record has everything that the other logs may have committed.
+//! Checks whether the log with the latest record (the "latest log") has every record that the other logs may have committed.
 //!
-//! A later epoch alone does not prove it. A leader commits records of earlier epochs without one of its own, and these
-//! may lie at offsets where a former leader has newer records that nobody copied (figure 8 of the Raft paper).
+//! A higher leader epoch alone does not prove this. A leader can commit records of earlier epochs without writing a record in its
+//! own epoch. At the same offsets, a former leader may have records of a higher epoch that no follower copied (figure 8 of the Raft
+//! paper).
 
 use crate::log_report::{LogExtent, LogHistory, LogStanding};
 
-/// Result of the comparison with a log whose last record is older, from the least to the most serious.
+/// Result of comparing the latest log with another log whose last record is older, from the least to the most serious.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rivalry {
-    /// The latest log has all its records, or a commit proves that the others were replaced.
+    /// The latest log has all records of the other log, or a commit proves that the remaining ones were replaced.
     Settled,
-    /// The two may differ, and no replica knows which side was committed.
+    /// The logs may differ, and no replica knows which of them was committed.
     Open,
-    /// It has the better evidence: an unclean election, a later leadership, or a commit that the latest log lacks.
+    /// The other log has the better evidence: it won an unclean election, led in a later epoch, or has a commit that the latest log
+    /// lacks.
     Stronger,
 }
 
-/// The latest log, with the commits that are known of it.
+/// The log whose last record has the highest leader epoch, and how far it is known to be committed.
 pub(super) struct LatestLog {
     log: LogExtent,
     history: LogHistory,
 }
 
 impl LatestLog {
-    /// `None` if its broker reports no history. Any of `others` that has only its records may know of a later commit.
+    /// `None` if the log's broker reports no history. A log in `others` that is a prefix of this log may know a higher high
+    /// watermark, which then applies to this log too.
     pub(super) fn new(log: LogExtent, others: impl Iterator<Item = LogExtent>) -> Option<Self> {
         let mut latest = Self { log, history: log.history? };
         for other in others {
@@ -54,7 +57,8 @@ impl LatestLog {
             (LogStanding::PassedOver | LogStanding::Unknown, _) if has_led_later => {
                 return Rivalry::Stronger;
             }
-            // A snapshot of the metadata may hide the election that gave the latest log's commits up.
+            // The broker has skipped part of the metadata log by loading a snapshot, so it may have missed an unclean election that
+            // discarded the commits of the latest log.
             (LogStanding::Unknown, Some(LogStanding::Valid)) => {
                 return if has_other_commit { Rivalry::Stronger } else { Rivalry::Open };
             }
@@ -63,16 +67,17 @@ impl LatestLog {
             }
             _ => {}
         }
-        // Each later leader had these commits, and they leave no place for the other records.
+        // Every later leader had the commits of the latest log, so the other log's differing records cannot have been committed.
         if other.log_end <= own.high_watermark || other.last_epoch < own.committed_epoch {
             return Rivalry::Settled;
         }
         if has_led_later || has_other_commit { Rivalry::Stronger } else { Rivalry::Open }
     }
 
-    /// Whether the log may lead without a permission. `all` are the logs of all replicas, this one included.
+    /// Whether the log may lead without an unclean election. `all` are the logs of all replicas, including this one.
     pub(super) fn is_proven(&self, mut all: impl Iterator<Item = LogExtent> + Clone) -> bool {
-        // Everything below the start of an emptied log was committed, and it cannot tell which records those were.
+        // If a log is empty because its records were deleted, all offsets below its start were committed. But it has no epochs with
+        // which to check that this log has the same records there.
         let is_unchecked = |log: LogExtent| {
             let is_emptied = !log.has_gap && log.log_start == log.log_end;
             is_emptied && log.last_epoch < 0 && self.history.high_watermark < log.log_start
@@ -80,7 +85,7 @@ impl LatestLog {
         !self.may_be_given_up(all.clone()) && !all.any(is_unchecked)
     }
 
-    /// Whether any of `all` has a sign of an unclean election that gave up the end of this log.
+    /// Whether any log in `all` shows signs of an unclean election that discarded the end of this log.
     fn may_be_given_up(&self, all: impl Iterator<Item = LogExtent> + Clone) -> bool {
         let own = &self.history;
         let has_same_end = |log: LogExtent| {
@@ -90,7 +95,8 @@ impl LatestLog {
         if all.clone().any(|(log, its)| has_same_end(log) && its.standing == LogStanding::Valid) {
             return false;
         }
-        // After the recovery of a lost quorum every standing is unknown, so that alone is no sign.
+        // After the recovery of a lost quorum, every log has `LogStanding::Unknown`, so that alone is no sign of an unclean
+        // election.
         all.any(|(log, its)| {
             let is_valid = its.standing == LogStanding::Valid && log.log_end > 0;
             let may_have_won = is_valid || its.newest_epoch > own.newest_epoch;
@@ -98,7 +104,8 @@ impl LatestLog {
         })
     }
 
-    /// Two logs with a record of the same epoch at the same offset are equal up to there.
+    /// Whether `other` is a prefix of this log. Two logs that have a record of the same epoch at the same offset are equal up to
+    /// there.
     pub(super) fn contains(&self, other: LogExtent) -> bool {
         let end = match other.last_epoch == self.log.last_epoch {
             true => Some(self.log.log_end),
@@ -108,8 +115,8 @@ impl LatestLog {
     }
 }
 
-/// Whether `log` has no records, and `other` goes on from its end. A log without records reports the epoch in which it
-/// has led as that of its last record, so that epoch must not count.
+/// Whether `log` is empty, and `other` continues from its end. An empty log reports the epoch in which it was leader as the epoch
+/// of its last record, so that epoch must be ignored.
 pub(super) fn is_continued(log: LogExtent, other: LogExtent) -> bool {
     let is_valid = |its: LogHistory| its.standing != LogStanding::PassedOver;
     let committed = other.history.filter(|its| is_valid(*its)).map(|its| its.high_watermark);

@@ -50,7 +50,7 @@ pub(super) fn alter(
         match (&mut *changes, change) {
             (Ok(records), Ok(record)) => records.push(record),
             (Ok(_), Err(refusal)) => *changes = Err(refusal),
-            // The first error is the answer.
+            // The user's result is the first error.
             (Err(_), _) => {}
         }
     }

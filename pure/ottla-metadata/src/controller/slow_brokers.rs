@@ -25,7 +25,8 @@ impl SlowBrokerReports {
         }
     }
 
-    /// Notes a leader that hands over for its slow disk. Its next heartbeat may come after the next preferred election.
+    /// Notes a leader that transfers its leadership because its disk is slow. Waiting for its next heartbeat would be too late,
+    /// because a preferred leader election may come first.
     pub(super) fn note_hand_over(&mut self, id: i32, epoch: i64) {
         let (known_epoch, slow) = self.by_reporter.entry(id).or_default();
         *known_epoch = epoch;
@@ -38,7 +39,7 @@ impl SlowBrokerReports {
         self.current(brokers).any(|one| one.node_id == id)
     }
 
-    /// Each slow broker once.
+    /// All slow brokers, without duplicates.
     pub(super) fn all(&self, brokers: &Brokers) -> Vec<SlowBroker> {
         let mut disks: BTreeMap<i32, bool> = BTreeMap::new();
         for one in self.current(brokers) {
@@ -48,7 +49,7 @@ impl SlowBrokerReports {
         disks.into_iter().map(slow).collect()
     }
 
-    /// A report ends with its broker's process, and does not count while that broker is fenced.
+    /// The reports that still apply. A report is ignored while the reporting broker is fenced, and after it has restarted.
     fn current<'a>(&'a self, brokers: &'a Brokers) -> impl Iterator<Item = &'a SlowBroker> {
         let reports = self.by_reporter.iter().filter(|(id, (epoch, _))| {
             brokers.get(**id).is_some_and(|broker| broker.epoch == *epoch && !broker.fenced)

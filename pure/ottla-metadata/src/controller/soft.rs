@@ -27,12 +27,12 @@ pub struct ControllerSoftState {
     pub voters: Vec<i32>,
     /// The quorum's level of `kraft.version`.
     pub kraft_version: i16,
-    /// The time of day, for the floor of producer ids. `None` if this controller has begun the cluster: it has
-    /// forgotten nothing, and counts from 0 as Kafka does.
+    /// The wall-clock time, from which the minimum for new producer ids is computed. `None` if this controller has bootstrapped the
+    /// cluster: it then knows all allocated ids, and counts from 0 as Kafka does.
     pub wall_ms: Option<i64>,
     /// Brokers whose heartbeats arrive on a connection that is still open, each with its broker epoch.
     pub connected: BTreeMap<i32, i64>,
-    /// The disks may take `Orders-0` and `orders-0` for one folder.
+    /// The file systems may be case-insensitive, so that `Orders-0` and `orders-0` are the same directory.
     pub disks_ignore_case: bool,
     pub(super) entropy: Entropy,
     pub(super) sessions: BrokerSessions,

@@ -26,7 +26,8 @@ pub(super) struct Clocks {
     pub(super) unclean_ms: i64,
     /// Time of the last written records.
     pub(super) written_ms: i64,
-    /// The last time at which the throttle for moves was in use, or not set.
+    /// The last time at which the throttle for reassignments was either in use or not set. An idle throttle expires relative to
+    /// this time.
     pub(super) throttle_used_ms: i64,
 }
 
@@ -145,8 +146,8 @@ fn remove_inactive(
     }
 }
 
-/// Elects leaders for partitions without one, if a replica is available. Also ends reassignments that an election
-/// has completed: no leader asks for that.
+/// Elects leaders for partitions without one, if a replica is available. Also ends reassignments that an election has completed,
+/// because no leader would send AlterPartition for them.
 fn elect_missing_leaders(
     image: &MetadataImage,
     soft: &mut ControllerSoftState,
@@ -221,7 +222,7 @@ fn elect(
         if election == ElectionKind::Unclean && !rules.unclean_elections {
             continue;
         }
-        // A slow broker would hand the partition over again.
+        // Do not elect a preferred replica on a slow broker, because it would only transfer the leadership away again.
         let is_slow = |id: &i32| leaders.is_slow(*id);
         let is_for_slow = partition.replicas.first().is_some_and(is_slow);
         if election == ElectionKind::Preferred && is_for_slow && !is_slow(&partition.leader) {

@@ -1,4 +1,5 @@
-//! Creates, renews and expires delegation tokens (KIP-48, KIP-373). Their times are times of day, so commands bring one.
+//! Creates, renews and expires delegation tokens (KIP-48, KIP-373). Tokens expire by wall-clock time, so each command carries the
+//! current time.
 
 use ottla_config::SecurityConfig;
 use ottla_protocol::messages::RemoveDelegationTokenRecord;
@@ -8,18 +9,19 @@ use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MA
 use crate::image::{DelegationToken, MetadataImage};
 use crate::record::MetadataRecord;
 
-/// Every user may create tokens, and every node holds them in memory. Expired ones count until they are swept.
+/// Limit of tokens in the cluster, because every user may create tokens and every node holds them in memory. Expired tokens count
+/// until they are removed.
 const TOKENS_MAX: usize = 50_000;
-/// One user cannot use up the cluster's limit.
+/// Limit per requester, so that one user cannot use up the cluster's limit.
 const TOKENS_OF_REQUESTER_MAX: usize = 10_000;
-/// The names of owner and renewers together.
+/// Limit for the total length of the names of a token's owner and renewers.
 const PRINCIPAL_BYTES_MAX: usize = 2048;
 const RENEWERS_MAX: usize = 32;
 
 /// A client's change of one token. Principals are written like `User:ann`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TokenCommand {
-    /// Random for a new token. `None` if no token has the client's HMAC.
+    /// The token's id: a random one for a new token, `None` if no token has the HMAC that the client sent.
     pub token_id: Option<Str>,
     pub requester: Str,
     /// Milliseconds since 1970.
@@ -29,9 +31,9 @@ pub struct TokenCommand {
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum TokenChange {
-    /// A lifetime that is not positive means the longest one.
+    /// A lifetime of zero or less means the maximum that is configured.
     Create { owner: Str, renewers: Vec<Str>, max_lifetime_ms: i64 },
-    /// A period that is not positive means the longest one.
+    /// A period of zero or less means the maximum that is configured.
     Renew { period_ms: i64 },
     /// A negative period removes the token.
     Expire { period_ms: i64 },
@@ -50,7 +52,7 @@ pub(super) fn change(
     }
 }
 
-/// The reply says how many expired tokens are left for the next command.
+/// Removes expired tokens. The reply says how many did not fit into the batch and are left for the next command.
 pub(super) fn sweep(image: &MetadataImage, wall_ms: i64) -> ControllerDecision {
     let mut expired = image.delegation_tokens.iter().filter(|(_, token)| token.end_ms() <= wall_ms);
     let records = expired.by_ref().take(RECORDS_MAX).map(|(id, _)| removal(id)).collect();

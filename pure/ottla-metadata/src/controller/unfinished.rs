@@ -1,7 +1,8 @@
-//! `UnfinishedWork`: marks for changes that still have to be found and written. They may be missing because
-//! a batch was full, because a decision was not written, or because this controller is new. A mark is
-//! removed only after a search found nothing left. So a change cannot be forgotten: the search looks at the
-//! metadata, not at past events.
+//! `UnfinishedWork`: flags which brokers and partitions may still need partition changes, such as elections.
+//!
+//! Changes can be missing because a batch was full, because a decision was not written, or because this controller is new. A flag
+//! is cleared only after a search has found nothing left to do. The search reads the current metadata and not past events, so no
+//! change can be forgotten.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +22,7 @@ pub(super) struct UnfinishedWork {
 }
 
 impl UnfinishedWork {
-    /// Marks of a new controller: everything must be checked.
+    /// The state of a new controller, which must check everything.
     pub(super) fn unknown() -> Self {
         Self { is_new: true, inactive: BTreeSet::new(), leaderless: true }
     }
@@ -39,7 +40,8 @@ impl UnfinishedWork {
         self.inactive.extend(inactive.map(|broker| broker.id));
     }
 
-    /// Marks the partitions that wait for a leader or for the end of a reassignment, if `records` may end the wait.
+    /// Schedules another check of the partitions that wait for a leader or for the end of a reassignment, if `records` may end that
+    /// wait.
     pub(super) fn follow(&mut self, image: &MetadataImage, records: &[MetadataRecord]) {
         let matters = |record: &MetadataRecord| match record {
             MetadataRecord::PartitionChange(change) => {
@@ -51,7 +53,8 @@ impl UnfinishedWork {
             _ => false,
         };
         let topics = &image.topics;
-        // A change of directories judges the leader by its old one, and may be the first to take a leader away.
+        // A change of log directories checks the leader against its old directory, so these very records may leave a partition
+        // without a leader that the image does not show yet.
         let unseats = |record: &MetadataRecord| {
             matches!(record, MetadataRecord::PartitionChange(change)
                 if change.leader == NO_LEADER && change.directories.is_some())

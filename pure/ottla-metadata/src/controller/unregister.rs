@@ -12,8 +12,9 @@ use super::updates::{self, Movement, UpdateProgress};
 use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MAX};
 use crate::image::MetadataImage;
 
-/// Removes the broker from all ISRs and then from the cluster. It stays in the replica lists, which only a
-/// reassignment changes. It also stays the last member of an ISR, or eligible: its records are not given up.
+/// Removes the broker from all ISRs and then from the cluster. It stays in the replica lists, which only a reassignment changes. It
+/// also stays the last member of an ISR, or an eligible leader replica, so that its records are not discarded without an unclean
+/// election.
 pub(super) fn broker(
     image: &MetadataImage,
     soft: &mut ControllerSoftState,

@@ -10,12 +10,12 @@ use super::{ControllerSoftState, RECORDS_MAX};
 use crate::image::{MetadataImage, PartitionId, PartitionRegistration, TopicImage};
 use crate::record::MetadataRecord;
 
-/// The broker whose state changes. If all fields are `None`, only partitions without a leader get one.
+/// Describes which broker changes its state, and how. If all fields are `None`, only partitions without a leader get one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Movement {
     /// The broker leaves the ISRs and leads no partition.
     pub(super) leaves: Option<i32>,
-    /// That broker has stopped or restarted in order, so it may stay in some ISRs. See [`IsrRetention`].
+    /// The broker in `leaves` has shut down or restarted cleanly, so it may stay in some ISRs. See [`IsrRetention`].
     pub(super) is_orderly: bool,
     /// The broker may lead, although the image still has it as fenced.
     pub(super) comes: Option<i32>,
@@ -77,7 +77,7 @@ pub(super) fn change_partitions(
     change_partitions_within(image, soft, movement, ids, records, RECORDS_MAX)
 }
 
-/// The same with a limit of records.
+/// Like `change_partitions`, but `records` grows to at most `records_max`.
 pub(super) fn change_partitions_within(
     image: &MetadataImage,
     soft: &ControllerSoftState,

@@ -69,7 +69,7 @@ impl Acls {
         self.index.similar(acl).any(|id| self.by_id.get(&id) == Some(acl))
     }
 
-    /// The ACLs that allow or deny an operation to a client. Looks at every ACL.
+    /// The ACLs that allow or deny an operation to a client. Scans every ACL.
     pub(crate) fn deciding(
         &self,
         subject: AclSubject<'_>,

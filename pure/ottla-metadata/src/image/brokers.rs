@@ -64,8 +64,9 @@ impl BrokerRegistration {
         self.endpoints.iter().find(|endpoint| endpoint.name == *listener)
     }
 
-    /// The endpoint for another broker, whose listener between brokers has this name and protocol. A broker that lacks
-    /// the listener is reached by its first one with the same protocol, so that one rolling restart can introduce it.
+    /// The endpoint at which a peer reaches this broker, given the name and security protocol of the peer's inter-broker listener.
+    /// If this broker lacks that listener, its first listener with the same protocol is used, so that a new inter-broker listener
+    /// can be introduced with a single rolling restart.
     pub fn endpoint_for_peer(&self, listener: &str, protocol: i16) -> Option<&ListenerEndpoint> {
         let alike = || self.endpoints.iter().find(|one| one.security_protocol == protocol);
         self.endpoint(listener).or_else(alike)

@@ -1,4 +1,4 @@
-//! Client quotas. `quota.rs` finds the one that holds for a client.
+//! Client quotas. `quota.rs` finds the one that applies to a client.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -23,7 +23,7 @@ impl TopicImage {
         topic_name::is_internal(&self.name)
     }
 
-    /// Replication factor of the topic, taken from its first partition. A move does not change it.
+    /// Replication factor of the topic, taken from its first partition. A reassignment does not change it.
     pub fn replication_factor(&self) -> usize {
         self.partitions.values().next().map_or(0, |partition| partition.replication_factor())
     }

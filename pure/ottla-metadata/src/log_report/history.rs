@@ -2,31 +2,33 @@
 
 use ottla_protocol::private_fields::{EarlierEpoch, ReportedHistory};
 
-/// Number of epochs in a report before that of the last record. They only matter if none of their records is known to
-/// be committed, so more are rare.
+/// The number of leader epochs that a report lists before the epoch of the last record. They matter only if none of their records
+/// is known to be committed, so more are rarely needed.
 const EARLIER_EPOCHS: usize = 3;
 const NO_EPOCH: (i32, i64) = (-1, -1);
 
 /// The last leader epochs of a log, and how far it is known to be committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogHistory {
-    /// It may be too low: a follower learns it late, and a crash takes it back.
+    /// The replica's high watermark. It may be too low, because a follower learns it late and a crash can reset it to an older
+    /// value.
     pub high_watermark: i64,
     /// Leader epoch of the record below the high watermark; -1 if the log has none there.
     pub committed_epoch: i32,
-    /// The newest epoch. It is above that of the last record if the replica has led since, without an append.
+    /// The newest leader epoch that the log knows. It is higher than that of the last record if the replica has been leader since
+    /// then without appending.
     pub newest_epoch: i32,
     pub standing: LogStanding,
     /// The epochs before that of the last record, newest first, each with the offset after its last record.
     earlier: [(i32, i64); EARLIER_EPOCHS],
 }
 
-/// Whether an unclean election may have given up records of a log, also committed ones.
+/// Whether an unclean election may have discarded records of a log, including committed ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogStanding {
-    /// There was none, or the log has led or followed since.
+    /// There was no unclean election, or the replica has been leader or follower since.
     Valid = 0,
-    /// Its broker has missed a part of the metadata.
+    /// The replica's broker has skipped part of the metadata log, and may have missed an unclean election.
     Unknown = 1,
     PassedOver = 2,
 }

@@ -1,4 +1,4 @@
-//! Meters that tell how long a client must wait. Limits are amounts a second, and times are milliseconds.
+//! Meters that tell how long a client must wait. Limits are amounts per second, and times are milliseconds.
 
 use std::collections::VecDeque;
 
@@ -65,7 +65,7 @@ impl RateMeter {
         (sum / limit * 1000.0 - measured_ms as f64).round() as u64
     }
 
-    /// Whether the meter is as good as a new one.
+    /// Whether the meter has no samples left, so that it can be dropped.
     pub fn is_idle(&mut self, window: QuotaWindow, now_ms: u64) -> bool {
         self.expire(window, now_ms);
         self.samples.is_empty()

@@ -1,3 +1,5 @@
+//! Tests of quotas: which limit applies to a client, and how long the meters make it wait.
+
 use ottla_protocol::messages::ClientQuotaRecord;
 use ottla_protocol::messages::client_quota_record::EntityData;
 
@@ -24,7 +26,7 @@ fn set(image: &mut MetadataImage, parts: Parts, kind: QuotaKind, value: Option<f
     image.apply(&record.into()).unwrap();
 }
 
-/// KAFKA-9658.
+/// KAFKA-9658: after a quota is removed, the next less specific quota applies.
 #[test]
 fn the_next_level_holds_when_a_quota_is_removed() {
     let (ann, users) = ((USER, Some("ann")), (USER, None));

@@ -1,3 +1,5 @@
+//! Tests of the encoding and decoding of metadata records.
+
 use ottla_protocol::Uuid;
 use proptest::prelude::*;
 

@@ -1,3 +1,5 @@
+//! Compares `SharedMap` with a `BTreeMap`.
+
 use std::collections::BTreeMap;
 use std::ops::Bound;
 

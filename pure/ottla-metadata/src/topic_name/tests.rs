@@ -1,3 +1,5 @@
+//! Tests of the rules for topic names.
+
 use super::*;
 
 #[test]

@@ -92,7 +92,7 @@ fn ann(host: &str, allows_without_acl: bool) -> Requester {
     Authorizer::new([], allows_without_acl).requester("User", "ann", host.parse().unwrap())
 }
 
-/// The rules without an index, for Ann at 10.0.0.1.
+/// A reference implementation of the ACL rules without an index, for the user Ann at 10.0.0.1.
 fn model(image: &MetadataImage, operation: AclOperation, name: &str, default: bool) -> bool {
     let applies = |acl: &&Acl| match acl.pattern_type {
         _ if acl.resource_type != Topic.code() => false,

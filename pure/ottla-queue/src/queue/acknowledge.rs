@@ -1,4 +1,4 @@
-//! Acknowledgements. Those of one request for one partition hold all or none.
+//! Acknowledgements. Those of one request for one partition are applied atomically: all or none.
 
 use std::ops::Range;
 
@@ -49,7 +49,7 @@ impl AckRange {
         Ok(())
     }
 
-    /// The runs of one type.
+    /// Splits the range into consecutive offsets with the same acknowledgement type.
     fn runs(&self) -> impl Iterator<Item = (Range<i64>, i8)> {
         let mut next = self.first;
         self.types.chunk_by(|one, other| one == other).map(move |run| {
@@ -60,10 +60,11 @@ impl AckRange {
 }
 
 impl SharedQueue {
-    /// Takes ranges that have passed [`AckRange::check`]. Returns whether the answer must wait for the next write.
+    /// Applies ranges that have passed [`AckRange::check`]. Returns whether the response must wait for the next write to the share
+    /// coordinator.
     ///
     /// # Errors
-    /// If the worker does not hold all offsets from the start on. Nothing has changed then.
+    /// If the consumer does not hold the lock on every acknowledged offset at or after the start offset. Nothing is changed then.
     pub fn acknowledge(
         &mut self,
         holder: LockHolder,
@@ -136,7 +137,7 @@ impl SharedQueue {
     }
 }
 
-/// The end of the worker's lock on these offsets.
+/// When the consumer's lock on these offsets expires, or an error if it does not hold the lock.
 fn lock_of(span: &OffsetSpan, asking: LockHolder) -> Result<i64, QueueRefusal> {
     match span.state {
         SpanState::Held { holder, until_ms }

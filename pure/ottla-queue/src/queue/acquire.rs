@@ -1,5 +1,5 @@
-//! Gives records to a worker, the lowest offsets first. The queue names the offsets, the caller reads them, and the queue
-//! locks only those that were read.
+//! Acquires records for a share consumer, the lowest offsets first. The queue chooses the offsets, the caller reads them from the
+//! log, and the queue locks only those that were read.
 
 use std::ops::Range;
 
@@ -11,25 +11,26 @@ use crate::notices::NoticeKind;
 use crate::reading::LogReading;
 use crate::spans::{LockHolder, OffsetSpan, SpanState};
 
-/// Limit of the ranges that a fetch passes over in its search for those that will join.
+/// When the share coordinator cannot store more ranges, a fetch searches for records next to finished ones, because their ranges
+/// will merge. It skips at most this many other ranges.
 const PASSED_OVER_MAX: usize = 1000;
 
 /// The part of a ShareFetch that concerns one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AcquireTerms {
     pub max_records: i64,
-    /// New records are listed in ranges of about this size.
+    /// Records that are delivered for the first time are listed in ranges of about this many offsets.
     pub batch_size: i64,
     /// `max_records` is not rounded up to the end of a batch (KIP-1206).
     pub is_exact: bool,
-    /// The end of the records that the group may see.
+    /// The group may see only the offsets below this one.
     pub upper: i64,
 }
 
 /// The read that a fetch needs next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum QueueStep {
-    /// Read some of these offsets, examine them, and call [`SharedQueue::scan`].
+    /// Read some of these offsets, call [`LogReading::examine`], and then [`SharedQueue::scan`].
     Scan(Range<i64>),
     /// Read these offsets, call [`LogReading::examine_wanted`] if the group has a time to live, and call [`SharedQueue::acquire`].
     Acquire { wanted: Vec<Range<i64>>, examines: bool },
@@ -38,9 +39,9 @@ pub enum QueueStep {
 /// The offsets that a fetch would get if all of them were read.
 #[derive(Default)]
 struct OffsetChoice {
-    /// Offsets below the end of the ranges.
+    /// Offsets that the queue already tracks.
     known: Vec<OffsetSpan>,
-    /// Offsets from there on, before they are rounded up.
+    /// Offsets after the tracked ones, which were never delivered. They are not yet rounded up to the end of a batch.
     fresh: Range<i64>,
 }
 
@@ -58,7 +59,8 @@ impl SharedQueue {
         self.next_step(&terms, false).is_some()
     }
 
-    /// `None` if the fetch has to wait. With `fills`, a scan comes first unless the answer would be full.
+    /// The read that a fetch needs next, or `None` if it has to wait. With `fills`, more records are scanned first, unless the
+    /// response would be full already.
     pub fn next_step(&self, terms: &AcquireTerms, fills: bool) -> Option<QueueStep> {
         let wanted = self.choose(terms).wanted();
         let (most, _) = self.allowance(terms);
@@ -72,7 +74,7 @@ impl SharedQueue {
         (!wanted.is_empty()).then_some(QueueStep::Acquire { wanted, examines })
     }
 
-    /// Locks records of `reading` for a worker. May return none: they were aborted, or have expired.
+    /// Locks records of `reading` for a share consumer. The result may be empty if the records were aborted or have expired.
     pub fn acquire(
         &mut self,
         holder: LockHolder,
@@ -132,7 +134,7 @@ impl SharedQueue {
         self.spans.set(offsets, count, SpanState::Held { holder, until_ms });
     }
 
-    /// The most records for this fetch, and the end of the offsets that it may get.
+    /// The most records that this fetch may acquire, and the offset below which they must lie.
     fn allowance(&self, terms: &AcquireTerms) -> (i64, i64) {
         let (sums, locks_max) = (self.spans.sums(), self.rules.locks_max);
         let (start, end) = (self.spans.start(), self.spans.end());
@@ -147,12 +149,12 @@ impl SharedQueue {
         match locks_max - used {
             room @ 1.. => (terms.max_records.min(room), upper),
             _ if self.rules.reorders() => (0, upper),
-            // Records within a full window are still delivered again.
+            // The window of in-flight records is full, so no new offsets are acquired. Records within it can still be redelivered.
             _ => (terms.max_records, upper.min(end)),
         }
     }
 
-    /// The available ranges below `upper` that the share coordinator has room for.
+    /// The available ranges below `upper` whose state the share coordinator has room to store.
     fn servable(&self, upper: i64) -> impl Iterator<Item = OffsetSpan> {
         let (storable_end, mut passed_over) = (self.storable_end(), 0);
         let below = self.spans.available().take_while(move |span| span.offsets.start < upper);
@@ -174,7 +176,7 @@ impl SharedQueue {
     fn choose(&self, terms: &AcquireTerms) -> OffsetChoice {
         let (mut left, upper) = self.allowance(terms);
         let mut choice = OffsetChoice::default();
-        // Without `is_exact`, a lot is taken to its end.
+        // Without `is_exact`, an in-flight batch is acquired up to its end, even beyond `max_records`.
         let mut open_until = i64::MIN;
         for mut span in self.servable(upper) {
             while !span.offsets.is_empty() {
@@ -211,8 +213,8 @@ impl SharedQueue {
         (offset < *end).then_some(*first..*end)
     }
 
-    /// Records that have failed often come in shrinking pieces, and at last alone, so that one bad record does not take
-    /// its neighbours to the limit.
+    /// Limits how many records are redelivered together. Records that have failed repeatedly are delivered in ever smaller groups,
+    /// and finally alone, so that one bad record does not push its neighbours to the delivery limit. `None` means no limit.
     fn piece_size(
         &self,
         count: i16,
@@ -225,7 +227,7 @@ impl SharedQueue {
         Some(if count + 1 >= limit { 1 } else { whole.checked_shr(halvings).unwrap_or(0).max(1) })
     }
 
-    /// Rounds new offsets up to the end of their batch and cuts them at borders of batches, as Kafka does.
+    /// Rounds new offsets up to the end of their batch and splits them at batch boundaries, as Kafka does.
     fn cut_fresh(
         &mut self,
         fresh: Range<i64>,

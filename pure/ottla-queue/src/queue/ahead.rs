@@ -1,7 +1,8 @@
-//! Keeps waiting records in memory shortly before they are due.
+//! Caches delayed records in memory shortly before they are due.
 //!
-//! Jobs with scattered times are due one by one, and the log gives only whole batches. So a batch that was read leaves
-//! an excerpt with all its records of the next seconds, and is read once in that time instead of once for each record.
+//! Records with scattered delays become due one by one, but the log can only be read in whole batches. So when a batch is read, an
+//! excerpt of it is kept: a copy with only the records that are due in the next seconds. The batch is then read once in that time,
+//! instead of once for each record.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -12,25 +13,25 @@ use super::SharedQueue;
 use crate::reading::{LogReading, ReadBatch};
 use crate::spans::{SpanState, SpanTimer};
 
-/// The excerpts reach so far into the future, and are dropped together at its end.
+/// Excerpts keep the records that are due within this time. All excerpts are dropped together when it has passed.
 const AHEAD_MS: i64 = 10_000;
 /// Limit for the excerpts of one queue.
 const EXCERPTS_BYTES_MAX: usize = 16 << 20;
-/// The memory of an excerpt beside its records and ranges.
+/// The memory that an excerpt needs in addition to its records and ranges.
 const EXCERPT_OVERHEAD_BYTES: usize = 256;
 
 #[derive(Debug, Default)]
 pub(super) struct DueExcerpts {
     /// By first offset.
     batches: BTreeMap<i64, ReadBatch>,
-    /// Also counts those that were replaced, so it bounds the work of making them.
+    /// The size of the excerpts. It includes excerpts that were replaced, so that the limit also bounds the work of making them.
     bytes: usize,
-    /// Monotonic. `None` without excerpts.
+    /// The monotonic time at which the excerpts are dropped. `None` if there are none.
     pub(super) until_ms: Option<i64>,
 }
 
 impl SharedQueue {
-    /// Begins the reading for a [`super::QueueStep::Acquire`]. It needs the log only for records that are not in memory.
+    /// Begins the read for a [`super::QueueStep::Acquire`]. Only records that are not cached have to be read from the log.
     pub fn begin_reading(
         &self,
         wanted: Vec<Range<i64>>,
@@ -50,8 +51,7 @@ impl SharedQueue {
         LogReading::new(wanted, max_bytes, keeps_first).with_excerpts(excerpts)
     }
 
-    /// Keeps the records of `reading` that are due soon, in at most `room_bytes` more. Call it after
-    /// [`SharedQueue::acquire`].
+    /// Caches the records of `reading` that are due soon, using at most `room_bytes` more. Call it after [`SharedQueue::acquire`].
     pub fn read_ahead(&mut self, reading: &LogReading, room_bytes: usize) {
         let until_ms = self.ahead.until_ms.unwrap_or(self.now.monotonic_ms + AHEAD_MS);
         let wall_until_ms = self.now.wall_ms.saturating_add(until_ms - self.now.monotonic_ms);
@@ -69,7 +69,7 @@ impl SharedQueue {
                 && let Some(bytes) = excerpt(&batch.header, &batch.bytes, &kept)
                 && let Ok(header) = BatchHeader::parse(&bytes)
             {
-                // The buffer of an excerpt has spare room.
+                // Copy the excerpt, because its buffer has spare capacity.
                 let bytes = bytes::Bytes::copy_from_slice(&bytes);
                 self.ahead.bytes += bytes.len() + size_of_val(&kept[..]) + EXCERPT_OVERHEAD_BYTES;
                 self.ahead.until_ms = Some(until_ms);
@@ -84,8 +84,8 @@ impl SharedQueue {
         self.ahead.bytes
     }
 
-    /// The offsets that a worker may get by these times, with neighbours joined. None if no timer rings for one of them:
-    /// ready records alone are read in order.
+    /// The offsets that a consumer may get by these times, with adjacent ranges merged. Empty if none of them waits for a timer,
+    /// because records that are all available are read in order and need no cache.
     fn due_within(
         &self,
         offsets: Range<i64>,

@@ -1,4 +1,4 @@
-//! Records that no worker will accept: those that are given up, and offsets without a record.
+//! Archives offsets that no consumer will accept: records that the group gives up on, and offsets without a record.
 
 use std::ops::Range;
 
@@ -16,13 +16,14 @@ impl SharedQueue {
         !self.dead.is_empty()
     }
 
-    /// The first offsets that wait for their dead letters, in order. Their state is stored, so that a new leader goes on
-    /// with them.
+    /// The first ranges that wait for their dead letters, in order. Their state is stored, so that a new leader continues with
+    /// them.
     pub fn dead_letters(&self) -> Vec<DeadRange> {
         self.dead.values().take(DEAD_RANGES_MAX).cloned().collect()
     }
 
-    /// Archives the first `letters` offsets of `dead`, which [`SharedQueue::dead_letters`] has returned.
+    /// Archives the first `letters` offsets of `dead`, after their dead letters were written. `dead` is the result of
+    /// [`SharedQueue::dead_letters`].
     pub fn buried(&mut self, dead: &[DeadRange], mut letters: u64) {
         for range in dead {
             let written = letters.min(length(&range.offsets));
@@ -57,7 +58,7 @@ impl SharedQueue {
         self.settle(SpanChange { offsets, count, state, cause: Some(cause), if_unwritten });
     }
 
-    /// Finishes offsets that have no record for workers. Held ones stay with their workers.
+    /// Finishes offsets that have no record to deliver. Offsets that a consumer has acquired are left unchanged.
     pub(super) fn skip(&mut self, offsets: Range<i64>) {
         use SpanState::*;
         self.spans.extend_to(offsets.end);
@@ -69,7 +70,7 @@ impl SharedQueue {
         }
     }
 
-    /// Gives up the available records of `reading` below `upper` that have outlived their time to live.
+    /// Gives up on the available records of `reading` below `upper` that have outlived their time to live.
     pub(super) fn give_up_expired(&mut self, reading: &LogReading, upper: i64) {
         let is_expired = |record: &&RecordFacts| {
             let offered =

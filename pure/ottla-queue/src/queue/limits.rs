@@ -1,35 +1,36 @@
-//! The limits on waiting records. Below them, a waiting record holds up no other.
+//! Limits on the number of delayed, backing-off and blocked records. Below these limits, a record that waits does not hold up any
+//! other.
 
 use super::SharedQueue;
 use crate::notices::QueueLimit;
 
-/// Every share coordinator stores so many ranges of a partition.
+/// Every share coordinator, including Kafka's, can store at least this many ranges of a partition.
 pub(super) const RANGES_ASSURED: i64 = 40_000;
-/// A partition takes in no further records while it has so many ranges and keyed records in memory. Each takes about
-/// 100 bytes.
+/// A partition tracks no further records while it has this many ranges and keyed records in memory. Each takes about 100 bytes.
 const TRACKED_MAX: usize = 3_500_000;
-/// Every partition may track so many, even if the node has no room.
+/// Every partition may track this many, even if the node's overall limit is reached.
 const TRACKED_ASSURED: usize = 5000;
-/// The scan pauses while so many records wait for their keys. With few keys it would read the whole backlog.
+/// The scan pauses while this many records wait for an older record with the same key. With few distinct keys, it would otherwise
+/// read the whole backlog.
 const BLOCKED_MAX: i64 = 1_100_000;
 
 impl SharedQueue {
-    /// The ranges and keyed records in memory.
+    /// The number of ranges and keyed records in memory.
     pub fn tracked(&self) -> usize {
         self.spans.len() + self.order.len()
     }
 
-    /// Tells whether the queues of this node together track as much as they may.
+    /// Sets whether all queues of this node together have reached their memory limit.
     pub fn set_node_full(&mut self, is_node_full: bool) {
         self.is_node_full = is_node_full;
     }
 
-    /// Tells how many ranges the share coordinator stores.
+    /// Sets how many ranges the share coordinator can store.
     pub fn allow_ranges(&mut self, ranges_max: usize) {
         self.ranges_max = i64::try_from(ranges_max).unwrap_or(i64::MAX);
     }
 
-    /// The limit that may keep ready records below `upper` from workers.
+    /// The limit, if any, that currently keeps deliverable records below `upper` from consumers.
     pub fn limit(&self, upper: i64) -> Option<QueueLimit> {
         if self.rules.reorders() && self.storable_end() < upper {
             return Some(QueueLimit::StoredRanges);
@@ -38,7 +39,8 @@ impl SharedQueue {
         self.memory_limit().filter(|_| known_end < upper)
     }
 
-    /// The reason why the queue looks at no further records. Kafka's window needs no such limit.
+    /// The memory limit, if any, that keeps the queue from tracking further records. A group that delivers in Kafka's order needs
+    /// none, because its window of in-flight records is bounded.
     pub(super) fn memory_limit(&self) -> Option<QueueLimit> {
         let tracked_max = if self.is_node_full { TRACKED_ASSURED } else { TRACKED_MAX };
         if self.spans.sums().blocked >= BLOCKED_MAX {
@@ -48,18 +50,19 @@ impl SharedQueue {
         }
     }
 
-    /// The end of the offsets that may get a stored range of their own. Beyond it, only records whose ranges will join
-    /// are served.
+    /// Only offsets below this one may add a range to the stored state. Beyond it, only records whose range will merge with an
+    /// existing one are delivered.
     pub(super) fn storable_end(&self) -> i64 {
         self.end_within(self.ranges_max - 2000 - 3 * self.rules.locks_max)
     }
 
-    /// The end of the offsets that may be served at all.
+    /// No offset at or after this one is delivered.
     pub(super) fn servable_end(&self) -> i64 {
         self.end_within(self.ranges_max - 1000 - 2 * self.rules.locks_max)
     }
 
-    /// No end while there are at most so many stored ranges, and else that of the first window.
+    /// `i64::MAX` while at most `stored_ranges` ranges are stored. Otherwise the end of Kafka's window: the start offset plus
+    /// `locks_max`.
     fn end_within(&self, stored_ranges: i64) -> i64 {
         match self.spans.sums().stored_ranges > stored_ranges {
             true => self.spans.start().saturating_add(self.rules.locks_max),

@@ -17,7 +17,7 @@ use crate::order::KeyOrder;
 use crate::rules::QueueRules;
 use crate::spans::{SpanMap, SpanState};
 
-/// The end of the back-off of some records. It is not stored, and has a meaning only on this node.
+/// The end of the back-off of some records. It is not stored, because it uses this node's monotonic clock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetryPause {
     offsets: Range<i64>,
@@ -78,7 +78,7 @@ impl SharedQueue {
                 }
                 SpanState::Available if planted(Plant::ShareGapsFinished) => self.finish(offsets),
                 SpanState::Archiving => {
-                    // The cause is not stored.
+                    // The cause is not stored, so infer it from the delivery count.
                     let cause = match count {
                         0 => DeathCause::TimeToLive,
                         _ if count >= self.rules.delivery_limit => DeathCause::DeliveryLimit,
@@ -96,12 +96,12 @@ impl SharedQueue {
         self.move_start(self.spans.start());
     }
 
-    /// Goes on with the stored count of records that were given up.
+    /// Restores the stored count of records that the group has given up on.
     pub fn resume_given_up(&mut self, records: u64) {
         self.given_up = records;
     }
 
-    /// The pauses of records that have failed, including those that are over.
+    /// The back-offs of records whose delivery has failed, including back-offs that have already ended.
     pub fn pauses(&self) -> Vec<RetryPause> {
         let end = if self.rules.backoff.is_some() { self.spans.end() } else { 0 };
         let spans = self.spans.within(self.spans.start()..end).into_iter();
@@ -116,8 +116,8 @@ impl SharedQueue {
         pauses.collect()
     }
 
-    /// Takes over the pauses from before an unload, for records that were not delivered since. If they began again, a
-    /// worker that lives shorter than a pause would never get its record.
+    /// Restores the back-offs from before the queue was unloaded, for records that were not delivered since. If the back-offs
+    /// started again, a consumer that lives shorter than a back-off would never get its record.
     pub fn resume_pauses(&mut self, pauses: &[RetryPause]) {
         for &RetryPause { ref offsets, count, until_ms } in pauses {
             for span in self.spans.within(offsets.clone()) {
@@ -128,10 +128,11 @@ impl SharedQueue {
         }
     }
 
-    /// Applies new settings. Locks keep their time. Waits that the settings have caused are worked out again.
+    /// Applies new settings. Existing locks keep their expiry time. Delays and back-offs that depend on the settings are computed
+    /// again.
     pub fn configure(&mut self, rules: &QueueRules) {
         let old = std::mem::replace(&mut self.rules, rules.clone());
-        // The group may have begun to hide aborted records.
+        // Drop the cached records, because the group may have switched to `read_committed`.
         self.ahead = DueExcerpts::default();
         if rules.reorders() {
             self.lots.clear();

@@ -1,4 +1,5 @@
-//! Reads ahead for groups that delay records or keep keys in order. Nothing of it is stored: a new leader scans again.
+//! Scans records ahead of their delivery, for groups that delay records or deliver each key in order. The result is not stored: a
+//! new leader scans again.
 
 use std::ops::Range;
 
@@ -8,7 +9,7 @@ use crate::reading::{LogReading, RecordFacts};
 use crate::rules::QueueRules;
 use crate::spans::SpanState;
 
-/// Times are rounded up to a multiple of this, so that neighbours share a range.
+/// Due times are rounded up to a multiple of this, so that adjacent records can share a range.
 const DUE_STEP_MS: i64 = 10;
 
 impl SharedQueue {
@@ -24,8 +25,8 @@ impl SharedQueue {
         finished.map_or(self.scanned, |span| span.offsets.end)
     }
 
-    /// Takes in the records of a [`super::QueueStep::Scan`] that began at `from`, examined under `rules`. Ignores them if
-    /// the settings have changed meanwhile.
+    /// Applies the records of a [`super::QueueStep::Scan`] that began at `from`, examined under `rules`. Ignores them if the
+    /// settings have changed meanwhile.
     pub fn scan(&mut self, from: i64, reading: &LogReading, rules: &QueueRules) {
         if from > self.scan_from() || *rules != self.rules {
             return;

@@ -1,4 +1,4 @@
-//! A queue on a log in memory. Numbers in comments are those of Kafka's bugs.
+//! Tests of a share partition (`SharedQueue`) on a log in memory. This file has the fixture.
 
 use bytes::Bytes;
 use ottla_protocol::ErrorCode;
@@ -55,7 +55,7 @@ impl QueueBench {
         }
     }
 
-    /// With batches of these sizes.
+    /// A queue on a log with batches of these sizes.
     fn of(rules: QueueRules, sizes: &[usize]) -> Self {
         let mut bench = Self::new(rules);
         for size in sizes {
@@ -88,7 +88,7 @@ impl QueueBench {
         self.queue.advance(self.time(), self.log_start);
     }
 
-    /// Loads the queue anew from ranges of first offset, last offset, state and count.
+    /// Reloads the queue from stored ranges: first offset, last offset, state and delivery count.
     fn restart(&mut self, start: i64, stored: &[(i64, i64, i8, i16)]) {
         let batch = |&(first_offset, last_offset, delivery_state, delivery_count)| StateBatch {
             first_offset,
@@ -106,7 +106,7 @@ impl QueueBench {
         self.complete(LogReading::new(wanted, max_bytes, true)).0
     }
 
-    /// Also returns the number of reads.
+    /// Reads from the log until `reading` is complete. Also returns the number of reads.
     fn complete(&self, mut reading: LogReading) -> (LogReading, usize) {
         let mut reads = 0;
         while let Some((offsets, _)) = reading.next_read() {
@@ -159,7 +159,8 @@ impl QueueBench {
         Vec::new()
     }
 
-    /// A worker finishes an acquired offset whose record is missing.
+    /// Checks that the response has a record for each acquired offset. A consumer would acknowledge a missing one as a gap, and the
+    /// record would be lost.
     fn check_sent(&self, got: &[AcquiredRecords]) {
         for (header, batch) in batches(&self.sent).map(Result::unwrap) {
             let first = self.log.partition_point(|(own, _)| own.base_offset < header.base_offset);

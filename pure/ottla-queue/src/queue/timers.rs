@@ -1,4 +1,4 @@
-//! Changes that no request asks for: time passes, the log start moves, or a session ends.
+//! Changes that no request asks for: time passes, the log start offset moves, or a session ends.
 
 use ottla_plant::{Plant, planted};
 
@@ -9,7 +9,7 @@ use crate::dead_letters::DeathCause;
 use crate::notices::NoticeKind;
 use crate::spans::{LockHolder, OffsetSpan, SpanState, SpanTimer};
 
-/// The wall clock may jump, so a delayed record is looked at again after this time.
+/// The wall clock may jump, so a delayed record is checked again after this time.
 const WALL_CHECK_MS: i64 = 1000;
 
 impl SharedQueue {
@@ -27,7 +27,8 @@ impl SharedQueue {
             self.totals.removed += removed;
             self.notices.post(NoticeKind::Removed, passed.start, removed);
             self.move_start(log_start);
-            // The group's lag follows from the stored start. That start must not pass a letter that waits.
+            // Store the new start offset, because the group's lag is computed from it. But it must not pass a record whose dead
+            // letter is not written yet.
             if self.dead.is_empty() {
                 self.request_write();
             }
@@ -58,8 +59,8 @@ impl SharedQueue {
             .min()
     }
 
-    /// Takes back the records of a session that has ended. Their delivery counts, so that a record that kills its
-    /// workers reaches the limit.
+    /// Releases the records of a session that has ended. The delivery still counts, so that a record that crashes its consumers
+    /// reaches the delivery limit.
     pub fn release_all(&mut self, ended: LockHolder) {
         let locked = self.spans.timed(SpanTimer::Lock).map(|(_, span)| span);
         let is_own = |span: &OffsetSpan| matches!(span.state, SpanState::Held { holder, .. } if holder == ended);
@@ -81,7 +82,8 @@ impl SharedQueue {
         self.spans.timed(timer).next().map(|(_, span)| span)
     }
 
-    /// Ends a lock. The records are free at once: a count that is lost only allows one more delivery.
+    /// Ends a lock. The records are available at once, before the write: if the delivery count is lost, that only allows one more
+    /// delivery.
     fn take_back(&mut self, OffsetSpan { offsets, count, .. }: OffsetSpan) {
         if count >= self.rules.delivery_limit {
             return self.give_up(offsets, count, DeathCause::DeliveryLimit, IfUnwritten::Repeat);

@@ -1,4 +1,5 @@
-//! Writes to the share coordinator. One is under way at a time, and the next takes all changes that came meanwhile.
+//! Writes to the share coordinator. Only one write is in flight at a time, and the next one has all changes that were made
+//! meanwhile.
 
 use std::ops::Range;
 
@@ -16,8 +17,8 @@ pub(super) const ACKNOWLEDGED: i8 = 2;
 pub(super) const ARCHIVING: i8 = 3;
 pub(super) const ARCHIVED: i8 = 4;
 
-/// A group that reorders stores all finished records with this count, so that neighbours join. It is above every
-/// delivery limit, and so wins over the earlier states of these records.
+/// A group that may deliver out of order stores all finished records with this delivery count, so that adjacent ranges merge. It is
+/// above every delivery limit, so it overrides the earlier states of these records.
 const FINISHED_COUNT: i16 = 100;
 
 /// A new state of some offsets, on its way to the share coordinator.
@@ -26,19 +27,19 @@ pub(super) struct SpanChange {
     pub(super) offsets: Range<i64>,
     pub(super) count: i16,
     pub(super) state: i8,
-    /// Set if the records are given up.
+    /// Set if the group gives up on the records.
     pub(super) cause: Option<DeathCause>,
     pub(super) if_unwritten: IfUnwritten,
 }
 
-/// The fate of a change whose write fails.
+/// What happens to a change if its write fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum IfUnwritten {
     /// The worker gets an error and keeps its lock.
     HoldAgain { holder: LockHolder, until_ms: i64 },
-    /// The next write has it again.
+    /// The change is retried with the next write.
     Repeat,
-    /// The same, for a change that is in force already.
+    /// Like `Repeat`, for a change that is already in effect in memory.
     RepeatNote,
 }
 
@@ -101,7 +102,8 @@ impl SharedQueue {
         })
     }
 
-    /// The count of given-up records to store with the write under way. 0 if that write gives up none.
+    /// The total of records that the group has given up on, to be stored with the write in flight. 0 if that write gives up on
+    /// none.
     pub fn given_up_to_store(&self) -> u64 {
         let dying = self.writing.iter().flatten().filter(|change| change.cause.is_some());
         match dying.map(|change| length(&change.offsets)).sum() {
@@ -110,7 +112,7 @@ impl SharedQueue {
         }
     }
 
-    /// Puts the changes of the write under way into force, or undoes them.
+    /// Applies the changes of the write in flight if it was stored, and otherwise undoes or retries them.
     pub fn end_write(&mut self, is_stored: bool) {
         for change in self.writing.take().unwrap_or_default() {
             match (is_stored, change.if_unwritten) {
@@ -126,7 +128,7 @@ impl SharedQueue {
                 (false, _) => self.unwritten.push(change),
             }
         }
-        // A lock that was given back may be over.
+        // A lock that was just restored may have expired meanwhile.
         self.advance(self.now, self.spans.start());
     }
 
@@ -146,13 +148,13 @@ impl SharedQueue {
         }
     }
 
-    /// Keeps the records from workers until their new state is stored.
+    /// Queues a change for the next write. The records are not delivered until it is stored.
     pub(super) fn settle(&mut self, change: SpanChange) {
         self.spans.set(change.offsets.clone(), change.count, SpanState::Settling);
         self.unwritten.push(change);
     }
 
-    /// Has a state stored that is in force already.
+    /// Queues a state for the next write that is already in effect in memory.
     pub(super) fn note(&mut self, offsets: Range<i64>, count: i16, state: i8) {
         let if_unwritten = IfUnwritten::RepeatNote;
         self.unwritten.push(SpanChange { offsets, count, state, cause: None, if_unwritten });

@@ -1,3 +1,5 @@
+//! Tests of share sessions: their epochs, partitions and locks.
+
 use super::*;
 
 fn key(member: &'static str) -> ShareSessionKey {

@@ -46,14 +46,14 @@ impl Leader {
         }
         match altered.outcome {
             AlterOutcome::Stored { leader_epoch, partition_epoch, isr } => {
-                // A new state takes effect when the metadata brings it: the answer may overtake a change of
+                // A new state takes effect only when it arrives in the metadata, because this response may overtake a change of
                 // `min.insync.replicas`. The proposal stays pending until then.
                 if (leader_epoch, partition_epoch) == (self.leader_epoch, self.partition_epoch) {
                     self.install(isr, out);
                 }
             }
-            // An earlier request with this proposal may still be in flight, and succeed when the replica is back. So
-            // its members go on counting.
+            // An earlier request with this proposal may still be in flight, and may succeed once the rejected replica is eligible
+            // again. So the proposed members must stay in the maximal ISR.
             AlterOutcome::Refused
                 if now_ms < self.in_flight_until_ms && !planted(Plant::RefusalBelieved) =>
             {

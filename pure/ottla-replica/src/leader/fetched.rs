@@ -22,10 +22,11 @@ pub struct FollowerFetch {
     pub log_end: i64,
 }
 
-/// The report of a follower whose log lacks files.
+/// What a follower reports about gaps in its log: ranges of offsets whose segment files are missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FollowerGaps {
-    /// Its log start without the gaps at its front, whose files may come back.
+    /// The offset below which the follower has really deleted records. A gap at the front of its log does not raise this offset,
+    /// because the missing files may be restored.
     pub deleted_to: i64,
     /// The offset after its last gap.
     pub end: i64,
@@ -56,7 +57,8 @@ impl Leader {
         }
     }
 
-    /// Notes that the records below `deleted_to` are deleted. Call it before a tick or a look, which admit followers by their last fetch.
+    /// Notes that the leader has deleted the records below `deleted_to`, so that a follower that still has them cannot join the
+    /// ISR. Call it before a tick or a slow-replica check, because both add followers to the ISR based on their last fetch.
     pub fn note_deleted(&mut self, deleted_to: i64) {
         for follower in &mut self.followers {
             follower.has_fitting_start &= !(0..deleted_to).contains(&follower.deleted_to);
@@ -83,7 +85,7 @@ impl Leader {
         (follower.is_eligible, follower.is_removed) =
             (fetch.is_eligible && !follower.is_inactive, false);
         follower.deleted_to = fetch.gaps.map_or(fetch.log_start, |gaps| gaps.deleted_to);
-        // A follower that does not say where its log starts gets the benefit of the doubt.
+        // A follower that does not report its log start offset is assumed to have a valid one.
         follower.has_fitting_start = fetch.log_start < 0
             || fetch.deleted_to <= follower.deleted_to && fetch.log_start <= fetch.offset;
         let whole_from = fetch.gaps.map_or(fetch.log_start, |gaps| gaps.end.max(fetch.log_start));

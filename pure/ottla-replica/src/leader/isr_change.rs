@@ -24,8 +24,8 @@ impl Leader {
         self.propose(&members, None, out);
     }
 
-    /// Whether a follower has reached the records of the ISR and the start of this epoch. All committed records are below
-    /// one of the two.
+    /// Whether a follower may join the ISR. It must have reached both `replicated_end` and the start of this leader epoch, because
+    /// every committed record is below one of the two.
     fn may_join(&self, id: i32) -> bool {
         self.followers.iter().find(|follower| follower.id == id).is_some_and(|follower| {
             let has_committed = follower.end >= self.replicated_end.max(self.epoch_start)
@@ -95,7 +95,7 @@ impl Leader {
         self.isr.pending = None;
         self.in_flight_until_ms = i64::MIN;
         if self.isr.committed.as_slice() != isr {
-            // A replica that the controller removed does not count before its next fetch.
+            // A replica that the controller removed from the ISR is not proposed again before its next fetch.
             for follower in &mut self.followers {
                 if self.isr.committed.contains(&follower.id) && !isr.contains(&follower.id) {
                     (follower.is_eligible, follower.is_removed) = (false, true);
@@ -133,7 +133,8 @@ impl Leader {
         if id == self.node_id {
             return IsrMember { id, broker_epoch: self.broker_epoch };
         }
-        // A repeated proposal names the last registration that has caught up. A later one may have an empty disk (KIP-903).
+        // A repeated proposal keeps the broker epoch with which the follower caught up. If the broker has registered again since,
+        // it may have an empty disk, and the controller must be able to reject it (KIP-903).
         let mut proposed = self.isr.pending.iter().flat_map(|pending| &pending.members);
         if let Some(joining) = proposed.find(|member| member.id == id)
             && !self.isr.committed.contains(&id)

@@ -1,10 +1,12 @@
-//! Keeps a slow replica from setting the pace. While acknowledgements wait, the caller looks at the leader many times
-//! within `ottla.replica.delay.max.ms`. A follower that holds them up leaves the ISR, and a slow leader hands over.
+//! The slow-replica check, which keeps one slow replica from delaying all producers.
 //!
-//! Rule: these proposals keep `min.insync.replicas` and a majority of the replicas in the ISR. Without the first, writes
-//! would fail where they only waited. Without the second, a topic with `min.insync.replicas=1` would be left with one copy of
-//! new records by two hiccups. All else is Kafka's protocol: the high watermark passes a follower only after the controller
-//! has stored its removal.
+//! While acknowledgements wait, the caller runs the check many times per `ottla.replica.delay.max.ms`. A follower that delays the
+//! acknowledgements is removed from the ISR, and a leader whose own disk is slow transfers its leadership.
+//!
+//! These proposals always leave both `min.insync.replicas` replicas and a majority of the replicas in the ISR. Without the first
+//! condition, writes that were only slow would fail. Without the second, two short stalls would leave a topic with
+//! `min.insync.replicas=1` with a single copy of its new records. Everything else follows Kafka's protocol: the high watermark
+//! passes a follower only after the controller has stored its removal.
 
 use smallvec::SmallVec;
 
@@ -15,16 +17,16 @@ use crate::isr::ReplicaIds;
 use crate::progress::{FollowerProgress, UNKNOWN};
 use crate::slow_brokers::{BrokerSpeed, SlowBrokers};
 
-/// One look at the replicas of a partition.
+/// The input of one slow-replica check of a partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DelayLook<'a> {
-    /// The planned time since the last look.
+    /// The scheduled interval since the last check, not the measured one.
     pub pause_ms: i32,
-    /// `ottla.replica.delay.max.ms`; 0 turns this off.
+    /// `ottla.replica.delay.max.ms`; 0 turns the check off.
     pub limit_ms: i32,
     /// A producer or a coordinator waits for a commit.
     pub is_awaited: bool,
-    /// The brokers that have stored records of any partition since the last look.
+    /// The brokers that have stored records of any partition since the last check.
     pub advancing: &'a [i32],
     /// See [`SlowBrokers::speeds`].
     pub speeds: &'a [(i32, BrokerSpeed)],
@@ -33,7 +35,7 @@ pub struct DelayLook<'a> {
     pub is_lag_expected: bool,
 }
 
-/// The leader's own stalls, and the positions at the last look.
+/// The leader's own stalls, and the offsets that the replicas had reached at the last slow-replica check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct LastLook {
     own: Stalls,
@@ -41,20 +43,23 @@ pub(super) struct LastLook {
     followers_end: i64,
 }
 
-/// A broker that advances in other partitions has so many times the limit: its fetches take the partitions in turn. So does
-/// a follower before its first fetch, because it learns of a new leader later than the leader.
+/// The stall limit is multiplied by this factor for a broker that advances in other partitions, because its fetches serve the
+/// partitions in turn. The same holds for a follower before its first fetch, because it learns of a new leader later than the
+/// leader does.
 const BUSY_FACTOR: i32 = 8;
-/// The leader hands over after so many slow writes in a row. One stall is no reason: clients must retry after a hand-over.
+/// The leader transfers its leadership after this many consecutive slow writes. A single stall is not enough, because a transfer
+/// forces clients to retry.
 const SLOW_WRITES: u8 = 5;
 
 impl Leader {
-    /// The followers that have stored records since the last look.
+    /// The followers that have stored records since the last slow-replica check.
     pub fn advancing(&self) -> impl Iterator<Item = i32> {
         let has_advanced = |one: &&FollowerProgress| one.stalls.has_advanced(one.end.max(0));
         self.followers.iter().filter(has_advanced).map(|one| one.id)
     }
 
-    /// Reports the stalls that have ended since the last look. Call it for all partitions before the next one.
+    /// Reports to `brokers` the stalls that have ended since the last slow-replica check. Call it for all partitions before the
+    /// next check.
     pub fn report_stalls(&self, now_ms: i64, look: &DelayLook<'_>, brokers: &mut SlowBrokers) {
         for follower in &self.followers {
             // A follower that copies a backlog makes large fetches. They take long, although its broker is not slow.
@@ -67,7 +72,8 @@ impl Leader {
         }
     }
 
-    /// Whether a follower's return needs looks, even if no acknowledgement waits.
+    /// Whether an eligible follower is outside the ISR. The slow-replica check must then run even if no acknowledgement waits, so
+    /// that the follower can rejoin.
     pub fn has_returning_follower(&self) -> bool {
         self.followers.iter().any(|one| one.is_eligible && !self.isr.committed.contains(&one.id))
     }
@@ -85,14 +91,14 @@ impl Leader {
             self.remove_late(out);
             self.hand_over_if_slow(look, out);
         }
-        // The follower of an idle partition may not fetch again.
+        // Try to add the followers outside the ISR here, because the follower of an idle partition may not fetch again soon.
         let outside = self.followers.iter().filter(|one| !self.isr.committed.contains(&one.id));
         for id in outside.map(|one| one.id).collect::<ReplicaIds>() {
             self.expand(now_ms, id, out);
         }
     }
 
-    /// Whether a follower outside the ISR may count again. None is held back while the ISR needs it.
+    /// Whether a follower outside the ISR may rejoin it. A follower is never held back while the ISR is too small without it.
     pub(super) fn may_return(&self, follower: &FollowerProgress) -> bool {
         !follower.is_held_back || self.needs_more_in_sync()
     }
@@ -106,7 +112,7 @@ impl Leader {
         self.min_insync().max(replicas / 2 + 1)
     }
 
-    /// The ISR without the followers that are late.
+    /// The ISR without the followers that have delayed acknowledgements for too long.
     fn punctual(&self) -> ReplicaIds {
         let is_late = |id: i32| self.followers.iter().any(|one| one.id == id && one.is_late);
         self.isr.committed.iter().copied().filter(|id| !is_late(*id)).collect()
@@ -116,7 +122,7 @@ impl Leader {
         let ends = self.followers.iter().map(|one| one.end).chain([i64::MAX]);
         let majority_end = nth_highest(ends, self.in_sync_needed()).min(self.durable_end);
         let before = std::mem::replace(&mut self.last_look.majority_end, majority_end);
-        // If the others are stuck too, as on a shared disk, no follower is to blame.
+        // If the other replicas are stuck too, as on a shared disk, the time does not count as a stall of any follower.
         let is_sound = majority_end > before || majority_end == self.log_end;
         let pause_ms = if is_sound { look.pause_ms } else { 0 };
         for follower in &mut self.followers {
@@ -177,8 +183,10 @@ impl Leader {
         self.propose(&kept, None, out);
     }
 
-    /// Followers fetch records before the leader has synced them, so they can be ahead of it. They must be enough to go on
-    /// without this replica, which is a slow follower afterwards.
+    /// Proposes a leadership transfer if the leader's own disk keeps delaying commits.
+    ///
+    /// Followers fetch records before the leader has synced them, so they can be ahead of it. A write counts as slow only if enough
+    /// followers are ahead to form an ISR without this replica, because it will be a slow follower after the transfer.
     fn hand_over_if_slow(&mut self, look: &DelayLook<'_>, out: &mut Vec<LeaderAction>) {
         let followers_end = nth_highest(self.in_isr().map(|one| one.end), self.in_sync_needed());
         let before = std::mem::replace(&mut self.last_look.followers_end, followers_end);
@@ -190,7 +198,7 @@ impl Leader {
             return;
         }
         *own = Stalls::default();
-        // Of equal followers, the first of the assignment.
+        // The follower with the most records is the successor. On a tie, the first in the replica assignment wins.
         let successor = self.in_isr().min_by_key(|one| std::cmp::Reverse(one.end));
         if let Some(successor) = successor.map(|one| one.id) {
             self.propose(&self.isr.committed.clone(), Some(successor), out);
@@ -198,18 +206,19 @@ impl Leader {
     }
 }
 
-/// The consequences of a broker's speed for one of its replicas.
+/// How the leader treats a follower, depending on whether its broker is known to be slow.
 struct StallPolicy {
-    /// Replaces `ottla.replica.delay.max.ms`.
+    /// The stall that removes the follower from the ISR. If set, it replaces `ottla.replica.delay.max.ms`.
     stall_max_ms: Option<i32>,
     /// The follower does not join the ISR.
     stays_out: bool,
 }
 
 impl StallPolicy {
-    /// A slow broker stays in sync, with one exception. A slow disk delays even the smallest write, so each producer would wait
-    /// for it. While such a follower keeps up from outside the ISR, it has each record a moment later, and can join at once if
-    /// the ISR needs it. If it falls behind, the copy matters more than the latency.
+    /// A broker that is known to be slow stays in the ISR, unless its disk is slow. A slow disk delays even the smallest write, so
+    /// every producer would wait for it. Such a follower is kept out of the ISR while it keeps up: it gets each record a moment
+    /// later, and can join at once if the ISR needs it. If it cannot keep up without slowing producers down, it rejoins, because
+    /// the replica matters more than the latency.
     fn of(follower: &mut FollowerProgress, look: &DelayLook<'_>) -> StallPolicy {
         let speed = look.speeds.iter().find(|(id, _)| *id == follower.id).map(|(_, speed)| *speed);
         follower.has_slowed_producers &= speed.is_some();
@@ -225,7 +234,7 @@ impl StallPolicy {
     }
 }
 
-/// The position that `count` of these replicas have reached.
+/// The highest offset that at least `count` of these replicas have reached.
 fn nth_highest(ends: impl Iterator<Item = i64>, count: usize) -> i64 {
     let mut ends: SmallVec<[i64; 6]> = ends.collect();
     ends.sort_unstable();

@@ -125,7 +125,8 @@ fn nothing_is_committed_below_min_insync_replicas() {
     assert_eq!(moved, [LeaderAction::IsrChanged, LeaderAction::RaiseHighWatermark(30)]);
 }
 
-/// Goal: the controller has kept node 2 eligible, by a minimum that was raised before the proposal arrived.
+/// Goal: the leader commits nothing alone when the response to its proposal overtakes a raise of `min.insync.replicas`. The
+/// controller has applied the raise first, so node 2 is still an eligible leader replica and must have all committed records.
 #[test]
 fn an_answer_that_overtakes_a_raised_minimum_commits_nothing() {
     let (mut leader, _) = leader(&[1, 2], &[1, 2], 1);
@@ -137,7 +138,8 @@ fn an_answer_that_overtakes_a_raised_minimum_commits_nothing() {
     assert_eq!(moved, [LeaderAction::IsrChanged]);
 }
 
-/// Goal: a snapshot brings both changes, and the ISR was too small at every moment between them.
+/// Goal: the leader never combines a new, lower `min.insync.replicas` with the old ISR. A snapshot brings both changes at once, and
+/// the ISR was too small to commit at every moment between them.
 #[test]
 fn a_lower_minimum_does_not_meet_the_former_isr() {
     let (mut leader, _) = leader(&[1, 2, 3], &[1, 2], 3);
@@ -146,8 +148,8 @@ fn a_lower_minimum_does_not_meet_the_former_isr() {
     assert_eq!(moved, [LeaderAction::IsrChanged]);
 }
 
-/// Goal: a follower does not join at a high watermark that stands still, far behind the records of acks=1. It need not
-/// reach the log end of a busy leader either.
+/// Goal: while the ISR is too small, the high watermark stands still, far below the records written with acks=1. Reaching it must
+/// not be enough to join the ISR. But the follower need not reach the log end offset of a busy leader either.
 #[test]
 fn a_follower_must_catch_up_also_while_too_few_are_in_sync() {
     let (mut leader, _) = leader(&[1, 2], &[1], 2);

@@ -196,7 +196,7 @@ impl Cluster {
         });
     }
 
-    /// With this limit, a follower that has not advanced between two looks is late.
+    /// Runs the slow-replica check. The limit is so low that a follower that has not advanced between two checks is late.
     fn look(&mut self, id: usize, is_awaited: bool) {
         let look =
             leader::DelayLook { pause_ms: 1000, limit_ms: 1000, is_awaited, ..Default::default() };

@@ -3,7 +3,7 @@
 
 use ottla_replica::leader::Proposal;
 
-/// State of the partition and the brokers at one moment.
+/// State of the partition and the brokers at one moment, as the controller has stored it.
 #[derive(Debug, Clone)]
 pub(crate) struct View {
     pub(crate) leader: i32,

@@ -64,7 +64,7 @@ struct World {
     violation: Option<String>,
 }
 
-/// A world and its fingerprint. Machines cannot be hashed, so the fingerprint is a hash of their debug output.
+/// A world and its fingerprint. The state machines cannot be hashed, so the fingerprint is a hash of their debug output.
 #[derive(Clone)]
 struct State {
     world: World,

@@ -1,4 +1,4 @@
-//! Simulated broker with one replica. It does what the real broker does around the machines.
+//! Simulated broker with one replica. It does what the real broker does around the `Leader` and `Follower` state machines.
 
 use ottla_replica::follower::{self, LeaderResponse};
 use ottla_replica::leader::{

@@ -34,7 +34,7 @@ pub struct ClassicGroup {
     supported: BTreeMap<Str, usize>,
     /// Number of JoinGroup requests that wait for the end of the join phase.
     waiting_joins: usize,
-    /// A member joined during the delay of the first rebalance, so the delay may be extended.
+    /// A member joined during the initial rebalance delay, so the delay may be extended.
     pub(crate) new_member_added: bool,
     /// Current delay of the first rebalance, and the rest of the rebalance timeout after it, in ms.
     pub(crate) initial_delay: (i32, i32),
@@ -85,7 +85,7 @@ impl ClassicGroup {
         group
     }
 
-    /// A stable group of members that have their assignment from elsewhere.
+    /// A stable group whose members already have their assignments, as after a downgrade from the protocol of KIP-848.
     pub(crate) fn stable(
         group_id: Str,
         now: Now,

@@ -44,7 +44,8 @@ impl Join {
         }
     }
 
-    /// A prefix may be as long as a string can be. Its end is then left out.
+    /// A new member id: the instance id or client id, and a random suffix. The prefix is truncated if the id would exceed the
+    /// longest string of the protocol.
     pub(crate) fn new_member_id(&self) -> Str {
         let prefix = self.request.group_instance_id.as_ref().unwrap_or(&self.client.client_id);
         let room = Str::BYTES_MAX.saturating_sub(self.member_suffix.len() + 1);
@@ -128,7 +129,8 @@ pub(crate) fn join(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep, j
         _ => !groups.live.contains_key(&request.group_id),
     };
     let is_new_instance = request.group_instance_id.is_some() && request.member_id.is_empty();
-    // Only a new group and a replaced member of a stable one need a record.
+    // Save the group for an undo only if this request may write a record: for a new group, or when a static member of a stable
+    // group is replaced.
     let writes = |live: &ClassicGroup| is_new_instance && live.state == GroupState::Stable;
     if groups.live.get(&request.group_id).is_none_or(writes) {
         groups.save(&request.group_id);
@@ -149,7 +151,7 @@ pub(crate) fn join(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep, j
         metadata.members.clear();
         step.append(records::group_metadata(&group.group_id, &metadata));
     } else if is_new_instance && group.state != GroupState::Stable && is_stored(hard, request) {
-        // A step of its own, because the rebalance goes on even if this record cannot be written.
+        // A timer writes the record in a separate step, because the rebalance must go on even if that write fails.
         step.schedule(Timer::StaticIds { group: group.group_id.clone() }, 0);
     }
 }
@@ -166,7 +168,7 @@ impl ClassicGroup {
         if !self.accepts(step, member_id) {
             self.drop_member(step, member_id);
             join.fail(step, &Str::default(), ErrorCode::GroupMaxSizeReached);
-            // All others may have waited for this member.
+            // This member may have been the last one that the join phase waited for.
             return self.try_complete_join(step);
         }
         if !self.supports(&join.request.protocol_type, join.names()) {
@@ -237,7 +239,7 @@ impl ClassicGroup {
                 self.answer_current(step, join);
             }
             state => {
-                // During a rebalance all members join again, and none of them is its cause.
+                // During a rebalance all members join again, so such a join is not reported as the cause of a rebalance.
                 if state != GroupState::PreparingRebalance {
                     let kind = match client_reason(join.request.reason.as_ref()) {
                         None if !unchanged => MemberEventKind::SubscriptionChanged,

@@ -10,7 +10,8 @@ use crate::group::step::GroupStep;
 use crate::timers::Timer;
 
 impl ClassicGroup {
-    /// Reports an event of a member. Pending members take no part in the assignment, and have none.
+    /// Reports a member event, which explains a rebalance. Pending members take no part in the assignment, so nothing is reported
+    /// for them.
     pub(super) fn report(&self, step: &mut GroupStep, member_id: &Str, kind: MemberEventKind) {
         let Some(member) = self.members.get(member_id) else { return };
         let client = GroupClient {

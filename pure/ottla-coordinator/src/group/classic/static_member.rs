@@ -1,4 +1,4 @@
-//! A restarted static member replaces its former self, which is fenced (KIP-345).
+//! A restarted static member replaces its previous member id, which is then fenced (KIP-345).
 
 use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::{JoinGroupResponse, SyncGroupResponse};

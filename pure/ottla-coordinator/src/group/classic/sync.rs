@@ -127,7 +127,7 @@ impl ClassicGroup {
     }
 }
 
-/// Old clients do not send these fields, so a missing value is no difference.
+/// Old clients do not send these fields, so a missing value counts as equal.
 fn differs(asked: Option<&Str>, known: Option<&Str>) -> bool {
     matches!((asked, known), (Some(asked), Some(known)) if asked != known)
 }

@@ -16,9 +16,10 @@ use crate::group::step::GroupStep;
 /// The changes that a request may cause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Advance {
-    /// The group also follows changes of its topics, and gets its next assignment.
+    /// The group also picks up changes of its topics, and gets its next target assignment.
     Group,
-    /// Only the changes that the member needs, because those of the group could not be written.
+    /// Only the changes that the member itself needs. Used for a retry after the records of the group's changes could not be
+    /// written.
     Member,
 }
 
@@ -49,12 +50,13 @@ impl GroupDraft {
             groups.postpone_topic_check(&self.group_id, step.now);
         }
         let (names_due, patterns_due) = groups.begin_topic_check(&self.group_id, image, step.now);
-        // The hash of the topics misses a new match if another member has named that topic.
+        // The hash of the group's topics does not change when a regular expression newly matches a topic to which another member
+        // already subscribes by name, so new matches are tracked separately.
         let mut has_new_matches = false;
         if patterns_due && update.member.classic.is_none() {
             has_new_matches = self.refresh_patterns(image, step.now, update.requester);
         } else if patterns_due && self.group.patterns().next().is_some() {
-            // JoinGroup does not bring the client's rights, so the next heartbeat matches the expressions.
+            // JoinGroup does not carry the client's ACL identity, so the regular expressions are resolved with the next heartbeat.
             groups.forget_topic_check(&self.group_id);
         }
         if names_due || has_changed || has_new_matches {
@@ -75,7 +77,7 @@ impl GroupDraft {
         Ok(self.reconcile(step, image, update, has_changed))
     }
 
-    /// Returns whether the group must be assigned anew.
+    /// Stores the member's subscription. Returns whether the group needs a new assignment.
     fn store_subscription(
         &mut self,
         step: &GroupStep,

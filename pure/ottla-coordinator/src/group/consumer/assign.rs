@@ -73,6 +73,6 @@ pub(super) fn preferred_assignor(
         let wants = |name: &str| name == assignor.name();
         group.members().filter(|member| member.assignor.as_deref().is_some_and(wants)).count()
     };
-    // `max_by_key` returns the last of several.
+    // On a tie `max_by_key` returns the last element, so iterate in reverse.
     offered.iter().rev().max_by_key(votes).copied().unwrap_or(ServerAssignor::Uniform)
 }

@@ -73,7 +73,8 @@ pub(crate) fn join(
         requester: None,
         advance: Advance::Group,
     };
-    // SyncGroup sends a member back to JoinGroup until it has the newest target, so it cannot wait for one.
+    // No assignment interval applies: SyncGroup sends a classic member back to JoinGroup until it has the newest target assignment,
+    // so the member cannot wait for it.
     let interval_ms = 0;
     let advanced = draft.advance(groups, step, &image, interval_ms, &update);
     let next = advanced.map_err(|refusal| refusal.code)?;
@@ -94,7 +95,7 @@ pub(crate) fn join(
     Ok(response)
 }
 
-/// The member with what its request says.
+/// The member, updated with the fields of its request.
 fn updated(
     before: Option<&ConsumerMember>,
     member_id: &Str,

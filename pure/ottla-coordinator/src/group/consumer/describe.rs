@@ -76,8 +76,7 @@ fn described(group: &ConsumerGroup, member: &ConsumerMember, image: &MetadataIma
     }
 }
 
-/// Partitions with the names of their topics. Deleted topics are left out. A topic may come twice: its partitions are
-/// then put together.
+/// Partitions with the names of their topics. Deleted topics are left out. If a topic occurs twice, its partitions are merged.
 fn assignment(
     image: &MetadataImage,
     partitions: impl Iterator<Item = (Uuid, Vec<i32>)>,

@@ -1,4 +1,4 @@
-//! A change of one consumer group while a request is handled. Nothing of it remains if the request is refused.
+//! `GroupDraft`: a pending change of one consumer group while a request is handled. It is discarded if the request is rejected.
 
 use std::sync::Arc;
 
@@ -24,8 +24,8 @@ pub(crate) fn refuse<T>(code: ErrorCode, message: String) -> Result<T, GroupRefu
     Err(GroupRefusal { code, message })
 }
 
-/// The group as it will be, and the records that make it so. Both change together, by the same code that replays the
-/// log.
+/// The new state of the group, and the records that produce it. Each record is applied by the same code that replays the log, so
+/// the two cannot differ.
 pub(crate) struct GroupDraft {
     pub(super) group_id: Str,
     pub(super) group: Arc<ConsumerGroup>,
@@ -66,8 +66,8 @@ impl GroupDraft {
         Arc::make_mut(&mut self.group).apply(change);
     }
 
-    /// Stores the subscription of a member. It takes the place of one that this draft has copied from the member's former
-    /// self, which may be far larger than the request.
+    /// Stores the subscription of a member. If this draft has already copied a subscription record from the static member's
+    /// previous id, that record is replaced, because it may be far larger than the request.
     pub(super) fn put_subscription(&mut self, member: &ConsumerMember) {
         let change = ConsumerChange::Subscription(Box::new(member.clone()));
         let record = records::record(&self.group_id, &change);
@@ -106,7 +106,7 @@ impl GroupDraft {
     pub(crate) fn remove_group(&mut self) {
         let of_members = self.group.members().map(|member| member.member_id.clone());
         let mut member_ids: Vec<Str> = of_members.collect();
-        // A target may outlive its member in a log that was compacted.
+        // In a compacted log, a target assignment may remain although its member is gone.
         member_ids.extend(self.group.target_member_ids().cloned());
         member_ids.sort_unstable();
         member_ids.dedup();

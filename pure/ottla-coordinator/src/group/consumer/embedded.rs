@@ -49,7 +49,7 @@ fn with_ids<'a>(
             |index: &i32| usize::try_from(*index).is_ok_and(|i| i < topic.partitions.len());
         let partitions: Vec<i32> = partitions.iter().copied().filter(exists).collect();
         if !partitions.is_empty() {
-            // A topic may come twice.
+            // A topic may be listed twice.
             known.entry(topic.id).or_default().extend(partitions);
         }
     }

@@ -21,14 +21,14 @@ pub struct ConsumerGroup {
     pub metadata_hash: i64,
     /// Group epoch for which the target assignment was computed.
     pub assignment_epoch: i32,
-    /// Time of that, or of the moment when the group lost its last member. 0 if unknown.
+    /// When the target assignment was computed, or when the group lost its last member. 0 if unknown.
     pub assignment_time_ms: i64,
     members: SharedMap<Str, Arc<ConsumerMember>>,
     targets: SharedMap<Str, Arc<TopicPartitions>>,
     patterns: SharedMap<Str, Arc<ResolvedPattern>>,
     /// Instance id to member id.
     instances: SharedMap<Str, Str>,
-    /// Number of members that own a partition: one, except between the records of a batch.
+    /// Number of members that own a partition. It is 1, except while a batch of records is only partly applied.
     owners: SharedMap<(Uuid, i32), u32>,
     /// Number of members that are subscribed to a topic by its name.
     subscribers: SharedMap<Str, u32>,
@@ -101,7 +101,7 @@ impl ConsumerGroup {
         self.members.get(self.instances.get(instance_id)?)
     }
 
-    /// The member's share of the target assignment.
+    /// The member's partitions in the target assignment.
     pub fn target(&self, member_id: &str) -> Option<&Arc<TopicPartitions>> {
         self.targets.get(member_id)
     }

@@ -133,7 +133,7 @@ fn assignment(partitions: TopicPartitions) -> Assignment {
     Assignment { topic_partitions: topics.collect(), ..Default::default() }
 }
 
-/// `group.consumer.max.size` limits new members. One that takes over an instance id is not new.
+/// Checks `group.consumer.max.size`, which applies only to new members. A member that takes over an instance id is not new.
 fn check_size(
     draft: &GroupDraft,
     step: &GroupStep,
@@ -152,7 +152,7 @@ fn check_size(
     refuse(ErrorCode::GroupMaxSizeReached, message)
 }
 
-/// The member with what the request says about it. Missing fields have not changed.
+/// The member, updated with the fields of the request. A field that the request leaves out has not changed.
 fn updated(
     before: Option<&ConsumerMember>,
     member_id: Str,

@@ -1,4 +1,4 @@
-//! Finds the member that a request comes from. A static member that comes back takes over the place of its former self.
+//! Finds the member that a request comes from. A static member that rejoins replaces the previous member with its instance id.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ impl GroupDraft {
         identified(&self.group_id, member_id, instance, self.group.member(member_id))
     }
 
-    /// The member that joins, as the group knows it; `None` if it is new. `is_classic` says which protocol it uses.
+    /// The existing state of a member that joins; `None` if it is new. `is_classic` says which protocol it uses.
     pub(super) fn joining_member(
         &mut self,
         member_id: &Str,
@@ -51,8 +51,8 @@ impl GroupDraft {
     }
 }
 
-/// Returns `member`, which has this id in a group of any kind. `instance` is the instance id that the request names, with
-/// the id of its holder.
+/// Checks the identity of a member in a group of any kind, and returns `member`, which was looked up by `member_id`. `instance` is
+/// the instance id in the request, with the id of the member that holds it.
 pub(crate) fn identified<M>(
     group_id: &Str,
     member_id: &Str,

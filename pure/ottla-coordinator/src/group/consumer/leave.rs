@@ -1,4 +1,4 @@
-//! Members leave: on their own, because their time is up, or for a while if they are static.
+//! Removes members that leave or time out. A static member may leave temporarily and keep its partitions.
 
 use ottla_metadata::image::MetadataImage;
 use ottla_plant::{Plant, planted};
@@ -15,7 +15,7 @@ use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
 use crate::timers::MemberWait;
 
-/// Handles the last heartbeat of a member. Its epoch says whether a static member comes back.
+/// Handles the heartbeat with which a member leaves. Its epoch says whether a static member leaves only temporarily.
 pub(super) fn leave(
     groups: &mut LiveGroups,
     hard: &Hard,
@@ -97,7 +97,8 @@ impl GroupDraft {
         }
         self.advance_epoch(image, !planted(Plant::DepartureUnnoticed));
         if self.group.is_empty() {
-            // Nothing is left to assign, so that the assignment is up to date. The retention of offsets begins.
+            // The group is empty, so there is nothing to assign and the assignment is up to date. The retention of its offsets
+            // starts at this time.
             let (epoch, time_ms) = (self.group.epoch, step.now.wall_ms);
             self.put(ConsumerChange::AssignmentEpoch { epoch, time_ms });
         }

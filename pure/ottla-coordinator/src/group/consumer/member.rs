@@ -12,7 +12,7 @@ use crate::group::command::GroupClient;
 /// Partitions that a member owns, each with the epoch of the assignment that gave it to the member.
 pub type OwnedPartitions = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 
-/// Epoch of a static member that is away and may come back within its session timeout.
+/// Epoch of a static member that has left temporarily and may rejoin within its session timeout.
 pub(super) const AWAY_EPOCH: i32 = -2;
 
 /// Progress of a member towards its target assignment. The numbers are those in the records.

@@ -1,4 +1,4 @@
-//! Moves groups between the protocols while their members go on. A group uses the protocol of KIP-848 as long as any of
+//! Moves groups between the protocols while their members keep consuming. A group uses the protocol of KIP-848 as long as any of
 //! its members does.
 
 use std::collections::BTreeSet;
@@ -23,7 +23,8 @@ use crate::group::step::GroupStep;
 use crate::settings::GroupSettings;
 use crate::timers::MemberWait;
 
-/// Opens the consumer group for a change. A member that joins creates it if needed, and converts a classic group.
+/// Opens the consumer group for a change. If a member joins, the group is created if it is missing, or upgraded if it is a classic
+/// group.
 pub(super) fn open(
     groups: &LiveGroups,
     hard: &Hard,
@@ -163,7 +164,7 @@ fn upgraded(
     })
 }
 
-/// Whether the group can use the classic protocol again: no member needs the other one.
+/// Whether the group can use the classic protocol again: no member uses the protocol of KIP-848.
 pub(super) fn may_downgrade(draft: &GroupDraft, settings: &GroupSettings) -> bool {
     let group: &ConsumerGroup = &draft.group;
     settings.may_downgrade
@@ -181,7 +182,8 @@ pub(super) fn downgrade(
     let group = Arc::clone(&draft.group);
     let members = group.members().filter_map(|member| {
         let support = member.classic.as_ref()?;
-        // The member owns a partition until it has given it up. An upgrade must not take it for a free one.
+        // The member owns a partition until it has revoked it, so list those partitions as assigned. Otherwise a later upgrade
+        // would treat them as free.
         let mut owner = ConsumerMember::clone(member);
         for (topic, partitions) in &member.revoking {
             owner.assigned.entry(*topic).or_default().extend(partitions);

@@ -1,5 +1,6 @@
-//! Checks of OffsetCommit and OffsetFetch: a member must use its current epoch. An older one is good for partitions that
-//! the member has had since then, because a commit may cross an answer with a new epoch.
+//! Checks the member epoch of OffsetCommit and OffsetFetch. A member must use its current epoch. An older epoch is accepted for
+//! partitions that the member has owned since that epoch, because a commit may be sent while the heartbeat response with the new
+//! epoch is in flight.
 
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;

@@ -22,7 +22,8 @@ pub(super) fn compile(pattern: &str) -> Result<NamePattern, GroupRefusal> {
     })
 }
 
-/// The topics that match. An expression that cannot be compiled matches none: it comes from a record of another broker.
+/// The topics that match. An expression that cannot be compiled matches none. Only a record that another broker wrote can contain
+/// such an expression.
 pub(super) fn matching(
     image: &MetadataImage,
     pattern: &str,

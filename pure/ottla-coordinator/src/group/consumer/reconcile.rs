@@ -1,5 +1,5 @@
-//! Leads a member from its current partitions to its target assignment: first it gives up what others are to get, then
-//! it takes what is free.
+//! Reconciles a member's current partitions with its target assignment: the member first revokes the partitions that others are to
+//! get, and then takes those that are free.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use super::group::ConsumerGroup;
 use super::member::{ConsumerMember, MemberState, OwnedPartitions};
 use crate::assignor::TopicPartitions;
 
-/// Inputs beside the member and its group.
+/// The inputs of a reconciliation, other than the member and its group.
 pub(super) struct Reconciliation<'a> {
     /// Partitions that the client says it still has. `None` if the request does not say so.
     pub(super) reported: Option<&'a TopicPartitions>,
@@ -41,7 +41,7 @@ impl Reconciliation<'_> {
         })
     }
 
-    /// Takes the partitions of topics away that the member does not subscribe to any more.
+    /// Revokes the partitions of topics to which the member no longer subscribes.
     fn maybe_shrink(&self, member: &ConsumerMember) -> ConsumerMember {
         let mut next = member.clone();
         if !self.has_subscription_changed {

@@ -27,7 +27,7 @@ use crate::record::{CoordinatorRecord, GroupRecordError};
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ResolvedPattern {
     pub topics: BTreeSet<Str>,
-    /// Offset of the metadata in which the topics were looked up.
+    /// The metadata offset at which the topics were looked up.
     pub version: i64,
     pub time_ms: i64,
 }
@@ -43,7 +43,7 @@ pub enum ConsumerChange {
         epoch: i32,
         time_ms: i64,
     },
-    /// The epochs and partitions of the member do not count: they have records of their own.
+    /// The member's subscription. Its epochs and partitions are ignored, because they have records of their own.
     Subscription(Box<ConsumerMember>),
     MemberRemoved(Str),
     Current {
@@ -91,7 +91,7 @@ pub enum ConsumerRecord {
     Outdated,
 }
 
-/// Decodes a record of a consumer group. Returns `None` if the type belongs to others.
+/// Decodes a record of a consumer group. Returns `None` if the type belongs to another kind of group.
 pub(crate) fn decode(
     kind: i16,
     key: &mut Decoder,

@@ -21,7 +21,7 @@ const NEW_GROUP_EPOCH: i32 = 1;
 const PATTERNS_MAX: usize = 100;
 
 impl GroupDraft {
-    /// Follows a change of the member's regular expression. The topics of a new one are looked up at once.
+    /// Applies a change of the member's regular expression. A new expression is resolved to topics at once.
     pub(super) fn follow_pattern(
         &mut self,
         image: &MetadataImage,
@@ -96,7 +96,7 @@ impl GroupDraft {
         let metadata_hash = self.metadata_hash(image);
         if must || metadata_hash != self.group.metadata_hash {
             let next = self.group.epoch.max(NEW_GROUP_EPOCH).checked_add(1);
-            // After the last epoch the group counts as a new one does. Members follow any epoch that differs from theirs.
+            // If the epoch would overflow, it restarts like that of a new group. Members accept any epoch that differs from theirs.
             let epoch = next.unwrap_or(NEW_GROUP_EPOCH + 1);
             if next.is_none() {
                 let time_ms = self.group.assignment_time_ms;
@@ -106,8 +106,8 @@ impl GroupDraft {
         }
     }
 
-    /// Hash of names, ids and sizes of the subscribed topics that exist; 0 without any. Only its changes count: Kafka
-    /// uses another function, so a group that moves between brokers of Kafka and Ottla gets one more epoch.
+    /// Hash of names, ids and sizes of the subscribed topics that exist; 0 without any. It only serves to detect changes. Kafka
+    /// uses another hash function, so the group epoch is bumped once when a group moves between Kafka and Ottla.
     pub(super) fn metadata_hash(&self, image: &MetadataImage) -> i64 {
         const BASIS: u64 = 0xcbf2_9ce4_8422_2325;
         const PRIME: u64 = 0x0000_0100_0000_01b3;

@@ -70,8 +70,8 @@ fn check_join(request: &ConsumerGroupHeartbeatRequest) -> Result<(), GroupRefusa
     Ok(())
 }
 
-/// A member that is behind by one epoch may have missed an answer. It goes on if it has nothing that it does not own.
-/// A member can always join again.
+/// Checks the member epoch of a heartbeat. A member with the previous epoch may have missed a response, and is accepted if it
+/// reports only partitions that it owns. Epoch 0, a rejoin, is always accepted.
 pub(super) fn check_epoch(
     member: &ConsumerMember,
     request: &ConsumerGroupHeartbeatRequest,

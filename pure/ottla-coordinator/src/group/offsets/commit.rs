@@ -20,7 +20,7 @@ use crate::machine::TransactionalProducer;
 
 /// From this version on the error for a missing group is GROUP_ID_NOT_FOUND (KIP-848).
 const GROUP_ID_NOT_FOUND_VERSION: i16 = 9;
-/// The same for TxnOffsetCommit.
+/// Like `GROUP_ID_NOT_FOUND_VERSION`, for TxnOffsetCommit.
 const TRANSACTION_GROUP_ID_NOT_FOUND_VERSION: i16 = 6;
 /// The request has no retention time: `offsets.retention.minutes` applies.
 const DEFAULT_RETENTION: i64 = -1;
@@ -54,7 +54,7 @@ pub(crate) fn commit_in_transaction(
     let valid = match validate(groups, hard, step, i16::MAX, request) {
         _ if !names_member && hard.share_group(&request.group_id).is_none() => Ok(()),
         Err(ErrorCode::RebalanceInProgress) => Ok(()),
-        // Older producers do not know these errors, and would end for good.
+        // Older producers do not know these errors, and would treat them as fatal.
         Err(ErrorCode::StaleMemberEpoch | ErrorCode::GroupIdNotFound)
             if version < TRANSACTION_GROUP_ID_NOT_FOUND_VERSION =>
         {

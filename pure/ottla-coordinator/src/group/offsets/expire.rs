@@ -12,8 +12,8 @@ use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
 use crate::group::streams;
 
-/// Deletes expired offsets, and empty groups that have no offsets left. A wall clock that has just jumped ahead may soon
-/// be corrected, so the next check decides.
+/// Deletes expired offsets, and empty groups that have no offsets left. If the wall clock has just jumped ahead, nothing expires
+/// until the next check, because the clock may soon be corrected.
 pub(crate) fn expire(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep) {
     step.decision.separable = true;
     let last = std::mem::replace(&mut groups.expiry_checked, step.now);
@@ -59,7 +59,7 @@ fn expire_group(group: &ClassicGroup, hard: &Hard, step: &mut GroupStep) -> bool
     expire_offsets(&group.group_id, retention(group), is_subscribed, hard, step)
 }
 
-/// The same for a consumer group of KIP-848.
+/// Like `expire_group`, for a consumer group of KIP-848.
 fn expire_consumer_group(
     (id, group): (&Str, &ConsumerGroup),
     hard: &Hard,

@@ -15,7 +15,8 @@ use crate::group::hard::{Hard, StoredGroup};
 
 /// Returned if no offset was committed.
 const INVALID_OFFSET: i64 = -1;
-/// A partition with longer metadata is answered once, however often a request names it.
+/// A partition whose metadata is longer than this is answered only once, however often a request names it. This bounds the size of
+/// the response.
 const REPEATED_METADATA_MAX: usize = 64;
 
 /// Response for the requested partitions, or for all partitions with an offset. With `require_stable`, an offset that
@@ -73,7 +74,8 @@ pub(crate) fn fetch(
             .into_iter()
             .flatten()
             .filter_map(|(name, partitions)| {
-                // The tombstones of a deleted topic may come later than a new topic of its name.
+                // A topic may be recreated under the same name before the tombstones of its old offsets are written, so compare the
+                // topic ids.
                 let current = image.topics.id_of(name).unwrap_or(Uuid::ZERO);
                 let same = partitions.iter().filter(|(_, o)| is_same_topic(o.topic_id, current));
                 Some(OffsetFetchResponseTopics {

@@ -1,4 +1,4 @@
-//! The commands for a share group that come from others than its members: describe, alter and delete.
+//! Admin requests for a share group: describe it, alter or delete its offsets, and delete it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -82,7 +82,7 @@ pub(crate) fn delete(
         return Err(ErrorCode::NonEmptyGroup);
     }
     if !draft.group.topics.names.is_empty() {
-        // A member has come and gone since then. The client retries.
+        // A member has joined and left since the state was deleted, so the group has state again. The client retries.
         return Err(ErrorCode::CoordinatorLoadInProgress);
     }
     groups.share_jobs.set(id, None);
@@ -119,7 +119,7 @@ pub(crate) fn topics_deleted(
 }
 
 impl ShareDraft {
-    /// The new states get a new epoch, so that they fence the writes that are still on their way (KAFKA-20910).
+    /// Sets new start offsets. The new states get a new state epoch, which fences writes that are still in flight (KAFKA-20910).
     fn alter_offsets(
         &mut self,
         step: &mut GroupStep,

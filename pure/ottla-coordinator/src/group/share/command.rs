@@ -24,7 +24,7 @@ pub enum ShareGroupCommand {
     AlterOffsets(StartOffsets),
     /// Deletes the state that an empty group has for these topics, or for all.
     DeleteOffsets(Option<BTreeSet<Uuid>>),
-    /// Ends the job of the command with this token, if that began one.
+    /// Reports the outcome of the job that the command with this token started, if it started one.
     Finish(RequestToken, StateJobOutcome),
 }
 
@@ -40,7 +40,7 @@ pub struct ShareBeat {
     pub request: ShareGroupHeartbeatRequest,
 }
 
-/// The answer, and the job that the driver must carry out and finish.
+/// The response, and the job that the caller must run at the share coordinators and then report with `Finish`.
 pub type ShareGroupReply = Result<(ShareGroupAnswer, Option<StateJob>), Refusal>;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -49,7 +49,7 @@ pub enum ShareGroupAnswer {
     Described(DescribedGroup),
     Partitions(TopicPartitions),
     Done,
-    /// The command needs a job, and another one is under way. It has changed nothing.
+    /// The command needs to start a job while another job of the group is running. The command has changed nothing.
     Busy,
 }
 
@@ -67,6 +67,6 @@ pub struct StateJobOutcome {
     pub deleted: BTreeSet<Uuid>,
     pub initialized: TopicPartitions,
     pub is_complete: bool,
-    /// The epoch of a state that fenced the job. A deleted group of the same name has left it behind.
+    /// The state epoch that fenced the job. That state was left over from a deleted group of the same name.
     pub fenced_by: Option<i32>,
 }

@@ -14,7 +14,8 @@ use crate::group::hard::{Hard, StoredGroup};
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
 
-/// Limit for the id of a new group. The state of each partition repeats the id, and a heartbeat names no partitions.
+/// Limit for the length of a new group's id. The stored state of each partition repeats the id, so a small heartbeat with a long id
+/// could cause very large writes.
 const GROUP_ID_BYTES_MAX: usize = 512;
 
 pub(super) struct ShareDraft {
@@ -83,7 +84,7 @@ impl ShareDraft {
         image: &MetadataImage,
         epoch: i32,
     ) {
-        // After the last epoch the group counts as a new one does. Members follow any epoch that differs from theirs.
+        // If the epoch would overflow, it restarts like that of a new group. Members accept any epoch that differs from theirs.
         let epoch = epoch.max(NEW_GROUP_EPOCH).checked_add(1).unwrap_or(NEW_GROUP_EPOCH + 1);
         self.put(step, ShareChange::Epoch(Some((epoch, self.metadata_hash(image)))));
         if self.group.members.is_empty() {
@@ -91,8 +92,9 @@ impl ShareDraft {
         }
     }
 
-    /// Hash of the ids and sizes of the subscribed topics, and of how many of their partitions have state; 0 without
-    /// any. Only its changes count: Kafka uses another function, so a group that moves gets one more epoch.
+    /// Hash of the ids and sizes of the subscribed topics, and of how many of their partitions have state; 0 without any. It only
+    /// serves to detect changes. Kafka uses another hash function, so the group epoch is bumped once when a group moves between
+    /// Kafka and Ottla.
     pub(super) fn metadata_hash(&self, image: &MetadataImage) -> i64 {
         const PRIME: u64 = 0x0000_0100_0000_01b3;
         let mut hash = 0_u64;

@@ -31,7 +31,7 @@ pub struct ShareMember {
     pub current: ShareAssignment,
 }
 
-/// The things that a member says about itself.
+/// The metadata that a member reports about itself.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ShareProfile {
     pub rack_id: Option<Str>,
@@ -40,7 +40,7 @@ pub struct ShareProfile {
     pub topics: Arc<BTreeSet<Str>>,
 }
 
-/// The partitions that a member was told.
+/// The assignment that was last sent to a member.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ShareAssignment {
     pub epoch: i32,
@@ -63,7 +63,7 @@ pub enum ShareChange {
     Profile(Str, Option<ShareProfile>),
     /// The group's epoch and the hash of its topics. The tombstone removes the group.
     Epoch(Option<(i32, i64)>),
-    /// The epoch and the time of the targets.
+    /// The epoch and the time of the target assignment.
     AssignmentEpoch(Option<(i32, i64)>),
     Target(Str, Option<Arc<TopicPartitions>>),
     Current(Str, Option<ShareAssignment>),
@@ -90,7 +90,7 @@ impl ShareGroup {
         if self.members.is_empty() { "Empty" } else { "Stable" }
     }
 
-    /// Compaction may have removed any earlier record, so a change needs nothing to be there.
+    /// Applies one record. Compaction may have removed any earlier record, so this must not assume that the member or group exists.
     pub(crate) fn apply(&mut self, change: ShareChange) {
         match change {
             ShareChange::Profile(id, Some(profile)) => {

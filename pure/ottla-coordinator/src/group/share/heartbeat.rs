@@ -22,7 +22,7 @@ use crate::machine::RequestToken;
 use crate::timers::Timer;
 
 const LEAVE_EPOCH: i32 = -1;
-/// Clients use a UUID.
+/// Limit for the length of a member id. Clients use a UUID.
 const MEMBER_ID_CHARS_MAX: usize = 36;
 /// Shortest heartbeat interval of a member that waits for the state of its partitions.
 const HURRY_MS: i64 = 5;
@@ -66,7 +66,8 @@ pub(super) fn heartbeat(
     let own = draft.group.members.get(&member_id).filter(|_| beat.starts_at_beginning);
     let (missing, mut job) = (draft.missing(&image, own.map(|own| &*own.profile.topics)), None);
     if !missing.is_empty() {
-        // The member comes back as soon as its partitions can be there. The pauses double while the job lasts.
+        // Shorten the heartbeat interval, so that the member gets its partitions soon after their state is initialized. The
+        // interval doubles for as long as the job runs.
         let age_ms = groups.share_jobs.age_ms(&draft.id, step.now);
         let pause_ms = i32::try_from(age_ms.unwrap_or(0).max(HURRY_MS)).unwrap_or(i32::MAX);
         response.heartbeat_interval_ms = response.heartbeat_interval_ms.min(pause_ms);
@@ -106,7 +107,7 @@ pub(crate) fn timeout(
 }
 
 impl ShareDraft {
-    /// Stores the member's changes, brings the group's targets up to date, and gives the member its own.
+    /// Stores the member's changes, brings the group's target assignment up to date, and gives the member its part of it.
     fn advance(
         &mut self,
         step: &mut GroupStep,
@@ -131,7 +132,8 @@ impl ShareDraft {
         if is_changed {
             self.begin_epoch_after(step, image, self.group.epoch);
         }
-        // Members must not wait for new work. Only the work of those that have left waits for the interval.
+        // A change of members or topics is assigned at once. Only the partitions of members that have left wait for the assignment
+        // interval.
         let pause_ms = step.now.wall_ms.saturating_sub(self.group.assignment_time_ms);
         let is_due = !(0..i64::from(beat.times.assignment_interval_ms)).contains(&pause_ms);
         if is_changed || is_due && self.group.assignment_epoch != self.group.epoch {
@@ -149,7 +151,7 @@ impl ShareDraft {
         current
     }
 
-    /// Kafka replays the tombstones only in this order.
+    /// Removes a member. Kafka can replay the tombstones only in this order.
     fn remove_member(&mut self, step: &mut GroupStep, image: &MetadataImage, member_id: &Str) {
         self.put(step, ShareChange::Current(member_id.clone(), None));
         self.put(step, ShareChange::Target(member_id.clone(), None));

@@ -1,6 +1,8 @@
-//! The changes of a group's state at the share coordinators. Each is recorded in the group before it begins and after it
-//! has ended, so a new coordinator repeats an unfinished one. A group has one job at a time: a deletion that overtook an
-//! initialization would leave an assigned partition without state.
+//! Jobs that initialize or delete a share group's state at the share coordinators.
+//!
+//! Each job is recorded in the group before it begins and after it has ended, so that a new group coordinator repeats an unfinished
+//! job. A group runs only one job at a time, because a deletion that overtook an initialization would leave an assigned partition
+//! without state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +24,7 @@ const FAILED_PAUSE_MS: i64 = 1_000;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ShareJobs {
     begun: BTreeMap<Str, BegunJob>,
-    /// The entries before the current command.
+    /// The entries as they were before the current command, for an undo.
     pub(crate) saved: SavedJobs,
 }
 
@@ -33,12 +35,13 @@ pub(crate) struct BegunJob {
     /// The command that began the job. `None` if the job has failed.
     token: Option<RequestToken>,
     since_ms: i64,
-    /// From then on another job may begin.
+    /// From this time on, another job may begin.
     until_ms: i64,
 }
 
 impl ShareJobs {
-    /// The age of the job that keeps a heartbeat from beginning one.
+    /// The age of the group's running or just failed job, which prevents a heartbeat from starting another. `None` if there is
+    /// none.
     pub(super) fn age_ms(&self, group: &str, now: Now) -> Option<i64> {
         self.begun
             .get(group)
@@ -82,7 +85,7 @@ impl ShareJobs {
         Some(StateJob { state_epoch: draft.group.epoch, delete, initialize })
     }
 
-    /// Ends a job. Returns false if a later one has replaced it: that one may still overwrite its results.
+    /// Ends a job. Returns false if a later job has replaced it, because the later job may still overwrite its results.
     pub(super) fn end(
         &mut self,
         group: &Str,
@@ -101,9 +104,9 @@ impl ShareJobs {
 }
 
 impl ShareDraft {
-    /// The subscribed partitions that have no state. A topic that is new to the group starts where
-    /// `share.auto.offset.reset` says. A partition that was added to a known topic starts at 0, or its first records
-    /// would be skipped (KAFKA-20742). So do the topics in `whole`.
+    /// The subscribed partitions that have no state. A topic that is new to the group starts where `share.auto.offset.reset` says.
+    /// A partition that was added to a known topic starts at 0, because otherwise its first records would be skipped (KAFKA-20742).
+    /// The topics in `whole` also start at 0.
     pub(super) fn missing(
         &self,
         image: &MetadataImage,
@@ -129,7 +132,7 @@ impl ShareDraft {
         missing.collect()
     }
 
-    /// Records the partitions that get their first state. Returns the work: an unfinished deletion of their topics comes
+    /// Records the partitions as initializing, and returns the job. If a deletion of their topics is unfinished, the job does that
     /// first.
     pub(super) fn prepare(
         &mut self,

@@ -33,7 +33,8 @@ pub(crate) fn has_type(kind: i16) -> bool {
     (PROFILE..=TOPICS).contains(&kind)
 }
 
-/// Returns the group and its change. The keys of members all have the same fields, and so do the others.
+/// Decodes a record into its group id and change. All keys of member records have the same fields, and so do all keys of group
+/// records.
 pub(crate) fn decode(
     kind: i16,
     key: &mut Decoder,

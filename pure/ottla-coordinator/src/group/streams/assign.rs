@@ -75,7 +75,7 @@ impl StreamsDraft {
         }
         // The clock may have gone back.
         let elapsed_ms = step.now.wall_ms.saturating_sub(self.group.assignment_time_ms);
-        // Without targets, the time is that at which the group became empty.
+        // If the group has no target assignment, `assignment_time_ms` is when it became empty, and the interval does not apply.
         if (0..i64::from(interval_ms)).contains(&elapsed_ms) && !self.group.targets.is_empty() {
             return Some("Assignment delayed due to the configured assignment interval.");
         }
@@ -107,7 +107,7 @@ impl StreamsDraft {
     }
 }
 
-/// The first members of a group have had their time to join.
+/// Ends the initial rebalance delay, in which the first members of a group could join, and computes the first assignment.
 pub(crate) fn end_first_delay(
     groups: &mut LiveGroups,
     hard: &Hard,

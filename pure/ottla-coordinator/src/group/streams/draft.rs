@@ -1,4 +1,4 @@
-//! A change of one streams group while a command is handled. Nothing of it remains if the request is refused.
+//! `StreamsDraft`: a pending change of one streams group while a command is handled. It is discarded if the request is rejected.
 
 use std::sync::Arc;
 
@@ -17,19 +17,20 @@ use crate::group::step::GroupStep;
 use crate::record::CoordinatorRecord;
 use crate::timers::{MemberWait, Timer};
 
-/// The group as it will be, and the records that make it so. Both change together, by the same code that replays the
-/// log.
+/// The new state of the group, and the records that produce it. Each record is applied by the same code that replays the log, so
+/// the two cannot differ.
 pub(super) struct StreamsDraft {
     pub(super) group_id: Str,
     pub(super) group: Arc<StreamsGroup>,
     pub(super) memory: StreamsMemory,
     records: Vec<CoordinatorRecord>,
-    /// Members whose timers end.
+    /// Removed members, whose timers must be cancelled.
     removed: Vec<Str>,
     replaces_classic: bool,
 }
 
-/// Limit for a message or a status. Both may quote strings of a request, which are as long as a string can be.
+/// Limit for the length of an error message or a status text. Both may quote strings from a request, which can have the protocol's
+/// maximum length.
 const TEXT_BYTES_MAX: usize = 4_096;
 
 impl StreamsDraft {
@@ -47,8 +48,8 @@ impl StreamsDraft {
         }
     }
 
-    /// The same for a member that joins. It creates the group, also in the place of a classic one without members,
-    /// whose offsets stay.
+    /// Opens the group for a member that joins, and creates it if needed. It may replace a classic group without members, whose
+    /// offsets stay.
     pub(super) fn open_or_create(
         groups: &LiveGroups,
         hard: &Hard,
@@ -89,14 +90,14 @@ impl StreamsDraft {
     pub(super) fn advance_epoch(&mut self, metadata: StreamsGroupMetadataValue) {
         let next = self.group.metadata.epoch.checked_add(1);
         if next.is_none() {
-            // After the last epoch the group counts as a new one does. Members follow any epoch that differs from theirs.
+            // If the epoch would overflow, it restarts like that of a new group. Members accept any epoch that differs from theirs.
             self.put(StreamsRecord::assignment_epoch(NEW_GROUP_EPOCH, 0));
         }
         let epoch = next.unwrap_or(NEW_GROUP_EPOCH + 1);
         self.put(StreamsRecord::Metadata(Some(StreamsGroupMetadataValue { epoch, ..metadata })));
     }
 
-    /// Removes a member, and frees its tasks. Kafka insists on this order of the tombstones.
+    /// Removes a member, and frees its tasks. Kafka requires this order of the tombstones.
     pub(super) fn remove_member(&mut self, member_id: &Str) {
         self.put(StreamsRecord::Current(member_id.clone(), None));
         self.put(StreamsRecord::Target(member_id.clone(), None));
@@ -137,7 +138,7 @@ pub(crate) fn delete(
     group_id: &Str,
     group: &Arc<StreamsGroup>,
 ) {
-    // A target may outlive its member in a log that was compacted.
+    // In a compacted log, a target assignment may remain although its member is gone.
     let targets = group.targets.keys().map(|id| StreamsRecord::Target(id.clone(), None));
     let own = [
         StreamsRecord::AssignmentEpoch(None),

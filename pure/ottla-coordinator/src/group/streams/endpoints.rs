@@ -1,4 +1,4 @@
-//! The partitions behind the endpoint of each member, for interactive queries.
+//! Lists the partitions that each member serves at its endpoint, for interactive queries.
 
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::messages::streams_group_heartbeat_response::{

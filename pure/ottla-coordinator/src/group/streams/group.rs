@@ -23,16 +23,16 @@ pub struct StreamsGroup {
     pub(super) metadata: StreamsGroupMetadataValue,
     /// Group epoch for which the target assignment was computed.
     pub(super) assignment_epoch: i32,
-    /// Time of that, or of the moment when the group lost its last member. 0 if unknown.
+    /// When the target assignment was computed, or when the group lost its last member. 0 if unknown.
     pub(super) assignment_time_ms: i64,
     pub(super) topology: Option<Arc<AppTopology>>,
     pub(super) members: SharedMap<Str, Arc<StreamsMember>>,
     pub(super) targets: SharedMap<Str, Arc<TaskRoles>>,
     /// Instance id and member id. A compacted log may show two holders of an instance id for a while.
     instances: SharedMap<(Str, Str), ()>,
-    /// Number of members that have a task as an active one: one, except while a log is replayed.
+    /// Number of members that have a task as active. It is 1, except while a log is being replayed.
     actives: SharedMap<TaskKey, u32>,
-    /// Number of holdings of a task in a process.
+    /// How often the members of a process hold a task, in any role.
     copies: SharedMap<(TaskKey, Str), u32>,
 }
 
@@ -82,7 +82,7 @@ impl StreamsGroup {
         Some(self.assignment_time_ms).filter(|time_ms| self.is_empty() && *time_ms != 0)
     }
 
-    /// An empty group reads nothing, so that its offsets expire.
+    /// An empty group counts as subscribed to nothing, so that its offsets expire.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         !self.is_empty() && self.topology.as_ref().is_some_and(|t| t.readers.contains_key(topic))
     }

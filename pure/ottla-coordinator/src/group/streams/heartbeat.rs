@@ -25,12 +25,12 @@ use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
 use crate::timers::MemberWait;
 
-/// Codes of statuses. Those about topics come with the layout.
+/// Status codes of the response. The codes about topics are in `layout`.
 const STALE_TOPOLOGY: i8 = 0;
 const SHUTDOWN_APPLICATION: i8 = 4;
 const ASSIGNMENT_DELAYED: i8 = 5;
 const MISSING_CLIENT_TAGS: i8 = 6;
-/// Clients of earlier versions do not know the last of them.
+/// Clients of earlier versions do not know the status code about client tags.
 const CLIENT_TAGS_VERSION: i16 = 1;
 
 type HeartbeatOutcome = (StreamsGroupHeartbeatResponse, Vec<CreatableTopic>);
@@ -114,13 +114,15 @@ pub(crate) fn expect_all(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupS
         step.schedule(draft.timer(&member.member_id, MemberWait::Session), session_ms);
         draft.limit_revocation(step, member);
     }
-    // The members have numbers from the last coordinator. Counting from 0 again could meet one of them.
+    // The members still have endpoint epochs from the previous coordinator. Start at an arbitrary value, because counting from 0
+    // again could produce an epoch that a member already has.
     draft.memory.endpoint_epoch = step.now.wall_ms.rem_euclid(1 << 30) as i32;
     draft.finish(groups, step);
 }
 
 impl StreamsDraft {
-    /// Returns whether the group must be assigned anew. A static member may move to another host without that.
+    /// Stores the member's metadata. Returns whether the group needs a new assignment. A static member that only moves to another
+    /// host needs none.
     fn store_profile(&mut self, before: Option<&StreamsMember>, beat: &StreamsHeartbeat) -> bool {
         let old = before.map(|before| &before.profile);
         let new = updated(old, beat);
@@ -184,7 +186,8 @@ impl StreamsDraft {
         }
     }
 
-    /// Every answer has the list, because a client keeps its last status until it gets another.
+    /// The statuses of the group. Every response has this list, even if it is empty, because a client keeps its last status until
+    /// it gets a new list.
     fn statuses(
         &self,
         beat: &StreamsHeartbeat,
@@ -227,7 +230,7 @@ impl StreamsDraft {
         statuses
     }
 
-    /// Starts a new epoch of the endpoints if one of them, or the tasks behind it, has changed.
+    /// Bumps the endpoint epoch if a member's endpoint, or the tasks that it serves there, have changed.
     fn note_endpoint(&mut self, before: Option<&StreamsMember>, member: &StreamsMember) {
         let endpoint = member.profile.user_endpoint.as_ref();
         let has_moved = before.and_then(|one| one.profile.user_endpoint.as_ref()) != endpoint;
@@ -249,7 +252,7 @@ impl StreamsDraft {
             response.partitions_by_user_endpoint = Some(all);
         }
         if is_new_group {
-            // As in Kafka, the count begins after the first heartbeat.
+            // As in Kafka, the endpoint epoch starts counting after the first heartbeat.
             self.memory.endpoint_epoch = 0;
         }
         response.endpoint_information_epoch = self.memory.endpoint_epoch;
@@ -263,7 +266,8 @@ fn answer(
     reported: Option<ReportedTasks>,
 ) -> StreamsGroupHeartbeatResponse {
     let request = &beat.request;
-    // A client that reports other tasks than it should have may have missed an answer. Kafka does not repeat it.
+    // A client that reports other tasks than it was assigned may have missed a response, so send the assignment again. Kafka does
+    // not.
     let assigned = member.progress.assigned.iter().map(|(task, held)| (task.clone(), held.role));
     let is_behind = reported.is_some_and(|reported| !assigned.eq(reported));
     let is_told = request.member_epoch == 0 || is_behind || has_other_tasks(before, member);
@@ -291,7 +295,8 @@ fn has_other_tasks(before: Option<&StreamsMember>, member: &StreamsMember) -> bo
     })
 }
 
-/// The member with what the request says about it. Missing fields have not changed, except the endpoint of a join.
+/// The member, updated with the fields of the request. A field that the request leaves out has not changed, except that a join
+/// without an endpoint clears it.
 fn updated(
     old: Option<&StreamsGroupMemberMetadataValue>,
     beat: &StreamsHeartbeat,

@@ -1,4 +1,4 @@
-//! Finds the member that a request comes from. A static member that comes back takes over the place of its former self.
+//! Finds the member that a request comes from. A static member that rejoins replaces the previous member with its instance id.
 
 use std::sync::Arc;
 
@@ -22,7 +22,8 @@ impl StreamsDraft {
         identified(&self.group_id, member_id, instance, self.group.members.get(member_id))
     }
 
-    /// The member that joins, as the group knows it; `None` if it is new. `size_max` limits new members.
+    /// The existing state of a member that joins; `None` if it is new. A new member is rejected if the group has `size_max`
+    /// members.
     pub(super) fn joining_member(
         &mut self,
         request: &StreamsGroupHeartbeatRequest,

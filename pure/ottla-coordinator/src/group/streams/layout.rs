@@ -1,4 +1,5 @@
-//! Lays a topology over the topics of the cluster: the sizes of its internal topics, and the number of its tasks.
+//! Resolves a topology against the cluster's topics. The resulting layout has the partition counts of the internal topics and the
+//! number of tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ const MISSING_SOURCE_TOPICS: i8 = 1;
 const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
 pub const MISSING_INTERNAL_TOPICS: i8 = 3;
 
-/// Topics that a status names before it only counts them.
+/// The most topics that a status lists by name. The rest are only counted.
 const NAMED_MAX: usize = 3;
 
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -24,15 +25,15 @@ pub(super) struct TaskLayout {
     pub(super) hash: i64,
     /// Code and text of the status that says why there are no tasks.
     pub(super) obstacle: Option<(i8, String)>,
-    /// Number of tasks of each subtopology. Empty while there is an obstacle.
+    /// Number of tasks of each subtopology. Empty while `obstacle` is set.
     pub(super) tasks: BTreeMap<Str, i32>,
-    /// Number of partitions of each internal topic. Empty while there is an obstacle.
+    /// Number of partitions of each internal topic. Empty while `obstacle` is set.
     pub(super) sizes: BTreeMap<Str, i32>,
     pub(super) missing: Vec<CreatableTopic>,
 }
 
 enum LayoutFault {
-    /// Other topics may mend it.
+    /// The topology cannot run with the current topics, but may once they change.
     Obstacle(i8, String),
     /// The topology can never run.
     Invalid(String),
@@ -55,8 +56,8 @@ impl TaskLayout {
     }
 }
 
-/// Hash of the ids and sizes of the topology's topics that exist; 0 without any. Kafka uses another function, so a group
-/// that moves between brokers of Kafka and Ottla gets one more epoch.
+/// Hash of the ids and sizes of the topology's topics that exist; 0 without any. Kafka uses another hash function, so the group
+/// epoch is bumped once when a group moves between Kafka and Ottla.
 pub(super) fn hash(topology: &AppTopology, image: &MetadataImage) -> i64 {
     const BASIS: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x0000_0100_0000_01b3;
@@ -75,7 +76,7 @@ pub(super) fn size_of(image: &MetadataImage, topic: &str) -> Option<i32> {
 struct TopicSizing<'a> {
     topology: &'a AppTopology,
     image: &'a MetadataImage,
-    /// The sizes that internal topics must have, as far as they are decided.
+    /// The partition counts that internal topics must have, as far as they are decided.
     sizes: BTreeMap<Str, i32>,
 }
 
@@ -105,7 +106,8 @@ impl TopicSizing<'_> {
         Ok(TaskLayout { tasks, sizes: self.sizes, ..TaskLayout::default() })
     }
 
-    /// A topic without a stated size is as large as the largest input of the first subtopology that writes it.
+    /// A repartition topic without an explicit partition count gets as many partitions as the largest input of the first
+    /// subtopology that writes to it.
     fn size_repartition_topics(&mut self, parts: &[&TopologyPart]) -> Result<(), LayoutFault> {
         let read = || parts.iter().flat_map(|part| &part.repartition_sources);
         let stated = read().filter(|(_, plan)| plan.partitions != 0);
@@ -132,7 +134,7 @@ impl TopicSizing<'_> {
         Ok(())
     }
 
-    /// Returns whether all topics that the subtopology writes have a size.
+    /// Sets the partition counts of the repartition topics that the subtopology writes. Returns whether all of them have one now.
     fn size_sinks(&mut self, part: &TopologyPart) -> bool {
         let decided = part.repartition_sources.keys().filter_map(|name| self.sizes.get(name));
         let sources = part.sources.iter().filter_map(|name| size_of(self.image, name));
@@ -145,7 +147,7 @@ impl TopicSizing<'_> {
         true
     }
 
-    /// Gives the repartition topics among `topics` the size of those whose size is not ours to choose.
+    /// Enforces copartitioning: the repartition topics among `topics` get the partition count of those whose count is fixed.
     fn copartition(
         &mut self,
         part: &TopologyPart,
@@ -225,14 +227,15 @@ impl TopicSizing<'_> {
         Ok(missing)
     }
 
-    /// The size that a topic has, or else the one that it will get.
+    /// The partition count that a topic has or, if it does not exist yet, will get.
     fn size(&self, name: &str) -> i32 {
         size_of(self.image, name).or_else(|| self.sizes.get(name).copied()).unwrap_or_default()
     }
 }
 
-/// The subtopologies in the order of a Java `HashMap` of their ids. If several write one repartition topic, the first
-/// decides its size, and a group that comes from Kafka must find the sizes that it has.
+/// The subtopologies in the order of a Java `HashMap` of their ids. If several write one repartition topic, the first decides its
+/// partition count. The order must be Kafka's, so that a group that is migrated from Kafka gets the counts that its topics already
+/// have.
 fn in_kafkas_order(topology: &AppTopology) -> Vec<&TopologyPart> {
     let buckets = (topology.parts.len() * 4).div_ceil(3).next_power_of_two().max(16);
     let mut parts: Vec<_> = topology.parts.iter().collect();

@@ -1,4 +1,4 @@
-//! Members leave: on their own, because their time is up, or for a while if they are static.
+//! Removes members that leave or time out. A static member may leave temporarily and keep its tasks.
 
 use ottla_protocol::Str;
 use ottla_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
@@ -11,7 +11,7 @@ use crate::group::hard::Hard;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
 
-/// Handles the last heartbeat of a member. Its epoch says whether a static member comes back.
+/// Handles the heartbeat with which a member leaves. Its epoch says whether a static member leaves only temporarily.
 pub(super) fn leave(
     groups: &mut LiveGroups,
     hard: &Hard,
@@ -24,11 +24,12 @@ pub(super) fn leave(
     if request.member_epoch == AWAY_EPOCH {
         let mut away = StreamsMember::clone(&member);
         (away.progress.epoch, away.progress.revoking) = (AWAY_EPOCH, HeldTasks::new());
-        // Its successor begins at epoch 0.
+        // The member that rejoins with this instance id starts at epoch 0.
         away.progress.assigned.values_mut().for_each(|held| held.since = 0);
         draft.put(StreamsRecord::current(&away.member_id, &away.progress));
         draft.limit_revocation(step, &away);
-        // Otherwise an application of static members could not start again until all their sessions have ended.
+        // Clear the shutdown request once all members have left. Otherwise an application of static members could not start again
+        // until all their sessions have expired.
         if draft.group.members.values().all(|member| member.progress.epoch == AWAY_EPOCH) {
             draft.memory.shutdown_by = None;
         }
@@ -63,7 +64,8 @@ impl StreamsDraft {
         self.advance_epoch(self.group.metadata.clone());
         self.memory.has_lost_endpoint |= member.profile.user_endpoint.is_some();
         if self.group.is_empty() {
-            // Nothing is left to assign, so that the assignment is up to date. The retention of offsets begins.
+            // The group is empty, so there is nothing to assign and the assignment is up to date. The retention of its offsets
+            // starts at this time.
             self.put(StreamsRecord::assignment_epoch(self.group.metadata.epoch, step.now.wall_ms));
             self.memory.shutdown_by = None;
         }

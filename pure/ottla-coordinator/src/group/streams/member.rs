@@ -8,7 +8,7 @@ use ottla_protocol::messages::StreamsGroupMemberMetadataValue;
 use super::task::{TaskKey, TaskRole, TaskRoles};
 use crate::group::consumer::MemberState;
 
-/// Epoch of a static member that is away and may come back within its session timeout.
+/// Epoch of a static member that has left temporarily and may rejoin within its session timeout.
 pub(super) const AWAY_EPOCH: i32 = -2;
 
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -54,7 +54,7 @@ impl TaskProgress {
         self.assigned.iter().map(|(task, held)| (task.clone(), held.role)).collect()
     }
 
-    /// All tasks that count as the member's. One that changes from active to standby comes twice.
+    /// All tasks that count as the member's. A task that is changing from active to standby occurs twice.
     pub(super) fn held(&self) -> impl Iterator<Item = (&TaskKey, &HeldTask)> {
         self.assigned.iter().chain(&self.revoking)
     }

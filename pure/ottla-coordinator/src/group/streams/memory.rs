@@ -17,18 +17,18 @@ use crate::group::consumer::GroupRefusal;
 /// Clones share memory.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct StreamsMemory {
-    /// The last layout, with the end of the metadata log when it was checked. A group never changes its topology.
+    /// The last layout, with the metadata offset at which it was checked. A group never changes its topology.
     layout: Option<(i64, Arc<TaskLayout>)>,
     pub(super) offsets: SharedMap<Str, ReportedOffsets>,
-    /// A member with another number gets the endpoints of all members.
+    /// Version of the members' endpoints. A member that sends a different value gets the endpoints of all members.
     pub(super) endpoint_epoch: i32,
-    /// A member with an endpoint has left since the number changed.
+    /// A member with an endpoint has left since `endpoint_epoch` last changed.
     pub(super) has_lost_endpoint: bool,
     /// The member that has asked the whole application to stop.
     pub(super) shutdown_by: Option<Str>,
 }
 
-/// How far the state on a member's disk reaches, and how far the changelogs do.
+/// The changelog offsets of the state on a member's disk, and the end offsets of the changelogs.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ReportedOffsets {
     pub(super) local: Arc<BTreeMap<TaskKey, i64>>,

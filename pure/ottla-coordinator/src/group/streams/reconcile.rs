@@ -1,4 +1,4 @@
-//! Leads a member one step towards its target: it first gives up tasks, and then takes those that are free.
+//! Reconciles a member with its target assignment, one step at a time: it first revokes tasks, and then takes those that are free.
 
 use super::group::StreamsGroup;
 use super::member::{HeldTask, HeldTasks, StreamsMember, TaskProgress};
@@ -47,8 +47,8 @@ pub(super) fn next(
         .filter(|next| next != now)
 }
 
-/// Returns the tasks that stay, and those that the member must give up. A task that only changes its role stays, so that
-/// the client keeps its state: an active one as a standby at once, and a standby until the active one is free.
+/// Returns the tasks that stay, and those that the member must give up. A task that only changes its role stays, so that the client
+/// keeps its state. An active task becomes a standby at once. A standby stays one until the task's active owner has released it.
 fn give_up(assigned: &HeldTasks, target: &TaskRoles) -> (HeldTasks, HeldTasks) {
     let (mut kept, mut revoking) = (HeldTasks::new(), HeldTasks::new());
     for (task, held) in assigned {

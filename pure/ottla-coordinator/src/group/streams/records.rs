@@ -140,7 +140,7 @@ impl StreamsRecord {
     }
 }
 
-/// Streams groups have the states of the members of consumer groups, but count them from 1.
+/// Members of streams groups have the same states as those of consumer groups, but their codes start at 1.
 const STATE_SHIFT: i8 = 1;
 
 pub(super) fn target_of(value: &TargetValue) -> TaskRoles {
@@ -175,7 +175,7 @@ pub(super) fn progress_of(value: &CurrentValue) -> TaskProgress {
     TaskProgress {
         epoch: value.member_epoch,
         previous_epoch: value.previous_member_epoch,
-        // In a state of a later release, the member keeps all tasks until it has reported which it has.
+        // For an unknown state, written by a later release, assume that the member holds all tasks until it reports which it has.
         state: state.unwrap_or(MemberState::UnrevokedPartitions),
         assigned: held([&value.active_tasks, &value.standby_tasks, &value.warmup_tasks]),
         revoking: held([

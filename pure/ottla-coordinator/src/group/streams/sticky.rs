@@ -14,13 +14,13 @@ pub(super) const NAME: &str = "sticky";
 /// A member as the assignor sees it.
 pub(super) struct TaskSeeker<'a> {
     pub(super) process_id: &'a Str,
-    /// Its share of the last target assignment.
+    /// The member's tasks in the last target assignment.
     pub(super) former: Option<&'a TaskRoles>,
-    /// How far the state on its disk reaches.
+    /// The changelog offset of each task's state on the member's disk.
     pub(super) offsets: Option<&'a BTreeMap<TaskKey, i64>>,
 }
 
-/// Returns the share of each member. `tasks` are sorted, and each says whether it has state.
+/// Returns the tasks of each member. `tasks` are sorted, and each says whether it has state.
 pub(super) fn assign(
     members: &[TaskSeeker],
     tasks: &[(TaskKey, bool)],
@@ -30,7 +30,7 @@ pub(super) fn assign(
         return Vec::new();
     }
     let mut dealer = TaskDealer::new(members, tasks);
-    // Members that give up tasks then keep the same partitions of all subtopologies.
+    // Go through the tasks by partition number, so that a member that loses tasks keeps the same partitions of all subtopologies.
     let mut by_partition: Vec<usize> = (0..tasks.len()).collect();
     by_partition.sort_by_key(|task| tasks[*task].0.1);
     dealer.deal(&by_partition, 1, TaskRole::Active);
@@ -40,19 +40,19 @@ pub(super) fn assign(
     dealer.shares
 }
 
-/// An assignment while it is made. Members, processes and tasks are known by their positions.
+/// An assignment under construction. Members, processes and tasks are identified by their indexes.
 struct TaskDealer<'a> {
     tasks: &'a [(TaskKey, bool)],
     shares: Vec<TaskRoles>,
     process_of: Vec<usize>,
     processes: Vec<ProcessLoad>,
-    /// The rank and the position of each process. The first has the least work.
+    /// The load and the index of each process, the least loaded first.
     by_load: BTreeSet<((usize, u64), usize)>,
     /// For each task, the members that had it: the active one first.
     former: Vec<Vec<(TaskRole, usize)>>,
     /// For each task, the processes that have its state on disk: the most complete one first.
     stored: Vec<BTreeSet<(Reverse<i64>, usize)>>,
-    /// For each task, the processes that have got it.
+    /// For each task, the processes to which it has been assigned so far.
     holders: Vec<BTreeSet<usize>>,
     /// Every member has room for `quota` tasks, and `extras` members for one more.
     quota: usize,
@@ -61,13 +61,13 @@ struct TaskDealer<'a> {
 
 #[derive(Default)]
 struct ProcessLoad {
-    /// The number of tasks and the position of each member.
+    /// The number of tasks and the index of each member.
     members: BTreeSet<(usize, usize)>,
     tasks: u64,
 }
 
 impl ProcessLoad {
-    /// The number of tasks and the position of its member with the least work.
+    /// The number of tasks and the index of the process's least loaded member.
     fn idlest(&self) -> (usize, usize) {
         self.members.first().copied().unwrap_or_default()
     }
@@ -121,7 +121,8 @@ impl<'a> TaskDealer<'a> {
         self.quota = total / members;
         let above = self.shares.iter().filter(|share| share.len() > self.quota).count();
         self.extras = (total % members).saturating_sub(above);
-        // Tasks that can stay as they are come first, so that no task that moves anyway takes their room.
+        // Tasks that can stay with their member are assigned first, so that a task that must move anyway does not use up that
+        // member's quota.
         for &task in tasks {
             let same = self.former[task].iter().filter(|(had, _)| *had == role);
             self.offer(task, same.map(|(_, member)| *member).collect(), copies, role);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_protocol::Str;
 use ottla_protocol::messages::StreamsGroupHeartbeatRequest;
 
-/// A subtopology, and the number of the partitions that the task reads from its inputs.
+/// A subtopology id, and the partition number that the task reads from each of its input topics.
 pub(super) type TaskKey = (Str, i32);
 
 /// Tasks of one member. It has each in one role.

@@ -27,7 +27,7 @@ pub(super) struct TopologyPart {
     pub(super) copartitioned: BTreeSet<BTreeSet<Str>>,
 }
 
-/// The application's wishes for an internal topic. 0 leaves a number to the cluster.
+/// The settings that the application requests for an internal topic. 0 means that the cluster chooses the number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct InternalTopicPlan {
     pub(super) partitions: i32,
@@ -90,7 +90,7 @@ impl InternalTopicPlan {
     }
 }
 
-/// The record of a topology. It keeps the client's order, because Kafka compares topologies with their order.
+/// The record of a topology. It keeps the client's order, because Kafka compares topologies including the order of their lists.
 pub(super) fn value_of(topology: &asked::Topology) -> StreamsGroupTopologyValue {
     let config = |config: &asked::KeyValue| stored::TopicConfig {
         key: config.key.clone(),

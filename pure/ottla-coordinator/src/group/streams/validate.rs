@@ -15,9 +15,10 @@ use crate::group::consumer::{GroupRefusal, refuse};
 /// Limits for a topology. Large applications have a few hundred of each.
 const SUBTOPOLOGIES_MAX: usize = 2_000;
 const TOPICS_MAX: usize = 20_000;
-/// Each task is compared by the id of its subtopology. Kafka Streams uses numbers.
+/// Limit for the length of a subtopology id, because every comparison of tasks compares these ids. Kafka Streams uses short
+/// numbers.
 const SUBTOPOLOGY_ID_BYTES_MAX: usize = 255;
-/// A member may still have the tasks of topics that were replaced.
+/// Limit for the tasks in a request. It is above `TASKS_MAX`, because a member may still have tasks of topics that were recreated.
 const REPORTED_TASKS_MAX: usize = 2 * TASKS_MAX;
 
 /// Checks the request by itself.
@@ -126,7 +127,8 @@ fn check_topology(topology: &Topology) -> Result<(), GroupRefusal> {
     if topology.epoch < 0 {
         return unusable("Topology epoch must be non-negative.".to_owned());
     }
-    // An index takes two bytes in the request, and a whole name in memory.
+    // Limit the copartition groups too: a topic index takes only two bytes in the request, but expands to a whole topic name in
+    // memory.
     let groups = topology.subtopologies.iter().flat_map(|part| &part.copartition_groups);
     let sizes = groups.map(|one| one.source_topics.len() + one.repartition_source_topics.len());
     if sizes.map(|size| size.max(1)).sum::<usize>() > TOPICS_MAX {
@@ -138,7 +140,8 @@ fn check_topology(topology: &Topology) -> Result<(), GroupRefusal> {
             return unusable(format!("Subtopology {} is listed twice.", part.subtopology_id));
         }
         check_subtopology(part)?;
-        // Two tasks would share the offset of a partition, and one topic could make any number of tasks.
+        // Only one subtopology may read a topic. Otherwise two tasks would share the committed offset of a partition, and one topic
+        // could create any number of tasks.
         let repartitioned = part.repartition_source_topics.iter().map(|topic| &topic.name);
         for name in part.source_topics.iter().chain(repartitioned) {
             if *readers.entry(name).or_insert(&part.subtopology_id) != &part.subtopology_id {
@@ -183,7 +186,8 @@ fn check_subtopology(part: &Subtopology) -> Result<(), GroupRefusal> {
     Ok(())
 }
 
-/// A member that is behind by one epoch may have missed an answer. It goes on if it has nothing that it does not own.
+/// Checks the member epoch of a heartbeat. A member with the previous epoch may have missed a response, and is accepted if it
+/// reports only tasks that it owns.
 pub(super) fn check_epoch(
     progress: &TaskProgress,
     asked: i32,
@@ -212,7 +216,7 @@ pub(super) fn check_epoch(
     )
 }
 
-/// Checks that the tasks which a client reports exist. Those that it must give up need not: their topic may have been
+/// Checks that the tasks which a client reports exist. Tasks that it must revoke need not exist, because their topic may have been
 /// replaced by a smaller one.
 pub(super) fn check_tasks(
     layout: &TaskLayout,

@@ -1,4 +1,4 @@
-//! The balancer's changes, and the return of leaders while it is on.
+//! The reassignments that the balancer begins and cancels, and preferred leader elections while the balancer is on.
 
 use ottla_config::BalanceMode;
 

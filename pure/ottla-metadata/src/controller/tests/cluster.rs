@@ -1,4 +1,4 @@
-//! Helpers for a cluster of several brokers that register, send heartbeats, fail and return.
+//! Test fixture: a cluster of several brokers that register, send heartbeats, fail and return.
 
 use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use ottla_protocol::messages::create_topics_request::{
@@ -13,7 +13,7 @@ impl World {
         Self::cluster_with(brokers, 0)
     }
 
-    /// The same with this level of `eligible.leader.replicas.version`.
+    /// Like `cluster`, with this level of `eligible.leader.replicas.version`.
     pub(in super::super) fn cluster_with(brokers: i32, eligible: i16) -> Self {
         let mut world = Self::empty();
         world.run(ControllerCommand::Bootstrap(Vec::new()));

@@ -1,10 +1,10 @@
-//! A replica on a failed disk counts for nothing, so no admin call removes an intact one in its favour.
+//! A replica on a failed disk does not count as a copy of the data, so no admin request removes an intact replica in its favour.
 
 use super::assign_dirs::assign;
 use super::reassign::reassign;
 use super::*;
 
-/// Broker 1 has `count` directories. Its replica of `t` is in the one that the result names.
+/// A cluster in which broker 1 has `count` log directories. Also returns the directory that has its replica of `t`.
 fn world(count: u128, replicas: &[i32]) -> (World, Uuid) {
     let mut world = World::cluster(1);
     let mut request = registration(1);
@@ -21,7 +21,7 @@ fn fail(world: &mut World, directory: Uuid) {
     world.send(BrokerHeartbeatRequest { offline_log_dirs: vec![directory], ..world.heartbeat(1) });
 }
 
-/// The leader proposes a replica for its last fetch.
+/// The leader proposes the replica for the ISR based on its last fetch, which was before the disk failed.
 #[test]
 fn it_does_not_join() {
     for count in [2, 3] {
@@ -44,7 +44,7 @@ fn a_new_controller_admits_a_replica_only_after_a_heartbeat_of_its_broker() {
     assert_eq!(world.alter_isr("t", &[0, 1]), ErrorCode::None);
 }
 
-/// A broker with one directory ends when its disk fails.
+/// A broker with a single log directory shuts down when that disk fails.
 #[test]
 fn a_reassignment_away_from_it_cannot_be_cancelled() {
     for count in [1, 2] {
@@ -59,7 +59,7 @@ fn a_reassignment_away_from_it_cannot_be_cancelled() {
     }
 }
 
-/// The broker would report the failed directory at once, and the next election would follow.
+/// If the replica were elected, its broker would report the failed directory at once, and another election would follow.
 #[test]
 fn an_unclean_election_does_not_take_the_other_directory_for_a_new_disk() {
     let (mut world, home) = world(2, &[1]);

@@ -24,7 +24,7 @@ fn assert_leads_nothing(world: &World, id: i32) {
     }
 }
 
-/// The goal of 3 s for 10,000 partitions, measured in records: two batches, one change per partition.
+/// Checks the target of a failover within 3 s for 10,000 partitions by counting records: two batches, one change per partition.
 #[test]
 fn ten_thousand_partitions_have_new_leaders_after_two_batches() {
     let mut world = crowded(10_000);
@@ -40,14 +40,14 @@ fn ten_thousand_partitions_have_new_leaders_after_two_batches() {
     world.run(ControllerCommand::Tick);
     assert_eq!(world.log.len() - length - idle, RECORDS_MAX + 1);
     assert_leads_nothing(&world, 0);
-    // Only a search that finds nothing ends the work.
+    // The failover ends only with a further tick that finds no partition left.
     world.run(ControllerCommand::Tick);
     assert_eq!(world.log.len() - length - idle, RECORDS_MAX + 1);
     assert!(world.deadline_ms() > Some(world.now_ms));
 }
 
-/// Another Rust broker (its issue #1044) missed a failover and never searched again. Here any new
-/// controller finds the remaining partitions in the metadata.
+/// If a controller dies during a failover, the remaining partitions must not stay without a leader. The new controller finds them
+/// in the metadata.
 #[test]
 fn a_new_controller_finishes_the_failover_of_the_old_one() {
     let mut world = crowded(25_000);
@@ -86,7 +86,7 @@ fn a_broker_that_returns_during_its_failover_keeps_the_rest() {
     world.run(ControllerCommand::Tick);
     assert!(!world.beat(0).is_fenced);
     world.settle();
-    // It has the same epoch, so it stays in the ISRs that it has not left yet.
+    // The broker keeps its epoch, so it stays in the ISRs that it has not left yet.
     assert_eq!(world.image().topics.led_count(0), 15_001);
 }
 

@@ -1,4 +1,4 @@
-//! The ISR while the three nodes of a cluster stop in order, and return.
+//! The ISR while the three nodes of a cluster shut down one after another, and start again.
 
 use super::*;
 

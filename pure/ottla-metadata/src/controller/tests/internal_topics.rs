@@ -122,7 +122,7 @@ fn an_internal_topic_stays_compacted() {
         }
         assert_eq!(world.image().configs.topic(name)[POLICY], "compact");
 
-        // Kafka accepts any policy.
+        // Write the record directly, because Apache Kafka accepts any cleanup policy and may have stored this one.
         let record = ConfigRecord {
             resource_type: ResourceType::Topic.code(),
             resource_name: name.into(),

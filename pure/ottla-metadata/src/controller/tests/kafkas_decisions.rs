@@ -23,9 +23,9 @@ type Counts = BTreeMap<&'static str, usize>;
 struct Referee {
     world: World,
     counts: Counts,
-    /// Partitions that are not compared. Kafka 4.4.0 keeps replicas as eligible after a reassignment
-    /// removed them. Later it finds no leader for the partition after its current one was away. It also
-    /// takes the only replica of a partition off that list after an unclean stop, and elects it uncleanly (ADR 27).
+    /// Partitions that are not compared. Kafka 4.4.0 keeps replicas as eligible after a reassignment removed them. It later finds
+    /// no leader for such a partition once its current leader was down. It also takes the only replica of a partition off that list
+    /// after an unclean stop, and elects it uncleanly (ADR 27).
     skipped: BTreeSet<PartitionId>,
 }
 
@@ -61,7 +61,7 @@ impl Referee {
         self.world.soft.config = Arc::new(config);
     }
 
-    /// Whether the partition of the record is not compared, now or from this record on.
+    /// Whether the record's partition is excluded from the comparison, either already or because of this record.
     fn is_skipped(&mut self, record: &MetadataRecord) -> bool {
         let MetadataRecord::PartitionChange(change) = record else { return false };
         let id = PartitionId { topic_id: change.topic_id, partition: change.partition_id };

@@ -1,4 +1,4 @@
-//! Known bugs of other brokers that lost data or stopped working, as far as the controller was involved.
+//! Regression tests for known kinds of controller bugs that lose data or leave partitions unavailable.
 
 use super::*;
 
@@ -9,7 +9,7 @@ fn a_fenced_broker_does_not_rejoin_the_isr() {
     world.topic_on("t", &[&[0, 1, 2]]);
     let before = world.alter_request("t", 0, &[0, 1, 2]);
     world.lose(&[2]);
-    // Neither with the old epochs nor with the current ones.
+    // The proposal is rejected both with the old epochs and with the current ones.
     assert_eq!(world.alter(before, 3), ErrorCode::InvalidUpdateVersion);
     assert_eq!(world.alter_isr("t", &[0, 1, 2]), ErrorCode::IneligibleReplica);
     assert_eq!(world.led("t").1, [0, 1]);
@@ -101,14 +101,14 @@ fn the_last_replica_standing_does_not_lead_after_an_unclean_stop() {
     world.run(ControllerCommand::RegisterBroker { request, version: 4, unfence: false });
     world.beat(0);
     assert_eq!(world.led("t").0, -1);
-    // It was in sync while the ISR had two members, and stopped cleanly, so it has all committed records.
+    // Broker 2 was in sync while the ISR had two members, and stopped cleanly, so it has all committed records.
     world.join(2, 1);
     assert_eq!((world.led("t").0, world.led("t").1), (2, vec![2]));
     assert_eq!(world.partition("t", 0).leader_recovery_state, 0);
 }
 
-/// Another Rust broker elected new leaders only when it saw a broker die. If it missed that event, the
-/// partitions had no leader forever.
+/// A controller that elects leaders only when it sees a broker die leaves the partitions without a leader forever if it misses that
+/// event.
 #[test]
 fn failover_does_not_depend_on_seeing_the_failure() {
     let mut world = World::cluster(3);
@@ -123,7 +123,7 @@ fn failover_does_not_depend_on_seeing_the_failure() {
     assert_eq!(world.led("t"), (1, vec![1, 2], 1));
 }
 
-/// In another Rust broker the ISR never grew again. A follower that has caught up must be added every time.
+/// An ISR that has shrunk must grow again: a follower that has caught up is added every time.
 #[test]
 fn followers_rejoin_the_isr_every_time() {
     let mut world = World::cluster(3);
@@ -156,7 +156,7 @@ fn every_failover_begins_an_epoch() {
     assert_eq!(epochs, [0, 1, 2, 3, 4, 5, 6]);
 }
 
-/// Another Rust broker skipped records that it could not read. An unknown record must stop the replay.
+/// Skipping a record that cannot be read would silently drop its change, so an unknown record must stop the replay.
 #[test]
 fn an_unknown_record_is_an_error() {
     let unknown = bytes::Bytes::from_static(&[1, 30, 0, 0]);

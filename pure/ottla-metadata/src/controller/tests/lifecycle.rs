@@ -136,7 +136,7 @@ fn each_leader_epoch_is_renewed_once() {
             assert_eq!(partition.partition_epoch, 1);
         }
     }
-    // After the next restart they are renewed again.
+    // After the next restart, the leader epochs are renewed again.
     world.run(registering_again(0));
     assert_eq!(world.run(renew()), ControllerReply::Remaining(3_000));
 }

@@ -114,7 +114,8 @@ fn a_replaced_disk_does_not_lead_in_any_order_of_starts() {
     }
 }
 
-/// Lets the brokers return with these logs. Returns the leader that they get, and the one after an unclean election.
+/// Restarts the brokers with these logs. Returns the leader that is elected automatically, and the leader after an unclean
+/// election.
 fn leaders_of(logs: [Option<LogExtent>; 3]) -> (i32, i32) {
     let mut world = stopped(1, &[]);
     for (id, log) in (0..).zip(logs) {
@@ -146,7 +147,8 @@ fn emptied(epochs: &[(i32, i64)], end: i64) -> Option<LogExtent> {
     Some(LogExtent { last_epoch, log_start: end, log_end: end, has_gap: false, history })
 }
 
-/// Goal: records that were given up, or never committed, do not return without a permission.
+/// Goal: records that an unclean election discarded, or that were never committed, do not come back without another unclean
+/// election.
 #[test]
 fn a_log_leads_by_itself_only_if_nothing_may_have_replaced_its_end() {
     let (passed, unsure) = (LogStanding::PassedOver, LogStanding::Unknown);
@@ -181,7 +183,8 @@ fn a_log_leads_by_itself_only_if_nothing_may_have_replaced_its_end() {
     }
 }
 
-/// Goal: a known commit counts unless an unclean election has given it up, and an epoch without records counts less.
+/// Goal: when logs differ, a known commit wins unless an unclean election has discarded it. Having led an epoch without writing a
+/// record is weaker evidence.
 #[test]
 fn elections_since_the_last_record_decide_between_logs_that_differ() {
     let (passed, unsure) = (LogStanding::PassedOver, LogStanding::Unknown);
@@ -205,7 +208,8 @@ fn elections_since_the_last_record_decide_between_logs_that_differ() {
     }
 }
 
-/// Goal: a leader commits records of earlier epochs, so a former leader's later record alone does not win.
+/// Goal: the record with the highest epoch does not win by itself, because a later leader may have committed other records of
+/// earlier epochs.
 #[test]
 fn the_latest_record_wins_only_with_all_that_others_may_have_committed() {
     let (first, second, empty) = (&[(0, 0)], &[(0, 0), (1, 10)], log(-1, 0));
@@ -236,7 +240,7 @@ fn the_latest_record_wins_only_with_all_that_others_may_have_committed() {
     }
 }
 
-/// Goal: a log with missing files keeps its end. That end does not win over a replica that has the missing records.
+/// Goal: a log with missing segment files keeps its log end offset, but must not win over a replica that has the missing records.
 #[test]
 fn a_replica_with_missing_files_is_elected_last() {
     let gap = |log_start, log_end| {

@@ -43,11 +43,11 @@ enum Event {
     Unregister(i32),
 }
 
-/// The loss of a broker in a restart.
+/// What a broker loses in a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Loss {
     Nothing,
-    /// It keeps so many quarters of each log: a backup was restored, or the power failed.
+    /// It keeps this many quarters of each log, because a backup was restored or the power failed.
     Tail(usize),
     Disk,
 }
@@ -188,7 +188,7 @@ impl RandomCluster {
         };
         request.previous_broker_epoch = previous;
         let command = ControllerCommand::RegisterBroker { request, version: 4, unfence: false };
-        // After a refusal the old process goes on.
+        // If the registration is rejected, the old process keeps running.
         if matches!(self.world.run(command), ControllerReply::Registered { .. }) {
             self.disks.insert(broker_id, disk);
             self.logs.lose(self.world.image(), broker_id, quarters);
@@ -448,7 +448,7 @@ proptest! {
             cluster.apply(Event::Beat(id));
         }
         cluster.settle();
-        // Only logs that contradict each other need the operator.
+        // Only partitions whose logs contradict each other may still need an unclean election.
         let image = cluster.world.image();
         for id in image.topics.without_leader() {
             let replicas = &image.topics.partition(id.topic_id, id.partition).unwrap().replicas;

@@ -161,7 +161,7 @@ fn invalid_reassignments_are_rejected() {
     assert_eq!(code(reassign_with(&mut world, "t", Some(&[]), true)), invalid);
     assert_eq!(code(reassign_with(&mut world, "t", Some(&[0, 0]), true)), invalid);
     assert_eq!(code(reassign_with(&mut world, "t", Some(&[0, 9]), true)), invalid);
-    // KIP-860.
+    // KIP-860: the request can forbid a change of the replication factor.
     assert_eq!(
         reassign_with(&mut world, "t", Some(&[0, 1, 2]), false),
         (

@@ -1,4 +1,4 @@
-//! Copies of brokers, and metadata that has gone back in time.
+//! Brokers that run on a copy of another broker's disk, and metadata that was rolled back to an older state.
 
 use super::*;
 use crate::image::PartitionId;
@@ -48,8 +48,8 @@ fn producer_ids_follow_the_clock_and_never_go_back_with_it() {
     assert_eq!(firsts, [50_000, 51_000, 52_000, 9_000_000_000_000_000]);
 }
 
-/// Goal: the replica with a later epoch than the metadata leads in a still later one, although the old ISR has another
-/// leader. Logs that the metadata accounts for, and impossible epochs, change nothing.
+/// Goal: a replica whose log has a higher leader epoch than the metadata becomes leader in a still higher epoch, although the old
+/// ISR has another leader. Logs with an epoch that the metadata knows, or with an impossibly high one, change nothing.
 #[test]
 fn a_later_log_leads_in_a_later_epoch() {
     let mut world = World::cluster(4);

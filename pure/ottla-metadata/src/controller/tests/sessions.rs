@@ -64,7 +64,7 @@ fn a_broker_without_heartbeats_is_fenced_when_its_session_expires() {
     world.wait(2, &[0, 2]);
     assert!(!world.image().brokers.is_active(1));
     assert_eq!(world.led("t"), (2, vec![2, 0], 1));
-    // When it returns it only serves again, and leads nothing.
+    // When the broker returns, it is unfenced but leads no partition.
     assert!(!world.beat(1).is_fenced);
     assert_eq!(world.led("t"), (2, vec![2, 0], 1));
 }

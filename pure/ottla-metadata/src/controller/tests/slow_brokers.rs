@@ -1,4 +1,4 @@
-//! Slow brokers in elections, and the other things that last only as long as a move or a report.
+//! Elections that avoid slow brokers, and state that must end with the reassignment or the report that caused it.
 
 use ottla_protocol::messages::ConfigRecord;
 use ottla_protocol::private_fields::SlowBroker;

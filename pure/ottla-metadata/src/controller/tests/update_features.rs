@@ -219,7 +219,7 @@ fn turning_on_eligible_leader_replicas() {
     assert_eq!(outcome(world.run(alter(2, "t", Some("1")))), None);
     assert_eq!(world.partition("t", 0).eligible_leader_replicas, [0; 0]);
 
-    // The lists would count again once the feature is back.
+    // The lists of eligible replicas must be cleared even while the feature is off, because they apply again once it is on.
     world.beat(2);
     world.topic_with("u", &[&[0, 2]], &[("min.insync.replicas", "2")]);
     world.lose(&[2]);

@@ -25,7 +25,7 @@ pub(crate) struct AclIndex {
 /// The client whose rights are looked up.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AclSubject<'a> {
-    /// With its type: `User:ann`.
+    /// The principal with its type, such as `User:ann`.
     pub(crate) principal: &'a [u8],
     pub(crate) host: IpAddr,
 }
@@ -43,7 +43,7 @@ impl AclIndex {
         granted(patterns, subject)
     }
 
-    /// The same for the names that begin with `prefix` and have no ACLs of their own.
+    /// Like `operations`, for the resources whose names begin with `prefix` and that have no ACLs of their own.
     pub(crate) fn operations_under(
         &self,
         subject: AclSubject<'_>,
@@ -53,7 +53,7 @@ impl AclIndex {
         granted(self.prefixes(resource_type, prefix), subject)
     }
 
-    /// Whether the ACLs allow the operation on at least one name. Looks at every pattern of the type.
+    /// Whether the ACLs allow the operation on at least one name. Scans every pattern of the type.
     pub(crate) fn allows_some(
         &self,
         subject: AclSubject<'_>,
@@ -146,7 +146,7 @@ impl AclRule {
             Some(named) => (named.bit(), 0),
             None => (0, 0),
         };
-        // A denial implies nothing.
+        // A denied operation does not imply other operations, as an allowed one does.
         let allows = acl.permission_type == AclPermission::Allow.code();
         let (allowed, denied) = if allows { (named | implied, 0) } else { (0, named) };
         AclRule { host: HostPattern::parse(&acl.host), id, allowed, denied }

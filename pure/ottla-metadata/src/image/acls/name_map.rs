@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 pub(super) type NameMap<V> = hashbrown::HashMap<Arc<[u8]>, V, BuildHasherDefault<NameHasher>>;
 
-/// Takes eight bytes with one multiplication.
+/// A hasher that consumes eight bytes per multiplication.
 #[derive(Default)]
 pub(super) struct NameHasher(u64);
 
@@ -36,5 +36,5 @@ impl Hasher for NameHasher {
     }
 }
 
-/// The first 64 bits of its fraction.
+/// The first 64 bits of the fractional part of the golden ratio.
 const GOLDEN_RATIO: u128 = 0x9e37_79b9_7f4a_7c15;

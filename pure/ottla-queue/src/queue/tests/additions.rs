@@ -1,4 +1,4 @@
-//! Back-off, delays, order by key, time to live and the form of dead letters.
+//! Tests of Ottla's additions to share groups: back-off, delays, order by key, time to live, and the content of dead letters.
 
 use ottla_protocol::records::{Compression, Record, batches, records};
 
@@ -59,7 +59,7 @@ fn a_million_waiting_records_hold_up_no_other() {
 fn scattered_jobs_come_on_time_and_each_batch_is_read_once_in_ten_seconds() {
     const JOBS: i64 = 2000;
     let due_ms = |offset: i64| 10 + offset * 739 % JOBS * 10;
-    // A time to live makes a fetch look behind the records that it wants.
+    // With a time to live, a fetch also examines the records after those that it wants.
     for after_ms in [None, Some(1_000_000)] {
         let time_to_live = TimeRule { header: None, after_ms };
         let rules = QueueRules { delay: by_header(), time_to_live, ..Default::default() };
@@ -72,7 +72,7 @@ fn scattered_jobs_come_on_time_and_each_batch_is_read_once_in_ten_seconds() {
             bench.pass(10);
             let [(offset, last, 1)] = bench.fetch(ANN, 9)[..] else { panic!("one job is due") };
             assert_eq!((due_ms(offset), last), (bench.now_ms, offset));
-            // No excerpt that is made meanwhile has a job that a worker holds.
+            // A record that a consumer holds is in no excerpt that is cached meanwhile, so release some records to test that.
             if offset % 500 == 0 {
                 bench.ack(ANN, offset, offset, RELEASE);
                 assert_eq!(bench.fetch(ANN, 9), [(offset, offset, 2)]);
@@ -263,7 +263,7 @@ fn letters(
     letters
 }
 
-/// 20771, 20723.
+/// KAFKA-20771, KAFKA-20723.
 #[test]
 fn dead_letters_copy_what_the_group_asks_for_in_bounded_batches() {
     let mut bench = QueueBench::new(QueueRules::default());

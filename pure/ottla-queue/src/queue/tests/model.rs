@@ -1,4 +1,5 @@
-//! Random histories against a model that has one entry for each offset, and a share coordinator that may fail.
+//! Compares a share partition with a simple model that has one entry per offset, in random histories in which writes to the share
+//! coordinator may fail.
 
 use std::collections::BTreeSet;
 
@@ -45,7 +46,8 @@ enum ModelState {
         holder: u32,
         until_ms: i64,
     },
-    /// Waits for the write with this number. Without `lock` it is repeated.
+    /// The offset waits for the write with this number. If that write fails, `lock` is restored; without `lock` the write is
+    /// retried.
     Writing {
         write: u32,
         is_final: bool,
@@ -208,7 +210,7 @@ impl QueueModel {
         }
     }
 
-    /// A finished record must stay finished, and the start must pass no other.
+    /// After a failover, a finished record must stay finished, and the start offset must not have passed an unfinished one.
     fn failover(&mut self) {
         self.under_way = None;
         let stored = (0..).zip(&self.records).filter(|(_, record)| record.stored != (0, 0));

@@ -1,5 +1,6 @@
-//! Goal: a replica that holds up acknowledgements stops doing so soon, and no other replica leaves. Method: a leader with
-//! steady writes, replicas whose writes take a given time, and a controller that stores each proposal at once.
+//! Goal: a replica that delays acknowledgements soon leaves the ISR or gives up its leadership, and no other replica leaves.
+//! Method: a leader with steady writes, replicas whose writes take a given time, and a controller that stores each proposal at
+//! once.
 
 use super::super::{FollowerFetch, LeaderEvent, LeaderSettings, OwnLog, PartitionState};
 use super::*;
@@ -8,11 +9,11 @@ use crate::IsrMember;
 const PAUSE_MS: i64 = 25;
 const FROZEN: i64 = i64::MAX / 2;
 
-/// A replica that stores all records that it has got, and then gets more.
+/// A simulated replica. It writes the records that it has fetched, which takes `write_ms`, and then fetches more.
 #[derive(Clone, Default)]
 struct Writer {
     write_ms: i64,
-    /// Records that it gets at once.
+    /// The number of records that it fetches at a time.
     batch: i64,
     began_ms: i64,
     got: i64,
@@ -212,7 +213,8 @@ fn a_slow_follower_that_freezes_leaves_too() {
     assert_eq!(partition.leader.isr().committed(), [1, 2]);
 }
 
-/// Goal: the follower sets the producers' pace, so it catches up only if they are slowed again.
+/// Goal: the slowest follower rejoins the ISR. Producers speed up while it is out, so it catches up only if the leader slows them
+/// down.
 #[test]
 fn the_slowest_follower_returns_after_a_pause_under_full_load() {
     for (batch, write_ms, pause_ms) in [(5, 10, 1000), (2, 10, 1000), (50, 100, 8000)] {
@@ -301,7 +303,7 @@ fn a_stall_of_a_shared_disk_removes_nobody() {
 
 #[test]
 fn the_isr_keeps_its_minimum_and_a_majority() {
-    // replicas, min.insync.replicas, frozen followers | those that are left
+    // Columns: replicas, min.insync.replicas, frozen followers, the expected ISR.
     let table: [(i32, usize, &[usize], &[i32]); 6] = [
         (2, 1, &[2], &[1, 2]),
         (3, 1, &[3], &[1, 2]),
@@ -369,6 +371,6 @@ fn a_leader_hands_over_for_a_slow_disk_and_not_for_one_stall() {
     partition.writes_take(1, 200).run(1500);
     assert_eq!(partition.successors.iter().map(|(_, id)| *id).collect::<Vec<_>>(), [2]);
     assert_eq!(partition.changes, []);
-    // Two replicas cannot go on without the slow one.
+    // With two replicas there is no leadership transfer, because the ISR needs the slow replica anyway.
     assert_eq!(Partition::new(2, 1).writes_take(1, 200).run(10_000).successors, []);
 }

@@ -1,3 +1,5 @@
+//! Tests of the regular expressions in subscriptions.
+
 use super::*;
 
 /// Goal: an invalid or huge expression gets INVALID_REGULAR_EXPRESSION with the reason.

@@ -81,7 +81,8 @@ impl ModelLogs {
         }
     }
 
-    /// Cuts each log of the broker to so many quarters. Committed records that no replica has are gone.
+    /// Truncates each log of the broker to `quarters` quarters of its length. Committed records that no replica has any more are
+    /// lost.
     pub(super) fn lose(&mut self, image: &MetadataImage, broker: i32, quarters: usize) {
         for (key, log) in self.logs.iter_mut().filter(|((_, at), _)| *at == broker) {
             log.truncate(log.len() * quarters / 4);
@@ -105,8 +106,9 @@ impl ModelLogs {
         image.topics.without_leader().filter_map(report).collect()
     }
 
-    /// Checks one change, and deletes the logs of removed replicas. No change removes the last complete replica. A new
-    /// leader is complete, unless `may_lose`, and no available replica is or the logs differ.
+    /// Checks one partition change, and deletes the logs of removed replicas. No change may remove the last replica that has all
+    /// committed records. A new leader must have all committed records. The only exception is when `may_lose` is set, and either no
+    /// available replica has them all or the logs differ.
     pub(super) fn follow(
         &mut self,
         image: &MetadataImage,
