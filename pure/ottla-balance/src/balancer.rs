@@ -139,7 +139,7 @@ impl Balancer {
             self.goals.relieved.clear();
         }
         if self.spread_ms.take_if(|last_ms| now_ms - *last_ms > pace.intervals(2)).is_some() {
-            self.goals.resting.clear();
+            self.goals.already_moved.clear();
         }
     }
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::board::{LIGHT_BYTES, PlanBoard};
 use crate::level::{LevelShares, Levelled};
-use crate::moves::{MoveReason, RestingPartitions};
+use crate::model::{ClusterModel, LIGHT_BYTES};
+use crate::moves::{MoveReason, MovedPartitions};
 
 /// Limit of replicas that one plan examines. The next plan continues the work.
 const EFFORT_MAX: usize = 1_500_000;
@@ -23,9 +23,9 @@ pub(crate) struct WeightBand {
 }
 
 impl WeightBand {
-    pub(crate) fn of(board: &PlanBoard<'_>, tolerance_percent: i64) -> WeightBand {
-        let sum: i64 = board.takers.iter().map(|seat| board.seats[*seat].weight).sum();
-        let mean = sum / board.takers.len().max(1) as i64;
+    pub(crate) fn of(model: &ClusterModel<'_>, tolerance_percent: i64) -> WeightBand {
+        let sum: i64 = model.takers.iter().map(|node| model.nodes[*node].weight).sum();
+        let mean = sum / model.takers.len().max(1) as i64;
         WeightBand { mean, slack: (mean / 100 * tolerance_percent).max(LIGHT_BYTES) }
     }
 }
@@ -42,47 +42,51 @@ struct ByteStep {
 }
 
 struct ByteSearch<'a, 'b> {
-    board: &'a mut PlanBoard<'b>,
+    model: &'a mut ClusterModel<'b>,
     band: WeightBand,
     /// The partitions that each broker may give away, by weight.
     held: Vec<BTreeSet<(i64, usize)>>,
     /// Pairs of brokers for which this sweep has found no useful move.
-    barren: BTreeSet<(usize, usize)>,
+    exhausted: BTreeSet<(usize, usize)>,
     effort: usize,
 }
 
 /// Brings all brokers into the tolerance band. Steps that only change which replicas are copied add no copy to the plan, so they
 /// continue down to half of the tolerance.
-pub(crate) fn even_out(board: &mut PlanBoard<'_>, band: WeightBand, resting: &RestingPartitions) {
-    let has_copies = board.parts.iter().any(|placed| placed.reason.is_some());
+pub(crate) fn even_out(
+    model: &mut ClusterModel<'_>,
+    band: WeightBand,
+    already_moved: &MovedPartitions,
+) {
+    let has_copies = model.parts.iter().any(|placed| placed.reason.is_some());
     let limit = if has_copies { band.slack / 2 } else { band.slack };
-    if board.takers.iter().all(|seat| (board.seats[*seat].weight - band.mean).abs() <= limit) {
+    if model.takers.iter().all(|node| (model.nodes[*node].weight - band.mean).abs() <= limit) {
         return;
     }
-    let mut held = vec![Vec::new(); board.seats.len()];
-    for (part, placed) in board.parts.iter().enumerate().filter(|(_, placed)| placed.is_free()) {
-        if !resting.contains(&(board.topics[placed.topic].name.clone(), placed.view.index)) {
-            placed.slots.iter().for_each(|slot| held[slot.seat].push((placed.weight, part)));
+    let mut held = vec![Vec::new(); model.nodes.len()];
+    for (part, placed) in model.parts.iter().enumerate().filter(|(_, placed)| placed.is_free()) {
+        if !already_moved.contains(&(model.topics[placed.topic].name.clone(), placed.view.index)) {
+            placed.slots.iter().for_each(|slot| held[slot.node].push((placed.weight, part)));
         }
     }
     let held = held.into_iter().map(BTreeSet::from_iter).collect();
-    let mut search = ByteSearch { board, band, held, barren: BTreeSet::new(), effort: 0 };
+    let mut search = ByteSearch { model, band, held, exhausted: BTreeSet::new(), effort: 0 };
     while search.sweep(limit) {}
 }
 
 impl ByteSearch<'_, '_> {
-    fn off(&self, seat: usize) -> i64 {
-        self.board.seats[seat].weight - self.band.mean
+    fn off(&self, node: usize) -> i64 {
+        self.model.nodes[node].weight - self.band.mean
     }
 
     /// Repeatedly improves the broker that is furthest from the mean, until no step improves any broker. Returns whether it made a
     /// step.
     fn sweep(&mut self, limit: i64) -> bool {
-        let (mut open, mut has_helped) = (self.board.takers.clone(), false);
-        self.barren.clear();
+        let (mut open, mut has_helped) = (self.model.takers.clone(), false);
+        self.exhausted.clear();
         while self.effort < EFFORT_MAX {
-            let worst = open.iter().copied().max_by_key(|seat| self.off(*seat).abs());
-            let Some(worst) = worst.filter(|seat| self.off(*seat).abs() > limit) else {
+            let worst = open.iter().copied().max_by_key(|node| self.off(*node).abs());
+            let Some(worst) = worst.filter(|node| self.off(*node).abs() > limit) else {
                 return has_helped;
             };
             match self.best_for(worst) {
@@ -90,7 +94,7 @@ impl ByteSearch<'_, '_> {
                     self.take(step);
                     has_helped = true;
                 }
-                None => open.retain(|seat| *seat != worst),
+                None => open.retain(|node| *node != worst),
             }
         }
         false
@@ -103,8 +107,8 @@ impl ByteSearch<'_, '_> {
         if !may_copy && self.held[worst].len() > THOROUGH_REPLICAS_MAX {
             return None;
         }
-        let mut partners = self.board.takers.clone();
-        partners.sort_by_key(|seat| self.off(*seat) * off.signum());
+        let mut partners = self.model.takers.clone();
+        partners.sort_by_key(|node| self.off(*node) * off.signum());
         self.effort += partners.len();
         for (tried, partner) in partners.into_iter().enumerate() {
             let (heavy, light) = if off > 0 { (worst, partner) } else { (partner, worst) };
@@ -112,7 +116,7 @@ impl ByteSearch<'_, '_> {
             if gap <= self.band.slack / 2 || self.effort >= EFFORT_MAX {
                 break;
             }
-            if self.barren.contains(&(heavy, light)) {
+            if self.exhausted.contains(&(heavy, light)) {
                 continue;
             }
             let is_thorough = self.held[heavy].len() <= THOROUGH_REPLICAS_MAX;
@@ -120,7 +124,7 @@ impl ByteSearch<'_, '_> {
             if is_thorough || best.is_none() {
                 best = better(best, self.exchange(heavy, light, may_copy));
             }
-            self.barren.extend(best.is_none().then_some((heavy, light)));
+            self.exhausted.extend(best.is_none().then_some((heavy, light)));
             if best.is_some() && (!is_thorough || tried >= THOROUGH_PARTNERS_MAX) {
                 break;
             }
@@ -136,12 +140,12 @@ impl ByteSearch<'_, '_> {
         is_thorough: bool,
     ) -> Option<ByteStep> {
         let half = ((self.off(heavy) - self.off(light)) / 2, usize::MAX);
-        let (board, mut looked) = (&*self.board, 0);
+        let (model, mut looked) = (&*self.model, 0);
         let mut step = |&(_, out): &(i64, usize)| {
             looked += 1;
             let step =
                 self.rated(ByteStep { heavy, light, out, back: None, worth: 0.0 }, may_copy)?;
-            (board.keeps_topic_even(out, heavy, light) && board.allows(out, heavy, light))
+            (model.keeps_topic_even(out, heavy, light) && model.allows(out, heavy, light))
                 .then_some(step)
         };
         let held = &self.held[heavy];
@@ -160,22 +164,22 @@ impl ByteSearch<'_, '_> {
     /// making its topic less even.
     fn exchange(&mut self, heavy: usize, light: usize, may_copy: bool) -> Option<ByteStep> {
         const ANY_TOPIC: usize = usize::MAX;
-        let (board, half) = (&*self.board, (self.off(heavy) - self.off(light)) / 2);
+        let (model, half) = (&*self.model, (self.off(heavy) - self.off(light)) / 2);
         let groups = |part: usize, from, to| {
-            let any = board.keeps_topic_even(part, from, to).then_some(ANY_TOPIC);
-            [Some(board.parts[part].topic), any].into_iter().flatten()
+            let any = model.keeps_topic_even(part, from, to).then_some(ANY_TOPIC);
+            [Some(model.parts[part].topic), any].into_iter().flatten()
         };
         let mut backs = Vec::new();
         for &(weight, part) in &self.held[light] {
             // If no copy may be added, only a partition that already moves in this plan can be swapped.
-            if (may_copy || board.parts[part].reason.is_some()) && board.allows(part, light, heavy)
+            if (may_copy || model.parts[part].reason.is_some()) && model.allows(part, light, heavy)
             {
                 backs.extend(groups(part, light, heavy).map(|group| (group, weight, part)));
             }
         }
         backs.sort_unstable();
         let (mut best, mut looked) = (None, self.held[light].len());
-        let outs = self.held[heavy].iter().filter(|(_, out)| board.allows(*out, heavy, light));
+        let outs = self.held[heavy].iter().filter(|(_, out)| model.allows(*out, heavy, light));
         for &(weight, out) in outs.take(if backs.is_empty() { 0 } else { usize::MAX }) {
             for group in groups(out, heavy, light) {
                 let at = backs.partition_point(|back| (back.0, back.1) < (group, weight - half));
@@ -196,7 +200,7 @@ impl ByteSearch<'_, '_> {
     /// nearly the same size.
     fn rated(&self, step: ByteStep, may_copy: bool) -> Option<ByteStep> {
         let ByteStep { heavy, light, .. } = step;
-        let (out, back) = (&self.board.parts[step.out], step.back.map(|at| &self.board.parts[at]));
+        let (out, back) = (&self.model.parts[step.out], step.back.map(|at| &self.model.parts[at]));
         let net = out.weight - back.map_or(0, |back| back.weight);
         let rest = self.off(heavy) - self.off(light) - net;
         let cost = out.cost(heavy, light) + back.map_or(0, |back| back.cost(light, heavy));
@@ -210,17 +214,17 @@ impl ByteSearch<'_, '_> {
 
     fn take(&mut self, ByteStep { heavy, light, out, back, .. }: ByteStep) {
         // A move that replaces a planned move of the same topic keeps that move's reason.
-        let parts = &self.board.parts;
+        let parts = &self.model.parts;
         let replaced = back.filter(|back| parts[*back].topic == parts[out].topic);
         let is_for_topic =
             replaced.is_some_and(|back| parts[back].reason == Some(MoveReason::Topic));
         let reason = if is_for_topic { MoveReason::Topic } else { MoveReason::Bytes };
         let back = back.map(|back| (back, light, heavy));
         for (part, from, to) in [(out, heavy, light)].into_iter().chain(back) {
-            let key = (self.board.parts[part].weight, part);
+            let key = (self.model.parts[part].weight, part);
             self.held[from].remove(&key);
             self.held[to].insert(key);
-            self.board.shift(part, from, to, reason);
+            self.model.shift(part, from, to, reason);
         }
     }
 }
@@ -233,18 +237,18 @@ fn better(one: Option<ByteStep>, other: Option<ByteStep>) -> Option<ByteStep> {
 }
 
 /// Evens out the brokers' numbers of replicas by moving nearly empty replicas. They cost nothing to move, and may grow later.
-pub(crate) fn even_counts(board: &mut PlanBoard<'_>, band: WeightBand) {
-    let mut shares = LevelShares::new(board.seats.len());
-    for (part, placed) in board.parts.iter().enumerate() {
+pub(crate) fn even_counts(model: &mut ClusterModel<'_>, band: WeightBand) {
+    let mut shares = LevelShares::new(model.nodes.len());
+    for (part, placed) in model.parts.iter().enumerate() {
         let is_movable = placed.is_free() && placed.weight < LIGHT_BYTES;
-        placed.slots.iter().for_each(|slot| shares.add(slot.seat, part, is_movable));
+        placed.slots.iter().for_each(|slot| shares.add(slot.node, part, is_movable));
     }
-    let takers = board.takers.clone();
-    shares.level(&mut CountLevel { board, band }, &takers);
+    let takers = model.takers.clone();
+    shares.level(&mut CountLevel { model, band }, &takers);
 }
 
 struct CountLevel<'a, 'b> {
-    board: &'a mut PlanBoard<'b>,
+    model: &'a mut ClusterModel<'b>,
     band: WeightBand,
 }
 
@@ -252,24 +256,24 @@ impl Levelled for CountLevel<'_, '_> {
     const HAS_CHAINS: bool = false;
 
     fn allows(&self, part: usize, from: usize, to: usize) -> bool {
-        let (board, WeightBand { mean, slack }) = (&*self.board, self.band);
-        let weight = board.parts[part].weight;
-        let stays_in_band = board.seats[from].weight - weight >= mean - slack / 2
-            && board.seats[to].weight + weight <= mean + slack / 2;
+        let (model, WeightBand { mean, slack }) = (&*self.model, self.band);
+        let weight = model.parts[part].weight;
+        let stays_in_band = model.nodes[from].weight - weight >= mean - slack / 2
+            && model.nodes[to].weight + weight <= mean + slack / 2;
         (weight == 0 || stays_in_band)
-            && board.keeps_topic_even(part, from, to)
-            && board.allows(part, from, to)
+            && model.keeps_topic_even(part, from, to)
+            && model.allows(part, from, to)
     }
 
-    fn misfit(&self, part: usize, from: usize, to: usize) -> (i64, i64) {
-        (self.board.parts[part].cost(from, to), self.board.parts[part].weight)
+    fn move_cost(&self, part: usize, from: usize, to: usize) -> (i64, i64) {
+        (self.model.parts[part].cost(from, to), self.model.parts[part].weight)
     }
 
-    fn load(&self, seat: usize) -> (i64, usize) {
-        self.board.seats[seat].load()
+    fn load(&self, node: usize) -> (i64, usize) {
+        self.model.nodes[node].load()
     }
 
     fn shift(&mut self, part: usize, from: usize, to: usize) {
-        self.board.shift(part, from, to, MoveReason::Replicas);
+        self.model.shift(part, from, to, MoveReason::Replicas);
     }
 }

@@ -1,39 +1,42 @@
 //! Spreads the replicas of each topic over the disks of a broker, so that all disks share its writes.
 
-use crate::board::{PlanBoard, ReplicaSlot};
+use crate::model::{ClusterModel, ReplicaSlot};
 use crate::moves::MoveReason;
 
 /// Gives a broker's disks the same number of each topic's replicas, to within one, as far as they have room.
-pub(crate) fn spread_each_topic(board: &mut PlanBoard<'_>) {
-    if board.seats.iter().all(|seat| seat.disks.len() == 1) {
+pub(crate) fn spread_each_topic(model: &mut ClusterModel<'_>) {
+    if model.nodes.iter().all(|node| node.disks.len() == 1) {
         return;
     }
-    for topic in 0..board.topics.len() {
+    for topic in 0..model.topics.len() {
         let mut replicas: Vec<(usize, usize)> = Vec::new();
-        for part in board.topics[topic].parts.clone() {
-            replicas.extend(board.parts[part].slots.iter().map(|slot| (slot.seat, part)));
+        for part in model.topics[topic].parts.clone() {
+            replicas.extend(model.parts[part].slots.iter().map(|slot| (slot.node, part)));
         }
         replicas.sort_unstable();
         for of_broker in replicas.chunk_by(|one, next| one.0 == next.0) {
-            let seat = of_broker[0].0;
-            if board.seats[seat].gets_share() && board.seats[seat].disks.len() > 1 {
-                spread(board, seat, of_broker.iter().map(|(_, part)| *part).collect());
+            let node = of_broker[0].0;
+            if model.nodes[node].gets_share() && model.nodes[node].disks.len() > 1 {
+                spread(model, node, of_broker.iter().map(|(_, part)| *part).collect());
             }
         }
     }
 }
 
-fn spread(board: &mut PlanBoard<'_>, seat: usize, mut parts: Vec<usize>) {
-    let mut counts = vec![0_usize; board.seats[seat].disks.len()];
-    for slot in parts.iter().filter_map(|part| board.parts[*part].slot(seat)) {
+fn spread(model: &mut ClusterModel<'_>, node: usize, mut parts: Vec<usize>) {
+    let mut counts = vec![0_usize; model.nodes[node].disks.len()];
+    for slot in parts.iter().filter_map(|part| model.parts[*part].slot(node)) {
         counts[slot.disk] += 1;
     }
     // Prefer replicas that are copied to this broker anyway, because choosing another disk for them costs nothing.
-    parts.sort_by_key(|part| board.parts[*part].former(seat).is_some());
+    parts.sort_by_key(|part| model.parts[*part].former(node).is_some());
     for part in parts {
-        let placed = &board.parts[part];
-        let Some(&slot) = placed.slot(seat).filter(|_| placed.is_calm) else { continue };
-        let disks = &board.seats[seat].disks;
+        let placed = &model.parts[part];
+        if !placed.is_healthy {
+            continue;
+        }
+        let Some(&slot) = placed.slot(node) else { continue };
+        let disks = &model.nodes[node].disks;
         let takers = (0..disks.len()).filter(|disk| {
             counts[*disk] + 2 <= counts[slot.disk]
                 && disks[*disk].takes(slot.peak_bytes, disks[*disk].spread_limit(&disks[slot.disk]))
@@ -44,6 +47,6 @@ fn spread(board: &mut PlanBoard<'_>, seat: usize, mut parts: Vec<usize>) {
         };
         counts[slot.disk] -= 1;
         counts[disk] += 1;
-        board.put(part, seat, ReplicaSlot { disk, ..slot }, MoveReason::Directories);
+        model.put(part, node, ReplicaSlot { disk, ..slot }, MoveReason::Directories);
     }
 }

@@ -1,15 +1,15 @@
 //! Relieves full disks: first by moving replicas to the broker's other disks, then to other brokers.
 
-use crate::board::{PlanBoard, ReplicaSlot};
 use crate::disk_fill::{FULL, RELIEVED};
+use crate::model::{ClusterModel, ReplicaSlot};
 use crate::moves::{BalancePlan, Hindrance, MoveReason};
 
-pub(crate) fn relieve_all(board: &mut PlanBoard<'_>, plan: &mut BalancePlan) {
+pub(crate) fn relieve_all(model: &mut ClusterModel<'_>, plan: &mut BalancePlan) {
     let mut full = Vec::new();
-    for seat in (0..board.seats.len()).filter(|seat| board.seats[*seat].takes()) {
-        for (at, disk) in board.seats[seat].disks.iter().enumerate() {
+    for node in (0..model.nodes.len()).filter(|node| model.nodes[*node].takes()) {
+        for (at, disk) in model.nodes[node].disks.iter().enumerate() {
             if disk.share(0) > if disk.is_relieved { RELIEVED } else { FULL } {
-                full.push((disk.share(0), seat, at));
+                full.push((disk.share(0), node, at));
             }
         }
     }
@@ -17,23 +17,21 @@ pub(crate) fn relieve_all(board: &mut PlanBoard<'_>, plan: &mut BalancePlan) {
         return;
     }
     full.sort_unstable_by(|one, other| other.cmp(one));
-    let mut held = vec![Vec::new(); board.seats.len()];
-    for (part, placed) in board.parts.iter().enumerate().filter(|(_, placed)| placed.is_calm) {
-        placed.slots.iter().for_each(|slot| held[slot.seat].push((*slot, part)));
+    let mut held = vec![Vec::new(); model.nodes.len()];
+    for (part, placed) in model.parts.iter().enumerate().filter(|(_, placed)| placed.is_healthy) {
+        placed.slots.iter().for_each(|slot| held[slot.node].push((*slot, part)));
     }
-    for (share, seat, at) in full {
-        let (broker, percent) = (board.seats[seat].id, (share / 10).min(100));
-        let here = held[seat].iter().filter(|(slot, _)| slot.disk == at && slot.bytes > 0);
+    for (share, node, at) in full {
+        let (broker, percent) = (model.nodes[node].id, (share / 10).min(100));
+        let here = held[node].iter().filter(|(slot, _)| slot.disk == at && slot.bytes > 0);
         let mut replicas: Vec<(i64, usize)> =
             here.map(|(slot, part)| (slot.bytes, *part)).collect();
         replicas.sort_unstable();
         let (before, reason) = (replicas.len(), MoveReason::FullDisk { broker, percent });
         for step in [to_other_disk, to_other_broker] {
-            relieve(board, (seat, at), &mut replicas, |board, part| {
-                step(board, part, seat, reason)
-            });
+            relieve(model, node, at, &mut replicas, |model, part| step(model, part, node, reason));
         }
-        let disk = &mut board.seats[seat].disks[at];
+        let disk = &mut model.nodes[node].disks[at];
         if replicas.len() < before {
             disk.is_relieved = true;
             plan.relieved.insert((broker, disk.path.clone()), disk.other);
@@ -51,17 +49,18 @@ pub(crate) fn relieve_all(board: &mut PlanBoard<'_>, plan: &mut BalancePlan) {
 
 /// Moves the smallest replica that frees enough space, or else the largest. Replicas that cannot move stay in `replicas`.
 fn relieve(
-    board: &mut PlanBoard<'_>,
-    (seat, at): (usize, usize),
+    model: &mut ClusterModel<'_>,
+    node: usize,
+    at: usize,
     replicas: &mut Vec<(i64, usize)>,
-    step: impl Fn(&mut PlanBoard<'_>, usize) -> bool,
+    step: impl Fn(&mut ClusterModel<'_>, usize) -> bool,
 ) {
     let mut stuck = Vec::new();
-    while !replicas.is_empty() && board.seats[seat].disks[at].share(0) > RELIEVED {
-        let disk = &board.seats[seat].disks[at];
+    while !replicas.is_empty() && model.nodes[node].disks[at].share(0) > RELIEVED {
+        let disk = &model.nodes[node].disks[at];
         let enough = replicas.partition_point(|(bytes, _)| disk.share(-bytes) > RELIEVED);
         let replica = replicas.remove(enough.min(replicas.len() - 1));
-        if !step(board, replica.1) {
+        if !step(model, replica.1) {
             stuck.push(replica);
         }
     }
@@ -69,22 +68,27 @@ fn relieve(
     replicas.sort_unstable();
 }
 
-fn to_other_disk(board: &mut PlanBoard<'_>, part: usize, seat: usize, reason: MoveReason) -> bool {
-    let Some(&slot) = board.parts[part].slot(seat) else { return false };
-    let disk = board.seats[seat].emptiest(slot.peak_bytes);
-    let fits = disk != slot.disk && board.seats[seat].disks[disk].takes(slot.peak_bytes, RELIEVED);
+fn to_other_disk(
+    model: &mut ClusterModel<'_>,
+    part: usize,
+    node: usize,
+    reason: MoveReason,
+) -> bool {
+    let Some(&slot) = model.parts[part].slot(node) else { return false };
+    let disk = model.nodes[node].emptiest(slot.peak_bytes);
+    let fits = disk != slot.disk && model.nodes[node].disks[disk].takes(slot.peak_bytes, RELIEVED);
     if fits {
-        board.put(part, seat, ReplicaSlot { disk, ..slot }, reason);
+        model.put(part, node, ReplicaSlot { disk, ..slot }, reason);
     }
     fits
 }
 
 fn to_other_broker(
-    board: &mut PlanBoard<'_>,
+    model: &mut ClusterModel<'_>,
     part: usize,
-    seat: usize,
+    node: usize,
     reason: MoveReason,
 ) -> bool {
-    let taker = board.best_taker(part, seat, RELIEVED);
-    taker.inspect(|to| board.shift(part, seat, *to, reason)).is_some()
+    let taker = model.best_taker(part, node, RELIEVED);
+    taker.inspect(|to| model.shift(part, node, *to, reason)).is_some()
 }

@@ -1,7 +1,7 @@
 //! Spreads leaders by changing the order of replicas, which copies nothing: first their numbers, then their traffic.
 
-use crate::board::PlanBoard;
 use crate::level::{LevelShares, Levelled};
+use crate::model::ClusterModel;
 use crate::moves::MoveReason;
 
 /// A broker whose leader traffic exceeds the mean by fewer bytes per second than this is never busy, whatever the ratio.
@@ -12,34 +12,34 @@ const EASED: f64 = 1.05;
 /// Limit of replicas that one plan examines for traffic. The next plan continues the work.
 const EFFORT_MAX: usize = 5_000_000;
 
-pub(crate) fn by_number(board: &mut PlanBoard<'_>) {
-    let mut shares = LevelShares::new(board.seats.len());
-    for part in 0..board.parts.len() {
-        let placed = &board.parts[part];
-        let (is_calm, Some(first)) = (placed.is_calm, placed.slots.first()) else { continue };
+pub(crate) fn by_number(model: &mut ClusterModel<'_>) {
+    let mut shares = LevelShares::new(model.nodes.len());
+    for part in 0..model.parts.len() {
+        let placed = &model.parts[part];
+        let (is_healthy, Some(first)) = (placed.is_healthy, placed.slots.first()) else { continue };
         // A decommissioned broker whose replicas cannot be moved should at least not lead.
         let takers =
-            placed.slots.iter().map(|slot| slot.seat).filter(|at| board.seats[*at].takes());
-        let heir = takers.filter(|_| is_calm && !board.seats[first.seat].takes());
-        if let Some(to) = heir.min_by_key(|to| shares.counts[*to]) {
-            let broker = board.seats[first.seat].id;
-            lead(board, part, to, MoveReason::Leaving { broker });
+            placed.slots.iter().map(|slot| slot.node).filter(|at| model.nodes[*at].takes());
+        let successor = takers.filter(|_| is_healthy && !model.nodes[first.node].takes());
+        if let Some(to) = successor.min_by_key(|to| shares.counts[*to]) {
+            let broker = model.nodes[first.node].id;
+            lead(model, part, to, MoveReason::Leaving { broker });
         }
-        shares.add(board.parts[part].slots[0].seat, part, is_calm);
+        shares.add(model.parts[part].slots[0].node, part, is_healthy);
     }
-    let takers = board.takers.clone();
-    shares.level(&mut LeaderLevel(board), &takers);
+    let takers = model.takers.clone();
+    shares.level(&mut LeaderLevel(model), &takers);
 }
 
-fn lead(board: &mut PlanBoard<'_>, part: usize, to: usize, reason: MoveReason) {
-    let placed = &mut board.parts[part];
-    if let Some(at) = placed.slots.iter().position(|slot| slot.seat == to) {
+fn lead(model: &mut ClusterModel<'_>, part: usize, to: usize, reason: MoveReason) {
+    let placed = &mut model.parts[part];
+    if let Some(at) = placed.slots.iter().position(|slot| slot.node == to) {
         placed.slots.swap(0, at);
         placed.reason.get_or_insert(reason);
     }
 }
 
-struct LeaderLevel<'a, 'b>(&'a mut PlanBoard<'b>);
+struct LeaderLevel<'a, 'b>(&'a mut ClusterModel<'b>);
 
 impl Levelled for LeaderLevel<'_, '_> {
     const HAS_CHAINS: bool = true;
@@ -48,20 +48,20 @@ impl Levelled for LeaderLevel<'_, '_> {
         self.0.parts[part].slot(to).is_some()
     }
 
-    fn group(&self, seat: usize) -> usize {
-        seat
+    fn group(&self, node: usize) -> usize {
+        node
     }
 
     fn groups(&self, part: usize, _from: usize) -> impl Iterator<Item = usize> {
-        self.0.parts[part].slots.iter().map(|slot| slot.seat)
+        self.0.parts[part].slots.iter().map(|slot| slot.node)
     }
 
     /// Prefers a partition that the plan changes anyway.
-    fn misfit(&self, part: usize, _from: usize, _to: usize) -> (i64, i64) {
+    fn move_cost(&self, part: usize, _from: usize, _to: usize) -> (i64, i64) {
         (i64::from(self.0.parts[part].reason.is_none()), 0)
     }
 
-    fn load(&self, _seat: usize) -> (i64, usize) {
+    fn load(&self, _node: usize) -> (i64, usize) {
         (0, 0)
     }
 
@@ -77,34 +77,38 @@ struct LedTraffic {
 }
 
 /// Busy brokers swap leaderships of busy partitions for quiet ones, so that the numbers of leaders stay as even as they are.
-pub(crate) fn by_traffic(board: &mut PlanBoard<'_>) {
-    let seats = board.seats.len();
-    let mut led = LedTraffic { rates: vec![0.0; seats], counts: vec![0; seats] };
-    let mut held = vec![Vec::new(); seats];
-    for (part, placed) in board.parts.iter().enumerate() {
+pub(crate) fn by_traffic(model: &mut ClusterModel<'_>) {
+    let nodes = model.nodes.len();
+    let mut led = LedTraffic { rates: vec![0.0; nodes], counts: vec![0; nodes] };
+    let mut held = vec![Vec::new(); nodes];
+    for (part, placed) in model.parts.iter().enumerate() {
         let Some(first) = placed.slots.first() else { continue };
-        led.rates[first.seat] += placed.view.traffic as f64;
-        led.counts[first.seat] += 1;
-        placed.slots.iter().filter(|_| placed.is_calm).for_each(|slot| held[slot.seat].push(part));
+        led.rates[first.node] += placed.view.traffic as f64;
+        led.counts[first.node] += 1;
+        placed
+            .slots
+            .iter()
+            .filter(|_| placed.is_healthy)
+            .for_each(|slot| held[slot.node].push(part));
     }
-    let mut busy = board.takers.clone();
-    let mean = busy.iter().map(|seat| led.rates[*seat]).sum::<f64>() / busy.len().max(1) as f64;
-    busy.retain(|seat| led.rates[*seat] > (mean * BUSY).max(mean + EXCESS_TRAFFIC_MIN));
+    let mut busy = model.takers.clone();
+    let mean = busy.iter().map(|node| led.rates[*node]).sum::<f64>() / busy.len().max(1) as f64;
+    busy.retain(|node| led.rates[*node] > (mean * BUSY).max(mean + EXCESS_TRAFFIC_MIN));
     busy.sort_by(|one, other| led.rates[*other].total_cmp(&led.rates[*one]));
     let mut effort = 0;
     for from in busy {
-        let reason = MoveReason::Traffic { broker: board.seats[from].id };
+        let reason = MoveReason::Traffic { broker: model.nodes[from].id };
         while led.rates[from] > mean * EASED && effort < EFFORT_MAX {
             effort += held[from].len();
-            let Some((out, to, back)) = best_handover(board, &led, from, &held[from]) else {
+            let Some((out, to, back)) = best_leader_swap(model, &led, from, &held[from]) else {
                 break;
             };
             for (part, from, to) in
                 [(out, from, to)].into_iter().chain(back.map(|at| (at, to, from)))
             {
-                lead(board, part, to, reason);
-                led.rates[from] -= board.parts[part].view.traffic as f64;
-                led.rates[to] += board.parts[part].view.traffic as f64;
+                lead(model, part, to, reason);
+                led.rates[from] -= model.parts[part].view.traffic as f64;
+                led.rates[to] += model.parts[part].view.traffic as f64;
                 led.counts[from] -= 1;
                 led.counts[to] += 1;
             }
@@ -114,25 +118,25 @@ pub(crate) fn by_traffic(board: &mut PlanBoard<'_>) {
 
 /// Finds the best swap: the partition whose leadership `from` gives away, its new leader, and the partition that `from` leads in
 /// return.
-fn best_handover(
-    board: &PlanBoard<'_>,
+fn best_leader_swap(
+    model: &ClusterModel<'_>,
     led: &LedTraffic,
     from: usize,
     held: &[usize],
 ) -> Option<(usize, usize, Option<usize>)> {
     let (leader, rate) = (
-        |part: usize| board.parts[part].slots[0].seat,
-        |part: usize| board.parts[part].view.traffic as f64,
+        |part: usize| model.parts[part].slots[0].node,
+        |part: usize| model.parts[part].view.traffic as f64,
     );
-    let mut quietest: Vec<Option<usize>> = vec![None; board.seats.len()];
+    let mut quietest: Vec<Option<usize>> = vec![None; model.nodes.len()];
     for part in held.iter().copied() {
         let known = &mut quietest[leader(part)];
         *known = known.filter(|known| rate(*known) <= rate(part)).or(Some(part));
     }
     let mut best = (0.0, None);
     for out in held.iter().copied().filter(|part| leader(*part) == from) {
-        let others = board.parts[out].slots[1..].iter().map(|slot| slot.seat);
-        for to in others.filter(|to| board.seats[*to].gets_share()) {
+        let others = model.parts[out].slots[1..].iter().map(|slot| slot.node);
+        for to in others.filter(|to| model.nodes[*to].gets_share()) {
             let back = match quietest[to] {
                 _ if led.counts[from] > led.counts[to] => None,
                 None => continue,

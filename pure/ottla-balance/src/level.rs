@@ -14,7 +14,7 @@ pub(crate) trait Levelled {
     fn allows(&self, part: usize, from: usize, to: usize) -> bool;
 
     /// The group of a broker, such as its rack, as an index below the number of brokers. A search skips whole groups.
-    fn group(&self, _seat: usize) -> usize {
+    fn group(&self, _node: usize) -> usize {
         0
     }
 
@@ -24,11 +24,11 @@ pub(crate) trait Levelled {
     }
 
     /// The cost of moving a partition. The partition with the lowest cost is moved.
-    fn misfit(&self, part: usize, from: usize, to: usize) -> (i64, i64);
+    fn move_cost(&self, part: usize, from: usize, to: usize) -> (i64, i64);
 
     /// Breaks ties between brokers with equal counts: the one with the highest load gives, and the one with the lowest load
     /// receives.
-    fn load(&self, seat: usize) -> (i64, usize);
+    fn load(&self, node: usize) -> (i64, usize);
 
     fn shift(&mut self, part: usize, from: usize, to: usize);
 }
@@ -40,13 +40,13 @@ pub(crate) struct LevelShares {
 }
 
 impl LevelShares {
-    pub(crate) fn new(seats: usize) -> LevelShares {
-        LevelShares { counts: vec![0; seats], movable: vec![Vec::new(); seats] }
+    pub(crate) fn new(nodes: usize) -> LevelShares {
+        LevelShares { counts: vec![0; nodes], movable: vec![Vec::new(); nodes] }
     }
 
-    pub(crate) fn add(&mut self, seat: usize, part: usize, is_movable: bool) {
-        self.counts[seat] += 1;
-        self.movable[seat].extend(is_movable.then_some(part));
+    pub(crate) fn add(&mut self, node: usize, part: usize, is_movable: bool) {
+        self.counts[node] += 1;
+        self.movable[node].extend(is_movable.then_some(part));
     }
 
     /// Moves partitions until the counts of `takers` differ by at most one, or no move is allowed.
@@ -56,7 +56,7 @@ impl LevelShares {
         // search for chains still finds the move.
         let mut refused: Vec<Vec<bool>> = vec![Vec::new(); self.counts.len()];
         loop {
-            let rank = |seat: &usize| (self.counts[*seat], subject.load(*seat));
+            let rank = |node: &usize| (self.counts[*node], subject.load(*node));
             let Some(from) = open.iter().copied().max_by_key(rank) else { return };
             let is_lower = |to: &usize| self.counts[*to] + 2 <= self.counts[from];
             if !open.iter().any(is_lower) {
@@ -76,7 +76,7 @@ impl LevelShares {
             }
             match if L::HAS_CHAINS { self.chain(subject, &open, from) } else { Err(vec![from]) } {
                 Ok(chain) => chain.into_iter().for_each(|step| self.shift(subject, step)),
-                Err(reached) => open.retain(|seat| !reached.contains(seat)),
+                Err(reached) => open.retain(|node| !reached.contains(node)),
             }
         }
     }
@@ -86,7 +86,7 @@ impl LevelShares {
         let last = all.iter().rposition(|part| subject.allows(*part, from, to))?;
         let near = all[last.saturating_sub(COMPARED_MAX)..=last].iter().copied();
         near.filter(|part| subject.allows(*part, from, to))
-            .min_by_key(|part| subject.misfit(*part, from, to))
+            .min_by_key(|part| subject.move_cost(*part, from, to))
     }
 
     fn shift(&mut self, subject: &mut impl Levelled, (part, from, to): (usize, usize, usize)) {
@@ -108,8 +108,8 @@ impl LevelShares {
         giver: usize,
     ) -> Result<Vec<(usize, usize, usize)>, Vec<usize>> {
         let mut unreached = vec![Vec::new(); self.counts.len()];
-        for seat in open.iter().filter(|seat| **seat != giver) {
-            unreached[subject.group(*seat)].push(*seat);
+        for node in open.iter().filter(|node| **node != giver) {
+            unreached[subject.group(*node)].push(*node);
         }
         let mut reached = vec![giver];
         let mut waiting = VecDeque::from([(giver, Vec::<(usize, usize, usize)>::new())]);

@@ -17,7 +17,7 @@ mod moves;
 
 mod disk_fill;
 
-mod board;
+mod model;
 
 mod level;
 

@@ -20,7 +20,7 @@ pub struct BalancePlan {
 pub type RelievedDisks = BTreeMap<(i32, Str), i64>;
 
 /// Partitions by topic and index.
-pub(crate) type RestingPartitions = BTreeSet<(Str, i32)>;
+pub(crate) type MovedPartitions = BTreeSet<(Str, i32)>;
 
 /// A change of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 //! The planner: runs one pass per goal, the most urgent first. No pass undoes an earlier one, or changes a partition's replication
 //! factor.
 
-use crate::board::PlanBoard;
 use crate::bytes::WeightBand;
-use crate::moves::{BalancePlan, MoveReason, ProposedMove, RelievedDisks, RestingPartitions};
+use crate::model::ClusterModel;
+use crate::moves::{BalancePlan, MoveReason, MovedPartitions, ProposedMove, RelievedDisks};
 use crate::view::BalanceView;
 use crate::{bytes, directories, disks, leaders, replace, spread};
 
@@ -19,41 +19,47 @@ pub struct PlanGoals {
     pub relieved: RelievedDisks,
     /// Partitions that have been moved to even out bytes, and are not moved for that goal again. Plans are carried out in parts, so
     /// the next plan could otherwise undo half of a swap, again and again.
-    pub resting: RestingPartitions,
+    pub already_moved: MovedPartitions,
 }
 
 impl PlanGoals {
     /// Notes a move for the next plans.
     pub fn note_begun(&mut self, begun: &ProposedMove) {
         if begun.reason == MoveReason::Bytes {
-            self.resting.insert((begun.topic.clone(), begun.partition));
+            self.already_moved.insert((begun.topic.clone(), begun.partition));
         }
     }
 }
 
 impl Default for PlanGoals {
     fn default() -> PlanGoals {
-        let (relieved, resting) = Default::default();
-        PlanGoals { relieves_disks: true, spreads: true, tolerance_percent: 10, relieved, resting }
+        let (relieved, already_moved) = Default::default();
+        PlanGoals {
+            relieves_disks: true,
+            spreads: true,
+            tolerance_percent: 10,
+            relieved,
+            already_moved,
+        }
     }
 }
 
 /// All moves that balance the cluster.
 pub fn plan(view: &BalanceView, goals: &PlanGoals) -> BalancePlan {
-    let (mut board, mut plan) = (PlanBoard::new(view, &goals.relieved), BalancePlan::default());
-    replace::replace_all(&mut board, &mut plan.hindrances);
+    let (mut model, mut plan) = (ClusterModel::new(view, &goals.relieved), BalancePlan::default());
+    replace::replace_all(&mut model, &mut plan.hindrances);
     if goals.relieves_disks {
-        disks::relieve_all(&mut board, &mut plan);
+        disks::relieve_all(&mut model, &mut plan);
     }
     if goals.spreads {
-        spread::over_racks(&mut board);
-        spread::each_topic(&mut board);
-        let band = WeightBand::of(&board, goals.tolerance_percent);
-        bytes::even_out(&mut board, band, &goals.resting);
-        bytes::even_counts(&mut board, band);
-        directories::spread_each_topic(&mut board);
-        leaders::by_number(&mut board);
-        leaders::by_traffic(&mut board);
+        spread::over_racks(&mut model);
+        spread::each_topic(&mut model);
+        let band = WeightBand::of(&model, goals.tolerance_percent);
+        bytes::even_out(&mut model, band, &goals.already_moved);
+        bytes::even_counts(&mut model, band);
+        directories::spread_each_topic(&mut model);
+        leaders::by_number(&mut model);
+        leaders::by_traffic(&mut model);
     }
-    BalancePlan { moves: board.moves(), ..plan }
+    BalancePlan { moves: model.moves(), ..plan }
 }

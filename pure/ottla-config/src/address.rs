@@ -55,7 +55,7 @@ impl VoterAddress {
         Some(VoterAddress { id, host, port })
     }
 
-    /// Address of its controller listener.
+    /// Address of the voter's controller listener.
     pub fn address(&self) -> HostPort {
         HostPort { host: self.host.clone(), port: self.port }
     }
@@ -81,8 +81,8 @@ impl ConfigValue for Vec<VoterAddress> {
     }
 }
 
-/// A first voter of a new quorum, as Kafka's `--initial-controllers` names it: `id@host:port:directory`. The id of the
-/// directory is left out: a node that took it with an empty disk would pass for a voter that remembers its votes.
+/// An initial voter of a new quorum, as Kafka's `--initial-controllers` names it: `id@host:port:directory`. The directory id is
+/// ignored, because a node that took it with an empty disk would be mistaken for a voter that remembers its votes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InitialController(pub VoterAddress);
 

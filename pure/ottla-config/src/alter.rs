@@ -9,7 +9,7 @@ use crate::invalid::Invalid;
 use crate::keys;
 use crate::list;
 use crate::providers::needs_lookup;
-use crate::resolve::{self, Overrides};
+use crate::resolve::Overrides;
 use crate::review;
 use crate::share_settings;
 use crate::snapshot::{BrokerConfig, LISTENERS_ARE_FIXED};
@@ -157,7 +157,7 @@ pub fn check_topic(config: &BrokerConfig, settings: &Overrides) -> Result<(), Al
         .map_or(Ok(()), |message| Err(AlterRefusal::InvalidConfig(message)))
 }
 
-/// Checks that a change of a topic's settings leaves no records behind in the tier (KIP-950).
+/// Checks that a change of a topic's settings does not abandon records in tiered storage (KIP-950).
 pub fn check_topic_change(
     config: &BrokerConfig,
     current: &Overrides,
@@ -282,7 +282,7 @@ pub fn check_broker(
             "Cannot update these configs at default cluster level, broker id must be specified",
         )?;
     }
-    // Only a node that has resolved a placeholder can check its value.
+    // Skip values with a config provider's placeholder. Only the node that resolves the placeholder can check its value.
     let mut settings = settings.clone();
     settings.retain(|name, text| !needs_lookup(name, text));
     for (name, text) in changed {
@@ -301,7 +301,7 @@ pub fn check_broker(
     } else {
         (settings, config.layers.dynamic_default().clone())
     };
-    // `config` may be another node's. Listeners that Kafka has stored for a broker must not block its other keys.
+    // `config` may belong to another node. Listeners that Kafka has stored for a broker must not block changes of its other keys.
     let of_listeners =
         |name: &String| name == "listeners" || name == "listener.security.protocol.map";
     own.retain(|name, _| !of_listeners(name) || changed.contains_key(name));
@@ -360,9 +360,4 @@ fn is_per_broker(name: &str) -> bool {
 fn needs_listener(name: &str) -> bool {
     let stores = ["ssl.keystore.", "ssl.truststore.", "ssl.key.password"];
     stores.iter().any(|prefix| name.starts_with(prefix)) && is_per_broker(name)
-}
-
-/// Settings of a new topic, for the response to CreateTopics version 5.
-pub fn created_topic(config: &BrokerConfig, settings: &Overrides) -> Vec<resolve::Resolved> {
-    resolve::topic_keys(&config.layers, settings)
 }

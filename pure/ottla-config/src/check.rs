@@ -97,7 +97,7 @@ impl Check {
         }
     }
 
-    /// Values that completion can offer.
+    /// Values that shell completion can offer.
     pub fn words(&self) -> &'static [&'static str] {
         match self {
             Check::OneOf(words) | Check::OneOfIgnoringCase(words) | Check::ListOf(words) => words,

@@ -4,7 +4,7 @@ use crate::{edit_distance, providers};
 
 /// The keys of Kafka's producer, consumer and admin client, one in each line.
 const KEYS: &str = include_str!("client_keys.txt");
-/// The beginnings of the keys for a schema registry.
+/// The prefixes of the keys for a schema registry.
 const REGISTRY_PREFIXES: [&str; 3] = ["schema.registry.", "basic.auth.", "bearer.auth."];
 /// The keys for a schema registry that Ottla's commands read.
 const REGISTRY_KEYS: [&str; 6] = [
@@ -19,12 +19,13 @@ const REGISTRY_KEYS: [&str; 6] = [
 /// A key that has no effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StrayClientKey {
-    /// Its author probably meant this key.
+    /// The key is probably a misspelling of this one.
     Near(&'static str),
     Unknown,
 }
 
-/// `None` for a known key, and for a text that is no key at all: that may be the rest of a broken line with a password.
+/// Classifies a key that has no effect. `None` for a known key, and for text that does not look like a key: it may be the rest of a
+/// broken line with a password, and must not be printed.
 pub fn stray(key: &str) -> Option<StrayClientKey> {
     let known = || KEYS.lines().chain(REGISTRY_KEYS);
     if known().any(|name| name == key) || providers::is_provider_key(key) {

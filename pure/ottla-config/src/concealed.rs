@@ -13,7 +13,7 @@ pub struct ProvidedValues(pub(crate) BTreeMap<String, Vec<ProvidedValue>>);
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct ProvidedValue {
     pub(crate) value: String,
-    /// The text with its placeholders.
+    /// The text as it was written, with its placeholders.
     pub(crate) written: String,
     pub(crate) is_dynamic: bool,
 }
@@ -40,8 +40,8 @@ impl std::fmt::Debug for ProvidedValues {
 }
 
 impl ProvidedValue {
-    /// Whether the value cannot be a secret if it is valid. A client chooses the key of a dynamic setting, so no free text
-    /// is public there.
+    /// Whether the value may be shown, because no valid value of this key can be a secret. In a dynamic setting, free text is never
+    /// public, because a client could put a placeholder for a secret under any key.
     pub(crate) fn is_public(&self, key: &str) -> bool {
         use ConfigType::{Class, List, Password, String};
         keys::find_broker(key).is_some_and(|def| {
@@ -55,7 +55,7 @@ impl ProvidedValue {
     }
 }
 
-/// The node announces these values to every client or in its first lines, and tools parse them.
+/// Keys whose values are never secret: the node announces them to every client or in its first log lines, and tools parse them.
 const PUBLIC: [&str; 12] = [
     "advertised.listeners",
     "broker.rack",
@@ -75,7 +75,7 @@ const PUBLIC: [&str; 12] = [
 pub fn without_url_secrets(text: &str) -> String {
     let hidden = |word: &str| {
         let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
-        // People do not escape the `/`, `?` and `@` in their passwords, so the last `@` counts.
+        // People do not escape the `/`, `?` and `@` in their passwords, so the user part ends at the last `@`.
         let (user, rest) = rest.rsplit_once('@').map_or(("", rest), |(user, rest)| {
             // This `@` may also be part of a query, and then the rest is too.
             if user.contains('?') {

@@ -22,7 +22,7 @@ mod tests {
         assert_eq!(nearest("log.dis", names.into_iter()), Some("log.dir"));
         assert_eq!(nearest("listener", names.into_iter()), Some("listeners"));
         assert_eq!(nearest("advertised", names.into_iter()), None);
-        // An exchange of neighbours is one error, and a short word may have only one.
+        // Swapping two adjacent letters counts as one error, and a short word may have only one.
         assert_eq!(nearest("akcs", ["acks"].into_iter()), Some("acks"));
     }
 }

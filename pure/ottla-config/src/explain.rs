@@ -80,7 +80,7 @@ fn explained(
     Explanation { def, value: value.map(|text| shown(name, &text)), source, settings }
 }
 
-/// The value and its source, for keys at which a node does not use the set value or the default as it stands.
+/// The value and its source, for keys whose effective value the node derives instead of using the set value or the default.
 fn derived(name: &str, layers: &Layers) -> Option<(String, String)> {
     let of = |key: &str| {
         let Explanation { value, source, .. } =

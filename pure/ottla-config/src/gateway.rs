@@ -1,4 +1,4 @@
-//! Values of the keys that describe a container's gateway, through which the clients on its host connect.
+//! Values of the keys that describe a container's network gateway, through which clients on the container's host connect.
 
 use std::net::IpAddr;
 

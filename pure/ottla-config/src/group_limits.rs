@@ -56,7 +56,7 @@ pub(crate) fn outside(broker: &GroupCoordinatorConfig, name: &str, value: i64) -
 }
 
 impl GroupConfig {
-    /// Moves the values into the broker's limits. A limit may have changed after the value was set.
+    /// Clamps the values to the broker's limits. A limit may have changed after the value was set.
     pub(crate) fn within(mut self, broker: &GroupCoordinatorConfig) -> Self {
         let [session, heartbeat, assignment] = limits(broker);
         let pull = |value: i32, limits: &GroupLimits| value.min(limits.most.1).max(limits.least.1);

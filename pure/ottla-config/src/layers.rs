@@ -16,7 +16,7 @@ pub struct Layers {
     dynamic_default: Arc<BTreeMap<String, String>>,
     /// The values above that come from config providers.
     provided: Arc<ProvidedValues>,
-    /// For placeholders in dynamic settings. `None` if the node must resolve none.
+    /// Access to variables and files, to resolve placeholders in dynamic settings. `None` if the node must not resolve any.
     outside: Option<&'static Outside>,
 }
 
@@ -34,7 +34,7 @@ impl Layers {
         Self { fixed: Arc::new(fixed), ..Self::default() }
     }
 
-    /// The same startup settings with other dynamic values: those of this broker, and those of all brokers.
+    /// A copy with the same startup settings and other dynamic values: those of this broker, and those of all brokers.
     pub fn with_dynamic(
         &self,
         broker: BTreeMap<String, String>,
@@ -47,13 +47,13 @@ impl Layers {
         }
     }
 
-    /// The same layers with other startup settings.
+    /// A copy with other startup settings.
     #[must_use]
     pub fn with_fixed(&self, settings: impl IntoIterator<Item = Setting>) -> Self {
         Self { fixed: Self::new(settings).fixed, ..self.clone() }
     }
 
-    /// Names the values that config providers have returned, so that they are not shown.
+    /// Records the values that config providers have returned, so that they are not shown.
     #[must_use]
     pub fn with_provided(self, provided: ProvidedValues) -> Self {
         Self { provided: Arc::new(provided), ..self }
@@ -102,7 +102,7 @@ impl Layers {
         without_url_secrets(hidden.map_or(value, |provided| &provided.written))
     }
 
-    /// The same settings with one more, which wins for its key.
+    /// A copy with one more setting, which wins for its key.
     #[must_use]
     pub fn with_setting(mut self, setting: Setting) -> Self {
         Arc::make_mut(&mut self.fixed).entry(setting.key.clone()).or_default().insert(0, setting);

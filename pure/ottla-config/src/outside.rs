@@ -1,4 +1,5 @@
-//! The calls by which config providers reach variables and files. The caller supplies them.
+//! `Outside`: the functions through which config providers read environment variables and files. This crate does no I/O, so the
+//! caller supplies them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,7 +20,7 @@ impl std::fmt::Debug for Outside {
     }
 }
 
-/// A process has only one outside.
+/// All values are equal, because a process has only one environment and one file system.
 impl PartialEq for Outside {
     fn eq(&self, _: &Outside) -> bool {
         true

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 /// `${provider:key}` or `${provider:path:key}`.
 pub(crate) struct Placeholder<'a> {
-    /// Its bytes in the value, with the braces.
+    /// The placeholder's byte range in the value, including the braces.
     pub(crate) place: Range<usize>,
     pub(crate) provider: &'a str,
     pub(crate) path: &'a str,
@@ -12,8 +12,8 @@ pub(crate) struct Placeholder<'a> {
 }
 
 impl Placeholder<'_> {
-    /// Whether the text is rather part of a generated password: nobody names a provider with such signs. A text that
-    /// hides the start of another placeholder never is.
+    /// Whether the text only looks like a placeholder and is probably part of a generated password, because its provider name has
+    /// characters that nobody would use. Text that contains the start of another placeholder never counts as accidental.
     pub(crate) fn is_accidental(&self) -> bool {
         let is_usual = |c: char| c.is_alphanumeric() || c.is_whitespace() || "_.-{".contains(c);
         !self.provider.chars().all(is_usual)

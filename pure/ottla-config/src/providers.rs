@@ -71,7 +71,7 @@ impl<'a> Providers<'a> {
                     provided.add(&setting.key, ProvidedValue { value, written, is_dynamic: false });
                 }
                 Err(fault) => {
-                    // The image drops empty variables later, so they override nothing.
+                    // Report an error only for the setting in effect. Empty variables are dropped later, so they override nothing.
                     let mut all = given.settings_of(&setting.key).iter();
                     if all.find(|one| !one.value.trim().is_empty()) == Some(setting) {
                         errors.push(format!("{}: {}: {fault}", setting.origin, setting.key));
@@ -108,7 +108,8 @@ impl<'a> Providers<'a> {
     /// The text with the value of each placeholder. As in Kafka, these values are not searched for placeholders.
     ///
     /// # Errors
-    /// A placeholder has no value. The message has no value, and of a secret only the placeholders of its providers.
+    /// A placeholder has no value. The message never contains a value. For a secret, it quotes only the placeholders of declared
+    /// providers.
     pub fn resolve(&mut self, text: &str, is_secret: bool) -> Result<String, String> {
         if is_secret && has_bare_name(text) {
             return Err(BARE_NAME.to_owned());
@@ -181,10 +182,10 @@ impl<'a> Providers<'a> {
     }
 
     fn entry(&mut self, provider: &str, path: &str, key: &str) -> Result<String, String> {
-        // Providers may have different allowlists.
+        // The cache key includes the provider, because providers may have different allowlists.
         let name = format!("{provider}:{path}");
         if !self.files.contains_key(&name) {
-            // The parser's message may name a key, which may be a line of a secret.
+            // Drop the parser's message: it may quote a key, which may be a line of a secret.
             let entries =
                 properties::parse(path, &self.text(provider, path)?).map_err(|errors| {
                     format!(
@@ -227,11 +228,11 @@ impl<'a> Providers<'a> {
 /// The error of [`Outside::file`] for a pipe, which a running node must not read.
 pub const NOT_A_FILE: &str = "it is not a regular file";
 
-/// The present value of a startup setting, whose placeholders gave `value` at the start. Any other value is returned as
-/// it is, and so is one from a pipe.
+/// Resolves the placeholders of a startup setting again, if they gave `value` at startup. Any other value is returned unchanged,
+/// and so is a value from a pipe, which cannot be read twice.
 ///
 /// # Errors
-/// A placeholder has lost its value.
+/// A placeholder no longer has a value.
 pub fn resolve_again(layers: &Layers, key: &str, value: String) -> Result<String, String> {
     let provided = layers.provided(key, &value).filter(|provided| !provided.is_dynamic);
     let Some((provided, outside)) = provided.zip(layers.outside()) else { return Ok(value) };

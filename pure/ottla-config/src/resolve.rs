@@ -70,7 +70,7 @@ pub fn cluster_default_keys(layers: &Layers) -> Vec<Resolved> {
     layers.dynamic_default().keys().filter_map(|name| cluster_default_key(layers, name)).collect()
 }
 
-/// A topic key: the topic's own value, or that of the broker keys behind it.
+/// A topic key: the topic's own value, or that of the broker keys that provide its default.
 pub fn topic_key(layers: &Layers, overrides: &Overrides, name: &str) -> Option<Resolved> {
     scoped_key(Scope::Topic, ConfigSourceCode::Topic, layers, overrides, name)
 }
@@ -85,7 +85,7 @@ pub fn topic_keys(layers: &Layers, overrides: &Overrides) -> Vec<Resolved> {
     shown.filter_map(|def| topic_key(layers, overrides, def.name)).collect()
 }
 
-/// A group key: the group's own value, or that of the broker key behind it.
+/// A group key: the group's own value, or that of the broker key that provides its default.
 pub fn group_key(layers: &Layers, overrides: &Overrides, name: &str) -> Option<Resolved> {
     let mut key = scoped_key(Scope::Group, ConfigSourceCode::Group, layers, overrides, name)?;
     // The key has no default, and Kafka shows the assignor that is in use.
@@ -190,14 +190,14 @@ fn scoped_key(
     } else if scope == Scope::Group
         && let Some(default) = def.default
     {
-        let value = Some(default.to_owned()).filter(|_| !sensitive);
+        let value = if sensitive { None } else { Some(default.to_owned()) };
         let source = ConfigSourceCode::Default;
         synonyms.push(ConfigSynonym { name: name.to_owned(), value, source });
     }
     let source = synonyms.first().map_or(ConfigSourceCode::Default, |synonym| synonym.source);
     Some(Resolved {
         name: name.to_owned(),
-        value: value.filter(|_| !sensitive),
+        value: if sensitive { None } else { value },
         source,
         synonyms,
         def: Some(def),
@@ -213,7 +213,7 @@ fn broker_entry(layers: &Layers, name: &str, synonyms: Vec<ConfigSynonym>) -> Re
     let value = text.map(|text| def.map_or_else(|| text.clone(), |def| shown(def, &text)));
     Resolved {
         name: name.to_owned(),
-        value: value.filter(|_| !sensitive),
+        value: if sensitive { None } else { value },
         source: synonyms.first().map_or(ConfigSourceCode::Default, |synonym| synonym.source),
         synonyms,
         def,
@@ -228,7 +228,7 @@ fn broker_synonyms(layers: &Layers, name: &str) -> Vec<ConfigSynonym> {
     let mut found = Vec::new();
     let mut push = |name: &str, value: Option<&str>, source| {
         let sensitive = keys::find_broker(name).is_none_or(KeyDef::sensitive);
-        let value = value.filter(|_| !sensitive).map(|value| layers.shown(name, value));
+        let value = if sensitive { None } else { value.map(|value| layers.shown(name, value)) };
         found.push(ConfigSynonym { name: name.to_owned(), value, source });
     };
     for name in &names {

@@ -1,4 +1,4 @@
-//! Finds valid settings that do not do what their author meant. No message has a value.
+//! Finds valid settings that do not do what their author meant. No message contains a setting's value, which may be secret.
 
 use crate::definition::{KeyDef, KeyEffect, Scope};
 use crate::layers::Layers;
@@ -81,12 +81,14 @@ pub fn keys_without_listener(written: &Layers, complete: &Layers) -> Vec<String>
     names.retain(|name| !name.is_empty());
     names.sort();
     names.dedup();
-    // The addresses with `https://` take their keys as a listener of this name.
+    // The `https://` addresses read their TLS keys as if they were a listener named `https`.
     let prefixes = names.iter().map(String::as_str).chain(["https"]).map(secured::listener_prefix);
     let prefixes: Vec<String> = prefixes.collect();
     let fits = |key: &str| prefixes.iter().any(|prefix| key.starts_with(prefix));
     let warning = |Setting { key, origin, .. }: &Setting| {
-        keys::listener_base(key).filter(|_| !fits(key))?;
+        if keys::listener_base(key).is_none() || fits(key) {
+            return None;
+        }
         let why = match fits(&key.to_ascii_lowercase()) {
             true => "write the name of the listener in lower case".to_owned(),
             false => format!("this node has no such listener, only {}", names.join(", ")),
@@ -96,12 +98,12 @@ pub fn keys_without_listener(written: &Layers, complete: &Layers) -> Vec<String>
     written.fixed_settings().filter_map(warning).collect()
 }
 
-/// The warning for a setting that guards something in Kafka and has no effect in Ottla.
+/// The warning for a setting that protects something in Kafka and has no effect in Ottla.
 pub fn missing_guard(key: &str, value: &str) -> Option<String> {
     let (def, value) = (keys::find_broker(key), value.trim());
     let name = def.map_or(key, |def| def.name);
     let fits = |guard: &str| name == guard || guard.ends_with('.') && name.starts_with(guard);
-    let (_, instead) = GUARDS.iter().find(|(guard, _)| fits(guard))?;
+    let (_, instead) = PROTECTIONS.iter().find(|(guard, _)| fits(guard))?;
     // Ottla has the behaviour of Kafka's own classes built in.
     let is_built_in = value.starts_with("org.apache.kafka.common.security.");
     let is_usual = value.is_empty() || def.is_some_and(|def| def.default == Some(value));
@@ -119,13 +121,13 @@ pub fn without_effect(scope: Scope, key: &str, value: &str) -> Option<String> {
     }
 }
 
-/// The fault of a secret with `${NAME}`.
+/// The error for a secret that contains an unreplaced `${NAME}`.
 pub fn name_in_secret(key: &str, value: &str) -> Option<String> {
     keys::find_broker(key).filter(|def| def.sensitive() && def.effect == KeyEffect::InEffect)?;
     has_bare_name(value).then(|| format!("{key}: {BARE_NAME}"))
 }
 
-/// Warnings about the options of a JVM that guard something.
+/// Warnings about JVM options that protect something in Kafka, and have no effect here.
 pub fn jvm_warnings(options: &str) -> Vec<String> {
     const GUARDING: [&str; 6] = [
         "com.sun.net.ssl.checkRevocation",
@@ -145,7 +147,7 @@ pub fn jvm_warnings(options: &str) -> Vec<String> {
         .collect()
 }
 
-/// The settings in effect that no config provider has returned.
+/// The settings in effect whose values do not come from a config provider.
 fn as_written(layers: &Layers) -> impl Iterator<Item = (&Setting, &'static KeyDef)> {
     let known = layers.fixed_settings().filter_map(|set| Some((set, keys::find_broker(&set.key)?)));
     known.filter(|(set, def)| {
@@ -160,7 +162,8 @@ fn has_comment(text: &str) -> bool {
     text.contains(" #") || text.contains("\t#")
 }
 
-/// The name of a certificate has commas too, but `User:` follows none of them.
+/// Whether `super.users` is separated by commas instead of semicolons. A certificate's name has commas too, but none of them is
+/// followed by `User:`.
 fn has_comma_between_users(text: &str) -> bool {
     text.split(',').skip(1).any(|rest| rest.trim_start().starts_with("User:"))
 }
@@ -175,8 +178,9 @@ const OWN_LOGIN: &str = "this node logs in to others as sasl.jaas.config says";
 const NO_QUOTA: &str = "only the quotas of `ottla quota` limit clients";
 const OTHER_PRODUCT: &str = "only Kafka's own logins and ACLs protect this node";
 
-/// Keys, or their prefixes with a dot at the end, and the behaviour of the node without them.
-const GUARDS: [(&str, &str); 22] = [
+/// Keys that protect something in Kafka and have no effect in Ottla (or their prefixes, which end with a dot), each with what the
+/// node does instead.
+const PROTECTIONS: [(&str, &str); 22] = [
     ("alter.config.policy.class.name", "no policy checks changes of settings"),
     ("client.quota.callback.class", NO_QUOTA),
     ("confluent.authorizer.", OTHER_PRODUCT),

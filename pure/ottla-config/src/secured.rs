@@ -66,7 +66,7 @@ pub fn tls_text(
     resolve::broker_text(layers, &own)
 }
 
-/// Java's login configuration for a mechanism of a listener. The most precise key counts.
+/// Java's login configuration for a mechanism of a listener. The most specific key wins.
 pub fn sasl_login(layers: &Layers, listener: &str, mechanism: &str) -> Option<Password> {
     sasl_text(layers, listener, mechanism, "sasl.jaas.config").map(Password::new)
 }
@@ -100,7 +100,7 @@ pub fn protocols(layers: &Layers) -> BTreeMap<String, SecurityProtocol> {
     own.chain(peers.map(|peer| (peer.name, peer.protocol))).collect()
 }
 
-/// Whether the start script of a container image turns this variable into users or stores.
+/// Whether the start script of a container image turns this variable into SASL users, keystores or truststores.
 pub(crate) fn is_image_variable(variable: &str, value: &str) -> bool {
     let Some(name) = variable.strip_prefix("KAFKA_") else { return false };
     match name.rsplit_once('_') {

@@ -1,4 +1,4 @@
-//! The settings of one share group: the broker's limits for them, and the meaning of those that are words.
+//! The settings of one share group: the broker's limits for them, and the parsing of those whose values are words.
 
 use crate::keys::group_level::GroupConfig;
 use crate::keys::share::ShareConfig;
@@ -30,7 +30,7 @@ impl GroupConfig {
         }
     }
 
-    /// Moves the values into the broker's limits. A limit may have changed after the value was set.
+    /// Clamps the values to the broker's limits. A limit may have changed after the value was set.
     pub(crate) fn within_share_limits(mut self, broker: &ShareConfig) -> Self {
         let values = [
             &mut self.share_session_timeout_ms,

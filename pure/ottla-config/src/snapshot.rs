@@ -134,8 +134,8 @@ impl BrokerConfig {
         Self::build(Layers::default()).expect("the defaults are valid, as a test shows")
     }
 
-    /// The same node with other dynamic values: those of this broker, and those of all brokers. They must not change its
-    /// listeners: a node binds them only at its start, and would send clients to addresses that nobody serves.
+    /// A snapshot of the same node with other dynamic values: those of this broker, and those of all brokers. They must not change
+    /// its listeners, because a node binds them only at startup, and would send clients to addresses that nobody serves.
     pub fn with_dynamic(
         &self,
         broker: Overrides,
@@ -151,7 +151,7 @@ impl BrokerConfig {
         Ok(next)
     }
 
-    /// Effective settings of a topic with these overrides. An invalid override is ignored, and the others hold.
+    /// Effective settings of a topic with these overrides. An invalid override is ignored, and the others still apply.
     pub fn topic_config(&self, overrides: &Overrides) -> TopicConfig {
         let text = |name: &str| resolve::scoped_text(Scope::Topic, &self.layers, overrides, name);
         let default = |name: &str| {
@@ -209,8 +209,8 @@ impl BrokerConfig {
         matches!(&self.quorum.voters[..], [only] if only.id == self.node_id)
     }
 
-    /// Whether an empty node founds a quorum of its own, which others may join. This is a controller without a list of
-    /// voters; if there are bootstrap servers, it must be the first of them.
+    /// Whether an empty node bootstraps a quorum of its own, which others may join. This is a controller without a list of voters;
+    /// if there are bootstrap servers, it must be the first of them.
     pub fn founds_quorum(&self) -> bool {
         let is_first = self.quorum.bootstrap_servers.first().is_none_or(|first| self.is_own(first));
         self.is_controller() && self.quorum.voters.is_empty() && is_first
@@ -300,12 +300,12 @@ impl BrokerConfig {
         list::elements(&text).into_iter().map(str::to_ascii_uppercase).collect()
     }
 
-    /// Java's login configuration for a mechanism of a listener, with its users. The most precise key counts.
+    /// Java's login configuration for a mechanism of a listener, with its users. The most specific key wins.
     pub fn sasl_login(&self, listener: &str, mechanism: &str) -> Option<Password> {
         secured::sasl_login(&self.layers, listener, mechanism)
     }
 
-    /// A limit that is set for one listener. It holds beside the node's limit with the same key.
+    /// A limit that is set for one listener. It applies in addition to the node's limit with the same key.
     pub fn listener_limit(&self, listener: &str, key: &str) -> Option<i32> {
         let name = format!("{}{key}", listener_prefix(listener));
         self.layers.set_value(&name)?.trim().parse().ok()
@@ -392,7 +392,8 @@ fn read_groups(layers: Layers) -> Result<BrokerConfig, Vec<ConfigError>> {
     }
 }
 
-/// Messages repeat values or parts of them, and a placeholder at the wrong key may stand for a password.
+/// Removes provided values from an error. Error messages quote values or parts of them, and a placeholder at the wrong key may
+/// stand for a password.
 fn concealed(layers: &Layers, error: ConfigError) -> ConfigError {
     let secret = layers.provided_keys().find(|(key, provided)| {
         let def = keys::find_broker(key).filter(|def| !def.sensitive());
@@ -430,7 +431,7 @@ pub fn data_dir(layers: &Layers) -> String {
 pub fn metadata_dir_choices(layers: &Layers) -> Vec<String> {
     let is_chosen = layers.set_value("metadata.log.dir").is_some_and(|dir| !dir.trim().is_empty());
     let ConfiguredDirs { main, others, .. } = data_dirs(layers);
-    std::iter::once(main).chain(others.into_iter().filter(|_| !is_chosen)).collect()
+    if is_chosen { vec![main] } else { std::iter::once(main).chain(others).collect() }
 }
 
 /// Data directories of a node.
@@ -467,7 +468,7 @@ fn data_dirs(layers: &Layers) -> ConfiguredDirs {
     }
 }
 
-/// The same for `data`, `./data` and `data/`.
+/// The components of a path, which are the same for `data`, `./data` and `data/`.
 fn parts(path: &str) -> impl Iterator<Item = Component<'_>> {
     Path::new(path).components().filter(|part| *part != Component::CurDir)
 }

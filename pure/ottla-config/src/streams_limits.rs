@@ -44,8 +44,8 @@ pub(crate) fn fault(broker: &StreamsConfig, name: &str, text: &str) -> Option<St
 }
 
 impl GroupConfig {
-    /// Moves the values into the broker's limits. A limit may have changed after the value was set. The broker's own
-    /// defaults need not be within them.
+    /// Clamps the values to the broker's limits. A limit may have changed after the value was set. The broker's own defaults need
+    /// not be within them.
     pub(crate) fn within_streams_limits(mut self, broker: &StreamsConfig, defaults: &Self) -> Self {
         let pull = |value: &mut i32, default: i32, least: i32, most: i32| {
             *value = (*value).min(most.max(default)).max(least.min(default));

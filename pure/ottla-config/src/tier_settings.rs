@@ -3,7 +3,7 @@
 use crate::keys::topic_level::TopicConfig;
 use crate::snapshot::BrokerConfig;
 
-/// Value of a local retention that is the topic's whole retention.
+/// This value of a local retention setting means the same as the topic's total retention.
 const AS_TOTAL: i64 = -2;
 
 impl TopicConfig {

@@ -21,7 +21,7 @@ use ottla_protocol::messages::{
 use crate::image::{DelegationToken, MetadataImage, ReplayError};
 use crate::record::MetadataRecord;
 
-mod account;
+mod log_lines;
 mod acls;
 mod quotas;
 mod after_crash;
@@ -55,7 +55,7 @@ mod refusal;
 mod registration;
 mod renewal;
 mod reported_logs;
-mod rivals;
+mod divergence;
 mod scram_users;
 mod sessions;
 mod slow_brokers;
@@ -68,11 +68,11 @@ mod unregister;
 mod update_features;
 mod updates;
 
-pub use account::{Cause, LogLine, account};
 pub use balance::BalancerChange;
 pub use bootstrap::BOOTSTRAP_NAME;
 pub use internal_topics::NewInternalTopic;
 pub use later_logs::{EPOCHS_SKIPPED, report_later_logs};
+pub use log_lines::{Cause, LogLine, account};
 pub use producer_ids::{PRODUCER_ID_BLOCK, ProducerIdBlock};
 pub use soft::ControllerSoftState;
 pub use tokens::{TokenChange, TokenCommand};
@@ -250,7 +250,9 @@ impl Controller {
         soft.follow(&self.image, now_ms);
         let decision = self.decide(soft, now_ms, command);
         soft.unfinished.follow(&self.image, &decision.records);
-        if let Some(clocks) = soft.clocks.as_mut().filter(|_| !decision.records.is_empty()) {
+        if let Some(clocks) = soft.clocks.as_mut()
+            && !decision.records.is_empty()
+        {
             clocks.written_ms = now_ms;
         }
         decision

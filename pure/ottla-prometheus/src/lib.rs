@@ -1,10 +1,10 @@
-//! Writes Prometheus' text format. The caller sees to valid names; the values of labels may be any text.
+//! Writes Prometheus' text format. The caller must pass valid names; the values of labels may be any text.
 
 use std::io::Write as _;
 
 use ottla_protocol::Str;
 
-/// The first lines of a family. Without a `kind` it is untyped.
+/// Writes the HELP and TYPE lines of a metric family. Without a `kind` it is untyped.
 pub fn describe(out: &mut Vec<u8>, [first, rest]: [&str; 2], help: &str, kind: Option<&str>) {
     let _in_memory = writeln!(out, "# HELP {first}{rest} {help}");
     if let Some(kind) = kind {
@@ -12,7 +12,7 @@ pub fn describe(out: &mut Vec<u8>, [first, rest]: [&str; 2], help: &str, kind: O
     }
 }
 
-/// The line of one series. Its name comes in two parts, so that no caller has to join them.
+/// Writes the line of one series. Its name comes in two parts, so that no caller has to join them.
 pub fn series<'t>(
     out: &mut Vec<u8>,
     name: [&str; 2],

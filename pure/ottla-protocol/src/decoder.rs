@@ -223,7 +223,8 @@ impl Decoder {
         }
     }
 
-    /// Each invalid byte becomes three. The text must still fit into a string, because answers and records repeat it.
+    /// Reads UTF-8 text. Each invalid byte is replaced by U+FFFD, which takes three bytes. The result must still fit into a
+    /// protocol string, because responses and records repeat it.
     fn text(&mut self, field: &'static str, length: usize) -> Result<Str, DecodeError> {
         let text = Str::from_utf8_lossy(self.slice(field, length)?);
         match text.len() {

@@ -10,7 +10,7 @@ use crate::encode_error::{EncodeError, EncodeErrorKind as Kind};
 use crate::str::Str;
 use crate::uuid::Uuid;
 
-/// Usual least size of a chunk. Copying fewer bytes is cheaper.
+/// Default minimum size of a chunk. Copying fewer bytes is cheaper than sharing them.
 const CHUNK_MIN: usize = 1024;
 /// Room for the small values between chunks.
 const TAIL_BYTES: usize = 512;
@@ -42,7 +42,7 @@ impl Encoder {
         Self::with_tail(BytesMut::with_capacity(bytes), CHUNK_MIN)
     }
 
-    /// Writes behind the bytes in `buffer`. Copies everything, so that [`Encoder::into_buffer`] can return it.
+    /// Creates an encoder that appends to `buffer`. Copies everything, so that [`Encoder::into_buffer`] can return it.
     pub fn behind(buffer: BytesMut) -> Self {
         Self::with_tail(buffer, usize::MAX)
     }
@@ -180,7 +180,7 @@ impl Encoder {
             self.seal();
             self.chunks_len += bytes.len();
             self.chunks.push(bytes.clone());
-            // The rest of the tail would otherwise grow anew, a few bytes at a time.
+            // Reserve in one step, because the buffer would otherwise grow again a few bytes at a time.
             if self.tail.capacity() < TAIL_BYTES / 8 {
                 self.tail.reserve(TAIL_BYTES);
             }
@@ -297,7 +297,7 @@ impl Encoder {
         next: u32,
     ) -> Result<usize, EncodeError> {
         let mut at = from;
-        // The fields are in the order of the peer, so `next` may also follow a higher tag.
+        // The unknown fields are in the order in which the peer sent them, so the tag `next` may also come after a higher tag.
         if fields.get(from..).unwrap_or_default().iter().any(|field| field.tag == next) {
             return Err(self.error("unknown tagged fields", Kind::TagTaken(next)));
         }

@@ -43,7 +43,7 @@ impl ErrorCode {
         self as i16
     }
 
-    /// The code of a peer that may know newer codes than this table. Those become `UnknownServerError`.
+    /// Converts a code from a peer that may know newer codes than this table. An unknown code becomes `UnknownServerError`.
     pub fn from_code_or_unknown(code: i16) -> ErrorCode {
         Self::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
     }

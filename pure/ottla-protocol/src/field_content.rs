@@ -1,7 +1,7 @@
 //! Reads and writes the content of Ottla's own tagged fields, for the code that is generated from `schema/ottla.fields`.
 //!
-//! Rule: a field that cannot be read is `None`, and never an error of its message. Reason: anybody may use the same
-//! tag for something else, and Kafka skips such a field. Without the rule, that client's requests would fail only here.
+//! A field that cannot be read is treated as absent, and never makes its message invalid. Any client may use the same tag for
+//! something else, and Kafka skips such a field, so otherwise that client's requests would fail only with Ottla.
 
 use bytes::{Buf, Bytes};
 

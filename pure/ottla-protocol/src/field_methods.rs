@@ -1,4 +1,4 @@
-//! The hand-written methods of Ottla's own fields.
+//! The hand-written methods of Ottla's own tagged fields, whose types are generated.
 
 use std::cmp::Ordering;
 
@@ -34,7 +34,7 @@ macro_rules! json_field {
 }
 
 impl JobStamp {
-    /// `None` if one is unknown, or if they are of different logs.
+    /// Orders two job stamps. `None` if one is missing, or if they have different topic ids and so belong to different logs.
     pub fn compare(one: Option<Self>, other: Option<Self>) -> Option<Ordering> {
         let (one, other) = one.zip(other).filter(|(one, other)| one.topic_id == other.topic_id)?;
         Some((one.leader_epoch, one.offset).cmp(&(other.leader_epoch, other.offset)))
@@ -42,7 +42,7 @@ impl JobStamp {
 }
 
 impl QueueCounts {
-    /// Records that no worker can get yet.
+    /// The number of records that no share consumer can get yet.
     pub fn waiting(&self) -> u64 {
         self.delayed + self.backing_off + self.blocked
     }

@@ -13,8 +13,8 @@ pub fn intended_replicas<'a>(
 
 /// Numbers the racks of these brokers from 0, in the order of their names.
 ///
-/// A broker without `broker.rack` may stand anywhere, so it shares a rack with no other. If such brokers counted as one rack,
-/// the first broker that gets a name would receive a replica of every partition. If no broker has a name, all are in rack 0.
+/// A broker without `broker.rack` may be anywhere, so it gets a rack of its own. If such brokers counted as one rack, the first
+/// broker that gets a rack name would receive a replica of every partition. If no broker has a rack name, all are in rack 0.
 pub fn rack_numbers(names: &[Option<&str>]) -> Vec<usize> {
     let named = Vec::from_iter(BTreeSet::from_iter(names.iter().flatten().copied()));
     if named.is_empty() {

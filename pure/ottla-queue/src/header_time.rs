@@ -37,7 +37,8 @@ fn of_date(text: &str) -> Option<i64> {
         let text = text.split('[').next()?.replacen(' ', "T", 1);
         let whole = OffsetDateTime::parse(&text, &Iso8601::PARSING).ok();
         let local = || PrimitiveDateTime::parse(&text, &Iso8601::PARSING).ok();
-        let day = || Date::parse(&text, &Iso8601::PARSING).ok().filter(|_| !text.contains('T'));
+        let day =
+            || if text.contains('T') { None } else { Date::parse(&text, &Iso8601::PARSING).ok() };
         whole.or_else(|| Some(local().or_else(|| Some(day()?.midnight()))?.assume_utc()))
     })?;
     i64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok()

@@ -37,13 +37,13 @@ pub enum QueueLimit {
 const PAUSE_MS: i64 = 5000;
 
 #[derive(Debug, Default)]
-pub(crate) struct NoticeBoard {
+pub(crate) struct PendingNotices {
     /// One of each kind at most.
     notices: Vec<QueueNotice>,
     quiet_until_ms: i64,
 }
 
-impl NoticeBoard {
+impl PendingNotices {
     pub(crate) fn post(&mut self, kind: NoticeKind, offset: i64, records: u64) {
         match self.notices.iter_mut().find(|notice| notice.kind == kind) {
             Some(notice) => notice.records += records,

@@ -10,7 +10,7 @@ use ottla_plant::{Plant, planted};
 
 use crate::counts::{QueueCounts, QueueTotals};
 use crate::dead_letters::DeadRange;
-use crate::notices::{NoticeBoard, QueueNotice};
+use crate::notices::{PendingNotices, QueueNotice};
 use crate::order::KeyOrder;
 use crate::rules::QueueRules;
 use crate::spans::{SpanMap, SpanState};
@@ -39,7 +39,7 @@ pub struct SharedQueue {
     spans: SpanMap,
     /// The ranges in which records were first acquired, as first offset and end. Like Kafka's in-flight batches, they are
     /// redelivered as a whole. Empty if the group may deliver out of order (`QueueRules::reorders`).
-    lots: BTreeMap<i64, i64>,
+    in_flight_batches: BTreeMap<i64, i64>,
     /// If the group must inspect records before it delivers them (`QueueRules::scans`), only offsets below this one are offered.
     scanned: i64,
     is_node_full: bool,
@@ -57,7 +57,7 @@ pub struct SharedQueue {
     dead: BTreeMap<i64, DeadRange>,
     given_up: u64,
     totals: QueueTotals,
-    notices: NoticeBoard,
+    notices: PendingNotices,
 }
 
 /// The two clocks, in milliseconds.
@@ -79,9 +79,9 @@ impl SharedQueue {
         let sums = self.spans.sums();
         QueueCounts {
             start_offset: self.spans.start(),
-            held: (sums.held + sums.settling).unsigned_abs(),
+            held: (sums.held + sums.persisting).unsigned_abs(),
             delayed: sums.delayed.unsigned_abs(),
-            backing_off: sums.resting.unsigned_abs(),
+            backing_off: sums.backing_off.unsigned_abs(),
             blocked: sums.blocked.unsigned_abs(),
             retried: sums.retried.unsigned_abs(),
             dead: self.given_up,
@@ -110,12 +110,12 @@ impl SharedQueue {
         if planted(Plant::ShareKeyFreedByRelease) {
             self.free_keys(offsets.clone());
         }
-        match self.rules.backoff.filter(|_| count > 0) {
-            Some(backoff) => {
+        match self.rules.backoff {
+            Some(backoff) if count > 0 => {
                 let until_ms = self.now.monotonic_ms.saturating_add(backoff.after(count));
-                self.spans.set(offsets, count, SpanState::Resting { until_ms });
+                self.spans.set(offsets, count, SpanState::BackingOff { until_ms });
             }
-            None => self.offer(offsets, count),
+            _ => self.offer(offsets, count),
         }
     }
 
@@ -156,8 +156,10 @@ impl SharedQueue {
         self.spans.cut_below(start);
         self.free_keys(passed);
         self.scanned = self.scanned.max(start);
-        while let Some(lot) = self.lots.first_entry().filter(|lot| *lot.get() <= start) {
-            lot.remove();
+        while let Some(in_flight) =
+            self.in_flight_batches.first_entry().filter(|in_flight| *in_flight.get() <= start)
+        {
+            in_flight.remove();
         }
     }
 }

@@ -20,7 +20,7 @@ pub(crate) const UNPACKED_BYTES_MAX: usize = 256 << 20;
 const NEAR_OFFSETS: i64 = 64;
 /// A reading ends after this many aborted batches and gaps. They do not count towards the byte limit, so they need a limit of their
 /// own.
-const VOIDS_MAX: usize = 1000;
+const EMPTY_RANGES_MAX: usize = 1000;
 /// Batches up to this size are examined on the current thread, which is faster than switching to another.
 const LIGHT_BYTES: usize = 32 << 10;
 /// A batch below this size is always sent whole, and not reduced to the acquired records.
@@ -48,7 +48,7 @@ pub struct LogReading {
     /// In offset order.
     pub(crate) batches: Vec<ReadBatch>,
     /// Offsets without a record to deliver: compaction has removed them, or their transaction was aborted.
-    pub(crate) voids: Vec<Range<i64>>,
+    pub(crate) empty_ranges: Vec<Range<i64>>,
     /// The end of the offsets that were read.
     pub(crate) end: i64,
     /// In offset order. Empty before [`LogReading::examine`].
@@ -120,7 +120,7 @@ impl LogReading {
             offsets: 0,
             excerpts: VecDeque::new(),
             batches: Vec::new(),
-            voids: Vec::new(),
+            empty_ranges: Vec::new(),
             end: 0,
             facts: Vec::new(),
         }
@@ -181,7 +181,7 @@ impl LogReading {
             let batch = ReadBatch { header, bytes, kept: None };
             let offsets = batch.offsets();
             let removed = self.take_wanted_below(offsets.start);
-            self.voids.extend(removed.map(|first| first.max(self.end)..offsets.start));
+            self.empty_ranges.extend(removed.map(|first| first.max(self.end)..offsets.start));
             self.end = self.end.max(offsets.start);
             let Some(next) = self.wanted.front() else { break };
             if next.start < offsets.end {
@@ -192,7 +192,7 @@ impl LogReading {
                     && !header.is_control()
                     && aborted.iter().any(is_aborted)
                 {
-                    self.voids.push(offsets.clone());
+                    self.empty_ranges.push(offsets.clone());
                 } else if !self.keep(batch) {
                     self.wanted.clear();
                     break;
@@ -200,7 +200,7 @@ impl LogReading {
                 self.take_wanted_below(offsets.end);
             }
             self.end = offsets.end;
-            if self.voids.len() >= VOIDS_MAX {
+            if self.empty_ranges.len() >= EMPTY_RANGES_MAX {
                 self.wanted.clear();
                 break;
             }
@@ -235,7 +235,7 @@ impl LogReading {
 
     /// Whether nothing was found.
     pub fn is_empty(&self) -> bool {
-        self.batches.is_empty() && self.voids.is_empty()
+        self.batches.is_empty() && self.empty_ranges.is_empty()
     }
 
     /// The average bytes per offset in the batches.

@@ -35,9 +35,9 @@ pub(crate) enum SpanState {
         until_ms: i64,
     },
     /// The next state is being written to the share coordinator.
-    Settling,
+    Persisting,
     /// The delivery has failed, and the record waits for its back-off to end.
-    Resting {
+    BackingOff {
         until_ms: i64,
     },
     /// Waits for a time of the wall clock.
@@ -54,7 +54,7 @@ pub(crate) enum SpanState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SpanTimer {
     Lock,
-    Rest,
+    Backoff,
     Delay,
 }
 
@@ -70,8 +70,8 @@ pub(crate) struct OffsetSpan {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct SpanSums {
     pub(crate) held: i64,
-    pub(crate) settling: i64,
-    pub(crate) resting: i64,
+    pub(crate) persisting: i64,
+    pub(crate) backing_off: i64,
     pub(crate) delayed: i64,
     pub(crate) blocked: i64,
     pub(crate) archiving: i64,
@@ -269,7 +269,7 @@ impl StoredSpan {
     fn timer(&self) -> Option<(SpanTimer, i64)> {
         match self.state {
             SpanState::Held { until_ms, .. } => Some((SpanTimer::Lock, until_ms)),
-            SpanState::Resting { until_ms } => Some((SpanTimer::Rest, until_ms)),
+            SpanState::BackingOff { until_ms } => Some((SpanTimer::Backoff, until_ms)),
             SpanState::Delayed { due_ms } => Some((SpanTimer::Delay, due_ms)),
             _ => None,
         }
@@ -283,15 +283,15 @@ impl SpanSums {
         match span.state {
             Available => {}
             Held { .. } => self.held += offsets,
-            Settling => self.settling += offsets,
-            Resting { .. } => self.resting += offsets,
+            Persisting => self.persisting += offsets,
+            BackingOff { .. } => self.backing_off += offsets,
             Delayed { .. } => self.delayed += offsets,
             Blocked => self.blocked += offsets,
             Archiving => self.archiving += offsets,
             Finished => self.finished += offsets,
         }
         let (failures, stored_ranges) = match span.state {
-            Held { .. } | Settling => (span.count - 1, offsets),
+            Held { .. } | Persisting => (span.count - 1, offsets),
             Archiving | Finished => (0, sign),
             _ => (span.count, sign * i64::from(span.count > 0)),
         };

@@ -14,12 +14,12 @@ use crate::progress::{FollowerProgress, Lag, UNKNOWN};
 mod altered;
 mod fetched;
 mod isr_change;
-mod look;
+mod slow_replicas;
 
 pub use altered::{AlterOutcome, Altered};
 pub use fetched::{FetchVerdict, FollowerFetch, FollowerGaps};
-pub use look::DelayLook;
-use look::LastLook;
+pub use slow_replicas::DelayLook;
+use slow_replicas::LastCheck;
 
 /// State of a partition, as stored by the controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -118,7 +118,7 @@ pub struct Leader {
     durable_end: i64,
     log_end: i64,
     settings: LeaderSettings,
-    last_look: LastLook,
+    last_check: LastCheck,
 }
 
 impl Leader {
@@ -146,7 +146,7 @@ impl Leader {
             durable_end: log.durable_end,
             log_end: log.log_end,
             settings,
-            last_look: LastLook::default(),
+            last_check: LastCheck::default(),
         };
         leader.assign(state.replicas, now_ms);
         leader.commit(now_ms, out);
@@ -169,7 +169,7 @@ impl Leader {
             LeaderEvent::Configured(settings) => self.settings = settings,
             LeaderEvent::Brokers(active) => self.brokers_changed(active),
             LeaderEvent::Tick => self.tick(now_ms, out),
-            LeaderEvent::Look(look) => self.look(now_ms, &look, out),
+            LeaderEvent::Look(check) => self.check_slow_replicas(now_ms, &check, out),
         }
         self.commit(now_ms, out);
     }
@@ -246,7 +246,7 @@ impl Leader {
             follower.id == id
                 && self.isr.committed.contains(&id)
                 && follower.end >= offset
-                && (follower.whole_from..=follower.end).contains(&offset)
+                && (follower.gapless_from..=follower.end).contains(&offset)
         })
     }
 

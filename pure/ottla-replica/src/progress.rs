@@ -30,14 +30,14 @@ pub(crate) struct FollowerProgress {
     /// missing.
     pub(crate) deleted_to: i64,
     /// The follower's log has no gap (missing segment files) from this offset on.
-    pub(crate) whole_from: i64,
+    pub(crate) gapless_from: i64,
     /// The last time at which the follower had all of the leader's records.
     pub(crate) caught_up_ms: i64,
     /// Whether the follower's broker, with this broker epoch, may be in an ISR.
     pub(crate) is_eligible: bool,
     /// The follower's log has no record that the leader has deleted, and does not start after its fetch offset. Joining the ISR
     /// requires this, because if the follower becomes leader, its log start offset applies to all replicas.
-    pub(crate) has_fitting_start: bool,
+    pub(crate) has_valid_start: bool,
     /// The controller removed the follower from the ISR, and it has not fetched since. Its broker may still run, but have lost the
     /// disk of this replica.
     pub(crate) is_removed: bool,
@@ -72,11 +72,11 @@ impl FollowerProgress {
             id,
             broker_epoch: NO_BROKER_EPOCH,
             end: UNKNOWN,
-            whole_from: UNKNOWN,
+            gapless_from: UNKNOWN,
             deleted_to: UNKNOWN,
             caught_up_ms: if in_isr { now_ms } else { i64::MIN / 2 },
             is_eligible: in_isr,
-            has_fitting_start: true,
+            has_valid_start: true,
             is_removed: false,
             is_inactive: false,
             stalls: Stalls::default(),
@@ -94,7 +94,7 @@ impl FollowerProgress {
 
     /// Stores a fetch at offset `end`, when the leader's log ended at `leader_end`. If the follower has reached the
     /// leader's log end of its previous fetch, it was caught up at that time.
-    pub(crate) fn note(&mut self, end: i64, whole_from: i64, leader_end: i64, now_ms: i64) {
+    pub(crate) fn note(&mut self, end: i64, gapless_from: i64, leader_end: i64, now_ms: i64) {
         if end >= leader_end {
             self.caught_up_ms = self.caught_up_ms.max(now_ms);
         } else if end >= self.leader_end_at_fetch {
@@ -102,7 +102,7 @@ impl FollowerProgress {
         }
         self.keeps_up = end >= leader_end.min(self.leader_end_at_fetch);
         self.is_late &= end == self.end;
-        (self.end, self.whole_from) = (end, whole_from);
+        (self.end, self.gapless_from) = (end, gapless_from);
         (self.leader_end_at_fetch, self.fetched_ms) = (leader_end, now_ms);
     }
 

@@ -1,5 +1,5 @@
-//! The demands of a topic on the schemas of its records, and the trait by which a broker has them checked. The broker
-//! knows the schema registry only by this trait, so it builds without the libraries for schemas (ADR 55).
+//! The schema validation that a topic requires for its records, and the trait through which a broker has them checked. The broker
+//! knows the schema registry only through this trait, so it can be built without the schema libraries (ADR 55).
 
 use std::future::ready;
 use std::pin::Pin;
@@ -9,7 +9,8 @@ use ottla_protocol::records::BatchError;
 
 /// Checks batches against the schemas of a registry.
 pub trait SchemaJudge: Send + Sync {
-    /// Checks one batch of a topic, without a request. `waited` is the last read since the batch arrived.
+    /// Checks one batch of a topic against the schemas in memory, without any I/O. `waited` is the result of the last call of
+    /// `read_schemas` since the batch arrived.
     fn check_batch(
         &self,
         topic: (&str, &TopicValidation),
@@ -17,13 +18,14 @@ pub trait SchemaJudge: Send + Sync {
         waited: RegistryWait,
     ) -> BatchVerdict;
 
-    /// Reads the registry's topic: briefly if `may_be_brief` and the state is only old, and otherwise to its end.
+    /// Reads new schemas from the registry's topic. It reads only briefly if `may_be_brief` is set and the registry's state is
+    /// merely stale; otherwise it reads to the end of the topic.
     fn read_schemas(&self, may_be_brief: bool) -> ReadingSchemas<'_>;
 }
 
 pub type ReadingSchemas<'a> = Pin<Box<dyn Future<Output = RegistryWait> + Send + 'a>>;
 
-/// The last thing that the schema registry did for one request.
+/// How the schema registry last updated its state for one produce request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RegistryWait {
     None,
@@ -32,7 +34,7 @@ pub enum RegistryWait {
     Failed,
 }
 
-/// The demands of a topic: one for its keys, one for its values, or both.
+/// The validation that a topic requires: for its keys, for its values, or both.
 #[derive(Debug, PartialEq, Eq)]
 pub struct TopicValidation {
     pub demands: Vec<SchemaDemand>,
@@ -40,7 +42,7 @@ pub struct TopicValidation {
     pub unpacked_bytes_max: usize,
 }
 
-/// The settings of a topic for its keys, or for its values.
+/// A topic's validation settings for its keys, or for its values.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SchemaDemand {
     pub is_key: bool,
@@ -56,16 +58,17 @@ pub struct SchemaDemand {
 #[derive(Debug, PartialEq, Eq)]
 pub enum BatchVerdict {
     Accepted,
-    /// The registry's state is old. A brief read is enough.
+    /// The registry's state is stale. A brief read of its topic is enough.
     NeedsRefresh,
-    /// The registry is not loaded, lacks a schema, or is too busy. It must read to the end.
+    /// The registry is not loaded, lacks a schema, or is too busy. It must read its topic to the end.
     NeedsCatchUp,
     /// The index of each bad record, with the reason.
     Refused(Vec<(i32, String)>),
     Unreadable(BatchError),
 }
 
-/// The judge of a program without a registry. It refuses every batch: to accept one would ignore its topic's settings.
+/// The validator of a build without a schema registry. It rejects every batch, because accepting one would ignore the topic's
+/// settings.
 pub struct WithoutSchemas;
 
 impl SchemaJudge for WithoutSchemas {

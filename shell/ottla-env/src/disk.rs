@@ -103,7 +103,7 @@ pub enum Advice {
     DontNeed,
 }
 
-/// The other users of an open file whose name was removed.
+/// Whether anybody else may still use an open file whose name was removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OtherUsers {
     /// The file has no name and no other handle, in any process. Nobody can see a change of it.
@@ -172,12 +172,12 @@ pub trait Disk: Clone + Send + Sync + 'static {
     /// Those of statvfs(3), and `Unsupported` if the file system does not report its size.
     fn space(&self, path: &Path) -> io::Result<(u64, u64)>;
 
-    /// Writes of at least this many bytes are worth a sync of a file of their own.
+    /// From this many bytes on, it is cheaper to write data straight to its own file and sync that file than to write it twice.
     fn large_write_bytes(&self) -> usize {
         LARGE_WRITE_BYTES
     }
 
-    /// Always `None`.
+    /// Always `None`. It is kept only for compatibility with earlier releases.
     #[deprecated = "every write of a segment goes through the page cache"]
     fn direct_write_bytes(&self) -> Option<usize> {
         None
@@ -361,7 +361,7 @@ pub trait File: Send + Sync + 'static {
     fn other_users(&self) -> OtherUsers {
         OtherUsers::Possible
     }
-    /// Always `None`.
+    /// Always `None`. It is kept only for compatibility with earlier releases.
     ///
     /// # Errors
     /// None.

@@ -78,7 +78,7 @@ pub enum ObjectPart {
     Whole,
     /// The range must not be empty, and must begin within the object.
     Span(Range<u64>),
-    /// So many of the last bytes.
+    /// This many bytes at the end of the object.
     Tail(u64),
 }
 
@@ -86,7 +86,7 @@ impl ObjectPart {
     /// The range in an object of `len` bytes.
     ///
     /// # Errors
-    /// If a span is empty or lies behind the object.
+    /// If a span is empty or begins after the end of the object.
     pub fn within(&self, len: u64) -> Result<Range<u64>, StoreError> {
         match self {
             ObjectPart::Whole => Ok(0..len),
@@ -126,7 +126,7 @@ pub enum StoreFault {
     Missing,
     /// The name is taken.
     Exists,
-    /// The keys are wrong or lack a right.
+    /// The credentials are wrong or lack a permission.
     Denied,
     /// The bucket is missing, or the store cannot serve at all. A retry does not help.
     Unusable,

@@ -1,4 +1,4 @@
-//! Monotonic time as a plain number, so that machines can take it as an argument.
+//! Monotonic time as a plain number, so that pure state machines can take it as an argument.
 
 use std::ops::{Add, Sub};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Limits a warning that peers or clients can cause with every request.
+//! Rate-limits a warning that peers or clients can cause with every request.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 

@@ -1,4 +1,5 @@
-//! In a process of its own: a fork holds the files of other tests for a moment, and some of those count their handles.
+//! Tests of running a user's commands. They need a test process of their own: a fork briefly holds the open files of other tests,
+//! and some of those tests count their file handles.
 
 #![allow(clippy::disallowed_types, clippy::disallowed_methods, clippy::unwrap_used, deprecated)]
 

@@ -7,10 +7,10 @@ use super::{BalancePace, SETTLE_INTERVALS};
 use crate::view::{BalanceView, BrokerFuture};
 
 #[derive(Debug, Default)]
-pub(super) struct BrokerPresence(BTreeMap<i32, PresenceSpell>);
+pub(super) struct BrokerPresence(BTreeMap<i32, PresencePeriod>);
 
 #[derive(Debug, Clone, Copy)]
-struct PresenceSpell {
+struct PresencePeriod {
     /// The epoch in which the broker is unfenced. `None` while it is down, even if it registers again and again.
     epoch: Option<i64>,
     since_ms: i64,
@@ -21,15 +21,18 @@ impl BrokerPresence {
         let mut epochs: BTreeMap<i32, Option<i64>> = self.0.keys().map(|id| (*id, None)).collect();
         epochs.extend(brokers.map(|(id, epoch, is_active)| (id, is_active.then_some(epoch))));
         for (id, epoch) in epochs {
-            if self.0.get(&id).is_none_or(|spell| spell.epoch != epoch) {
-                self.0.insert(id, PresenceSpell { epoch, since_ms: now_ms });
+            if self.0.get(&id).is_none_or(|period| period.epoch != epoch) {
+                self.0.insert(id, PresencePeriod { epoch, since_ms: now_ms });
             }
         }
     }
 
     /// The time for which a broker has been down; `None` if it is up.
     pub(super) fn down_ms(&self, id: i32, now_ms: i64) -> Option<i64> {
-        self.0.get(&id).filter(|spell| spell.epoch.is_none()).map(|spell| now_ms - spell.since_ms)
+        self.0
+            .get(&id)
+            .filter(|period| period.epoch.is_none())
+            .map(|period| now_ms - period.since_ms)
     }
 
     /// Marks the brokers that have been down for too long as absent. Returns whether the cluster is stable enough to spread
@@ -47,7 +50,7 @@ impl BrokerPresence {
         for id in &holders {
             // A broker may be unregistered while it has replicas.
             view.brokers.entry(*id).or_default();
-            self.0.entry(*id).or_insert(PresenceSpell { epoch: None, since_ms: now_ms });
+            self.0.entry(*id).or_insert(PresencePeriod { epoch: None, since_ms: now_ms });
         }
         self.0.retain(|id, _| view.brokers.contains_key(id));
         let up = view.brokers.values().filter(|broker| broker.is_up).count();
@@ -58,12 +61,14 @@ impl BrokerPresence {
         let in_lost_rack = brokers_of_lost_racks(view);
         let mut waits = Vec::new();
         for (id, broker) in &mut view.brokers {
-            let Some(spell) = self.0.get(id).filter(|_| broker.future == BrokerFuture::Stays)
-            else {
+            if broker.future != BrokerFuture::Stays {
+                continue;
+            }
+            let Some(period) = self.0.get(id) else {
                 continue;
             };
-            let lasted_ms = now_ms - spell.since_ms;
-            let cause = match spell.epoch {
+            let lasted_ms = now_ms - period.since_ms;
+            let cause = match period.epoch {
                 None if !holders.contains(id) => continue,
                 None if in_lost_rack.contains(id) => {
                     "is down, and no replicas are replaced while all brokers of its rack are"

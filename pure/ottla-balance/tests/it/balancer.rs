@@ -82,8 +82,8 @@ impl Timeline {
 #[test]
 fn a_steady_cluster_moves_nothing_in_a_day() {
     for seed in 0..3 {
-        let (mut dice, mut line) = (SplitMix::new(seed), Timeline::balanced(5));
-        let phases: Vec<i64> = (0..40).map(|_| dice.below(200) as i64).collect();
+        let (mut rng, mut line) = (SplitMix::new(seed), Timeline::balanced(5));
+        let phases: Vec<i64> = (0..40).map(|_| rng.below(200) as i64).collect();
         for minute in 0..24 * 60 {
             for (at, one) in line.view.topics.values_mut().flatten().enumerate() {
                 let most = if at < 20 { 1_000 * MIB } else { 300 * MIB };
@@ -92,8 +92,8 @@ fn a_steady_cluster_moves_nothing_in_a_day() {
             }
             for index in 0..20 {
                 let burst = if index == 3 && minute % 60 < 6 { 20 } else { 1 };
-                line.serve("a", index, burst * (50 + dice.below(50) as u64) * 1_000_000);
-                line.serve("b", index, (50 + dice.below(50) as u64) * 1_000_000);
+                line.serve("a", index, burst * (50 + rng.below(50) as u64) * 1_000_000);
+                line.serve("b", index, (50 + rng.below(50) as u64) * 1_000_000);
             }
             assert_eq!(line.pass(1), [], "seed {seed}, minute {minute}");
         }

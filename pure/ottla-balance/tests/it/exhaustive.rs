@@ -62,12 +62,12 @@ fn best(view: &BalanceView, racks: &[usize]) -> Placement {
 fn racks_and_topics_are_as_even_as_possible() {
     let (mut made, mut fewest) = (0, 0);
     for seed in 0..200 {
-        let mut dice = SplitMix::new(seed);
+        let mut rng = SplitMix::new(seed);
         let racks: Vec<usize> =
-            (0..2 + dice.below(3)).map(|_| dice.below(1 + seed as usize % 3)).collect();
-        let (mut view, factor) = (cluster(&racks), 1 + dice.below(3));
-        for _ in 0..3 + dice.below(3) {
-            add(&mut view, "t", &any_replicas(&mut dice, racks.len(), factor), 0);
+            (0..2 + rng.below(3)).map(|_| rng.below(1 + seed as usize % 3)).collect();
+        let (mut view, factor) = (cluster(&racks), 1 + rng.below(3));
+        for _ in 0..3 + rng.below(3) {
+            add(&mut view, "t", &any_replicas(&mut rng, racks.len(), factor), 0);
         }
         let (before, best) = (view.clone(), best(&view, &racks));
         made += copies(&settle(&mut view, usize::MAX));
@@ -84,12 +84,12 @@ fn racks_and_topics_are_as_even_as_possible() {
 fn a_new_broker_costs_few_copies() {
     let (mut made, mut fewest, mut possible, mut missed) = (0, 0, 0, 0);
     for seed in 0..150 {
-        let mut dice = SplitMix::new(seed);
+        let mut rng = SplitMix::new(seed);
         let (racks, factor, each) =
             [(&[0; 3][..], 1, 4), (&[0; 3], 2, 4), (&[0; 4], 3, 3)][seed as usize % 3];
         let mut view = cluster(racks);
         for topic in ["a", "b"] {
-            let sizes: Vec<i64> = (0..each).map(|_| (50 + dice.below(100) as i64) * MIB).collect();
+            let sizes: Vec<i64> = (0..each).map(|_| (50 + rng.below(100) as i64) * MIB).collect();
             add_even(&mut view, topic, racks.len() - 1, factor, &sizes);
         }
         let best = best(&view, racks);

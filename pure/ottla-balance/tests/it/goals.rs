@@ -34,10 +34,10 @@ fn a_new_broker_gets_a_part_of_each_topic() {
 #[test]
 fn a_new_broker_gets_its_bytes() {
     for seed in 0..20 {
-        let (mut dice, mut view, mut least) = (SplitMix::new(seed), cluster(&[0; 6]), 0);
+        let (mut rng, mut view, mut least) = (SplitMix::new(seed), cluster(&[0; 6]), 0);
         for topic in 0..8 {
-            let (scale, count) = (MIB << dice.below(8), 10 + dice.below(30));
-            let sizes: Vec<i64> = (0..count).map(|_| scale * (5 + dice.below(10) as i64)).collect();
+            let (scale, count) = (MIB << rng.below(8), 10 + rng.below(30));
+            let sizes: Vec<i64> = (0..count).map(|_| scale * (5 + rng.below(10) as i64)).collect();
             add_even(&mut view, &format!("t{topic}"), 5, 3, &sizes);
             least += count * 3 / 6;
         }
@@ -181,25 +181,25 @@ fn a_move_under_way_counts_as_finished() {
     assert_eq!(plan(&view, &PlanGoals::default()).moves[0].to, [0, 1, 2]);
 }
 
-fn any_cluster(dice: &mut SplitMix) -> BalanceView {
-    let kinds = 1 + dice.below(3);
-    let racks: Vec<usize> = (0..1 + dice.below(7)).map(|_| dice.below(kinds)).collect();
+fn any_cluster(rng: &mut SplitMix) -> BalanceView {
+    let kinds = 1 + rng.below(3);
+    let racks: Vec<usize> = (0..1 + rng.below(7)).map(|_| rng.below(kinds)).collect();
     let mut view = cluster(&racks);
-    for _ in 0..dice.below(40) {
-        let (topic, bytes) = (dice.below(5), dice.below(100) as i64 * (MIB >> (5 * dice.below(3))));
-        let replicas = any_replicas(dice, racks.len(), 1 + topic % 4);
+    for _ in 0..rng.below(40) {
+        let (topic, bytes) = (rng.below(5), rng.below(100) as i64 * (MIB >> (5 * rng.below(3))));
+        let replicas = any_replicas(rng, racks.len(), 1 + topic % 4);
         let partition = add(&mut view, &format!("t{topic}"), &replicas, bytes);
-        partition.traffic = (dice.below(1_000) * dice.below(1_000) * 10) as u64;
-        partition.replicas[0].is_damaged = dice.below(15) == 0;
+        partition.traffic = (rng.below(1_000) * rng.below(1_000) * 10) as u64;
+        partition.replicas[0].is_damaged = rng.below(15) == 0;
     }
     for id in 0..racks.len() as i32 {
-        let disks: Vec<i64> = (0..dice.below(3)).map(|_| 100 + dice.below(900) as i64).collect();
+        let disks: Vec<i64> = (0..rng.below(3)).map(|_| 100 + rng.below(900) as i64).collect();
         set_disks(&mut view, id, &disks);
-        if dice.below(8) == 0 {
+        if rng.below(8) == 0 {
             stop(&mut view, id);
             broker(&mut view, id).future =
-                [BrokerFuture::Stays, BrokerFuture::Absent][dice.below(2)];
-        } else if dice.below(8) == 0 {
+                [BrokerFuture::Stays, BrokerFuture::Absent][rng.below(2)];
+        } else if rng.below(8) == 0 {
             broker(&mut view, id).future = BrokerFuture::Leaves;
         }
     }
@@ -209,10 +209,10 @@ fn any_cluster(dice: &mut SplitMix) -> BalanceView {
 #[test]
 fn in_any_cluster_the_moves_are_safe_and_end() {
     for seed in 0..1_500 {
-        let mut dice = SplitMix::new(seed);
-        let mut view = any_cluster(&mut dice);
+        let mut rng = SplitMix::new(seed);
+        let mut view = any_cluster(&mut rng);
         let before = view.clone();
-        for one in settle(&mut view, [1, 3, usize::MAX][dice.below(3)]) {
+        for one in settle(&mut view, [1, 3, usize::MAX][rng.below(3)]) {
             let mut unique = one.to.clone();
             unique.sort_unstable();
             unique.dedup();

@@ -9,12 +9,12 @@ use crate::world::*;
 
 /// 99 brokers in three racks hold everything. Returns the bytes of the brokers after one plan.
 fn planned(topics: usize, change: impl Fn(&mut ottla_balance::BalanceView)) -> Vec<i64> {
-    let mut dice = SplitMix::new(1);
+    let mut rng = SplitMix::new(1);
     let mut view = cluster(&(0..100).map(|id| id % 3).collect::<Vec<_>>());
     for at in 0..100_000 {
         let mut replicas = [0, 1, 2].map(|next| (at * 3 + next) as i32 % 99);
         replicas.rotate_left(at / 33 % 3);
-        let bytes = (1 + dice.below(200) as i64) * MIB;
+        let bytes = (1 + rng.below(200) as i64) * MIB;
         add(&mut view, &format!("t{}", at * topics / 100_000), &replicas, bytes).traffic =
             bytes as u64 / 1_000;
     }

@@ -9,9 +9,9 @@ use ottla_random::SplitMix;
 pub(crate) const MIB: i64 = 1 << 20;
 
 /// Different brokers among the first `brokers`.
-pub(crate) fn any_replicas(dice: &mut SplitMix, brokers: usize, count: usize) -> Vec<i32> {
+pub(crate) fn any_replicas(rng: &mut SplitMix, brokers: usize, count: usize) -> Vec<i32> {
     let mut left: Vec<i32> = (0..brokers as i32).collect();
-    (0..count.min(brokers)).map(|_| left.remove(dice.below(left.len()))).collect()
+    (0..count.min(brokers)).map(|_| left.remove(rng.below(left.len()))).collect()
 }
 
 /// Brokers from id 0 on, in these racks, on disks of unknown size.

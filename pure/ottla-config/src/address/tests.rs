@@ -1,4 +1,4 @@
-//! Tests of `address`.
+//! Tests of parsing the addresses of other nodes.
 
 use super::{HostPort, VoterAddress};
 use crate::value::ConfigValue;

@@ -10,7 +10,8 @@ use crate::setting::{Setting, SettingOrigin};
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Environment {
     pub settings: Vec<Setting>,
-    /// The images' variables for users and stores, with their values. The caller reads the files that they name.
+    /// The container images' variables for SASL users, keystores and truststores, with their values. The caller reads the files
+    /// that they name.
     pub security: Vec<(String, String)>,
     /// Variables whose value is in a file (`*_FILE`). The caller reads the file and passes its text to
     /// [`Environment::add_file`].
@@ -24,7 +25,7 @@ pub struct Environment {
     /// A variable that only the start script of a container image reads. With such an image, Kafka listens on all
     /// interfaces.
     pub image: Option<String>,
-    /// `zookeeper.connect`. It is no setting of the node, but brokers in containers meet there.
+    /// `zookeeper.connect`. It is not a setting of the node, but brokers in containers use that address to find each other.
     pub zookeeper: Option<Setting>,
 }
 

@@ -3,7 +3,7 @@
 use super::ParseError;
 use crate::setting::{Setting, SettingOrigin};
 
-/// Most entries of a file. An entry takes far more memory than its shortest line.
+/// Limit for the entries of a file, because an entry takes far more memory than its shortest possible line.
 const ENTRIES_MAX: usize = 200_000;
 
 /// All entries, in the order of the file. As in Java, the last entry of a key wins.
@@ -17,7 +17,8 @@ pub fn parse(path: &str, text: &str) -> Result<Vec<Setting>, Vec<ParseError>> {
         }
         let (key, value) = split(&logical);
         match (unescape(key), unescape(value)) {
-            // The other lines of a private key would appear in the log, as unknown keys.
+            // Reject a private key that continues on further lines. Those lines would be read as unknown keys, and appear in the
+            // log.
             (Ok(key), Ok(value))
                 if value.matches("-----BEGIN ").count() > value.matches("-----END ").count() =>
             {
@@ -90,7 +91,7 @@ fn split(logical: &str) -> (&str, &str) {
 }
 
 fn unescape(text: &str) -> Result<String, String> {
-    // Two escapes may be the halves of one character, so the halves are joined at the end.
+    // Two escapes may be a UTF-16 surrogate pair, so the units are decoded at the end.
     let mut units: Vec<u16> = Vec::new();
     let mut unit = [0; 2];
     let mut rest = text.chars();

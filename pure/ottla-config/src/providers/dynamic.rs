@@ -12,7 +12,7 @@ use crate::{keys, list, value};
 /// Dynamic settings without placeholders.
 #[derive(Debug)]
 pub struct LookedUp {
-    /// The node's layers as they were, which also know the new values that must not be shown.
+    /// The node's previous layers, extended with the newly resolved values that must not be shown.
     pub layers: Layers,
     pub broker: Overrides,
     pub default: Overrides,
@@ -21,8 +21,8 @@ pub struct LookedUp {
     pub faults: Vec<(String, String)>,
 }
 
-/// Stands for dynamic users of PLAIN that never had a value on this node. Otherwise the users of the start would count
-/// again, with the passwords that the dynamic setting has revoked.
+/// Replaces a dynamic JAAS configuration of PLAIN that could never be resolved on this node. Otherwise the users from the startup
+/// settings would apply again, with the passwords that the dynamic setting has revoked.
 pub const NO_USERS: &str = "PlainLoginModule required unresolved=true;";
 
 /// Whether [`look_up_dynamic`] changes or rejects this value of a broker key. A stored password with `${NAME}` stays as
@@ -80,7 +80,8 @@ fn valid_value(
     }
 }
 
-/// A client must not get around the allowlists of a node, so dynamic declarations count only if the node has none.
+/// The config providers for dynamic settings. Dynamically declared providers are used only if the node declares none itself, so
+/// that a client cannot bypass the node's allowlists.
 fn providers<'a>(
     outside: &'a Outside,
     layers: &Layers,

@@ -1,4 +1,4 @@
-//! Dynamic settings of which some are invalid on this node. One bad key must not take the others out of force.
+//! Applies dynamic settings when some of them are invalid on this node. One bad key must not keep the others from taking effect.
 
 use super::{BrokerConfig, ConfigError};
 use crate::definition::Scope;
@@ -12,7 +12,7 @@ type Levels = [Overrides; 2];
 type KeyPlace = (usize, String);
 
 impl BrokerConfig {
-    /// The same node with as many of these dynamic values as are valid here, by the rules of the configuration and by
+    /// A snapshot of the same node with as many of these dynamic values as are valid here, by the rules of the configuration and by
     /// `check`. Also returns an error for each key that is left out. Such a key keeps the value that it has in `self`.
     pub fn with_valid_dynamic(
         &self,
@@ -31,7 +31,7 @@ impl BrokerConfig {
         let mut valid =
             [self.layers.dynamic_broker().clone(), self.layers.dynamic_default().clone()];
         let mut config = self.clone();
-        // Some keys are valid only together, so all but one are tried before they are tried one by one.
+        // Some keys are valid only together. So first try leaving out a single key, and only then add the keys one by one.
         let changed = differences(&valid, &wanted);
         let all_but = changed.iter().map(|place| with_value(&wanted, place, &valid));
         if let Some(most) = all_but.filter_map(|most| Some((build(&most).ok()?, most))).next() {

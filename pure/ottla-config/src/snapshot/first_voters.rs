@@ -19,7 +19,7 @@ impl BrokerConfig {
         self.initial_controllers().find(|one| one.id == self.node_id && self.is_controller())
     }
 
-    /// Puts them before the bootstrap servers, so that all nodes agree on the one that begins the quorum.
+    /// Puts the initial controllers before the bootstrap servers, so that all nodes agree on the node that bootstraps the quorum.
     pub(super) fn add_initial_controllers(&mut self) {
         let first: Vec<HostPort> = self.initial_controllers().map(VoterAddress::address).collect();
         let servers = &mut self.quorum.bootstrap_servers;
@@ -27,7 +27,7 @@ impl BrokerConfig {
         servers.splice(..0, first);
     }
 
-    /// None if `controller.quorum.voters` is set.
+    /// The entries of `ottla.initial.controllers`. There are none if `controller.quorum.voters` is set.
     pub(super) fn initial_controllers(&self) -> impl Iterator<Item = &VoterAddress> {
         let all = self.ottla.initial_controllers.iter().map(|one| &one.0);
         all.filter(|_| self.quorum.voters.is_empty())

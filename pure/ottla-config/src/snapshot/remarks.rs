@@ -8,7 +8,7 @@ use crate::layers::Layers;
 use crate::setting::Setting;
 use crate::{edit_distance, providers, review};
 
-/// Unknown keys for which a similar key is searched. A file with more is not a file with typing errors.
+/// A similar key is suggested for at most this many unknown keys. If a file has more, typing errors are not the cause.
 const SUGGESTIONS_MAX: usize = 100;
 
 /// A remark about a setting. It does not prevent the start.

@@ -188,7 +188,9 @@ impl BrokerConfig {
         }
         // A node that is only a controller may name the brokers' listener without having it.
         let named = self.listener.inter_broker_listener_name.as_deref();
-        if let Some(name) = named.filter(|_| self.is_broker()) {
+        if let Some(name) = named
+            && self.is_broker()
+        {
             let why = match self.inter_broker_listener() {
                 Some(listener) if listener.is_controller => "belongs to the controller",
                 Some(_) => return,

@@ -1,4 +1,4 @@
-//! Tests of `snapshot`.
+//! Tests of building a node's typed configuration.
 
 use super::BrokerConfig;
 

@@ -200,7 +200,7 @@ fn the_users_of_the_start_never_replace_dynamic_ones() {
     let users =
         |word: &str| pairs(&format!("{KEY}=a.PlainLoginModule required user_a=\"{word}\";"));
     let at_start = |stored| look_up_dynamic(&node("").unwrap(), stored, BTreeMap::new()).broker;
-    // Earlier releases have stored these.
+    // Earlier releases have stored passwords that look like placeholders. They must stay unchanged.
     for word in ["x${y}z", "k${7#:q}z"] {
         assert_eq!(at_start(users(word)), users(word));
     }

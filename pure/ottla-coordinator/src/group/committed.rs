@@ -149,7 +149,9 @@ impl ShardOffsets {
     pub(crate) fn commit_pending(
         &mut self,
         producer_id: i64,
-        (group, topic, partition): (&Str, &Str, i32),
+        group: &Str,
+        topic: &Str,
+        partition: i32,
         offset: CommittedOffset,
     ) {
         self.pending.entry(producer_id).or_default().put(group, topic, partition, offset);

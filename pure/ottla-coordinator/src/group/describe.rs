@@ -28,7 +28,8 @@ pub(crate) fn describe(
 
 fn described(group: &ClassicGroup) -> DescribedGroup {
     let stable = group.state() == GroupState::Stable;
-    let protocol = group.protocol.clone().filter(|_| stable).unwrap_or_default();
+    let protocol =
+        if stable { group.protocol.clone().unwrap_or_default() } else { Default::default() };
     let members = group.members().map(|member| DescribedGroupMember {
         member_id: member.member_id.clone(),
         group_instance_id: member.instance_id.clone(),

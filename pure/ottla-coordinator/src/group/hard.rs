@@ -125,8 +125,7 @@ impl Hard {
                 if producer_id == NO_PRODUCER_ID || planted(Plant::OffsetsBeforeCommit) {
                     self.offsets.commit(&group, &topic, partition, offset);
                 } else {
-                    let key = (&group, &topic, partition);
-                    self.offsets.commit_pending(producer_id, key, offset);
+                    self.offsets.commit_pending(producer_id, &group, &topic, partition, offset);
                 }
             }
         }

@@ -24,7 +24,7 @@ use crate::group::metadata::GroupMetadata;
 use crate::group::offsets;
 use crate::group::soft::{GroupSoftState, LiveGroups};
 use crate::group::step::GroupStep;
-use crate::group::undo::{GroupDecision, GroupUndo, Sequel};
+use crate::group::undo::{AfterUndo, GroupDecision, GroupUndo};
 use crate::group::{delete, describe, list, share, streams};
 use crate::machine::CoordinatorMachine;
 use crate::now::Now;
@@ -128,23 +128,24 @@ impl GroupShard {
                 groups.forget_idle(&request.group_id);
             }
             ShardCommand::ConsumerGroupHeartbeat { token, beat, .. } => {
-                self.beat_with_sequel(groups, step, token, beat)
+                self.heartbeat_with_fallback(groups, step, token, beat)
             }
             ShardCommand::ConsumerGroupDescribe { token, image, groups: ids } => {
                 let found = consumer::describe::describe(&self.hard, &self.settings, &image, &ids);
                 step.complete(token, GroupReply::ConsumerGroupDescribe(found));
             }
             ShardCommand::Share { token, group, command, .. } => {
-                let reply = share::carry_out(groups, &self.hard, step, (token, &group), command);
+                let reply = share::carry_out(groups, &self.hard, step, token, &group, command);
                 step.complete(token, GroupReply::Share(reply));
             }
             ShardCommand::OffsetCommit { token, version, request } => {
-                offsets::commit::commit(groups, &self.hard, step, (token, version), &request);
+                offsets::commit::commit(groups, &self.hard, step, token, version, &request);
                 groups.forget_idle(&request.group_id);
             }
             ShardCommand::TransactionalOffsetCommit { token, version, producer, request } => {
-                let asked = (token, version, producer);
-                offsets::commit::commit_in_transaction(groups, &self.hard, step, asked, &request);
+                offsets::commit::commit_in_transaction(
+                    groups, &self.hard, step, token, version, producer, &request,
+                );
                 groups.forget_idle(&request.group_id);
             }
             ShardCommand::OffsetFetch { token, image, require_stable, group } => {
@@ -190,7 +191,7 @@ impl GroupShard {
         step.complete(token, GroupReply::Heartbeat(response));
     }
 
-    fn beat_with_sequel(
+    fn heartbeat_with_fallback(
         &self,
         groups: &mut LiveGroups,
         step: &mut GroupStep,
@@ -199,7 +200,7 @@ impl GroupShard {
     ) {
         self.beat(groups, step, token, &beat, Advance::Group);
         if !step.decision.records.is_empty() && beat.request.member_epoch >= 0 {
-            step.decision.undo.sequel = Some(Sequel::Heartbeat(token, Box::new(beat)));
+            step.decision.undo.after_undo = Some(AfterUndo::Heartbeat(token, Box::new(beat)));
         }
     }
 
@@ -235,7 +236,7 @@ impl GroupShard {
         };
         if groups.live.get(&request.group_id).is_some_and(assigns) {
             groups.save(&request.group_id);
-            step.decision.undo.sequel = Some(Sequel::Rebalance(request.group_id.clone()));
+            step.decision.undo.after_undo = Some(AfterUndo::Rebalance(request.group_id.clone()));
         }
         match groups.live.get_mut(&request.group_id) {
             Some(group) => group.sync(step, token, request),
@@ -292,14 +293,14 @@ impl GroupShard {
 
     fn timeout(&self, groups: &mut LiveGroups, step: &mut GroupStep) {
         let Some(timer) = step.timers.take_due(step.now) else { return };
-        step.decision.undo.sequel = Some(Sequel::Timer(timer.clone()));
+        step.decision.undo.after_undo = Some(AfterUndo::Timer(timer.clone()));
         let group_id = match timer {
             Timer::ExpireOffsets => {
                 let check_ms = self.settings.offsets_retention_check_interval_ms;
                 step.timers.schedule(step.now, Timer::ExpireOffsets, check_ms);
                 // If the write fails, do not retry early: the next periodic check is soon enough.
                 step.timers.keep_changes();
-                step.decision.undo.sequel = None;
+                step.decision.undo.after_undo = None;
                 return offsets::expire::expire(groups, &self.hard, step);
             }
             Timer::Heartbeat { group: id, member } => {
@@ -311,11 +312,10 @@ impl GroupShard {
                 return streams::end_first_delay(groups, &self.hard, step, &id);
             }
             Timer::Member { group: id, member, .. } if self.hard.streams_group(&id).is_some() => {
-                return streams::timeout(groups, &self.hard, step, (&id, &member));
+                return streams::timeout(groups, &self.hard, step, &id, &member);
             }
             Timer::Member { group: id, member, wait } => {
-                let member = (&id, &member);
-                return consumer::leave::timeout(groups, &self.hard, step, member, wait);
+                return consumer::leave::timeout(groups, &self.hard, step, &id, &member, wait);
             }
             Timer::ShareSession { group, member } => {
                 return share::timeout(groups, &self.hard, step, &group, &member);
@@ -406,13 +406,13 @@ impl CoordinatorMachine for GroupShard {
         soft.groups.restore(undo.groups);
         soft.groups.share_jobs.restore(undo.share_jobs);
         soft.timers.restore(undo.timers);
-        self.step(soft, now, |groups, step| match undo.sequel {
+        self.step(soft, now, |groups, step| match undo.after_undo {
             None => {}
-            Some(Sequel::Timer(timer)) => step.schedule(timer, RETRY_PAUSE_MS),
-            Some(Sequel::Rebalance(id)) => {
+            Some(AfterUndo::Timer(timer)) => step.schedule(timer, RETRY_PAUSE_MS),
+            Some(AfterUndo::Rebalance(id)) => {
                 with_group(groups, &id, |group| group.lose_assignment(step, error));
             }
-            Some(Sequel::Heartbeat(token, beat)) => {
+            Some(AfterUndo::Heartbeat(token, beat)) => {
                 self.beat(groups, step, token, &beat, Advance::Member);
             }
         })

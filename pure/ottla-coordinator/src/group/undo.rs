@@ -19,12 +19,12 @@ pub struct GroupUndo {
     pub(crate) groups: SavedGroups,
     pub(crate) share_jobs: SavedJobs,
     pub(crate) timers: TimerChanges,
-    pub(crate) sequel: Option<Sequel>,
+    pub(crate) after_undo: Option<AfterUndo>,
 }
 
 /// The step that follows an undo. If there is none, the command's client gets an error and retries.
 #[derive(Debug)]
-pub(crate) enum Sequel {
+pub(crate) enum AfterUndo {
     /// No client repeats the work of a timer, so it fires again after a pause.
     Timer(Timer),
     /// The leader's assignment is lost, and the members of this group must not wait for it.

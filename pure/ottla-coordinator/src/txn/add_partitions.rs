@@ -9,7 +9,7 @@ use crate::txn::step::{TransactionStep, check_completed, current};
 use crate::txn::transaction::{Transaction, TransactionPartitions, TransactionState};
 
 /// A producer's request about partitions.
-pub(crate) struct PartitionsAsked {
+pub(crate) struct PartitionsRequest {
     pub(crate) token: RequestToken,
     pub(crate) id: Str,
     pub(crate) producer: TransactionalProducer,
@@ -17,14 +17,14 @@ pub(crate) struct PartitionsAsked {
 }
 
 /// Adds partitions to the transaction. Adding the first partition begins the transaction.
-pub(crate) fn add(step: &mut TransactionStep, asked: &PartitionsAsked, client_version: i16) {
+pub(crate) fn add(step: &mut TransactionStep, asked: &PartitionsRequest, client_version: i16) {
     let outcome = try_add(step, asked, client_version);
     reply(step, asked, |_, _| outcome.err().unwrap_or(ErrorCode::None));
 }
 
 fn try_add(
     step: &mut TransactionStep,
-    asked: &PartitionsAsked,
+    asked: &PartitionsRequest,
     client_version: i16,
 ) -> Result<(), ErrorCode> {
     check_completed(step.transactions, &asked.id)?;
@@ -56,7 +56,7 @@ fn try_add(
 }
 
 /// Answers the leader of a partition before it appends the first records of a transaction.
-pub(crate) fn verify(step: &mut TransactionStep, asked: &PartitionsAsked) {
+pub(crate) fn verify(step: &mut TransactionStep, asked: &PartitionsRequest) {
     let transactions = step.transactions;
     match current(transactions, &asked.id, asked.producer) {
         Err(error) => reply(step, asked, |_, _| error),
@@ -75,7 +75,7 @@ pub(crate) fn verify(step: &mut TransactionStep, asked: &PartitionsAsked) {
 
 fn reply(
     step: &mut TransactionStep,
-    asked: &PartitionsAsked,
+    asked: &PartitionsRequest,
     outcome: impl Fn(&Str, i32) -> ErrorCode,
 ) {
     let partitions = asked.partitions.iter().flat_map(|(topic, partitions)| {

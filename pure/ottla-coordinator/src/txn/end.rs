@@ -10,7 +10,7 @@ use crate::txn::transaction::{
 };
 
 /// A request to end a transaction.
-pub(crate) struct Ending {
+pub(crate) struct EndRequest {
     pub(crate) token: RequestToken,
     pub(crate) id: Str,
     pub(crate) producer: TransactionalProducer,
@@ -19,7 +19,7 @@ pub(crate) struct Ending {
     pub(crate) fresh_producer_id: Option<i64>,
 }
 
-pub(crate) fn end(step: &mut TransactionStep, ending: &Ending) {
+pub(crate) fn end(step: &mut TransactionStep, ending: &EndRequest) {
     let outcome = match ending.client_version {
         BUMPING_VERSION.. => end_and_bump(step, ending),
         _ => end_and_keep(step, ending).map(Some),
@@ -35,7 +35,7 @@ pub(crate) fn end(step: &mut TransactionStep, ending: &Ending) {
 /// The older protocol: the producer keeps its epoch.
 fn end_and_keep(
     step: &mut TransactionStep,
-    ending: &Ending,
+    ending: &EndRequest,
 ) -> Result<TransactionalProducer, ErrorCode> {
     let known = current(step.transactions, &ending.id, ending.producer)?;
     check_completed(step.transactions, &ending.id)?;
@@ -55,9 +55,9 @@ fn end_and_keep(
 /// reach the next one. Returns `None` if it needs an unused producer id.
 fn end_and_bump(
     step: &mut TransactionStep,
-    ending: &Ending,
+    ending: &EndRequest,
 ) -> Result<Option<TransactionalProducer>, ErrorCode> {
-    let Ending { id, producer, commit, .. } = ending;
+    let EndRequest { id, producer, commit, .. } = ending;
     if id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }
@@ -106,7 +106,7 @@ pub(crate) fn is_retry(known: &Transaction, producer: TransactionalProducer) -> 
 
 fn bump(
     step: &mut TransactionStep,
-    ending: &Ending,
+    ending: &EndRequest,
     known: &Transaction,
 ) -> Result<Option<TransactionalProducer>, ErrorCode> {
     let mut next =

@@ -11,11 +11,11 @@ use crate::machine::CoordinatorMachine;
 use crate::now::Now;
 use crate::record::CoordinatorRecord;
 use crate::settings::TransactionSettings;
-use crate::txn::add_partitions::{self, PartitionsAsked};
+use crate::txn::add_partitions::{self, PartitionsRequest};
 use crate::txn::command::{
     DueMarkers, TransactionCommand, TransactionDecision, TransactionReply, TransactionUndo,
 };
-use crate::txn::end::{self, Ending};
+use crate::txn::end::{self, EndRequest};
 use crate::txn::expire;
 use crate::txn::init_producer_id::{NewProducer, init_producer_id};
 use crate::txn::records::{self, TransactionRecordError};
@@ -147,11 +147,11 @@ impl CoordinatorMachine for TransactionShard {
                 partitions,
                 client_version,
             } => {
-                let asked = PartitionsAsked { token, id, producer, partitions };
+                let asked = PartitionsRequest { token, id, producer, partitions };
                 add_partitions::add(&mut step, &asked, client_version);
             }
             TransactionCommand::VerifyPartitions { token, id, producer, partitions } => {
-                let asked = PartitionsAsked { token, id, producer, partitions };
+                let asked = PartitionsRequest { token, id, producer, partitions };
                 add_partitions::verify(&mut step, &asked);
             }
             TransactionCommand::EndTransaction {
@@ -163,7 +163,7 @@ impl CoordinatorMachine for TransactionShard {
                 fresh_producer_id,
             } => {
                 let ending =
-                    Ending { token, id, producer, commit, client_version, fresh_producer_id };
+                    EndRequest { token, id, producer, commit, client_version, fresh_producer_id };
                 end::end(&mut step, &ending);
             }
             TransactionCommand::MarkersWritten { id, producer } => {

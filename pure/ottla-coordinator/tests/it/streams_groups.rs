@@ -231,7 +231,7 @@ fn a_deleted_group_can_begin_with_another_topology() {
         error(results[0].error_code)
     };
     streams.beat(&mut a);
-    streams.commit((&a.id, a.epoch), 0, None);
+    streams.commit(&a.id, a.epoch, 0, None);
     assert_eq!(delete(&mut streams), ErrorCode::NonEmptyGroup);
     streams.leave(&a, -1);
     streams.topology.subtopologies = vec![part("0", &["other"])];

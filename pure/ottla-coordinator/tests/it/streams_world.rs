@@ -174,7 +174,8 @@ impl StreamsWorld {
     /// Commits an offset of `in`, in a transaction if `producer` is set.
     pub(crate) fn commit(
         &mut self,
-        (member_id, epoch): (&Str, i32),
+        member_id: &Str,
+        epoch: i32,
         partition_index: i32,
         producer: Option<i64>,
     ) -> ErrorCode {

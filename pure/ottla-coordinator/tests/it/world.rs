@@ -99,7 +99,9 @@ impl World {
             while let Some(marker) = markers.next_if(|marker| marker.at == at) {
                 shard.replay_end_transaction(marker.producer_id, marker.commit);
             }
-            if let Some(record) = self.log.get(at).filter(|_| is_kept(at)) {
+            if let Some(record) = self.log.get(at)
+                && is_kept(at)
+            {
                 let producer_id = self.producers.get(at).copied().unwrap_or(-1);
                 shard.replay(at as i64, producer_id, record).unwrap();
             }

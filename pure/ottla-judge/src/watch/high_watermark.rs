@@ -1,6 +1,6 @@
 //! A high watermark never falls: neither at a leader within its epoch, nor in the responses of one process.
 //!
-//! Sources: KIP-101, KIP-207 (monotonic reads after failover), KAFKA-2334; a new leader of another broker that started
+//! Sources: KIP-101, KIP-207 (monotonic reads after failover), KAFKA-2334. The check also finds a new leader that starts
 //! with high watermark 0.
 
 use std::collections::BTreeMap;

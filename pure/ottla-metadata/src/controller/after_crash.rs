@@ -4,10 +4,10 @@
 //! But a volume that was rolled back to a snapshot looks like a crash, so such a replica may lack committed records after all. If
 //! another replica's log has all of its records and more, that replica is elected instead.
 
+use super::divergence::LatestLog;
 use super::leaders::Leaders;
 use super::most_data::Winner;
 use super::reported_logs::{CrashWait, ReplicaReport};
-use super::rivals::LatestLog;
 use crate::image::{PartitionId, PartitionRegistration};
 use crate::log_report::{LogExtent, LogStanding};
 
@@ -15,7 +15,8 @@ use crate::log_report::{LogExtent, LogStanding};
 /// is assumed to have all committed records.
 pub(super) fn find(
     leaders: &Leaders<'_>,
-    (id, partition): (PartitionId, &PartitionRegistration),
+    id: PartitionId,
+    partition: &PartitionRegistration,
     replicas: &[i32],
     candidate: i32,
     is_complete: impl Fn(i32) -> bool,
@@ -30,11 +31,11 @@ pub(super) fn find(
         ReplicaReport::Awaited if may_wait => return Winner::Awaited,
         _ => return Winner::Replica(candidate),
     };
-    let (mut is_awaited, mut has_witness) = (false, false);
+    let (mut is_awaited, mut has_second_complete) = (false, false);
     for other in replicas.iter().copied().filter(|other| *other != candidate) {
         match leaders.may_lead(partition, other).then(|| leaders.reported(id, partition, other)) {
             Some(ReplicaReport::Log(log)) => {
-                has_witness |= is_complete(other);
+                has_second_complete |= is_complete(other);
                 if continues(log, best.0, is_complete(other)) {
                     best = (log, other);
                 }
@@ -45,7 +46,11 @@ pub(super) fn find(
     }
     // There is no need to wait once a second complete replica has reported: one of the two has all committed records, unless both
     // were rolled back.
-    if may_wait && is_awaited && !has_witness { Winner::Awaited } else { Winner::Replica(best.1) }
+    if may_wait && is_awaited && !has_second_complete {
+        Winner::Awaited
+    } else {
+        Winner::Replica(best.1)
+    }
 }
 
 /// Whether `log` has all records of `shorter`, and more.

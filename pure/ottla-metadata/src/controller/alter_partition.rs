@@ -48,7 +48,8 @@ pub(super) fn alter(
     let mut records = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for asked in &request.topics {
-        let topic = image.topics.by_id(asked.topic_id).filter(|_| !asked.topic_id.is_zero());
+        let topic =
+            if asked.topic_id.is_zero() { None } else { image.topics.by_id(asked.topic_id) };
         let rules = topic.map(|topic| TopicRules::of(image, soft, topic));
         let answers = asked.partitions.iter().map(|wanted| {
             let index = wanted.partition_index;

@@ -18,7 +18,10 @@ pub(super) fn follow(image: &MetadataImage, records: &mut Vec<MetadataRecord>) {
         let MetadataRecord::Config(config) = record else { return None };
         let is_cordon = config.resource_type == ResourceType::Broker.code()
             && config.name == *CORDONED_LOG_DIRS;
-        let id = config.resource_name.parse().ok().filter(|_| is_cordon)?;
+        if !is_cordon {
+            return None;
+        }
+        let id = config.resource_name.parse().ok()?;
         let broker = image.brokers.get(id)?;
         let cordoned = match config.value.as_deref() {
             Some(ALL_LOG_DIRS) => broker.log_dirs.clone(),

@@ -4,7 +4,7 @@
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::BrokerRegistrationChangeRecord;
 
-use super::updates::{self, Movement, UpdateProgress};
+use super::updates::{self, BrokerTransition, UpdateProgress};
 use super::{ControllerSoftState, RECORDS_MAX};
 use crate::image::{BrokerRegistration, MetadataImage, PartitionId};
 use crate::record::MetadataRecord;
@@ -42,9 +42,11 @@ pub(super) fn fence(
     broker: &BrokerRegistration,
     records: &mut Vec<MetadataRecord>,
 ) {
-    let movement =
-        Movement { is_orderly: broker.in_controlled_shutdown, ..Movement::leaves(broker.id) };
-    leave(image, soft, broker.id, movement, records);
+    let transition = BrokerTransition {
+        is_orderly: broker.in_controlled_shutdown,
+        ..BrokerTransition::leaves(broker.id)
+    };
+    leave(image, soft, broker.id, transition, records);
     records.push(fence_record(broker).into());
 }
 
@@ -57,7 +59,7 @@ pub(super) fn fence_for_stop(
     broker: &BrokerRegistration,
     records: &mut Vec<MetadataRecord>,
 ) {
-    leave(image, soft, broker.id, Movement::stops(broker.id), records);
+    leave(image, soft, broker.id, BrokerTransition::stops(broker.id), records);
     let mut record = fence_record(broker);
     if !broker.in_controlled_shutdown {
         record.in_controlled_shutdown = IN_CONTROLLED_SHUTDOWN;
@@ -76,8 +78,8 @@ pub(super) fn unfence(
     soft.unfinished.leaderless = true;
     soft.unfinished.check_retained(&image.brokers);
     let leaderless = image.topics.without_leader();
-    let movement = Movement::comes(broker.id);
-    let _progress = updates::change_partitions(image, soft, movement, leaderless, records);
+    let transition = BrokerTransition::comes(broker.id);
+    let _progress = updates::change_partitions(image, soft, transition, leaderless, records);
 }
 
 /// Starts the controlled shutdown: other brokers take over the partitions that this one leads.
@@ -93,7 +95,7 @@ pub(super) fn begin_shutdown(
         });
         records.push(stopping.into());
     }
-    leave(image, soft, broker.id, Movement::stops(broker.id), records);
+    leave(image, soft, broker.id, BrokerTransition::stops(broker.id), records);
 }
 
 /// Removes the broker from its ISRs, as far as the batch has space. Later ticks handle the rest.
@@ -101,7 +103,7 @@ fn leave(
     image: &MetadataImage,
     soft: &mut ControllerSoftState,
     id: i32,
-    movement: Movement,
+    transition: BrokerTransition,
     records: &mut Vec<MetadataRecord>,
 ) {
     soft.unfinished.note(id);
@@ -109,7 +111,7 @@ fn leave(
     // Leaves space for the record that fences the broker or starts its shutdown.
     let records_max = RECORDS_MAX - 1;
     let _progress =
-        updates::change_partitions_within(image, soft, movement, in_sync, records, records_max);
+        updates::change_partitions_within(image, soft, transition, in_sync, records, records_max);
 }
 
 /// Replicas in lost directories leave their ISRs. The registration keeps the directories until that is
@@ -132,10 +134,10 @@ pub(super) fn lose_directories(
         directory.is_some_and(|directory| lost.contains(&directory))
     };
     let in_sync = image.topics.in_sync_of(broker.id).filter(is_lost);
-    let movement = Movement::leaves(broker.id);
+    let transition = BrokerTransition::leaves(broker.id);
     let records_max = RECORDS_MAX - 1;
     let progress =
-        updates::change_partitions_within(image, soft, movement, in_sync, records, records_max);
+        updates::change_partitions_within(image, soft, transition, in_sync, records, records_max);
     // An empty list would mean "no change". A broker without any directory stops by itself.
     if progress == UpdateProgress::Complete && !left.is_empty() {
         records.push(change(broker.id, broker.epoch, |record| record.log_dirs = left).into());

@@ -5,9 +5,9 @@ use std::cmp::Reverse;
 
 use ottla_plant::{Plant, planted};
 
+use super::divergence::{Divergence, LatestLog, is_continued};
 use super::leaders::Leaders;
 use super::reported_logs::ReplicaReport;
-use super::rivals::{LatestLog, Rivalry, is_continued};
 use crate::image::{PartitionId, PartitionRegistration};
 use crate::log_report::LogExtent;
 
@@ -30,7 +30,7 @@ pub(super) enum Winner {
 
 /// Ranks a replica by the data that it has, from the least to the most.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Holding {
+enum ReplicaRank {
     Nothing,
     /// All segment files are missing. The replica only knows this log end offset.
     Emptied(i64),
@@ -48,7 +48,7 @@ enum Holding {
     LastLeader,
 }
 
-impl Holding {
+impl ReplicaRank {
     fn of(log: LogExtent) -> Self {
         let LogExtent { last_epoch, log_start, log_end, has_gap, .. } = log;
         match log_end {
@@ -97,13 +97,13 @@ pub(super) fn find(
         }
         is_awaited |= reported == ReplicaReport::Awaited;
         let holding = match reported {
-            ReplicaReport::Log(log) => Holding::of(log),
+            ReplicaReport::Log(log) => ReplicaRank::of(log),
             ReplicaReport::Never if is_online && partition.last_known_elr[..] == [replica] => {
-                Holding::LastLeader
+                ReplicaRank::LastLeader
             }
-            ReplicaReport::Never if is_online => Holding::Unknown,
+            ReplicaReport::Never if is_online => ReplicaRank::Unknown,
             // The replica has a new disk. Its old disk may only be offline, so only an unclean election may treat it as empty.
-            ReplicaReport::Never if among == Among::Available => Holding::Nothing,
+            ReplicaReport::Never if among == Among::Available => ReplicaRank::Nothing,
             ReplicaReport::Never | ReplicaReport::Unavailable | ReplicaReport::Awaited => continue,
         };
         holdings.push((holding, replica));
@@ -126,21 +126,23 @@ pub(super) fn find(
         log.is_none_or(|log| log.is_proven(all))
     };
     let needs_permission = among == Among::All && most.is_some_and(|most| !is_proven(most.1));
-    logs.retain(|(log, replica)| holdings.contains(&(Holding::of(*log), *replica)));
-    logs.retain(|(log, _)| matches!(Holding::of(*log), Holding::Records { .. }));
+    logs.retain(|(log, replica)| holdings.contains(&(ReplicaRank::of(*log), *replica)));
+    logs.retain(|(log, _)| matches!(ReplicaRank::of(*log), ReplicaRank::Records { .. }));
     match (most, most_whole) {
-        (Some((Holding::LastLeader, replica)), _) => Winner::Replica(*replica),
+        (Some((ReplicaRank::LastLeader, replica)), _) => Winner::Replica(*replica),
         _ if is_awaited => Winner::Awaited,
         _ if needs_permission => Winner::Nobody,
         // The longest log has a gap, and a shorter one has none. Each may have records that the other lacks, so only an unclean
         // election may choose. It elects the log without a gap: a follower saves the records that it truncates to a stray folder,
         // but it never fills a gap in its leader's log.
-        (Some((Holding::Records { is_whole: false, .. }, _)), Some((_, replica))) => match among {
-            Among::All => Winner::Nobody,
-            Among::Available => face_rivals(*replica, &logs, among),
-        },
+        (Some((ReplicaRank::Records { is_whole: false, .. }, _)), Some((_, replica))) => {
+            match among {
+                Among::All => Winner::Nobody,
+                Among::Available => resolve_divergence(*replica, &logs, among),
+            }
+        }
         (Some((_, replica)), _) if knows_all || among == Among::Available => {
-            face_rivals(*replica, &logs, among)
+            resolve_divergence(*replica, &logs, among)
         }
         _ => Winner::Nobody,
     }
@@ -149,48 +151,49 @@ pub(super) fn find(
 /// Elects `latest`, the replica with the latest record, if it has all records that the other `logs` may have committed. Otherwise
 /// only an unclean election may choose, and it elects the replica with the best evidence. Even a known commit is no proof, because
 /// an earlier unclean election may have discarded it.
-fn face_rivals(latest: i32, logs: &[(LogExtent, i32)], among: Among) -> Winner {
+fn resolve_divergence(latest: i32, logs: &[(LogExtent, i32)], among: Among) -> Winner {
     let log = logs.iter().find(|(_, replica)| *replica == latest);
     let all = || logs.iter().map(|(log, _)| *log);
     let Some(log) = log.and_then(|(log, _)| LatestLog::new(*log, all())) else {
         return Winner::Replica(latest);
     };
-    if among == Among::All && all().any(|other| log.against(other) != Rivalry::Settled) {
+    if among == Among::All && all().any(|other| log.against(other) != Divergence::Settled) {
         return Winner::Nobody;
     }
-    let is_stronger = |other: LogExtent| !other.has_gap && log.against(other) == Rivalry::Stronger;
+    let is_stronger =
+        |other: LogExtent| !other.has_gap && log.against(other) == Divergence::Stronger;
     let stronger = logs.iter().filter(|(other, _)| is_stronger(*other));
-    match stronger.min_by_key(|(other, _)| Reverse(Holding::of(*other))) {
+    match stronger.min_by_key(|(other, _)| Reverse(ReplicaRank::of(*other))) {
         // That replica's last record has an older epoch, so the recursion ends.
-        Some((_, replica)) => face_rivals(*replica, logs, among),
+        Some((_, replica)) => resolve_divergence(*replica, logs, among),
         None => Winner::Replica(latest),
     }
 }
 
 /// Ranks as empty the logs that have only deleted records. An empty log may report no leader epoch, which would rank it last. But
 /// the records below its start were committed and then deleted, so a log that ends there or earlier has no valid record.
-fn rank_deleted_last(holdings: &mut [(Holding, i32)]) {
+fn rank_deleted_last(holdings: &mut [(ReplicaRank, i32)]) {
     let starts = holdings.iter().filter_map(|(holding, _)| match holding {
-        Holding::Records { last_epoch: -1, is_whole: true, log_start, .. } => Some(log_start.0),
+        ReplicaRank::Records { last_epoch: -1, is_whole: true, log_start, .. } => Some(log_start.0),
         _ => None,
     });
     let Some(deleted_to) = starts.max() else { return };
     for (holding, _) in holdings {
-        if matches!(*holding, Holding::Records { last_epoch: 0.., log_end, .. } if log_end <= deleted_to)
+        if matches!(*holding, ReplicaRank::Records { last_epoch: 0.., log_end, .. } if log_end <= deleted_to)
         {
-            *holding = Holding::Nothing;
+            *holding = ReplicaRank::Nothing;
         }
     }
 }
 
 /// Ranks an empty log last if another log continues from its end.
-fn rank_continued_last(holdings: &mut [(Holding, i32)], logs: &[(LogExtent, i32)]) {
+fn rank_continued_last(holdings: &mut [(ReplicaRank, i32)], logs: &[(LogExtent, i32)]) {
     let is_behind = |log: LogExtent| {
         !log.has_gap && logs.iter().any(|(other, _)| !other.has_gap && is_continued(log, *other))
     };
     for (holding, replica) in holdings {
         if logs.iter().any(|(log, of)| of == replica && is_behind(*log)) {
-            *holding = Holding::Nothing;
+            *holding = ReplicaRank::Nothing;
         }
     }
 }

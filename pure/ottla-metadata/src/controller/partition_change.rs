@@ -119,7 +119,7 @@ impl<'a> PartitionChange<'a> {
 
     pub(super) fn unclean_shutdown(mut self, broker: Option<i32>) -> Self {
         // A partition's only replica stays eligible, because no other replica can have more records.
-        self.unclean_shutdown = broker.filter(|_| self.partition.replicas.len() > 1);
+        self.unclean_shutdown = if self.partition.replicas.len() > 1 { broker } else { None };
         self
     }
 
@@ -282,8 +282,11 @@ impl<'a> PartitionChange<'a> {
                 self.isr.contains(&id) || (self.isr.is_empty() && self.eligible.contains(&id));
             has_all && leaders.may_lead(self.partition, id)
         };
-        let first =
-            self.replicas.first().copied().filter(|_| self.election == ElectionKind::Preferred);
+        let first = if self.election == ElectionKind::Preferred {
+            self.replicas.first().copied()
+        } else {
+            None
+        };
         let candidates = self.successor.or(first).into_iter().chain([self.partition.leader]);
         let quick = self.replicas.iter().copied().filter(|id| !leaders.is_slow(*id));
         let mut candidates = candidates.chain(quick).chain(self.replicas.iter().copied());
@@ -295,7 +298,8 @@ impl<'a> PartitionChange<'a> {
             let is_complete = |id: i32| self.isr.contains(&id) || self.eligible.contains(&id);
             return match after_crash::find(
                 leaders,
-                (self.id, self.partition),
+                self.id,
+                self.partition,
                 &self.replicas,
                 leader,
                 is_complete,

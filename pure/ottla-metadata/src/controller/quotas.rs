@@ -48,7 +48,9 @@ pub(super) fn alter(
     let (mut records, mut entries) = (Vec::new(), Vec::new());
     for (entry, changes) in decided.into_values() {
         let refusal = changes.map_or_else(Refusal::invalid_request, |changes| {
-            records.extend(changes.into_iter().filter(|_| !request.validate_only));
+            if !request.validate_only {
+                records.extend(changes);
+            }
             Refusal::bare(ErrorCode::None)
         });
         entries.push(quota_result(entry, &refusal));

@@ -11,7 +11,7 @@ use ottla_protocol::private_fields::BrokerCrashed;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::refusal::Refusal;
-use super::updates::{self, Movement, UpdateProgress};
+use super::updates::{self, BrokerTransition, UpdateProgress};
 use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MAX, fencing};
 use super::{cordon, later_logs};
 use crate::image::{BrokerRegistration, METADATA_VERSION, MetadataImage, PartitionId, directory};
@@ -64,7 +64,9 @@ pub(super) fn register(
     // A new node with fresh disks reuses the id of an unregistered one. It must not inherit the cordon of the decommissioned node.
     let is_successor = existing.is_none() && request.previous_broker_epoch < 0;
     records.push(record(image, request, same, broker_epoch).into());
-    records.extend(cordon::lift(image, id).filter(|_| is_successor));
+    if is_successor {
+        records.extend(cordon::lift(image, id));
+    }
     if same.is_none() {
         soft.sessions.begin(id, broker_epoch, now_ms, unfence);
         soft.logs.begin(id, broker_epoch, sends_reports, now_ms);
@@ -235,20 +237,20 @@ fn leave_old_isrs(
     };
     // Leaves space in the batch for the records that register and unfence the broker.
     let records_max = RECORDS_MAX - 2;
-    let mut update = |movement, ids: &mut dyn Iterator<Item = PartitionId>| {
-        updates::change_partitions_within(image, soft, movement, ids, records, records_max)
+    let mut update = |transition, ids: &mut dyn Iterator<Item = PartitionId>| {
+        updates::change_partitions_within(image, soft, transition, ids, records, records_max)
     };
     let in_sync = &mut image.topics.in_sync_of(id).filter(shared);
     if !may_lack_records || planted(Plant::EligibleAfterUncleanStop) {
         let is_orderly = image.brokers.get(id).is_some_and(|broker| broker.in_controlled_shutdown);
         return update(
-            Movement { is_orderly: is_orderly && is_clean, ..Movement::leaves(id) },
+            BrokerTransition { is_orderly: is_orderly && is_clean, ..BrokerTransition::leaves(id) },
             in_sync,
         );
     }
-    let movement = Movement::unclean_shutdown(id);
-    let progress = update(movement, in_sync);
-    progress.and(update(movement, &mut image.topics.eligible_of(id).filter(shared)))
+    let transition = BrokerTransition::unclean_shutdown(id);
+    let progress = update(transition, in_sync);
+    progress.and(update(transition, &mut image.topics.eligible_of(id).filter(shared)))
 }
 
 /// Rejects the registration because the batch is full. The broker must retry until it has been removed from all of its ISRs.
@@ -321,6 +323,6 @@ fn unfence_at_once(
     }
     let leaderless = after.topics.without_leader();
     let _progress =
-        updates::change_partitions(&after, soft, Movement::default(), leaderless, records);
+        updates::change_partitions(&after, soft, BrokerTransition::default(), leaderless, records);
     soft.unfinished.leaderless = true;
 }

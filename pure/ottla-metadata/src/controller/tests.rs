@@ -10,7 +10,7 @@ use ottla_protocol::{Str, Uuid};
 use super::*;
 use crate::image::{PartitionId, PartitionRegistration, SUPPORTED};
 
-mod account;
+mod log_lines;
 mod alter_configs;
 mod alter_partition;
 mod assign_dirs;
@@ -25,7 +25,7 @@ mod failover;
 mod full_stop;
 mod internal_topics;
 mod kafkas_decisions;
-mod lessons;
+mod known_bugs;
 mod lifecycle;
 mod most_data;
 mod partition_change;

@@ -8,7 +8,7 @@ use ottla_protocol::messages::NoOpRecord;
 
 use super::leaders::{Leaders, RulesByTopic};
 use super::partition_change::{ElectionKind, PartitionChange};
-use super::updates::{self, Movement};
+use super::updates::{self, BrokerTransition};
 use super::{ControllerDecision, ControllerReply, ControllerSoftState, fencing, move_throttle};
 use crate::image::{MetadataImage, PartitionId};
 use crate::record::MetadataRecord;
@@ -73,7 +73,10 @@ impl Intervals {
 
 /// Time of the next tick. A time in the past means now.
 pub(super) fn deadline_ms(image: &MetadataImage, soft: &ControllerSoftState) -> Option<i64> {
-    let Some(clocks) = soft.clocks.filter(|_| !soft.unfinished.is_due()) else { return Some(0) };
+    if soft.unfinished.is_due() {
+        return Some(0);
+    }
+    let Some(clocks) = soft.clocks else { return Some(0) };
     let intervals = Intervals::of(image, soft);
     let due = |since: i64, interval: Option<i64>| interval.map(|i| since.saturating_add(i));
     let deadlines = [
@@ -136,8 +139,8 @@ fn remove_inactive(
     while let Some(id) = soft.unfinished.inactive() {
         if image.brokers.get(id).is_some_and(|broker| !broker.is_active()) {
             let in_sync = image.topics.in_sync_of(id);
-            let movement = Movement::stops(id);
-            let _progress = updates::change_partitions(image, soft, movement, in_sync, records);
+            let transition = BrokerTransition::stops(id);
+            let _progress = updates::change_partitions(image, soft, transition, in_sync, records);
             if !records.is_empty() {
                 return;
             }
@@ -160,7 +163,8 @@ fn elect_missing_leaders(
     let is_led =
         |id: &PartitionId| updates::find(image, *id).is_some_and(|(_, is)| is.has_leader());
     let ids = image.topics.without_leader().chain(image.topics.reassigning().filter(is_led));
-    let _progress = updates::change_partitions(image, soft, Movement::default(), ids, records);
+    let _progress =
+        updates::change_partitions(image, soft, BrokerTransition::default(), ids, records);
     soft.unfinished.leaderless = !records.is_empty();
 }
 
@@ -177,7 +181,9 @@ fn elect_preferred(
     }
     let ids = image.topics.not_preferred();
     elect(image, soft, ElectionKind::Preferred, ids, records);
-    if let Some(clocks) = soft.clocks.as_mut().filter(|_| records.len() < ELECTIONS_MAX) {
+    if let Some(clocks) = soft.clocks.as_mut()
+        && records.len() < ELECTIONS_MAX
+    {
         clocks.preferred_ms = now_ms;
     }
 }
@@ -195,7 +201,9 @@ fn elect_uncleanly(
     }
     let ids = image.topics.without_leader();
     elect(image, soft, ElectionKind::Unclean, ids, records);
-    if let Some(clocks) = soft.clocks.as_mut().filter(|_| records.len() < ELECTIONS_MAX) {
+    if let Some(clocks) = soft.clocks.as_mut()
+        && records.len() < ELECTIONS_MAX
+    {
         clocks.unclean_ms = now_ms;
     }
 }

@@ -55,13 +55,13 @@ impl UnfinishedWork {
         let topics = &image.topics;
         // A change of log directories checks the leader against its old directory, so these very records may leave a partition
         // without a leader that the image does not show yet.
-        let unseats = |record: &MetadataRecord| {
+        let removes_leader = |record: &MetadataRecord| {
             matches!(record, MetadataRecord::PartitionChange(change)
                 if change.leader == NO_LEADER && change.directories.is_some())
         };
         let waits = topics.led_count(NO_LEADER) > 0
             || topics.reassigning().next().is_some()
-            || records.iter().any(unseats);
+            || records.iter().any(removes_leader);
         self.leaderless |= waits && records.iter().any(matters);
     }
 

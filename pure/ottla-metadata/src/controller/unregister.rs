@@ -8,7 +8,7 @@ use ottla_protocol::messages::{
     UnregisterControllerRecord,
 };
 
-use super::updates::{self, Movement, UpdateProgress};
+use super::updates::{self, BrokerTransition, UpdateProgress};
 use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MAX};
 use crate::image::MetadataImage;
 
@@ -26,8 +26,15 @@ pub(super) fn broker(
     };
     let mut records = Vec::new();
     let mut leave = |ids: &mut dyn Iterator<Item = _>| {
-        let movement = Movement::leaves(id);
-        updates::change_partitions_within(image, soft, movement, ids, &mut records, RECORDS_MAX - 1)
+        let transition = BrokerTransition::leaves(id);
+        updates::change_partitions_within(
+            image,
+            soft,
+            transition,
+            ids,
+            &mut records,
+            RECORDS_MAX - 1,
+        )
     };
     let progress = leave(&mut image.topics.in_sync_of(id));
     let progress = progress.and(leave(&mut image.topics.eligible_of(id)));

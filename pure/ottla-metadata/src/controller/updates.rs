@@ -12,7 +12,7 @@ use crate::record::MetadataRecord;
 
 /// Describes which broker changes its state, and how. If all fields are `None`, only partitions without a leader get one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Movement {
+pub(super) struct BrokerTransition {
     /// The broker leaves the ISRs and leads no partition.
     pub(super) leaves: Option<i32>,
     /// The broker in `leaves` has shut down or restarted cleanly, so it may stay in some ISRs. See [`IsrRetention`].
@@ -24,7 +24,7 @@ pub(super) struct Movement {
     pub(super) unclean_shutdown: Option<i32>,
 }
 
-impl Movement {
+impl BrokerTransition {
     pub(super) fn leaves(broker: i32) -> Self {
         Self { leaves: Some(broker), ..Self::default() }
     }
@@ -70,26 +70,26 @@ pub(super) fn find(
 pub(super) fn change_partitions(
     image: &MetadataImage,
     soft: &ControllerSoftState,
-    movement: Movement,
+    transition: BrokerTransition,
     ids: impl Iterator<Item = PartitionId>,
     records: &mut Vec<MetadataRecord>,
 ) -> UpdateProgress {
-    change_partitions_within(image, soft, movement, ids, records, RECORDS_MAX)
+    change_partitions_within(image, soft, transition, ids, records, RECORDS_MAX)
 }
 
 /// Like `change_partitions`, but `records` grows to at most `records_max`.
 pub(super) fn change_partitions_within(
     image: &MetadataImage,
     soft: &ControllerSoftState,
-    movement: Movement,
+    transition: BrokerTransition,
     ids: impl Iterator<Item = PartitionId>,
     records: &mut Vec<MetadataRecord>,
     records_max: usize,
 ) -> UpdateProgress {
-    let gone = movement.leaves.or(movement.unclean_shutdown);
-    let leaders = Leaders::of(image, soft).without(gone).with(movement.comes);
+    let gone = transition.leaves.or(transition.unclean_shutdown);
+    let leaders = Leaders::of(image, soft).without(gone).with(transition.comes);
     let mut rules = RulesByTopic::new(image, soft);
-    let orderly = movement.leaves.filter(|_| movement.is_orderly);
+    let orderly = if transition.is_orderly { transition.leaves } else { None };
     let retention = orderly.and_then(|broker| IsrRetention::of(image, soft, broker));
     for id in ids {
         let Some((topic, partition)) = find(image, id) else { continue };
@@ -97,7 +97,7 @@ pub(super) fn change_partitions_within(
         let stays = retention.as_ref().is_some_and(|retention| retention.keeps(partition, rules));
         let change = PartitionChange::new(partition, id, rules)
             .election_by_rules()
-            .unclean_shutdown(movement.unclean_shutdown)
+            .unclean_shutdown(transition.unclean_shutdown)
             .without(if stays { None } else { gone })
             .build(&leaders);
         let Some(change) = change else { continue };

@@ -76,8 +76,11 @@ impl Acls {
         operation: AclOperation,
         resource: (AclResourceType, &[u8]),
     ) -> Vec<Acl> {
+        let (resource_type, name) = resource;
         let all = self.iter().map(|(_, acl)| acl);
-        all.filter(|acl| index::decides(acl, subject, operation, resource)).cloned().collect()
+        all.filter(|acl| index::decides(acl, subject, operation, resource_type, name))
+            .cloned()
+            .collect()
     }
 
     pub(crate) fn index(&self) -> &AclIndex {

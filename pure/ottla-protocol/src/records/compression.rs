@@ -84,7 +84,7 @@ pub fn decompress(
 /// Decompresses batches that are read once. It keeps its memory for the next batch: new pages cost more than lz4 does.
 #[derive(Default)]
 pub struct Unpacker {
-    /// Only the first bytes belong to the last batch.
+    /// Reused for each batch. Only its first bytes belong to the last batch.
     buffer: Vec<u8>,
     zstd: zstd::ZstdContext,
 }

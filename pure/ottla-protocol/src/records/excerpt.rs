@@ -1,4 +1,5 @@
-//! Some records of a batch, in the form that the log cleaner leaves: the same header, and gaps between the offsets.
+//! Builds an excerpt of a batch: a copy with only some of its records. Like a compacted batch, it keeps the header and has gaps
+//! between its offsets.
 
 use std::ops::Range;
 

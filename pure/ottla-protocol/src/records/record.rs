@@ -53,7 +53,7 @@ pub struct RecordIter {
     cursor: RecordCursor,
 }
 
-/// The same for borrowed records of a borrowed batch.
+/// Like [`RecordIter`], for borrowed records of a borrowed batch.
 #[derive(Debug, Clone)]
 pub struct RecordRefs<'a> {
     body: &'a [u8],

@@ -1,5 +1,5 @@
-//! Looks through all records of a batch for the facts that a broker checks. That is quicker than reading them one by
-//! one. It leaves unusual and invalid batches to the reader of records.
+//! A fast scan of all records of a batch, which collects only what a broker must validate. It is quicker than decoding the records
+//! one by one, and leaves unusual and invalid batches to the full record reader.
 
 use std::ops::RangeInclusive;
 
@@ -84,7 +84,7 @@ mod tests {
     use super::{SkimmedRecords, skim};
     use crate::records::{BATCH_HEADER_SIZE, BatchBuilder, BatchHeader, BatchOptions, RecordRefs};
 
-    /// The same facts, from the records one by one.
+    /// Computes the same result as `skim` with the full record reader.
     fn read(header: &BatchHeader, body: &[u8]) -> Option<SkimmedRecords> {
         let records: Vec<_> = RecordRefs::new(header, body).collect::<Result<_, _>>().ok()?;
         let times = || records.iter().map(|record| record.timestamp);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     proptest! {
-        /// Goal: usual batches are skimmed, and no damage gets past that the reader of records finds.
+        /// Goal: ordinary batches take the fast scan, and it accepts no damage that the full record reader finds.
         #[test]
         fn a_skim_agrees_with_the_records(
             records in prop::collection::vec((0..1_000_000_i64, bytes(), bytes(), 0..3_usize), 1..5),

@@ -1,3 +1,5 @@
+//! Tests of `Uuid` and its text form.
+
 use super::Uuid;
 
 #[test]

@@ -1,5 +1,5 @@
-//! Goal: Ottla's own fields keep their tags and their bytes. Released nodes send them, and some are stored, so a
-//! literal here may never change. Those of the first two tests are in the layouts that 0.3.0 writes.
+//! Goal: Ottla's own tagged fields keep their tags and their bytes. Released nodes send them, and some are stored, so a literal
+//! here may never change. Those of the first two tests are in the layouts that 0.3.0 writes.
 
 use std::fmt::Debug;
 

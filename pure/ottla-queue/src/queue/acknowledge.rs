@@ -146,7 +146,7 @@ fn lock_of(span: &OffsetSpan, asking: LockHolder) -> Result<i64, QueueRefusal> {
             Ok(until_ms)
         }
         SpanState::Held { .. } => Err(invalid_state("Another member holds the record.")),
-        SpanState::Settling => Err(invalid_state("The record's state is being written.")),
+        SpanState::Persisting => Err(invalid_state("The record's state is being written.")),
         _ => Err(invalid_state("The record is not acquired. Its lock may have expired.")),
     }
 }

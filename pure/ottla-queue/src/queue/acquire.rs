@@ -81,8 +81,8 @@ impl SharedQueue {
         terms: &AcquireTerms,
         reading: &LogReading,
     ) -> Vec<AcquiredRecords> {
-        for void in &reading.voids {
-            self.skip(void.clone());
+        for empty in &reading.empty_ranges {
+            self.skip(empty.clone());
         }
         if !reading.facts.is_empty() {
             self.give_up_expired(reading, self.allowance(terms).1);
@@ -95,10 +95,10 @@ impl SharedQueue {
             let first = covered.partition_point(|read| read.end <= span.offsets.start);
             for read in covered[first..].iter().take_while(|read| read.start < span.offsets.end) {
                 let offsets = span.offsets.start.max(read.start)..span.offsets.end.min(read.end);
-                let begins_lot = self.lots.contains_key(&offsets.start);
+                let begins_batch = self.in_flight_batches.contains_key(&offsets.start);
                 let follows = |last: &&mut AcquiredRecords| {
                     (last.last_offset + 1, last.delivery_count) == (offsets.start, count)
-                        && !begins_lot
+                        && !begins_batch
                 };
                 match acquired.last_mut().filter(follows) {
                     Some(last) => last.last_offset = offsets.end - 1,
@@ -143,7 +143,7 @@ impl SharedQueue {
             upper = upper.min(self.scanned);
         }
         let used = match self.rules.reorders() {
-            true => sums.held + sums.settling + sums.archiving,
+            true => sums.held + sums.persisting + sums.archiving,
             false => end - start,
         };
         match locks_max - used {
@@ -184,15 +184,18 @@ impl SharedQueue {
                 if left <= 0 && first >= open_until {
                     return choice;
                 }
-                let lot = self.lot_of(first);
-                let piece = self.piece_size(span.count, lot.as_ref(), terms);
+                let in_flight = self.in_flight_batch_of(first);
+                let piece = self.piece_size(span.count, in_flight.as_ref(), terms);
                 if piece.is_some() && !choice.known.is_empty() {
                     return choice;
                 }
-                let mut end = span.offsets.end.min(lot.as_ref().map_or(i64::MAX, |lot| lot.end));
-                match lot.filter(|_| !terms.is_exact) {
-                    Some(lot) => open_until = lot.end,
-                    None => end = end.min(first.saturating_add(left)),
+                let mut end = span
+                    .offsets
+                    .end
+                    .min(in_flight.as_ref().map_or(i64::MAX, |in_flight| in_flight.end));
+                match in_flight {
+                    Some(in_flight) if !terms.is_exact => open_until = in_flight.end,
+                    _ => end = end.min(first.saturating_add(left)),
                 }
                 end = end.min(first.saturating_add(piece.unwrap_or(i64::MAX)));
                 choice.known.push(OffsetSpan { offsets: first..end, ..span });
@@ -208,8 +211,8 @@ impl SharedQueue {
         choice
     }
 
-    fn lot_of(&self, offset: i64) -> Option<Range<i64>> {
-        let (first, end) = self.lots.range(..=offset).next_back()?;
+    fn in_flight_batch_of(&self, offset: i64) -> Option<Range<i64>> {
+        let (first, end) = self.in_flight_batches.range(..=offset).next_back()?;
         (offset < *end).then_some(*first..*end)
     }
 
@@ -218,12 +221,13 @@ impl SharedQueue {
     fn piece_size(
         &self,
         count: i16,
-        lot: Option<&Range<i64>>,
+        in_flight: Option<&Range<i64>>,
         terms: &AcquireTerms,
     ) -> Option<i64> {
         let limit = self.rules.delivery_limit;
         let halvings = u32::try_from(count - (limit - limit / 2).max(2)).ok()? + 1;
-        let whole = lot.map_or(terms.max_records, |lot| lot.end - lot.start);
+        let whole =
+            in_flight.map_or(terms.max_records, |in_flight| in_flight.end - in_flight.start);
         Some(if count + 1 >= limit { 1 } else { whole.checked_shr(halvings).unwrap_or(0).max(1) })
     }
 
@@ -237,21 +241,22 @@ impl SharedQueue {
         if fresh.is_empty() || self.rules.reorders() {
             return [fresh].into_iter().filter(|fresh| !fresh.is_empty()).collect();
         }
-        let (mut lots, mut lot) = (Vec::new(), fresh.clone());
+        let (mut in_flight_batches, mut in_flight) = (Vec::new(), fresh.clone());
         for batch in reading.batches.iter().map(|batch| batch.offsets()) {
             if batch.start >= fresh.end {
                 break;
             }
-            if !terms.is_exact && batch.start - lot.start >= terms.batch_size.max(1) {
-                lots.push(lot.start..batch.start);
-                lot.start = batch.start;
+            if !terms.is_exact && batch.start - in_flight.start >= terms.batch_size.max(1) {
+                in_flight_batches.push(in_flight.start..batch.start);
+                in_flight.start = batch.start;
             }
-            lot.end = batch.end;
+            in_flight.end = batch.end;
         }
-        self.spans.extend_to(lot.end);
-        lots.push(lot);
-        self.lots.extend(lots.iter().map(|lot| (lot.start, lot.end)));
-        if terms.is_exact { vec![fresh] } else { lots }
+        self.spans.extend_to(in_flight.end);
+        in_flight_batches.push(in_flight);
+        self.in_flight_batches
+            .extend(in_flight_batches.iter().map(|in_flight| (in_flight.start, in_flight.end)));
+        if terms.is_exact { vec![fresh] } else { in_flight_batches }
     }
 }
 

@@ -55,8 +55,8 @@ impl SharedQueue {
     pub fn read_ahead(&mut self, reading: &LogReading, room_bytes: usize) {
         let until_ms = self.ahead.until_ms.unwrap_or(self.now.monotonic_ms + AHEAD_MS);
         let wall_until_ms = self.now.wall_ms.saturating_add(until_ms - self.now.monotonic_ms);
-        let rings = |timer, end_ms| self.spans.next_time(timer).is_some_and(|at| at <= end_ms);
-        if !rings(SpanTimer::Rest, until_ms) && !rings(SpanTimer::Delay, wall_until_ms) {
+        let fires = |timer, end_ms| self.spans.next_time(timer).is_some_and(|at| at <= end_ms);
+        if !fires(SpanTimer::Backoff, until_ms) && !fires(SpanTimer::Delay, wall_until_ms) {
             return;
         }
         let bytes_max = self.ahead.bytes.saturating_add(room_bytes).min(EXCERPTS_BYTES_MAX);
@@ -64,7 +64,7 @@ impl SharedQueue {
             if self.ahead.bytes + batch.bytes.len() > bytes_max {
                 continue;
             }
-            let kept = self.due_within(batch.offsets(), (until_ms, wall_until_ms));
+            let kept = self.due_within(batch.offsets(), until_ms, wall_until_ms);
             if !kept.is_empty()
                 && let Some(bytes) = excerpt(&batch.header, &batch.bytes, &kept)
                 && let Ok(header) = BatchHeader::parse(&bytes)
@@ -86,16 +86,12 @@ impl SharedQueue {
 
     /// The offsets that a consumer may get by these times, with adjacent ranges merged. Empty if none of them waits for a timer,
     /// because records that are all available are read in order and need no cache.
-    fn due_within(
-        &self,
-        offsets: Range<i64>,
-        (monotonic_ms, wall_ms): (i64, i64),
-    ) -> Vec<Range<i64>> {
+    fn due_within(&self, offsets: Range<i64>, monotonic_ms: i64, wall_ms: i64) -> Vec<Range<i64>> {
         let (mut due, mut has_timer) = (Vec::<Range<i64>>::new(), false);
         for span in self.spans.within(offsets) {
             match span.state {
                 SpanState::Available => {}
-                SpanState::Resting { until_ms } if until_ms <= monotonic_ms => has_timer = true,
+                SpanState::BackingOff { until_ms } if until_ms <= monotonic_ms => has_timer = true,
                 SpanState::Delayed { due_ms } if due_ms <= wall_ms => has_timer = true,
                 _ => continue,
             }

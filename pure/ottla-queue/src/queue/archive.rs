@@ -63,7 +63,7 @@ impl SharedQueue {
         use SpanState::*;
         self.spans.extend_to(offsets.end);
         for span in self.spans.within(offsets) {
-            if matches!(span.state, Available | Resting { .. } | Delayed { .. } | Blocked) {
+            if matches!(span.state, Available | BackingOff { .. } | Delayed { .. } | Blocked) {
                 self.note(span.offsets.clone(), span.count, ARCHIVED);
                 self.finish(span.offsets);
             }

@@ -36,7 +36,7 @@ impl SharedQueue {
             return Some(QueueLimit::StoredRanges);
         }
         let known_end = if self.rules.scans() { self.scan_from() } else { self.spans.end() };
-        self.memory_limit().filter(|_| known_end < upper)
+        if known_end < upper { self.memory_limit() } else { None }
     }
 
     /// The memory limit, if any, that keeps the queue from tracking further records. A group that delivers in Kafka's order needs

@@ -12,7 +12,7 @@ use super::write::{ACKNOWLEDGED, ARCHIVED, ARCHIVING};
 use super::{QueueTime, SharedQueue};
 use crate::counts::QueueTotals;
 use crate::dead_letters::{DeadRange, DeathCause};
-use crate::notices::NoticeBoard;
+use crate::notices::PendingNotices;
 use crate::order::KeyOrder;
 use crate::rules::QueueRules;
 use crate::spans::{SpanMap, SpanState};
@@ -32,7 +32,7 @@ impl SharedQueue {
             rules,
             now,
             spans: SpanMap::new(start),
-            lots: BTreeMap::new(),
+            in_flight_batches: BTreeMap::new(),
             scanned: start,
             is_node_full: false,
             ranges_max: RANGES_ASSURED,
@@ -44,7 +44,7 @@ impl SharedQueue {
             dead: BTreeMap::new(),
             given_up: 0,
             totals: QueueTotals::default(),
-            notices: NoticeBoard::default(),
+            notices: PendingNotices::default(),
         };
         // As in the share coordinator, the higher count and state wins an overlap.
         let mut stored: Vec<&StateBatch> = stored.iter().collect();
@@ -72,7 +72,7 @@ impl SharedQueue {
             match span.state {
                 SpanState::Available if count > 0 => {
                     if !self.rules.reorders() {
-                        self.lots.insert(offsets.start, offsets.end);
+                        self.in_flight_batches.insert(offsets.start, offsets.end);
                     }
                     self.reopen(offsets, count);
                 }
@@ -107,7 +107,7 @@ impl SharedQueue {
         let spans = self.spans.within(self.spans.start()..end).into_iter();
         let pauses = spans.filter(|span| span.count > 0).filter_map(|span| {
             let until_ms = match span.state {
-                SpanState::Resting { until_ms } => until_ms,
+                SpanState::BackingOff { until_ms } => until_ms,
                 SpanState::Available | SpanState::Blocked => self.now.monotonic_ms,
                 _ => return None,
             };
@@ -121,8 +121,8 @@ impl SharedQueue {
     pub fn resume_pauses(&mut self, pauses: &[RetryPause]) {
         for &RetryPause { ref offsets, count, until_ms } in pauses {
             for span in self.spans.within(offsets.clone()) {
-                if span.count == count && matches!(span.state, SpanState::Resting { .. }) {
-                    self.spans.set(span.offsets, count, SpanState::Resting { until_ms });
+                if span.count == count && matches!(span.state, SpanState::BackingOff { .. }) {
+                    self.spans.set(span.offsets, count, SpanState::BackingOff { until_ms });
                 }
             }
         }
@@ -135,7 +135,7 @@ impl SharedQueue {
         // Drop the cached records, because the group may have switched to `read_committed`.
         self.ahead = DueExcerpts::default();
         if rules.reorders() {
-            self.lots.clear();
+            self.in_flight_batches.clear();
         }
         let rescans = (&old.delay, old.delay_max_ms, old.orders_by_key)
             != (&rules.delay, rules.delay_max_ms, rules.orders_by_key);
@@ -150,7 +150,7 @@ impl SharedQueue {
                 SpanState::Delayed { .. } | SpanState::Blocked if rescans => {
                     self.offer(span.offsets, span.count);
                 }
-                SpanState::Resting { .. } if old.backoff != rules.backoff => {
+                SpanState::BackingOff { .. } if old.backoff != rules.backoff => {
                     self.reopen(span.offsets, span.count);
                 }
                 _ => {}

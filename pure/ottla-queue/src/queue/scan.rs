@@ -37,8 +37,8 @@ impl SharedQueue {
             self.admit(record);
         }
         self.scanned = from.max(reading.end);
-        for void in &reading.voids {
-            self.skip(void.clone());
+        for empty in &reading.empty_ranges {
+            self.skip(empty.clone());
         }
     }
 

@@ -26,7 +26,7 @@ type Got = (i64, i64, i16);
 /// A key, and the value of the header `at`.
 type TestRecord<'a> = (Option<&'a str>, Option<String>);
 
-struct QueueBench {
+struct TestQueue {
     queue: SharedQueue,
     log: Vec<(BatchHeader, Bytes)>,
     log_start: i64,
@@ -40,7 +40,7 @@ struct QueueBench {
     reads: usize,
 }
 
-impl QueueBench {
+impl TestQueue {
     fn new(rules: QueueRules) -> Self {
         Self {
             queue: SharedQueue::restore(rules, QueueTime::default(), 0, &[]),

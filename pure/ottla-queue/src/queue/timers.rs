@@ -38,7 +38,7 @@ impl SharedQueue {
             self.take_back(span);
         }
         for (timer, now_ms) in
-            [(SpanTimer::Rest, now.monotonic_ms), (SpanTimer::Delay, now.wall_ms)]
+            [(SpanTimer::Backoff, now.monotonic_ms), (SpanTimer::Delay, now.wall_ms)]
         {
             while let Some(span) = self.first_due(timer, now_ms) {
                 self.offer(span.offsets, span.count);
@@ -51,7 +51,7 @@ impl SharedQueue {
         let delay = self.spans.next_time(SpanTimer::Delay).map(|due_ms| {
             self.now.monotonic_ms + due_ms.saturating_sub(self.now.wall_ms).min(WALL_CHECK_MS)
         });
-        let others = [SpanTimer::Lock, SpanTimer::Rest].map(|timer| self.spans.next_time(timer));
+        let others = [SpanTimer::Lock, SpanTimer::Backoff].map(|timer| self.spans.next_time(timer));
         others
             .into_iter()
             .chain([delay, self.notices.due_ms(), self.ahead.until_ms])

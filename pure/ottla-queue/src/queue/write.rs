@@ -150,7 +150,7 @@ impl SharedQueue {
 
     /// Queues a change for the next write. The records are not delivered until it is stored.
     pub(super) fn settle(&mut self, change: SpanChange) {
-        self.spans.set(change.offsets.clone(), change.count, SpanState::Settling);
+        self.spans.set(change.offsets.clone(), change.count, SpanState::Persisting);
         self.unwritten.push(change);
     }
 

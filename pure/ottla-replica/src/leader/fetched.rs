@@ -61,7 +61,7 @@ impl Leader {
     /// ISR. Call it before a tick or a slow-replica check, because both add followers to the ISR based on their last fetch.
     pub fn note_deleted(&mut self, deleted_to: i64) {
         for follower in &mut self.followers {
-            follower.has_fitting_start &= !(0..deleted_to).contains(&follower.deleted_to);
+            follower.has_valid_start &= !(0..deleted_to).contains(&follower.deleted_to);
         }
     }
 
@@ -86,10 +86,10 @@ impl Leader {
             (fetch.is_eligible && !follower.is_inactive, false);
         follower.deleted_to = fetch.gaps.map_or(fetch.log_start, |gaps| gaps.deleted_to);
         // A follower that does not report its log start offset is assumed to have a valid one.
-        follower.has_fitting_start = fetch.log_start < 0
+        follower.has_valid_start = fetch.log_start < 0
             || fetch.deleted_to <= follower.deleted_to && fetch.log_start <= fetch.offset;
-        let whole_from = fetch.gaps.map_or(fetch.log_start, |gaps| gaps.end.max(fetch.log_start));
-        follower.note(fetch.offset, whole_from, fetch.log_end, now_ms);
+        let gapless_from = fetch.gaps.map_or(fetch.log_start, |gaps| gaps.end.max(fetch.log_start));
+        follower.note(fetch.offset, gapless_from, fetch.log_end, now_ms);
         self.expand(now_ms, fetch.replica, out);
     }
 }

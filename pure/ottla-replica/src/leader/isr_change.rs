@@ -31,7 +31,7 @@ impl Leader {
             let has_committed = follower.end >= self.replicated_end.max(self.epoch_start)
                 || planted(Plant::JoinsBehind);
             follower.is_eligible
-                && follower.has_fitting_start
+                && follower.has_valid_start
                 && follower.end != UNKNOWN
                 && has_committed
         })

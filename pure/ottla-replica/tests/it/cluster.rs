@@ -3,7 +3,7 @@
 use ottla_random::SplitMix;
 use ottla_replica::leader::{self, Proposal};
 
-use crate::controller::{Controller, Ruling};
+use crate::controller::{AlterResponse, Controller};
 use crate::log::{Log, Record};
 use crate::node::{FetchRequest, FetchResponse, LAG_MS, Node, Role};
 
@@ -11,7 +11,7 @@ enum Message {
     Fetch(FetchRequest),
     Fetched(FetchResponse),
     Alter(i32, Proposal),
-    Altered(i32, Proposal, Ruling),
+    Altered(i32, Proposal, AlterResponse),
 }
 
 pub(crate) struct Cluster {
@@ -71,7 +71,7 @@ impl Cluster {
                 self.pass(1 + ms);
             }
             93 => self.tick(id),
-            94 => self.look(id, true),
+            94 => self.check_slow_replicas(id, true),
             95 => self.crash(id),
             96 => self.restart(id),
             97 => self.nodes[id].log.checkpointed = self.nodes[id].log.high_watermark,
@@ -124,7 +124,7 @@ impl Cluster {
                 Message::Fetch(request) => self.nodes[request.from as usize].is_fetching = false,
                 Message::Fetched(response) => self.nodes[response.to as usize].is_fetching = false,
                 Message::Alter(id, proposal) | Message::Altered(id, proposal, _) => {
-                    self.messages.push(Message::Altered(id, proposal, Ruling::Unknown));
+                    self.messages.push(Message::Altered(id, proposal, AlterResponse::Unknown));
                 }
             }
             return;
@@ -197,12 +197,12 @@ impl Cluster {
     }
 
     /// Runs the slow-replica check. The limit is so low that a follower that has not advanced between two checks is late.
-    fn look(&mut self, id: usize, is_awaited: bool) {
-        let look =
+    fn check_slow_replicas(&mut self, id: usize, is_awaited: bool) {
+        let check =
             leader::DelayLook { pause_ms: 1000, limit_ms: 1000, is_awaited, ..Default::default() };
         self.lead(id, |node, now_ms, out| {
             let Role::Leader(leader) = &mut node.role else { return };
-            (0..2).for_each(|_| leader.handle(now_ms, leader::LeaderEvent::Look(look), out));
+            (0..2).for_each(|_| leader.handle(now_ms, leader::LeaderEvent::Look(check), out));
         });
         self.tick(id);
     }
@@ -327,7 +327,9 @@ impl Cluster {
                     self.learn(id);
                 }
                 match &self.nodes[id].role {
-                    Role::Leader(leader) if leader.has_returning_follower() => self.look(id, false),
+                    Role::Leader(leader) if leader.has_returning_follower() => {
+                        self.check_slow_replicas(id, false)
+                    }
                     _ => self.tick(id),
                 }
                 self.sync(id);

@@ -16,7 +16,7 @@ pub(crate) struct View {
 
 /// The controller's response to a proposal.
 #[derive(Debug, Clone)]
-pub(crate) enum Ruling {
+pub(crate) enum AlterResponse {
     Stored(View),
     Refused,
     Unknown,
@@ -81,26 +81,26 @@ impl Controller {
         self.history.push(next);
     }
 
-    pub(crate) fn alter(&mut self, from: i32, proposal: &Proposal) -> Ruling {
+    pub(crate) fn alter(&mut self, from: i32, proposal: &Proposal) -> AlterResponse {
         let now = self.now();
         if now.leader != from || now.leader_epoch != proposal.leader_epoch {
-            return Ruling::Unknown;
+            return AlterResponse::Unknown;
         }
         if now.partition_epoch != proposal.partition_epoch {
-            return Ruling::Unknown;
+            return AlterResponse::Unknown;
         }
         let fits = proposal.isr.iter().all(|member| {
             let (epoch, is_active) = now.brokers[member.id as usize];
             is_active && (member.broker_epoch == -1 || member.broker_epoch == epoch)
         });
         if !fits {
-            return Ruling::Refused;
+            return AlterResponse::Refused;
         }
         let mut next = now.clone();
         next.isr = proposal.isr.iter().map(|member| member.id).collect();
         next.partition_epoch += 1;
         self.history.push(next.clone());
-        Ruling::Stored(next)
+        AlterResponse::Stored(next)
     }
 
     fn elect_if_there_is_none(&mut self, choice: usize) {

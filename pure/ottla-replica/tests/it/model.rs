@@ -12,7 +12,7 @@ use std::hash::{Hash, Hasher};
 use ottla_replica::leader::{self, Proposal};
 use stateright::{Checker, Model, Property};
 
-use crate::controller::{Controller, Ruling};
+use crate::controller::{AlterResponse, Controller};
 use crate::log::Record;
 use crate::node::{FetchRequest, FetchResponse, LAG_MS, Node, Role};
 
@@ -40,7 +40,7 @@ enum Channel {
     Fetch(i32),
     Response(i32),
     Alter(i32),
-    Ruling(i32),
+    AlterResponse(i32),
 }
 
 #[derive(Debug, Clone)]
@@ -48,7 +48,7 @@ enum Message {
     Fetch(FetchRequest),
     Response(FetchResponse),
     Alter(Proposal),
-    Ruling(Proposal, Ruling),
+    AlterResponse(Proposal, AlterResponse),
 }
 
 #[derive(Debug, Clone)]
@@ -158,7 +158,7 @@ impl Model for Partition {
         for (at, channel) in world.in_flight.keys().enumerate() {
             actions.push(Step::Deliver(at));
             // A lost request is the same as one that is sent later, so only responses are lost.
-            if matches!(channel, Channel::Response(_) | Channel::Ruling(_)) {
+            if matches!(channel, Channel::Response(_) | Channel::AlterResponse(_)) {
                 actions.push(Step::Lose(at));
             }
         }
@@ -252,8 +252,15 @@ impl World {
                 let key = *self.in_flight.keys().nth(at).unwrap();
                 match (key, self.in_flight.remove(&key)) {
                     (Channel::Response(id), _) => self.nodes[id as usize].is_fetching = false,
-                    (key, Some(Message::Ruling(proposal, Ruling::Stored(_) | Ruling::Refused))) => {
-                        self.in_flight.insert(key, Message::Ruling(proposal, Ruling::Unknown));
+                    (
+                        key,
+                        Some(Message::AlterResponse(
+                            proposal,
+                            AlterResponse::Stored(_) | AlterResponse::Refused,
+                        )),
+                    ) => {
+                        self.in_flight
+                            .insert(key, Message::AlterResponse(proposal, AlterResponse::Unknown));
                     }
                     _ => {}
                 }
@@ -315,9 +322,10 @@ impl World {
             }
             (Channel::Alter(id), Message::Alter(proposal)) => {
                 let ruling = self.controller.alter(id, &proposal);
-                self.in_flight.insert(Channel::Ruling(id), Message::Ruling(proposal, ruling));
+                self.in_flight
+                    .insert(Channel::AlterResponse(id), Message::AlterResponse(proposal, ruling));
             }
-            (Channel::Ruling(id), Message::Ruling(proposal, ruling)) => {
+            (Channel::AlterResponse(id), Message::AlterResponse(proposal, ruling)) => {
                 self.lead(id as usize, |node, now_ms, out| {
                     node.handle_ruling(&proposal, &ruling, now_ms, out);
                 });

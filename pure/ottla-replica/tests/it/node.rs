@@ -6,7 +6,7 @@ use ottla_replica::leader::{
 };
 use ottla_replica::{FetchPoint, Follower, IsrMember, Leader, PartitionState};
 
-use crate::controller::{Ruling, View};
+use crate::controller::{AlterResponse, View};
 use crate::log::{Log, Record};
 
 pub(crate) const LAG_MS: i64 = 100;
@@ -253,19 +253,19 @@ impl Node {
     pub(crate) fn handle_ruling(
         &mut self,
         proposal: &Proposal,
-        ruling: &Ruling,
+        ruling: &AlterResponse,
         now_ms: i64,
         out: &mut Vec<leader::LeaderAction>,
     ) {
         let Role::Leader(leader) = &mut self.role else { return };
         let outcome = match ruling {
-            Ruling::Stored(view) => AlterOutcome::Stored {
+            AlterResponse::Stored(view) => AlterOutcome::Stored {
                 leader_epoch: view.leader_epoch,
                 partition_epoch: view.partition_epoch,
                 isr: &view.isr,
             },
-            Ruling::Refused => AlterOutcome::Refused,
-            Ruling::Unknown => AlterOutcome::Unknown,
+            AlterResponse::Refused => AlterOutcome::Refused,
+            AlterResponse::Unknown => AlterOutcome::Unknown,
         };
         let (leader_epoch, partition_epoch) = (proposal.leader_epoch, proposal.partition_epoch);
         let altered = Altered { leader_epoch, partition_epoch, outcome };

@@ -63,7 +63,7 @@ impl AlignedBuffer {
         }
     }
 
-    /// The address of the first byte, for [`super::SharedBuffer`], which hands out parts.
+    /// The address of the first byte, for [`super::SharedBuffer`], which hands out slices of the buffer.
     pub(super) fn start(&self) -> NonNull<u8> {
         self.start
     }

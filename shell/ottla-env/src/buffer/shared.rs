@@ -154,8 +154,8 @@ impl BufferWriter {
         if len > self.inner.memory.capacity() - position {
             return Err(BufferFull);
         }
-        // SAFETY: the range is inside the allocation and at or above `published`, where readers
-        // never look; `&mut self` on the only writer makes this the only mutable borrow.
+        // SAFETY: the range is inside the allocation and at or above `published`, where readers never read; `&mut self` on the only
+        // writer makes this the only mutable borrow.
         let space = unsafe {
             let start = self.inner.memory.start().as_ptr().add(position);
             std::slice::from_raw_parts_mut(start, len)

@@ -1,4 +1,4 @@
-//! Buffers: alignment, publication, and views that outlive the writer.
+//! Tests of buffers: alignment, publication, and views that outlive the writer.
 
 use proptest::prelude::*;
 

@@ -9,18 +9,18 @@ use parking_lot::Mutex;
 
 use super::clock::coarse_now;
 
-/// The disk calls of this process.
-static CALLS: Mutex<DiskCalls> = Mutex::new(DiskCalls { threads: Vec::new(), last_look_ms: 0 });
+/// The disk calls in progress in this process.
+static CALLS: Mutex<DiskCalls> = Mutex::new(DiskCalls { threads: Vec::new(), last_check_ms: 0 });
 
-/// The watchdog and the broker look once a second or more often. After a longer time without a look, the process did
+/// The watchdog and the broker check the calls at least once a second. If there was no check for longer than this, the process did
 /// not run: `docker pause`, SIGSTOP, or a snapshot of the machine.
-const LOOK_PAUSE_MAX_MS: u64 = 3_000;
+const CHECK_INTERVAL_MAX_MS: u64 = 3_000;
 
 struct DiskCalls {
     /// One entry for each thread that has made a disk call.
     threads: Vec<Weak<ThreadCall>>,
     /// Time of the last call of [`longest_disk_call`].
-    last_look_ms: u64,
+    last_check_ms: u64,
 }
 
 thread_local! {
@@ -65,9 +65,9 @@ pub fn longest_disk_call() -> Duration {
 
 impl DiskCalls {
     fn longest_ms(&mut self, now_ms: u64) -> u64 {
-        let pause_ms = now_ms.saturating_sub(self.last_look_ms);
-        self.last_look_ms = now_ms;
-        let stopped_ms = if pause_ms > LOOK_PAUSE_MAX_MS { pause_ms } else { 0 };
+        let pause_ms = now_ms.saturating_sub(self.last_check_ms);
+        self.last_check_ms = now_ms;
+        let stopped_ms = if pause_ms > CHECK_INTERVAL_MAX_MS { pause_ms } else { 0 };
         let mut longest_ms = 0;
         for call in self.threads.iter().filter_map(Weak::upgrade) {
             let since_ms = call.since_ms.load(Ordering::Relaxed);
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn a_process_that_did_not_run_has_no_hanging_disk() {
         let call = Arc::new(ThreadCall { since_ms: AtomicU64::new(1_000) });
-        let mut calls = DiskCalls { threads: vec![Arc::downgrade(&call)], last_look_ms: 1_000 };
+        let mut calls = DiskCalls { threads: vec![Arc::downgrade(&call)], last_check_ms: 1_000 };
         assert_eq!(calls.longest_ms(1_900), 900);
         assert_eq!(calls.longest_ms(60_000), 900, "the process was stopped");
         assert_eq!(calls.longest_ms(61_000), 1_900);

@@ -35,7 +35,7 @@ impl ClockZero {
     }
 }
 
-/// Monotonic time that is good to some milliseconds. On Linux it does not read the hardware.
+/// Monotonic time with a precision of a few milliseconds. On Linux it does not read the hardware.
 #[inline]
 pub(super) fn coarse_now() -> Timespec {
     #[cfg(target_os = "linux")]
@@ -56,7 +56,7 @@ pub(super) fn wall_ms() -> i64 {
 pub struct OsSleep(Pin<Box<tokio::time::Sleep>>);
 
 impl OsSleep {
-    /// For the libraries of a real network, which have no [`crate::Env`]. Must be called within a tokio runtime's context.
+    /// A sleep for third-party network libraries, which have no [`crate::Env`]. Must be called within a tokio runtime's context.
     pub fn new(duration: Duration) -> OsSleep {
         OsSleep(Box::pin(tokio::time::sleep(duration)))
     }

@@ -33,7 +33,7 @@ impl OsDisk {
         let mut file =
             fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
         io::Write::write_all(&mut file, bytes)?;
-        // The caller may go on to remove the original.
+        // Sync the file and its folder, because the caller may remove the original next.
         file.sync_all()?;
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
         self.sync_dir(folder.unwrap_or(Path::new(".")))
@@ -99,8 +99,8 @@ impl Disk for OsDisk {
         uninterrupted(|| fs::remove_file(path))
     }
 
-    /// Each file is a call of its own. A large partition takes minutes, and as one call it would look like a disk that
-    /// hangs.
+    /// Removes each file with a separately timed call. A large partition takes minutes, and as one call it would look like a disk
+    /// that hangs.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
         // A link to a folder is removed, but not the files in that folder.
         if uninterrupted(|| fs::symlink_metadata(path))?.is_dir() {

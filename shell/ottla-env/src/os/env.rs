@@ -78,7 +78,7 @@ impl OsEnv {
     fn spawn_needed_thread(&self, name: &'static str, future: BoxedTask) -> Task {
         self.spawn_thread(name, future).unwrap_or_else(|error| {
             self.fail_node(&format!("the thread {name} could not be started: {error}"));
-            // Without its sender, the task reads as stopped.
+            // The channel's sender is dropped at once, so awaiting the task gives `Stopped`.
             Task { done: oneshot::channel().1, abort: Arc::new(|| {}) }
         })
     }
@@ -133,7 +133,8 @@ fn run_boxed(workers: Option<usize>, main: BoxedMain<'_>) -> io::Result<()> {
         io::Result::Ok(Arc::strong_count(&env.inner.threads) > 1)
     })?;
     match has_threads {
-        // The timer of a dedicated thread would panic without its runtime, which thus ends with the process.
+        // A dedicated thread still runs, and its timers would panic without the runtime. So leak the runtime until the process
+        // ends.
         true => std::mem::forget(runtime),
         false => runtime.shutdown_timeout(RUNTIME_STOP_LIMIT),
     }

@@ -26,7 +26,7 @@ const SLICES_MAX: usize = 1024;
 /// piece, and ext4 visits all blocks of a piece on every later write into it: a write of 512 bytes
 /// takes 2 us in pieces of 1 MiB, but 0.5 us in pieces of this size.
 const ZEROES_LEN: usize = 64 << 10;
-/// The same past the page cache, where each write waits for the disk.
+/// Like `ZEROES_LEN`, for direct I/O, where each write waits for the disk.
 const DIRECT_ZEROES_LEN: usize = 1 << 20;
 
 /// Runs a call that may wait for the disk, and repeats it after EINTR: a signal interrupted it
@@ -45,12 +45,12 @@ pub(super) fn uninterrupted<T>(mut call: impl FnMut() -> io::Result<T>) -> io::R
 pub struct OsFile {
     file: fs::File,
     direct: AtomicBool,
-    /// O_DSYNC does not reach the disk, so each write is followed by a sync.
+    /// Set if O_DSYNC does not reach the disk, so that each write must be followed by a sync.
     syncs_after: bool,
     /// See [`linux_file::hides_its_pages`]. Asked only when the usual calls find no pages.
     #[cfg(target_os = "linux")]
     hides_its_pages: std::sync::OnceLock<bool>,
-    /// Until the kernel has refused RWF_DONTCACHE for this file.
+    /// True until the kernel has refused RWF_DONTCACHE for this file.
     #[cfg(target_os = "linux")]
     may_drop_pages: AtomicBool,
 }
@@ -80,9 +80,8 @@ impl OsFile {
         if self.syncs_after { self.sync_data() } else { Ok(()) }
     }
 
-    /// Writes past the page cache as long as the disk accepts it. The rest goes through the page
-    /// cache and is just as durable. A disk may have larger sectors than it reports, and may stop
-    /// before a page boundary.
+    /// Writes with direct I/O as long as the disk accepts it. The rest goes through the page cache and is just as durable. A disk
+    /// may have larger sectors than it reports, and may stop before a page boundary.
     fn write_direct(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         let mut done = 0;
         while done < bytes.len() {
@@ -163,7 +162,7 @@ impl OsFile {
 
     /// Reserves space and extends the file. Returns `false` if the file system cannot do that.
     fn extend_to(&self, len: u64) -> io::Result<bool> {
-        // On macOS the call adds `len` bytes to the space that the file has, and cuts a longer file.
+        // On macOS the call adds `len` bytes to the space that the file has, and truncates a longer file.
         if portable::is_on() && !self.is_empty()? {
             return Ok(false);
         }
@@ -171,7 +170,7 @@ impl OsFile {
             match watched(|| fallocate(&self.file, FallocateFlags::empty(), 0, len)) {
                 Ok(()) => return Ok(true),
                 Err(Errno::INTR) => {}
-                // The first two are one number on Linux.
+                // EOPNOTSUPP and ENOTSUP are the same number on Linux.
                 Err(error) if [Errno::OPNOTSUPP, Errno::NOTSUP, Errno::NOSYS].contains(&error) => {
                     return Ok(false);
                 }
@@ -235,7 +234,7 @@ impl File for OsFile {
         self.end_write()
     }
 
-    /// A last page that is not full stays in the cache. The next append would have to read it from the disk.
+    /// A last page that is not full stays in the page cache, because the next append would otherwise have to read it from the disk.
     #[cfg(target_os = "linux")]
     fn write_all_uncached_at(&self, slices: &[&[u8]], position: u64) -> io::Result<()> {
         if portable::is_on() || !self.may_drop_pages.load(Ordering::Relaxed) {
@@ -346,8 +345,8 @@ mod tests {
         file
     }
 
-    /// Goal: a durable write waits for its bytes, and for no commit of the file system's journal. The portable way trusts
-    /// no flag.
+    /// Goal: a file for durable writes is opened with O_DSYNC and not O_SYNC, so that a write waits for no commit of the file
+    /// system's journal. The portable mode uses neither flag, and syncs explicitly.
     #[test]
     fn a_durable_file_has_the_flag_for_its_data_alone() {
         for dsync in [true, false] {

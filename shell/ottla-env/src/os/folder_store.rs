@@ -1,6 +1,7 @@
-//! A folder as an object store. Each object is a file that only its owner may read, and gets its name once it is synced.
+//! A folder as an object store. Each object is a file that only its owner may read. It is written and synced under a temporary
+//! name, and then renamed.
 //!
-//! Its calls bypass [`super::OsDisk`] and the node's disk threads: a network share that hangs must not end the node.
+//! Its calls bypass [`super::OsDisk`] and the node's disk threads, because a network share that hangs must not end the node.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
@@ -30,10 +31,10 @@ impl FolderStore {
         FolderStore { env, url: root.display().to_string(), root }
     }
 
-    /// The store at an absolute path or `file:///FOLDER`, for builds without the clouds. `None` for anything else.
+    /// The store at an absolute path or `file:///FOLDER`, for builds without support for cloud storage. `None` for anything else.
     pub fn at(env: &OsEnv, url: &str) -> Option<Arc<dyn Store>> {
         let path = Path::new(url.strip_prefix("file://").unwrap_or(url));
-        // The clouds' builds decode such a URL, so it would name another folder there.
+        // Reject a URL with `%`. Builds with cloud storage percent-decode it, so it would name another folder there.
         let is_plain = path.is_absolute() && !(url.starts_with("file://") && url.contains('%'));
         is_plain.then(|| Arc::new(FolderStore::new(env.clone(), path.components().collect())) as _)
     }
@@ -166,13 +167,13 @@ fn finish(file: &File, unfinished: &Path, path: &Path, replaces: bool) -> io::Re
         return sync_folder(folder);
     }
     let named = match renameat_with(CWD, unfinished, CWD, path, RenameFlags::NOREPLACE) {
-        // NFS lacks the flag, and has links.
+        // NFS does not support a rename that fails if the name exists, but a hard link has the same effect.
         Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) => {
             fs::hard_link(unfinished, path).and_then(|()| fs::remove_file(unfinished))
         }
         renamed => renamed.map_err(io::Error::from),
     };
-    // Also if the name is taken: the caller may find its own earlier attempt there.
+    // Sync even if the name was taken, because the existing object may be the caller's own earlier attempt.
     sync_folder(folder)?;
     named
 }
@@ -257,6 +258,6 @@ fn failure(error: io::Error) -> StoreError {
     StoreError::new(fault, error.to_string())
 }
 
-/// The folder of the files that have no name yet.
+/// The folder for files that are still being written.
 const UNFINISHED: &str = ".unfinished";
 const LEFTOVER_AGE_MS: i64 = 24 * 3_600_000;

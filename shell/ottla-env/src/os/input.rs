@@ -1,4 +1,4 @@
-//! Files that a person names. They may be pipes, such as `/dev/stdin` or a shell's `<(…)`.
+//! Reads input files that a user names. They may be pipes, such as `/dev/stdin` or a shell's `<(…)`.
 
 #![expect(clippy::disallowed_types, reason = "this crate is the one that opens files")]
 
@@ -34,7 +34,7 @@ fn read_all(mut file: File, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
         return Err(too_long(path, limit));
     }
     let mut bytes = Vec::new();
-    // One byte more in the buffer could double its size.
+    // Check for excess bytes with a separate read, because one more byte in the buffer could double its size.
     (&mut file).take(limit).read_to_end(&mut bytes)?;
     if bytes.len() as u64 == limit && io::copy(&mut file.take(1), &mut io::sink())? > 0 {
         return Err(too_long(path, limit));
@@ -54,8 +54,8 @@ pub fn is_pipe(path: &Path) -> io::Result<bool> {
     Ok(!found.is_file() && !found.is_dir())
 }
 
-/// Reads a pipe the first time, and returns the same result ever after. Settings and stores are read again while a
-/// process runs, and an empty second answer would turn their protection off.
+/// Reads a pipe the first time, and returns the same result ever after. Settings, keystores and truststores are read again while a
+/// process runs, and an empty second result would turn their protection off.
 pub(super) fn read_once(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     type Outcome = Result<Vec<u8>, (io::ErrorKind, String)>;
     static READ: Mutex<BTreeMap<PathBuf, Outcome>> = Mutex::new(BTreeMap::new());

@@ -19,21 +19,21 @@ use tokio::time::{sleep, timeout};
 
 /// Starts commands. Each has a process group of its own, so ctrl-c in the terminal does not reach it.
 pub struct JobRunner {
-    guard: Mutex<JobGuard>,
+    reaper: Mutex<JobReaper>,
 }
 
 /// The time that a command may take.
 #[derive(Debug, Clone, Copy)]
 pub struct JobTimeLimit {
-    /// Then its process group gets SIGTERM.
+    /// After this time, the command's process group gets SIGTERM.
     pub run: Duration,
-    /// So much later it gets SIGKILL.
+    /// This long after SIGTERM, the process group gets SIGKILL.
     pub grace: Duration,
 }
 
-/// A process that is killed can stop nothing. So a shell waits for the end of a pipe from this process, and then kills
-/// the process groups that the last line named.
-struct JobGuard {
+/// Kills the commands if this process dies. A killed process cannot clean up itself, so a helper shell reads a pipe from this
+/// process. When the pipe closes, the shell kills the process groups that the last line named.
+struct JobReaper {
     /// `None` on a system without a shell.
     shell: Option<Child>,
     groups: BTreeSet<u32>,
@@ -43,15 +43,15 @@ const GUARD_SCRIPT: &str = r#"trap '' HUP INT TERM
 while read -r line; do groups=$line; done
 for group in $groups; do kill -s KILL -- "-$group"; done"#;
 
-/// Time between two looks at a process group that was asked to end.
-const GROUP_LOOK_PAUSE: Duration = Duration::from_millis(20);
+/// Time between two checks whether a process group has ended after SIGTERM.
+const GROUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl JobRunner {
     pub fn start() -> JobRunner {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", GUARD_SCRIPT]).env_clear().process_group(0);
         let shell = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        JobRunner { guard: Mutex::new(JobGuard { shell: shell.ok(), groups: BTreeSet::new() }) }
+        JobRunner { reaper: Mutex::new(JobReaper { shell: shell.ok(), groups: BTreeSet::new() }) }
     }
 
     /// Runs a program with its arguments, without a shell, and returns how it ended: `None` if it passed its time limit.
@@ -77,18 +77,18 @@ impl JobRunner {
         end_with_this_process(&mut command);
         let mut job = RunningJob { child: command.spawn()?, exits, runner: self };
         drop(command);
-        self.guard.lock().watch(job.child.id(), true);
+        self.reaper.lock().watch(job.child.id(), true);
         let Some(JobTimeLimit { run, grace }) = limit else { return job.ended().await.map(Some) };
         if let Ok(ended) = timeout(run, job.ended()).await {
             return ended.map(Some);
         }
         let group = Pid::from_child(&job.child);
         let _gone = kill_process_group(group, Signal::TERM);
-        // A shell ends at once, while the program that it has started still cleans up.
+        // Wait for the whole process group: a shell ends at once, while the program that it has started still cleans up.
         let all_ended = async {
             let _killed_below = job.ended().await;
             while test_kill_process_group(group).is_ok() {
-                sleep(GROUP_LOOK_PAUSE).await;
+                sleep(GROUP_POLL_INTERVAL).await;
             }
         };
         if timeout(grace, all_ended).await.is_err() {
@@ -114,7 +114,7 @@ pub async fn run_job(
     Ok(ended.expect("a command without a time limit runs to its end"))
 }
 
-impl JobGuard {
+impl JobReaper {
     fn watch(&mut self, group: u32, is_running: bool) {
         let _changed =
             if is_running { self.groups.insert(group) } else { self.groups.remove(&group) };
@@ -125,7 +125,7 @@ impl JobGuard {
     }
 }
 
-impl Drop for JobGuard {
+impl Drop for JobReaper {
     fn drop(&mut self) {
         // `wait` closes the pipe first.
         let _gone = self.shell.as_mut().map(Child::wait);
@@ -157,11 +157,12 @@ impl Drop for RunningJob<'_> {
             let _gone = self.child.kill();
             let _gone = self.child.wait();
         }
-        self.runner.guard.lock().watch(self.child.id(), false);
+        self.runner.reaper.lock().watch(self.child.id(), false);
     }
 }
 
-/// Covers the moment before the guard knows the command, and a system without a shell.
+/// Makes the kernel kill the command when this process dies. This covers the moment before the helper shell knows the command, and
+/// systems without a shell.
 #[cfg(target_os = "linux")]
 fn end_with_this_process(command: &mut Command) {
     #![allow(unsafe_code)]

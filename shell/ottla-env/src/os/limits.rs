@@ -22,7 +22,7 @@ pub fn raise_file_limit() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     #[cfg(target_os = "linux")]
     let most = limit.maximum;
-    // The hard limit is infinite there, and a setting of the kernel decides.
+    // On macOS the hard limit is infinite, and a kernel setting has the real limit.
     #[cfg(target_os = "macos")]
     let most = limit.maximum.into_iter().chain(files_per_process()).min();
     let raised = Rlimit { current: most, maximum: limit.maximum };
@@ -46,8 +46,8 @@ pub(super) fn open_files_max() -> Option<u64> {
     getrlimit(Resource::Nofile).current
 }
 
-/// Keeps transparent huge pages to the buffers that ask for them. Elsewhere the process would keep 2 MiB for the first
-/// byte touched in each page, several times the memory it uses. If the system refuses, nothing changes.
+/// Restricts transparent huge pages to the buffers that ask for them. Elsewhere the process would keep 2 MiB for the first byte
+/// touched in each page, several times the memory it uses. If the system refuses, nothing changes.
 pub fn use_small_pages() {
     #[cfg(target_os = "linux")]
     huge_pages::restrict();

@@ -1,4 +1,4 @@
-//! The calls on files that only Linux has. `portable` has their stand-ins.
+//! The calls on files that only Linux has. `portable` has replacements for other systems.
 
 #![allow(clippy::disallowed_types)]
 
@@ -19,7 +19,8 @@ pub(super) use writeback::start as start_writeback;
 
 /// Distance of two probes in bytes: the page cache reads ahead in steps of about this size.
 const PROBE_STEP: u64 = 64 << 10;
-/// The root of a container. Its files have no pages: those of the file system below have them.
+/// Type of overlayfs, the root file system of a container. Its files have no cached pages of their own; the file system below it
+/// has them.
 const OVERLAY: i64 = 0x794c_7630;
 const TMPFS: i64 = 0x0102_1994;
 

@@ -110,7 +110,7 @@ fn is_writable(stream: BorrowedFd<'_>, wait_max: Duration) -> bool {
     };
     loop {
         match poll(&mut watched, Some(&wait_max)) {
-            // A signal says nothing about the stream: a write now could wait for ever.
+            // Retry after a signal. It says nothing about the stream, so a write now could block for ever.
             Err(Errno::INTR) => {}
             answer => return answer != Ok(0),
         }

@@ -1,5 +1,4 @@
-//! Memory this process may use: that of the machine, or less if a cgroup (such as a container's)
-//! limits it.
+//! How much memory this process may use: that of the machine, or less if a cgroup (such as a container's) limits it.
 
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 

@@ -133,7 +133,7 @@ impl Listener for OsListener {
 
 /// A TCP connection.
 pub struct OsStream {
-    /// It must be dropped before the socket closes, so it comes first.
+    /// This field must be dropped before the socket closes, so it is declared first.
     shared: Option<disconnect::SharedDescriptor>,
     socket: TcpStream,
 }

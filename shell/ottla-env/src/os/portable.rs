@@ -1,4 +1,4 @@
-//! The portable way: stand-ins for the calls that only Linux has. macOS always takes it. Linux takes it if
+//! The portable mode: replacements for the system calls that only Linux has. macOS always uses it. Linux uses it if
 //! `OTTLA_PORTABLE` is 1, so that tests can run it (ADR 40).
 
 #![allow(unsafe_code, clippy::disallowed_types)]
@@ -17,7 +17,7 @@ use super::file::uninterrupted;
 /// Most bytes that one call copies from a file to a socket. The bytes that the socket refuses are read again.
 const COPY_BYTES: usize = 64 << 10;
 
-/// Whether this process takes the portable way.
+/// Whether this process uses the portable mode.
 pub(super) fn is_on() -> bool {
     static ASKED: LazyLock<bool> =
         LazyLock::new(|| std::env::var_os("OTTLA_PORTABLE").is_some_and(|value| value == "1"));

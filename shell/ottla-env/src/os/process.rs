@@ -90,15 +90,15 @@ pub fn end_with_parent(parent: u32) -> io::Result<bool> {
     #[expect(clippy::disallowed_methods, reason = "there is no runtime yet")]
     let watch = move || {
         while is_child_of(parent) {
-            std::thread::sleep(PARENT_LOOK_PAUSE);
+            std::thread::sleep(PARENT_POLL_INTERVAL);
         }
         let _own_process = kill_process(getpid(), Signal::TERM);
     };
     std::thread::Builder::new().name("ottla-parent".to_owned()).spawn(watch).map(|_| true)
 }
 
-/// Time between two looks at the parent, where the system sends no signal at its end.
-const PARENT_LOOK_PAUSE: Duration = Duration::from_millis(200);
+/// Time between two checks whether the parent still runs, on systems that send no signal when it ends.
+const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 fn is_child_of(parent: u32) -> bool {
     getppid().and_then(|pid| u32::try_from(pid.as_raw_nonzero().get()).ok()) == Some(parent)

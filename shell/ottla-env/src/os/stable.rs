@@ -1,5 +1,5 @@
-//! Support of disks and file systems for direct and durable writes. Some disks do not accept our
-//! page size, and some file systems ignore O_DSYNC. This module writes nothing.
+//! Detects whether a disk and its file system support direct and durable writes. Some disks do not accept our page size, and some
+//! file systems ignore O_DSYNC. This module writes nothing.
 
 #![allow(clippy::disallowed_types)]
 
@@ -16,8 +16,8 @@ const FUSE: i64 = 0x6573_5546;
 /// 9p, which does not forward O_DSYNC.
 const NINE_P: i64 = 0x0102_1997;
 
-/// Sets O_DIRECT if the disk accepts our alignment. Returns whether it is set. Done after the open:
-/// if O_DIRECT made an open with O_CREAT fail, the new file would stay behind.
+/// Sets O_DIRECT if the disk accepts our alignment. Returns whether it is set. Done after the open: if O_DIRECT made an open with
+/// O_CREAT fail, the new file would be left over.
 pub(super) fn set_direct(file: &File) -> bool {
     let found = statx(file, c"", AtFlags::EMPTY_PATH, DIRECT_ALIGNMENT).ok();
     let found = found.filter(|found| found.stx_mask & DIRECT_ALIGNMENT.bits() != 0);

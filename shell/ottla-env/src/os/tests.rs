@@ -1,4 +1,4 @@
-//! Parts that only the real environment has: threads, signals, limits and panics.
+//! Tests of the parts that only the real environment has: threads, signals, limits and panics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

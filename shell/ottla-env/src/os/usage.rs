@@ -1,4 +1,4 @@
-//! Reads the resources of this process from /proc and from the runtime. macOS has no /proc, so it lacks most.
+//! Reads the resources of this process from /proc and from the runtime. macOS has no /proc, so most figures are missing there.
 
 use std::time::Duration;
 

@@ -11,7 +11,7 @@ use super::OsEnv;
 use super::calls::longest_disk_call;
 
 /// Time between two checks.
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time that a node may take to end by itself after it has failed or its disk has exceeded the
 /// limit.
 const GRACE: Duration = Duration::from_secs(10);
@@ -33,9 +33,9 @@ impl OsEnv {
         let body = move || {
             let mut failed_for = Duration::ZERO;
             while world.strong_count() > 0 {
-                std::thread::sleep(LOOK_PAUSE);
+                std::thread::sleep(CHECK_INTERVAL);
                 failed_for =
-                    if failure.is_set() { failed_for + LOOK_PAUSE } else { Duration::ZERO };
+                    if failure.is_set() { failed_for + CHECK_INTERVAL } else { Duration::ZERO };
                 let is_stuck = longest_disk_call() >= disk_limit.saturating_add(GRACE);
                 if is_stuck || failed_for >= GRACE {
                     report("this process ends: a disk or a thread in it does not answer\n");

@@ -120,7 +120,7 @@ pub(super) struct SimWorld {
     pub(super) steps: u64,
     pub(super) limits: RunLimits,
     spin_limits: Option<SpinLimits>,
-    /// Set by a disk that loses power during an effect.
+    /// Set when a simulated disk loses power in the middle of a change.
     pub(super) tripped: Arc<AtomicBool>,
     /// By task number; `None` if the task has ended.
     tasks: Vec<Option<Box<TaskSlot>>>,

@@ -39,7 +39,7 @@ pub(super) struct SimNetwork {
     pipes: Vec<Option<Box<Pipe>>>,
     /// Directed links that transport nothing.
     cuts: BTreeSet<(MachineId, MachineId)>,
-    pub(super) manner: NetworkConditions,
+    pub(super) conditions: NetworkConditions,
     /// Links with a delay of their own.
     slow: BTreeMap<(MachineId, MachineId), (Duration, Duration)>,
 }
@@ -50,7 +50,7 @@ impl SimNetwork {
             listeners: Listeners::default(),
             pipes: Vec::new(),
             cuts: BTreeSet::new(),
-            manner: NetworkConditions {
+            conditions: NetworkConditions {
                 delay: (Duration::from_micros(50), Duration::from_micros(500)),
                 chop_percent: 10,
             },
@@ -60,7 +60,7 @@ impl SimNetwork {
 
     /// The travel time of a packet, in nanoseconds. Within a machine it is a tenth.
     pub(super) fn delay(&self, from: MachineId, to: MachineId, random: &mut Random) -> u64 {
-        let (min, max) = self.slow.get(&(from, to)).copied().unwrap_or(self.manner.delay);
+        let (min, max) = self.slow.get(&(from, to)).copied().unwrap_or(self.conditions.delay);
         let nanos = random.between(min.as_nanos() as u64, max.as_nanos() as u64);
         if from == to { nanos / 10 } else { nanos }
     }

@@ -1,4 +1,4 @@
-//! Planned panics. The chosen task unwinds as if its own code had panicked, but nothing is printed.
+//! Injected panics in simulated tasks. The chosen task unwinds as if its own code had panicked, but nothing is printed.
 
 use std::any::Any;
 use std::cell::Cell;

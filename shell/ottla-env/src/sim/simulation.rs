@@ -197,13 +197,13 @@ impl Sim {
 
     /// Sets the travel time of a packet between two machines.
     pub fn set_network_delay(&self, min: Duration, max: Duration) {
-        self.core.lock().network.manner.delay = (min, max.max(min));
+        self.core.lock().network.conditions.delay = (min, max.max(min));
     }
 
     /// Sets the percentage of reads and writes that transfer only part of the possible bytes (10 by
     /// default).
     pub fn set_chopping(&self, percent: u64) {
-        self.core.lock().network.manner.chop_percent = percent;
+        self.core.lock().network.conditions.chop_percent = percent;
     }
 
     /// Moves a machine's wall clock forward or back.

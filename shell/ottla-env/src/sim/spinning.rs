@@ -1,4 +1,4 @@
-//! Detects a task that spins, within one step or over many, and names it.
+//! Detects a simulated task that spins in a busy loop, within one poll or over many, and names it.
 
 use std::any::Any;
 use std::cell::Cell;

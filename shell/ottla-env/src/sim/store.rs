@@ -41,7 +41,7 @@ struct SimBucket {
 }
 
 impl SimStore {
-    /// An empty store without trouble. The machine of `env` must stay up.
+    /// An empty store without faults. The machine of `env` must stay up.
     pub fn new(env: SimEnv) -> SimStore {
         let random = Random::new(env.random_u64());
         let (objects, trouble) = Default::default();
@@ -58,7 +58,7 @@ impl SimStore {
         self.state.lock().calls
     }
 
-    /// All objects, without a call.
+    /// All objects. This does not count as a call, and cannot fail.
     pub fn objects(&self) -> BTreeMap<String, Bytes> {
         let state = self.state.lock();
         state.objects.iter().map(|(name, (bytes, _))| (name.clone(), bytes.clone())).collect()

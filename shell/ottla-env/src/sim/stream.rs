@@ -231,7 +231,7 @@ impl SimWorld {
 
     /// Sometimes reduces the number of bytes to transfer.
     fn chop(&mut self, most: usize) -> usize {
-        if self.random.chance(self.network.manner.chop_percent) {
+        if self.random.chance(self.network.conditions.chop_percent) {
             1 + self.random.index(most)
         } else {
             most

@@ -1,4 +1,4 @@
-//! Whole worlds: reproducible runs, dead processes and faulty networks.
+//! Tests of whole simulated worlds: reproducible runs, dead processes and faulty networks.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -456,7 +456,7 @@ fn a_planned_panic_ends_its_task_and_fails_the_node() {
         })
     };
     let (quiet, unlucky) = (count("quiet"), count("the unlucky"));
-    // Opening and writing pass two points each; the panic happens after the write.
+    // Opening and writing pass two panic points each; the panic happens after the write.
     sim.panic_at("a", "unlucky", 3);
     sim.block_on(async {
         assert_eq!(unlucky.await, Err(Stopped));

@@ -1,5 +1,5 @@
-//! Rules for roles, voters and controller listeners. With a contradiction a cluster would never form, or form in two
-//! parts, without any error.
+//! Rules for roles, voters and controller listeners. If these settings contradict each other, a cluster would never form, or would
+//! split in two, without any error.
 
 use super::super::{BrokerConfig, ConfigError};
 use crate::address::VoterAddress;
@@ -60,7 +60,8 @@ impl BrokerConfig {
         }
     }
 
-    /// This setting must come from a flag. In a file it would also apply to later starts, and could cost a cluster.
+    /// Checks the setting `ottla.begin.without`, which must come from the flag `--begin-without`. In a file it would also apply to
+    /// later starts, where a node with an empty disk could bootstrap a second quorum.
     fn begins_without_others(&self, errors: &mut Vec<ConfigError>) {
         let words = &self.ottla.begin_without;
         if words.is_empty() {

@@ -216,7 +216,7 @@ pub(crate) fn leave(
     let results = identities.iter().map(|identity| {
         let instance_id = identity.group_instance_id.as_ref();
         // An administrator can name a static member by its instance id alone.
-        let holder = instance_id.filter(|_| identity.member_id.is_empty());
+        let holder = if identity.member_id.is_empty() { instance_id } else { None };
         let holder = holder.and_then(|instance_id| draft.group.static_member(instance_id));
         let member_id = holder.map_or(&identity.member_id, |holder| &holder.member_id);
         let member =

@@ -51,7 +51,8 @@ pub(crate) fn timeout(
     groups: &mut LiveGroups,
     hard: &Hard,
     step: &mut GroupStep,
-    (group_id, member_id): (&Str, &Str),
+    group_id: &Str,
+    member_id: &Str,
     wait: MemberWait,
 ) {
     let Some(draft) = GroupDraft::open(hard, group_id) else { return };

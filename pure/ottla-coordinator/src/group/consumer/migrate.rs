@@ -126,7 +126,7 @@ fn upgrade(
 /// The partitions that the member may still have. A rebalance that starts over drops the assignments in memory, but a
 /// cooperative consumer keeps its partitions.
 fn last_assignment<'a>(member: &'a ClassicMember, stored: Option<&'a GroupMetadata>) -> &'a Bytes {
-    let dropped = stored.filter(|_| member.assignment.is_empty());
+    let dropped = if member.assignment.is_empty() { stored } else { None };
     let mut known = dropped.into_iter().flat_map(|stored| &stored.members);
     let known = known.find(|known| known.member_id == member.member_id);
     known.map_or(&member.assignment, |known| &known.assignment)

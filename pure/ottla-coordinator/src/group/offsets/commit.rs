@@ -31,7 +31,8 @@ pub(crate) fn commit(
     groups: &mut LiveGroups,
     hard: &Hard,
     step: &mut GroupStep,
-    (token, version): (GroupToken, i16),
+    token: GroupToken,
+    version: i16,
     request: &OffsetCommitRequest,
 ) {
     let valid = validate(groups, hard, step, version, request);
@@ -44,7 +45,9 @@ pub(crate) fn commit_in_transaction(
     groups: &mut LiveGroups,
     hard: &Hard,
     step: &mut GroupStep,
-    (token, version, producer): (GroupToken, i16, TransactionalProducer),
+    token: GroupToken,
+    version: i16,
+    producer: TransactionalProducer,
     request: &OffsetCommitRequest,
 ) {
     // Old requests and some clients name no member. The producer's epoch then fences zombies.

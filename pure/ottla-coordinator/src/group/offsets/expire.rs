@@ -45,7 +45,7 @@ pub(crate) fn expire(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep)
             // A share group has no offsets here, and never expires.
             StoredGroup::Share(_) => {}
             StoredGroup::Consumer(group) => {
-                if expire_consumer_group((id, group), hard, step) && group.is_empty() {
+                if expire_consumer_group(id, group, hard, step) && group.is_empty() {
                     GroupDraft::delete(groups, step, id, group);
                 }
             }
@@ -61,7 +61,8 @@ fn expire_group(group: &ClassicGroup, hard: &Hard, step: &mut GroupStep) -> bool
 
 /// Like `expire_group`, for a consumer group of KIP-848.
 fn expire_consumer_group(
-    (id, group): (&Str, &ConsumerGroup),
+    id: &Str,
+    group: &ConsumerGroup,
     hard: &Hard,
     step: &mut GroupStep,
 ) -> bool {

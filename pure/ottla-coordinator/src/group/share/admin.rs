@@ -25,7 +25,8 @@ pub(crate) fn carry_out(
     groups: &mut LiveGroups,
     hard: &Hard,
     step: &mut GroupStep,
-    (token, id): (RequestToken, &Str),
+    token: RequestToken,
+    id: &Str,
     command: ShareGroupCommand,
 ) -> ShareGroupReply {
     let image = Arc::clone(&groups.image);
@@ -52,18 +53,20 @@ pub(crate) fn carry_out(
         _ if is_busy => ShareGroupAnswer::Busy,
         ShareGroupCommand::AlterOffsets(starts) => {
             let mut draft = draft?;
-            let work = draft.alter_offsets(step, &image, hard.groups().contains_key(id), starts);
+            let (delete, initialize) =
+                draft.alter_offsets(step, &image, hard.groups().contains_key(id), starts);
             return Ok((
                 ShareGroupAnswer::Done,
-                groups.share_jobs.begin(step, &draft, token, work),
+                groups.share_jobs.begin(step, &draft, token, delete, initialize),
             ));
         }
         ShareGroupCommand::DeleteOffsets(topics) => {
             let mut draft = draft?;
-            let work = (draft.delete_offsets(step, &image, topics), StartOffsets::new());
+            let delete = draft.delete_offsets(step, &image, topics);
+            let initialize = StartOffsets::new();
             return Ok((
                 ShareGroupAnswer::Done,
-                groups.share_jobs.begin(step, &draft, token, work),
+                groups.share_jobs.begin(step, &draft, token, delete, initialize),
             ));
         }
     };

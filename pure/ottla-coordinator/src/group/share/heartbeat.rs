@@ -25,7 +25,7 @@ const LEAVE_EPOCH: i32 = -1;
 /// Limit for the length of a member id. Clients use a UUID.
 const MEMBER_ID_CHARS_MAX: usize = 36;
 /// Shortest heartbeat interval of a member that waits for the state of its partitions.
-const HURRY_MS: i64 = 5;
+const FAST_HEARTBEAT_MS: i64 = 5;
 
 pub(super) fn heartbeat(
     groups: &mut LiveGroups,
@@ -63,17 +63,18 @@ pub(super) fn heartbeat(
     response.member_epoch = current.epoch;
     response.heartbeat_interval_ms = beat.times.heartbeat_interval_ms;
 
-    let own = draft.group.members.get(&member_id).filter(|_| beat.starts_at_beginning);
+    let own = if beat.starts_at_beginning { draft.group.members.get(&member_id) } else { None };
     let (missing, mut job) = (draft.missing(&image, own.map(|own| &*own.profile.topics)), None);
     if !missing.is_empty() {
         // Shorten the heartbeat interval, so that the member gets its partitions soon after their state is initialized. The
         // interval doubles for as long as the job runs.
         let age_ms = groups.share_jobs.age_ms(&draft.id, step.now);
-        let pause_ms = i32::try_from(age_ms.unwrap_or(0).max(HURRY_MS)).unwrap_or(i32::MAX);
+        let pause_ms =
+            i32::try_from(age_ms.unwrap_or(0).max(FAST_HEARTBEAT_MS)).unwrap_or(i32::MAX);
         response.heartbeat_interval_ms = response.heartbeat_interval_ms.min(pause_ms);
         if age_ms.is_none() {
-            let work = draft.prepare(step, &image, missing);
-            job = groups.share_jobs.begin(step, &draft, token, work);
+            let (delete, initialize) = draft.prepare(step, &image, missing);
+            job = groups.share_jobs.begin(step, &draft, token, delete, initialize);
         }
     }
     Ok((ShareGroupAnswer::Heartbeat(response), job))

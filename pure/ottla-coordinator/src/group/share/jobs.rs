@@ -74,7 +74,8 @@ impl ShareJobs {
         step: &GroupStep,
         draft: &ShareDraft,
         token: RequestToken,
-        (delete, initialize): (TopicPartitions, StartOffsets),
+        delete: TopicPartitions,
+        initialize: StartOffsets,
     ) -> Option<StateJob> {
         if delete.is_empty() && initialize.is_empty() {
             return None;

@@ -12,7 +12,7 @@ use super::command::StreamsOptions;
 use super::draft::StreamsDraft;
 use super::layout::TaskLayout;
 use super::records::StreamsRecord;
-use super::sticky::{self, TaskSeeker};
+use super::sticky::{self, AssignorMember};
 use super::topology::AppTopology;
 use crate::group::hard::Hard;
 use crate::group::soft::LiveGroups;
@@ -85,7 +85,7 @@ impl StreamsDraft {
 
     fn assign(&mut self, topology: &AppTopology, layout: &TaskLayout, now: Now) {
         let group = Arc::clone(&self.group);
-        let members = group.members.iter().map(|(id, member)| TaskSeeker {
+        let members = group.members.iter().map(|(id, member)| AssignorMember {
             process_id: &member.profile.process_id,
             former: group.targets.get(id).map(Arc::as_ref),
             offsets: self.memory.offsets.get(id).map(|offsets| &*offsets.local),

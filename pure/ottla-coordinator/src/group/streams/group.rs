@@ -90,7 +90,7 @@ impl StreamsGroup {
     pub(super) fn static_member(&self, instance_id: &Str) -> Option<&Arc<StreamsMember>> {
         let first = (instance_id.clone(), Str::default());
         let ((found, member_id), ()) = self.instances.iter_from(Bound::Included(&first)).next()?;
-        self.members.get(member_id).filter(|_| found == instance_id)
+        if found == instance_id { self.members.get(member_id) } else { None }
     }
 
     /// Whether no other member keeps `member` from having the task in this role. The threads of a process share one

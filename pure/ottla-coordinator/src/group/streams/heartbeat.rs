@@ -97,9 +97,9 @@ fn stay(
     let member = draft.reconcile(step, member_id, reported.as_ref());
 
     let mut response = answer(beat, before.as_deref(), &member, reported);
-    response.status = Some(draft.statuses(beat, &member, (&topology, &layout), delay));
+    response.status = Some(draft.statuses(beat, &member, &topology, &layout, delay));
     draft.note_endpoint(before.as_deref(), &member);
-    draft.tell_endpoints(&mut response, beat, (&topology, &image), stored.is_none());
+    draft.tell_endpoints(&mut response, beat, &topology, &image, stored.is_none());
     draft.finish(groups, step);
     Ok((response, layout.missing.clone()))
 }
@@ -192,7 +192,8 @@ impl StreamsDraft {
         &self,
         beat: &StreamsHeartbeat,
         member: &StreamsMember,
-        (topology, layout): (&AppTopology, &TaskLayout),
+        topology: &AppTopology,
+        layout: &TaskLayout,
         delay: Option<&str>,
     ) -> Vec<Status> {
         let mut statuses = Vec::new();
@@ -244,7 +245,8 @@ impl StreamsDraft {
         &mut self,
         response: &mut StreamsGroupHeartbeatResponse,
         beat: &StreamsHeartbeat,
-        (topology, image): (&AppTopology, &MetadataImage),
+        topology: &AppTopology,
+        image: &MetadataImage,
         is_new_group: bool,
     ) {
         if self.memory.endpoint_epoch != beat.request.endpoint_information_epoch {

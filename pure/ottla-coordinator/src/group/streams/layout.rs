@@ -8,7 +8,7 @@ use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use ottla_protocol::{ErrorCode, Str};
 
 use super::task::TASKS_MAX;
-use super::topology::{AppTopology, InternalTopicPlan, TopologyPart};
+use super::topology::{AppTopology, InternalTopicPlan, SubtopologySpec};
 use crate::group::consumer::{GroupRefusal, refuse};
 
 /// Codes of the statuses that keep a group from getting tasks.
@@ -108,7 +108,7 @@ impl TopicSizing<'_> {
 
     /// A repartition topic without an explicit partition count gets as many partitions as the largest input of the first
     /// subtopology that writes to it.
-    fn size_repartition_topics(&mut self, parts: &[&TopologyPart]) -> Result<(), LayoutFault> {
+    fn size_repartition_topics(&mut self, parts: &[&SubtopologySpec]) -> Result<(), LayoutFault> {
         let read = || parts.iter().flat_map(|part| &part.repartition_sources);
         let stated = read().filter(|(_, plan)| plan.partitions != 0);
         self.sizes.extend(stated.map(|(name, plan)| (name.clone(), plan.partitions)));
@@ -135,7 +135,7 @@ impl TopicSizing<'_> {
     }
 
     /// Sets the partition counts of the repartition topics that the subtopology writes. Returns whether all of them have one now.
-    fn size_sinks(&mut self, part: &TopologyPart) -> bool {
+    fn size_sinks(&mut self, part: &SubtopologySpec) -> bool {
         let decided = part.repartition_sources.keys().filter_map(|name| self.sizes.get(name));
         let sources = part.sources.iter().filter_map(|name| size_of(self.image, name));
         let Some(largest) = decided.copied().chain(sources).max() else {
@@ -150,7 +150,7 @@ impl TopicSizing<'_> {
     /// Enforces copartitioning: the repartition topics among `topics` get the partition count of those whose count is fixed.
     fn copartition(
         &mut self,
-        part: &TopologyPart,
+        part: &SubtopologySpec,
         topics: &BTreeSet<Str>,
     ) -> Result<(), LayoutFault> {
         let plan = |name: &Str| part.repartition_sources.get(name);
@@ -236,7 +236,7 @@ impl TopicSizing<'_> {
 /// The subtopologies in the order of a Java `HashMap` of their ids. If several write one repartition topic, the first decides its
 /// partition count. The order must be Kafka's, so that a group that is migrated from Kafka gets the counts that its topics already
 /// have.
-fn in_kafkas_order(topology: &AppTopology) -> Vec<&TopologyPart> {
+fn in_kafkas_order(topology: &AppTopology) -> Vec<&SubtopologySpec> {
     let buckets = (topology.parts.len() * 4).div_ceil(3).next_power_of_two().max(16);
     let mut parts: Vec<_> = topology.parts.iter().collect();
     parts.sort_by_cached_key(|(id, _)| {

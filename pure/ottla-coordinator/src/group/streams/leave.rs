@@ -50,7 +50,8 @@ pub(crate) fn timeout(
     groups: &mut LiveGroups,
     hard: &Hard,
     step: &mut GroupStep,
-    (group_id, member_id): (&Str, &Str),
+    group_id: &Str,
+    member_id: &Str,
 ) {
     let Ok(mut draft) = StreamsDraft::open(groups, hard, group_id) else { return };
     let Some(member) = draft.group.members.get(member_id).cloned() else { return };

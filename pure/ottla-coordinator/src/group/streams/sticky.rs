@@ -12,7 +12,7 @@ use super::task::{TaskKey, TaskRole, TaskRoles};
 pub(super) const NAME: &str = "sticky";
 
 /// A member as the assignor sees it.
-pub(super) struct TaskSeeker<'a> {
+pub(super) struct AssignorMember<'a> {
     pub(super) process_id: &'a Str,
     /// The member's tasks in the last target assignment.
     pub(super) former: Option<&'a TaskRoles>,
@@ -22,26 +22,26 @@ pub(super) struct TaskSeeker<'a> {
 
 /// Returns the tasks of each member. `tasks` are sorted, and each says whether it has state.
 pub(super) fn assign(
-    members: &[TaskSeeker],
+    members: &[AssignorMember],
     tasks: &[(TaskKey, bool)],
     standbys: usize,
 ) -> Vec<TaskRoles> {
     if members.is_empty() {
         return Vec::new();
     }
-    let mut dealer = TaskDealer::new(members, tasks);
+    let mut assignment = StickyAssignment::new(members, tasks);
     // Go through the tasks by partition number, so that a member that loses tasks keeps the same partitions of all subtopologies.
     let mut by_partition: Vec<usize> = (0..tasks.len()).collect();
     by_partition.sort_by_key(|task| tasks[*task].0.1);
-    dealer.deal(&by_partition, 1, TaskRole::Active);
-    let standbys = standbys.min(dealer.processes.len() - 1);
+    assignment.assign_role(&by_partition, 1, TaskRole::Active);
+    let standbys = standbys.min(assignment.processes.len() - 1);
     let stateful = by_partition.into_iter().rev().filter(|task| tasks[*task].1);
-    dealer.deal(&stateful.collect::<Vec<_>>(), 1 + standbys, TaskRole::Standby);
-    dealer.shares
+    assignment.assign_role(&stateful.collect::<Vec<_>>(), 1 + standbys, TaskRole::Standby);
+    assignment.shares
 }
 
 /// An assignment under construction. Members, processes and tasks are identified by their indexes.
-struct TaskDealer<'a> {
+struct StickyAssignment<'a> {
     tasks: &'a [(TaskKey, bool)],
     shares: Vec<TaskRoles>,
     process_of: Vec<usize>,
@@ -68,17 +68,17 @@ struct ProcessLoad {
 
 impl ProcessLoad {
     /// The number of tasks and the index of the process's least loaded member.
-    fn idlest(&self) -> (usize, usize) {
+    fn least_loaded(&self) -> (usize, usize) {
         self.members.first().copied().unwrap_or_default()
     }
 
     fn rank(&self) -> (usize, u64) {
-        (self.idlest().0, (self.tasks << 20) / self.members.len().max(1) as u64)
+        (self.least_loaded().0, (self.tasks << 20) / self.members.len().max(1) as u64)
     }
 }
 
-impl<'a> TaskDealer<'a> {
-    fn new(members: &[TaskSeeker], tasks: &'a [(TaskKey, bool)]) -> Self {
+impl<'a> StickyAssignment<'a> {
+    fn new(members: &[AssignorMember], tasks: &'a [(TaskKey, bool)]) -> Self {
         let position = |task: &TaskKey| tasks.binary_search_by(|(other, _)| other.cmp(task)).ok();
         let (mut positions, mut process_of) = (BTreeMap::new(), Vec::new());
         let mut processes: Vec<ProcessLoad> = Vec::new();
@@ -114,7 +114,7 @@ impl<'a> TaskDealer<'a> {
     }
 
     /// Gives out the tasks in this role, until each has `copies` holders.
-    fn deal(&mut self, tasks: &[usize], copies: usize, role: TaskRole) {
+    fn assign_role(&mut self, tasks: &[usize], copies: usize, role: TaskRole) {
         let given: usize = self.shares.iter().map(TaskRoles::len).sum();
         let open: usize = tasks.iter().map(|task| copies - self.holders[*task].len()).sum();
         let (total, members) = (given + open, self.shares.len());
@@ -131,7 +131,7 @@ impl<'a> TaskDealer<'a> {
             let mut near: Vec<usize> = self.former[task].iter().map(|(_, one)| *one).collect();
             near.sort_by_key(|member| self.shares[*member].len());
             let stored = self.stored[task].iter();
-            near.extend(stored.map(|(_, process)| self.processes[*process].idlest().1));
+            near.extend(stored.map(|(_, process)| self.processes[*process].least_loaded().1));
             self.offer(task, near, copies, role);
         }
         let mut by_subtopology = tasks.to_vec();
@@ -141,7 +141,7 @@ impl<'a> TaskDealer<'a> {
                 let mut processes = self.by_load.iter().map(|(_, process)| *process);
                 let free = processes.find(|process| !self.holders[task].contains(process));
                 let Some(process) = free else { break };
-                self.give(task, self.processes[process].idlest().1, role);
+                self.give(task, self.processes[process].least_loaded().1, role);
             }
         }
     }

@@ -11,14 +11,14 @@ use ottla_protocol::messages::{
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct AppTopology {
     pub(super) epoch: i32,
-    pub(super) parts: BTreeMap<Str, TopologyPart>,
+    pub(super) parts: BTreeMap<Str, SubtopologySpec>,
     /// The subtopology that reads each topic.
     pub(super) readers: BTreeMap<Str, Str>,
 }
 
 /// A subtopology: processors that exchange records without a topic between them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct TopologyPart {
+pub(super) struct SubtopologySpec {
     pub(super) sources: BTreeSet<Str>,
     pub(super) repartition_sources: BTreeMap<Str, InternalTopicPlan>,
     pub(super) repartition_sinks: BTreeSet<Str>,
@@ -38,8 +38,8 @@ pub(super) struct InternalTopicPlan {
 impl AppTopology {
     pub(super) fn of(value: &StreamsGroupTopologyValue) -> Self {
         let parts = value.subtopologies.iter();
-        let parts: BTreeMap<Str, TopologyPart> =
-            parts.map(|part| (part.subtopology_id.detach(), TopologyPart::of(part))).collect();
+        let parts: BTreeMap<Str, SubtopologySpec> =
+            parts.map(|part| (part.subtopology_id.detach(), SubtopologySpec::of(part))).collect();
         let readers = parts
             .iter()
             .flat_map(|(id, part)| part.inputs().map(|name| (name.clone(), id.clone())));
@@ -52,7 +52,7 @@ impl AppTopology {
     }
 }
 
-impl TopologyPart {
+impl SubtopologySpec {
     fn of(part: &stored::Subtopology) -> Self {
         let plans = |topics: &[stored::TopicInfo]| {
             topics.iter().map(|topic| (topic.name.detach(), InternalTopicPlan::of(topic))).collect()

@@ -158,7 +158,8 @@ pub(super) fn decides(
     acl: &Acl,
     subject: AclSubject<'_>,
     operation: AclOperation,
-    (resource_type, name): (AclResourceType, &[u8]),
+    resource_type: AclResourceType,
+    name: &[u8],
 ) -> bool {
     let is_for_resource = place_of(acl).is_some_and(|(is_prefix, at, own)| {
         at == resource_type as usize && if is_prefix { name.starts_with(own) } else { name == own }

@@ -91,8 +91,8 @@ fn unpack(
     start: usize,
 ) -> Result<usize, BatchError> {
     let (before, into) = output.split_at_mut(start);
-    // `LZ4_decompress_safe` of liblz4 is the fastest. But its binding cannot read linked blocks, and it refuses a block that
-    // fills its output with fewer than five literals at the end. Logs may hold both, so lz4_flex has the last word.
+    // `LZ4_decompress_safe` of liblz4 is the fastest. But its binding cannot read linked blocks, and it refuses a block that fills
+    // its output with fewer than five literals at the end. Logs may hold both, so lz4_flex is the fallback.
     if stands_alone
         && let Ok(capacity) = i32::try_from(into.len())
         && let Ok(written) = decompress_to_buffer(block, Some(capacity), into)

@@ -1,3 +1,5 @@
+//! Tests of the compression codecs, including frames that Kafka's consumer accepts or rejects.
+
 use proptest::prelude::*;
 
 use super::{
@@ -13,7 +15,7 @@ const LIMIT: usize = 8 << 20;
 proptest! {
     #[test]
     fn every_codec_restores_its_input(
-        // A strategy for each byte would take longer than the codecs.
+        // The bytes come from a seed, because a proptest strategy for each byte would take longer than the codecs.
         (length, mut seed) in (0..100_000_usize, any::<u64>()),
         codec in prop::sample::select(&Compression::ALL),
     ) {

@@ -67,7 +67,8 @@ impl ZstdContext {
     }
 }
 
-/// The decoder skips its own check if a frame fits the output. Consumers have smaller buffers, and would fail.
+/// Whether the frame needs a larger window than consumers allow. The decoder skips its own check if the frame fits into the output,
+/// but consumers have smaller buffers and would fail.
 fn has_large_window(frame: &[u8]) -> bool {
     let Some([flags, window, ..]) = frame.strip_prefix(&MAGIC) else { return false };
     // The upper five bits are the power of two, less ten. The lower three add eighths.

@@ -1,3 +1,5 @@
+//! Compares the fast path of the record reader with the full one.
+
 use proptest::prelude::*;
 
 use super::{read, read_usual};

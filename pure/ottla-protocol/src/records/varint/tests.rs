@@ -1,3 +1,5 @@
+//! Tests of the encoding of varints.
+
 use super::{VarintReader, put_varint, put_varlong, varint_size, varlong_size};
 
 proptest::proptest! {

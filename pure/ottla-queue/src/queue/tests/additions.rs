@@ -19,7 +19,7 @@ fn at(ms: i64) -> TestRecord<'static> {
 fn the_pause_grows_to_its_limit_and_holds_up_no_other_record() {
     let backoff = Some(RetryBackoff { first_ms: 100, multiplier: 3.0, max_ms: 500 });
     let mut bench =
-        QueueBench::of(QueueRules { backoff, locks_max: 100, ..Default::default() }, &[301]);
+        TestQueue::of(QueueRules { backoff, locks_max: 100, ..Default::default() }, &[301]);
     bench.fetch(ANN, 1);
     bench.ack(ANN, 0, 0, RELEASE);
     for first in [1, 101, 201] {
@@ -39,7 +39,7 @@ fn the_pause_grows_to_its_limit_and_holds_up_no_other_record() {
 
 #[test]
 fn a_million_waiting_records_hold_up_no_other() {
-    let mut bench = QueueBench::new(QueueRules { delay: by_header(), ..Default::default() });
+    let mut bench = TestQueue::new(QueueRules { delay: by_header(), ..Default::default() });
     bench.produce(&vec![at(5000); 1000]);
     let (header, batch) = bench.log[0].clone();
     for base_offset in (1000..1_000_000).step_by(1000) {
@@ -63,7 +63,7 @@ fn scattered_jobs_come_on_time_and_each_batch_is_read_once_in_ten_seconds() {
     for after_ms in [None, Some(1_000_000)] {
         let time_to_live = TimeRule { header: None, after_ms };
         let rules = QueueRules { delay: by_header(), time_to_live, ..Default::default() };
-        let mut bench = QueueBench::new(rules);
+        let mut bench = TestQueue::new(rules);
         for first in (0..JOBS).step_by(200) {
             bench.produce(&Vec::from_iter((first..first + 200).map(|offset| at(due_ms(offset)))));
         }
@@ -89,7 +89,7 @@ fn scattered_jobs_come_on_time_and_each_batch_is_read_once_in_ten_seconds() {
 fn a_header_wins_over_the_delay_of_the_group_and_an_unreadable_one_is_absent() {
     let delay = TimeRule { after_ms: Some(200), ..by_header() };
     let mut bench =
-        QueueBench::new(QueueRules { delay, delay_max_ms: Some(900), ..Default::default() });
+        TestQueue::new(QueueRules { delay, delay_max_ms: Some(900), ..Default::default() });
     let packed = BatchOptions { compression: Compression::Zstd, ..Default::default() };
     bench.produce_as(packed, &[at(i64::MAX), (None, Some("soon".into())), at(100), at(i64::MIN)]);
     for (pause, offset) in [(0, 3), (100, 2), (100, 1), (700, 0)] {
@@ -106,7 +106,7 @@ fn a_header_wins_over_the_delay_of_the_group_and_an_unreadable_one_is_absent() {
 #[test]
 fn a_longer_retention_gives_a_shortened_delay_its_time_back() {
     let rules = QueueRules { delay: by_header(), delay_max_ms: Some(900), ..Default::default() };
-    let mut bench = QueueBench::new(rules.clone());
+    let mut bench = TestQueue::new(rules.clone());
     bench.produce(&[at(5000)]);
     assert_eq!((bench.fetch(ANN, 1), bench.queue.has_shortened_delays()), (vec![], true));
     bench.queue.configure(&QueueRules { delay_max_ms: None, ..rules });
@@ -118,7 +118,7 @@ fn a_longer_retention_gives_a_shortened_delay_its_time_back() {
 
 #[test]
 fn records_that_are_given_up_are_counted_and_summed_up_in_notices() {
-    let mut bench = QueueBench::of(QueueRules::default(), &[4]);
+    let mut bench = TestQueue::of(QueueRules::default(), &[4]);
     bench.queue.resume_given_up(10);
     bench.fetch(ANN, 4);
     let notice = |offset, records| {
@@ -139,7 +139,7 @@ fn records_that_are_given_up_are_counted_and_summed_up_in_notices() {
 fn scattered_records_come_in_one_fetch_and_without_their_neighbours() {
     let time_to_live = TimeRule { header: None, after_ms: Some(60_000) };
     let mut bench =
-        QueueBench::new(QueueRules { delay: by_header(), time_to_live, ..Default::default() });
+        TestQueue::new(QueueRules { delay: by_header(), time_to_live, ..Default::default() });
     for _ in 0..5 {
         bench.produce(&[vec![at(5000); 999], vec![at(100)]].concat());
     }
@@ -156,7 +156,7 @@ fn scattered_records_come_in_one_fetch_and_without_their_neighbours() {
 #[test]
 fn more_failed_records_than_one_snapshot_has_hold_up_no_other() {
     let backoff = Some(RetryBackoff { first_ms: 900_000, multiplier: 1.0, max_ms: 900_000 });
-    let mut bench = QueueBench::of(QueueRules { backoff, ..Default::default() }, &[1000; 44]);
+    let mut bench = TestQueue::of(QueueRules { backoff, ..Default::default() }, &[1000; 44]);
     bench.queue.allow_ranges(2_400_000);
     for first in (0..44_000).step_by(1000) {
         assert_eq!(bench.fetch(ANN, 1000), [(first, first + 999, 1)]);
@@ -169,12 +169,12 @@ fn more_failed_records_than_one_snapshot_has_hold_up_no_other() {
 
 #[test]
 fn near_the_limit_of_stored_ranges_only_records_whose_ranges_join_are_served() {
-    let mut bench = QueueBench::new(QueueRules { delay: by_header(), ..Default::default() });
+    let mut bench = TestQueue::new(QueueRules { delay: by_header(), ..Default::default() });
     bench.produce(&[at(i64::MAX)]);
     for _ in 0..72 {
         bench.produce(&vec![[at(5000), at(0)]; 500].concat());
     }
-    let accept_all = |bench: &mut QueueBench| {
+    let accept_all = |bench: &mut TestQueue| {
         let mut accepted = 0;
         while let got @ [_, ..] = &bench.fetch(ANN, 2000)[..] {
             for (first, last, _) in got {
@@ -195,7 +195,7 @@ fn near_the_limit_of_stored_ranges_only_records_whose_ranges_join_are_served() {
 #[test]
 fn pauses_go_on_when_the_same_leader_loads_the_queue_again() {
     let backoff = Some(RetryBackoff { first_ms: 100, multiplier: 1.0, max_ms: 100 });
-    let mut bench = QueueBench::of(QueueRules { backoff, ..Default::default() }, &[3]);
+    let mut bench = TestQueue::of(QueueRules { backoff, ..Default::default() }, &[3]);
     bench.fetch(ANN, 3);
     bench.ack(ANN, 0, 0, RELEASE);
     bench.pass(60);
@@ -212,7 +212,7 @@ fn pauses_go_on_when_the_same_leader_loads_the_queue_again() {
 
 #[test]
 fn a_full_node_pauses_the_scan() {
-    let mut bench = QueueBench::new(QueueRules { delay: by_header(), ..Default::default() });
+    let mut bench = TestQueue::new(QueueRules { delay: by_header(), ..Default::default() });
     for _ in 0..20 {
         bench.produce(&vec![[at(100), at(200)]; 250].concat());
     }
@@ -226,7 +226,7 @@ fn a_full_node_pauses_the_scan() {
 
 #[test]
 fn a_key_has_one_record_out_until_that_is_stored_as_finished() {
-    let mut bench = QueueBench::new(QueueRules { orders_by_key: true, ..Default::default() });
+    let mut bench = TestQueue::new(QueueRules { orders_by_key: true, ..Default::default() });
     bench.produce(&[Some("a"), Some("a"), Some("b"), None, None].map(|key| (key, None)));
     assert_eq!(bench.fetch(ANN, 9), [(0, 0, 1), (2, 4, 1)]);
     bench.ack(ANN, 0, 0, RELEASE);
@@ -241,7 +241,7 @@ fn a_key_has_one_record_out_until_that_is_stored_as_finished() {
 fn a_record_past_its_time_to_live_is_given_up_undelivered() {
     let time_to_live = TimeRule { after_ms: Some(1000), ..by_header() };
     let rules = QueueRules { time_to_live, has_dead_letters: true, ..Default::default() };
-    let mut bench = QueueBench::new(rules);
+    let mut bench = TestQueue::new(rules);
     bench.produce(&[(None, None), at(1001), at(1000), (None, Some("never".into()))]);
     bench.pass(1000);
     assert_eq!(bench.fetch(ANN, 9), [(1, 1, 1)]);
@@ -266,7 +266,7 @@ fn letters(
 /// KAFKA-20771, KAFKA-20723.
 #[test]
 fn dead_letters_copy_what_the_group_asks_for_in_bounded_batches() {
-    let mut bench = QueueBench::new(QueueRules::default());
+    let mut bench = TestQueue::new(QueueRules::default());
     bench.produce(&vec![(Some("k"), Some("7".into())); 2000]);
     let originals = bench.read(std::iter::once(3..2000).collect(), 1);
     let mut form = DeadLetterBatch {

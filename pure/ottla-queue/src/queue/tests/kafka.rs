@@ -3,8 +3,8 @@
 use super::*;
 use crate::dead_letters::DeathCause;
 
-fn plain(sizes: &[usize]) -> QueueBench {
-    QueueBench::of(QueueRules::default(), sizes)
+fn plain(sizes: &[usize]) -> TestQueue {
+    TestQueue::of(QueueRules::default(), sizes)
 }
 
 #[test]
@@ -17,7 +17,7 @@ fn only_the_first_mode_rounds_up_to_the_end_of_a_batch() {
 
 #[test]
 fn one_open_record_holds_the_window() {
-    let mut bench = QueueBench::of(QueueRules { locks_max: 100, ..Default::default() }, &[50; 4]);
+    let mut bench = TestQueue::of(QueueRules { locks_max: 100, ..Default::default() }, &[50; 4]);
     assert_eq!(bench.fetch(ANN, 500), [(0, 99, 1)]);
     bench.ack(ANN, 1, 99, ACCEPT);
     assert_eq!(bench.fetch(BOB, 500), []);
@@ -136,7 +136,7 @@ fn restored_ranges_may_lie_within_a_batch_and_leave_gaps() {
 /// KAFKA-19808, KAFKA-19823, KAFKA-18936.
 #[test]
 fn a_tiny_answer_has_one_batch_and_locks_no_more() {
-    let mut bench = QueueBench::of(QueueRules { locks_max: 100, ..Default::default() }, &[50; 3]);
+    let mut bench = TestQueue::of(QueueRules { locks_max: 100, ..Default::default() }, &[50; 3]);
     bench.fetch(ANN, 100);
     bench.ack(ANN, 0, 99, RELEASE);
     bench.max_bytes = 1;
@@ -202,7 +202,7 @@ fn aborted_and_compacted_batches_are_finished_unseen() {
 #[test]
 fn a_dead_record_holds_the_start_until_its_letter_is_written() {
     let mut bench =
-        QueueBench::of(QueueRules { has_dead_letters: true, ..Default::default() }, &[3]);
+        TestQueue::of(QueueRules { has_dead_letters: true, ..Default::default() }, &[3]);
     bench.fetch(ANN, 3);
     bench.begin_ack(ANN, 0, 2, REJECT).unwrap();
     assert_eq!(bench.queue.dead_letters(), [], "the state is not stored yet");

@@ -67,7 +67,7 @@ struct ModelRecord {
 }
 
 struct QueueModel {
-    bench: QueueBench,
+    bench: TestQueue,
     rules: QueueRules,
     records: Vec<ModelRecord>,
     stored_start: i64,
@@ -295,7 +295,7 @@ proptest! {
             orders_by_key: on[2],
             ..QueueRules::default()
         };
-        let bench = QueueBench::new(rules.clone());
+        let bench = TestQueue::new(rules.clone());
         let mut model = QueueModel { bench, rules, records: Vec::new(), stored_start: 0, under_way: None, next_write: 0 };
         for event in events {
             model.apply(event);

@@ -1,3 +1,5 @@
+//! Tests of writing a node's log lines to standard output and error.
+
 use std::io::Read;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::OnceLock;

@@ -1,4 +1,4 @@
-//! One change to a disk, as data. The live disk applies it, and a recording replays it.
+//! `DiskEffect`: one change to a simulated disk, as data. The live disk applies it, and a recording replays it.
 
 use std::fmt;
 use std::sync::Arc;

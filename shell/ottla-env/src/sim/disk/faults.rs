@@ -1,4 +1,4 @@
-//! Planned errors of disk calls while the process runs.
+//! Fault injection for a simulated disk: calls that are planned to fail while the process runs.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 pub enum Op {
     /// Reading bytes.
     Read,
-    /// Writing bytes, cutting, allocating.
+    /// Writing bytes, truncating, allocating.
     Write,
     /// Syncing a file or folder.
     Sync,
@@ -154,7 +154,7 @@ pub struct DiskFault {
     /// Affected calls; all if empty.
     calls: Vec<Call>,
     part_of_path: String,
-    /// The fault ends with such a call on its path.
+    /// The fault ends when this call is made on its path.
     ends_with: Option<Call>,
     /// Number of calls that still succeed.
     skip: u64,

@@ -1,4 +1,4 @@
-//! The handle of a simulated disk that tests use: its contents, its losses and its faults.
+//! `SimDisk`: the handle of a simulated disk, with which tests read its contents, cut its power and inject faults.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -119,7 +119,7 @@ impl SimDisk {
         self.live.lock().large_write_bytes = bytes;
     }
 
-    /// Does nothing.
+    /// Does nothing. It is kept only for compatibility with earlier releases.
     #[deprecated = "every write of a segment goes through the page cache"]
     pub fn set_direct_write_bytes(&self, _bytes: Option<usize>) {}
 

@@ -1,4 +1,4 @@
-//! Losses of a power cut: a plan as plain data, and the random choices that carry it out.
+//! What a simulated power cut loses: a plan as plain data, and the random choices that carry it out.
 
 use crate::sim::random::Random;
 
@@ -86,9 +86,8 @@ pub(super) struct LossChance {
 }
 
 impl LossChance {
-    /// Each cut has its own rate of loss, from nothing to everything, with or without the names.
-    /// With a fixed rate for every page, the loss of all but one of a hundred pages would never
-    /// occur.
+    /// Each power cut has its own rate of loss, from nothing to everything, with or without the names. With a fixed rate for every
+    /// page, the loss of all but one of a hundred pages would never occur.
     fn seeded(seed: u64) -> LossChance {
         let mut random = Random::new(seed);
         let data = [0, 10, 50, 90, 100][random.index(5)];

@@ -206,7 +206,7 @@ impl File for SimFile {
 
     fn advise(&self, _position: u64, _len: u64, _advice: Advice) {}
 
-    /// A name that a power cut may restore counts too.
+    /// A removed name that a power cut may restore counts as a possible user too.
     fn other_users(&self) -> OtherUsers {
         let live = self.disk.live.lock();
         match live.open.get(&self.inode) {

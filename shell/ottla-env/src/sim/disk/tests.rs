@@ -1,4 +1,4 @@
-//! Data that survives a power cut: for each promise of the disk, the worst case and random cases.
+//! Tests of which data survives a simulated power cut: for each guarantee of the disk, the worst case and random cases.
 
 mod failing_calls;
 

@@ -1,4 +1,4 @@
-//! Files, names and lengths. Only the simulator can test power cuts.
+//! Conformance tests of files, names and lengths. Only the simulator can test power cuts.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;

@@ -97,7 +97,7 @@ promises! {
     timers::random_bytes_differ,
 }
 
-/// The switch holds for a whole process, so the tests of the real environment run again in another one.
+/// `OTTLA_PORTABLE` applies to a whole process, so the tests of the real environment run again in a child process.
 #[test]
 fn the_portable_way_keeps_the_promises() {
     let mut tests = std::process::Command::new(std::env::current_exe().unwrap());

@@ -1,4 +1,4 @@
-//! TCP connections between two sockets of one node.
+//! Conformance tests of TCP connections between two sockets of one node.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::{Ipv4Addr, SocketAddr};

@@ -1,4 +1,4 @@
-//! Spawning, stopping, and tokio's channels between tasks.
+//! Conformance tests of spawning and stopping tasks, and of tokio's channels between them.
 
 use std::path::PathBuf;
 use std::sync::Arc;

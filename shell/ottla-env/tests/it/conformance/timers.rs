@@ -1,4 +1,4 @@
-//! Clocks, sleeps, time limits and random numbers.
+//! Conformance tests of clocks, sleeps, time limits and random numbers.
 
 use std::path::PathBuf;
 use std::time::Duration;

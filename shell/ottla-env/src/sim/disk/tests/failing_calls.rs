@@ -1,4 +1,4 @@
-//! Calls that fail, transfer fewer bytes or find the disk full while the process runs.
+//! Tests of disk calls that fail, transfer fewer bytes or find the disk full while the process runs.
 
 use std::io::ErrorKind;
 use std::path::Path;

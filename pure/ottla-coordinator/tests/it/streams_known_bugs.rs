@@ -13,7 +13,7 @@ fn offsets_may_come_before_their_group_in_a_compacted_log() {
     let mut streams = StreamsWorld::with_tasks(2);
     let (_, classic) = streams.world.stable_group(1);
     streams.world.leave(&[(&classic[0], None)]);
-    assert_eq!(streams.commit((&Str::default(), -1), 0, None), ErrorCode::None);
+    assert_eq!(streams.commit(&Str::default(), -1, 0, None), ErrorCode::None);
     streams.settle(&mut threads(["a"]));
     streams.load_compacted(0);
     assert_eq!(streams.describe().group_state, "Stable");
@@ -91,13 +91,13 @@ fn an_older_epoch_may_commit_for_tasks_that_the_member_had_then() {
     let (id, old) = (all[0].id.clone(), all[0].epoch);
     streams.leave(&all[1], -1);
     streams.settle(&mut all[..1]);
-    assert_eq!(streams.commit((&id, old), 0, None), ErrorCode::None);
-    assert_eq!(streams.commit((&id, old), 0, Some(7)), ErrorCode::None);
-    assert_eq!(streams.commit((&id, old), 1, None), ErrorCode::StaleMemberEpoch);
-    assert_eq!(streams.commit((&id, old), 1, Some(7)), ErrorCode::IllegalGeneration);
-    assert_eq!(streams.commit((&id, all[0].epoch), 1, None), ErrorCode::None);
-    assert_eq!(streams.commit((&id, all[0].epoch + 1), 1, None), ErrorCode::StaleMemberEpoch);
-    assert_eq!(streams.commit((&all[1].id, old), 1, Some(8)), ErrorCode::UnknownMemberId);
+    assert_eq!(streams.commit(&id, old, 0, None), ErrorCode::None);
+    assert_eq!(streams.commit(&id, old, 0, Some(7)), ErrorCode::None);
+    assert_eq!(streams.commit(&id, old, 1, None), ErrorCode::StaleMemberEpoch);
+    assert_eq!(streams.commit(&id, old, 1, Some(7)), ErrorCode::IllegalGeneration);
+    assert_eq!(streams.commit(&id, all[0].epoch, 1, None), ErrorCode::None);
+    assert_eq!(streams.commit(&id, all[0].epoch + 1, 1, None), ErrorCode::StaleMemberEpoch);
+    assert_eq!(streams.commit(&all[1].id, old, 1, Some(8)), ErrorCode::UnknownMemberId);
 }
 
 /// KAFKA-19190
@@ -119,7 +119,7 @@ fn offsets_expire_a_retention_after_the_last_member_has_left() {
     let retention_ms = streams.world.settings.offsets_retention_ms;
     streams.options.session_timeout_ms = i32::MAX;
     streams.settle(&mut all);
-    streams.commit((&all[0].id, all[0].epoch), 0, None);
+    streams.commit(&all[0].id, all[0].epoch, 0, None);
     streams.world.advance(2 * retention_ms);
     streams.leave(&all[0], -1);
     streams.world.advance(retention_ms - 1);

@@ -37,7 +37,7 @@ pub struct DelayLook<'a> {
 
 /// The leader's own stalls, and the offsets that the replicas had reached at the last slow-replica check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct LastLook {
+pub(super) struct LastCheck {
     own: Stalls,
     majority_end: i64,
     followers_end: i64,
@@ -60,13 +60,14 @@ impl Leader {
 
     /// Reports to `brokers` the stalls that have ended since the last slow-replica check. Call it for all partitions before the
     /// next check.
-    pub fn report_stalls(&self, now_ms: i64, look: &DelayLook<'_>, brokers: &mut SlowBrokers) {
+    pub fn report_stalls(&self, now_ms: i64, check: &DelayLook<'_>, brokers: &mut SlowBrokers) {
         for follower in &self.followers {
             // A follower that copies a backlog makes large fetches. They take long, although its broker is not slow.
             let is_loaded = follower.keeps_up || follower.commit_limit().is_some();
-            let counts = follower.has_stalled_in_sync || is_loaded && !look.is_lag_expected;
+            let counts = follower.has_stalled_in_sync || is_loaded && !check.is_lag_expected;
             let stalls = &follower.stalls;
-            if counts && stalls.has_advanced(follower.end.max(0)) && stalls.is_late(look.limit_ms) {
+            if counts && stalls.has_advanced(follower.end.max(0)) && stalls.is_late(check.limit_ms)
+            {
                 brokers.note_stall(follower.id, stalls.current_ms(), now_ms);
             }
         }
@@ -78,18 +79,23 @@ impl Leader {
         self.followers.iter().any(|one| one.is_eligible && !self.isr.committed.contains(&one.id))
     }
 
-    pub(super) fn look(&mut self, now_ms: i64, look: &DelayLook<'_>, out: &mut Vec<LeaderAction>) {
-        if look.limit_ms == 0 {
+    pub(super) fn check_slow_replicas(
+        &mut self,
+        now_ms: i64,
+        check: &DelayLook<'_>,
+        out: &mut Vec<LeaderAction>,
+    ) {
+        if check.limit_ms == 0 {
             for follower in &mut self.followers {
                 follower.is_held_back = false;
                 follower.awaited_lag_ms = i64::MAX;
                 follower.catch_up = None;
             }
         } else {
-            self.note_followers(look);
-            self.check_catching_up(now_ms, look);
+            self.note_followers(check);
+            self.check_catching_up(now_ms, check);
             self.remove_late(out);
-            self.hand_over_if_slow(look, out);
+            self.transfer_leadership_if_slow(check, out);
         }
         // Try to add the followers outside the ISR here, because the follower of an idle partition may not fetch again soon.
         let outside = self.followers.iter().filter(|one| !self.isr.committed.contains(&one.id));
@@ -104,7 +110,7 @@ impl Leader {
     }
 
     pub(super) fn needs_more_in_sync(&self) -> bool {
-        self.punctual().len() < self.in_sync_needed()
+        self.isr_without_late().len() < self.in_sync_needed()
     }
 
     fn in_sync_needed(&self) -> usize {
@@ -113,66 +119,66 @@ impl Leader {
     }
 
     /// The ISR without the followers that have delayed acknowledgements for too long.
-    fn punctual(&self) -> ReplicaIds {
+    fn isr_without_late(&self) -> ReplicaIds {
         let is_late = |id: i32| self.followers.iter().any(|one| one.id == id && one.is_late);
         self.isr.committed.iter().copied().filter(|id| !is_late(*id)).collect()
     }
 
-    fn note_followers(&mut self, look: &DelayLook<'_>) {
+    fn note_followers(&mut self, check: &DelayLook<'_>) {
         let ends = self.followers.iter().map(|one| one.end).chain([i64::MAX]);
         let majority_end = nth_highest(ends, self.in_sync_needed()).min(self.durable_end);
-        let before = std::mem::replace(&mut self.last_look.majority_end, majority_end);
+        let before = std::mem::replace(&mut self.last_check.majority_end, majority_end);
         // If the other replicas are stuck too, as on a shared disk, the time does not count as a stall of any follower.
-        let is_sound = majority_end > before || majority_end == self.log_end;
-        let pause_ms = if is_sound { look.pause_ms } else { 0 };
+        let others_advance = majority_end > before || majority_end == self.log_end;
+        let pause_ms = if others_advance { check.pause_ms } else { 0 };
         for follower in &mut self.followers {
             let is_member = self.isr.maximal_contains(follower.id);
             let is_behind = follower.end.max(self.high_watermark) < majority_end
                 || !is_member && follower.end < majority_end;
-            let is_busy = follower.end == UNKNOWN || look.advancing.contains(&follower.id);
-            let behind_ms = match is_behind && (look.is_awaited || !is_member) {
+            let is_busy = follower.end == UNKNOWN || check.advancing.contains(&follower.id);
+            let behind_ms = match is_behind && (check.is_awaited || !is_member) {
                 true if is_busy => (pause_ms + BUSY_FACTOR - 1) / BUSY_FACTOR,
                 true => pause_ms,
                 false => 0,
             };
             follower.has_stalled_in_sync &= !follower.stalls.has_advanced(follower.end.max(0));
             follower.has_stalled_in_sync |= is_member && behind_ms > 0;
-            follower.stalls.note(follower.end.max(0), behind_ms, look.limit_ms);
-            let policy = StallPolicy::of(follower, look);
+            follower.stalls.note(follower.end.max(0), behind_ms, check.limit_ms);
+            let policy = StallPolicy::of(follower, check);
             let is_stalled = match policy.stall_max_ms {
                 Some(stall_max_ms) => follower.stalls.current_ms() >= stall_max_ms,
-                None => follower.stalls.is_late(look.limit_ms),
+                None => follower.stalls.is_late(check.limit_ms),
             };
             follower.is_late = is_member && is_stalled;
             follower.is_held_back = policy.stays_out || is_stalled && is_behind;
-            follower.awaited_lag_ms = policy.stall_max_ms.unwrap_or(look.limit_ms).into();
+            follower.awaited_lag_ms = policy.stall_max_ms.unwrap_or(check.limit_ms).into();
         }
     }
 
-    fn check_catching_up(&mut self, now_ms: i64, look: &DelayLook<'_>) {
+    fn check_catching_up(&mut self, now_ms: i64, check: &DelayLook<'_>) {
         for follower in &mut self.followers {
             let is_outside = !self.isr.maximal_contains(follower.id);
             let is_fetching = follower.is_eligible && follower.end != UNKNOWN;
-            if !is_outside || !is_fetching || look.is_lag_expected {
+            if !is_outside || !is_fetching || check.is_lag_expected {
                 follower.catch_up = None;
                 continue;
             }
             follower.catch_up.get_or_insert_default().check(&CatchUpCheck {
                 now_ms,
-                elapsed_ms: look.pause_ms.into(),
-                delay_max_ms: look.limit_ms.into(),
+                elapsed_ms: check.pause_ms.into(),
+                delay_max_ms: check.limit_ms.into(),
                 follower_end: follower.end,
                 keeps_up: follower.keeps_up,
                 replicated_end: self.replicated_end,
                 leader_end: self.durable_end,
-                is_awaited: look.is_awaited,
+                is_awaited: check.is_awaited,
             });
             follower.has_slowed_producers |= follower.commit_limit().is_some();
         }
     }
 
     fn remove_late(&mut self, out: &mut Vec<LeaderAction>) {
-        let kept = self.punctual();
+        let kept = self.isr_without_late();
         let may_shrink = (self.in_sync_needed()..self.isr.committed.len()).contains(&kept.len());
         if !may_shrink || self.isr.is_pending() {
             return;
@@ -187,13 +193,13 @@ impl Leader {
     ///
     /// Followers fetch records before the leader has synced them, so they can be ahead of it. A write counts as slow only if enough
     /// followers are ahead to form an ISR without this replica, because it will be a slow follower after the transfer.
-    fn hand_over_if_slow(&mut self, look: &DelayLook<'_>, out: &mut Vec<LeaderAction>) {
+    fn transfer_leadership_if_slow(&mut self, check: &DelayLook<'_>, out: &mut Vec<LeaderAction>) {
         let followers_end = nth_highest(self.in_isr().map(|one| one.end), self.in_sync_needed());
-        let before = std::mem::replace(&mut self.last_look.followers_end, followers_end);
-        let is_sound = followers_end > before || followers_end == self.log_end;
-        let is_behind = look.is_awaited && is_sound && self.durable_end < followers_end;
-        let own = &mut self.last_look.own;
-        own.note(self.durable_end, if is_behind { look.pause_ms } else { 0 }, look.limit_ms);
+        let before = std::mem::replace(&mut self.last_check.followers_end, followers_end);
+        let others_advance = followers_end > before || followers_end == self.log_end;
+        let is_behind = check.is_awaited && others_advance && self.durable_end < followers_end;
+        let own = &mut self.last_check.own;
+        own.note(self.durable_end, if is_behind { check.pause_ms } else { 0 }, check.limit_ms);
         if own.long_before() < SLOW_WRITES || self.isr.is_pending() {
             return;
         }
@@ -219,8 +225,8 @@ impl StallPolicy {
     /// every producer would wait for it. Such a follower is kept out of the ISR while it keeps up: it gets each record a moment
     /// later, and can join at once if the ISR needs it. If it cannot keep up without slowing producers down, it rejoins, because
     /// the replica matters more than the latency.
-    fn of(follower: &mut FollowerProgress, look: &DelayLook<'_>) -> StallPolicy {
-        let speed = look.speeds.iter().find(|(id, _)| *id == follower.id).map(|(_, speed)| *speed);
+    fn of(follower: &mut FollowerProgress, check: &DelayLook<'_>) -> StallPolicy {
+        let speed = check.speeds.iter().find(|(id, _)| *id == follower.id).map(|(_, speed)| *speed);
         follower.has_slowed_producers &= speed.is_some();
         match speed {
             None => StallPolicy { stall_max_ms: None, stays_out: false },

@@ -17,12 +17,12 @@ pub(crate) const LIGHT_BYTES: i64 = 1 << 20;
 /// Replicas of topics with at most this many partitions are counted on demand, which bounds the memory.
 const COUNTED_PARTITIONS_MAX: usize = 4;
 
-pub(crate) struct PlanBoard<'a> {
-    pub(crate) seats: Vec<BrokerSeat>,
+pub(crate) struct ClusterModel<'a> {
+    pub(crate) nodes: Vec<PlannedNode>,
     /// The brokers that get equal shares of replicas. A slow broker is not among them, and keeps what it has.
     pub(crate) takers: Vec<usize>,
     /// One broker of each rack.
-    pub(crate) rack_seats: Vec<usize>,
+    pub(crate) rack_nodes: Vec<usize>,
     /// Some brokers that take replicas have a rack, and others have none yet.
     pub(crate) lacks_racks: bool,
     pub(crate) parts: Vec<PlacedPartition<'a>>,
@@ -30,7 +30,7 @@ pub(crate) struct PlanBoard<'a> {
     steps: usize,
 }
 
-pub(crate) struct BrokerSeat {
+pub(crate) struct PlannedNode {
     pub(crate) id: i32,
     pub(crate) rack: usize,
     pub(crate) is_up: bool,
@@ -59,7 +59,7 @@ pub(crate) struct PlacedPartition<'a> {
     pub(crate) slots: Vec<ReplicaSlot>,
     was: Vec<ReplicaSlot>,
     /// All replicas are undamaged, up and in sync, and none is being moved.
-    pub(crate) is_calm: bool,
+    pub(crate) is_healthy: bool,
     pub(crate) reason: Option<MoveReason>,
     /// The number of the last planning step that changed the partition. Moves begin in this order, so that the two halves of a swap
     /// stay together.
@@ -68,15 +68,15 @@ pub(crate) struct PlacedPartition<'a> {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ReplicaSlot {
-    pub(crate) seat: usize,
+    pub(crate) node: usize,
     pub(crate) disk: usize,
     /// The replica's current size, and (next field) the peak size that it needs room for.
     pub(crate) bytes: i64,
     pub(crate) peak_bytes: i64,
 }
 
-impl BrokerSeat {
-    fn new(id: i32, rack: usize, broker: &BrokerView, relieved: &RelievedDisks) -> BrokerSeat {
+impl PlannedNode {
+    fn new(id: i32, rack: usize, broker: &BrokerView, relieved: &RelievedDisks) -> PlannedNode {
         let disks = broker.disks.iter().map(|disk| {
             let known = relieved.get(&(id, disk.path.clone()));
             let other = known.map_or(disk.other_bytes, |known| disk.other_bytes.min(*known));
@@ -85,7 +85,7 @@ impl BrokerSeat {
         let mut disks: Vec<DiskFill> = disks.collect();
         disks.resize_with(disks.len().max(1), DiskFill::default);
         let &BrokerView { is_up, is_slow, future, .. } = broker;
-        BrokerSeat { id, rack, is_up, is_slow, future, weight: 0, count: 0, disks }
+        PlannedNode { id, rack, is_up, is_slow, future, weight: 0, count: 0, disks }
     }
 
     pub(crate) fn takes(&self) -> bool {
@@ -114,17 +114,17 @@ impl BrokerSeat {
 }
 
 impl PlacedPartition<'_> {
-    pub(crate) fn slot(&self, seat: usize) -> Option<&ReplicaSlot> {
-        self.slots.iter().find(|slot| slot.seat == seat)
+    pub(crate) fn slot(&self, node: usize) -> Option<&ReplicaSlot> {
+        self.slots.iter().find(|slot| slot.node == node)
     }
 
-    pub(crate) fn former(&self, seat: usize) -> Option<&ReplicaSlot> {
-        self.was.iter().find(|slot| slot.seat == seat)
+    pub(crate) fn former(&self, node: usize) -> Option<&ReplicaSlot> {
+        self.was.iter().find(|slot| slot.node == node)
     }
 
     /// Whether the partition may be moved for a goal that is less urgent than relieving a full disk.
     pub(crate) fn is_free(&self) -> bool {
-        self.is_calm && !self.view.stalls_in_moves
+        self.is_healthy && !self.view.stalls_in_moves
     }
 
     /// The number of replica copies that moving a replica from `from` to `to` adds to the plan. It is negative if that undoes a
@@ -134,8 +134,8 @@ impl PlacedPartition<'_> {
     }
 }
 
-impl<'a> PlanBoard<'a> {
-    pub(crate) fn new(view: &'a BalanceView, relieved: &RelievedDisks) -> PlanBoard<'a> {
+impl<'a> ClusterModel<'a> {
+    pub(crate) fn new(view: &'a BalanceView, relieved: &RelievedDisks) -> ClusterModel<'a> {
         let unknown = BrokerView::default();
         let mut brokers: BTreeMap<i32, &BrokerView> =
             view.brokers.iter().map(|(id, broker)| (*id, broker)).collect();
@@ -143,45 +143,47 @@ impl<'a> PlanBoard<'a> {
             brokers.entry(replica.broker).or_insert(&unknown);
         }
         let names = Vec::from_iter(brokers.values().map(|broker| broker.rack.as_deref()));
-        let seats = brokers.iter().zip(rack_numbers(&names));
-        let seats = seats.map(|((id, broker), rack)| BrokerSeat::new(*id, rack, broker, relieved));
-        let seats: Vec<BrokerSeat> = seats.collect();
+        let nodes = brokers.iter().zip(rack_numbers(&names));
+        let nodes = nodes.map(|((id, broker), rack)| PlannedNode::new(*id, rack, broker, relieved));
+        let nodes: Vec<PlannedNode> = nodes.collect();
         let takers: Vec<usize> =
-            (0..seats.len()).filter(|seat| seats[*seat].gets_share()).collect();
-        let first_in = |rack| seats.iter().position(|seat| seat.rack == rack);
-        let rack_seats = (0..).map_while(first_in).collect();
-        let lacks_racks = takers.iter().any(|seat| names[*seat].is_none());
-        let mut board = PlanBoard {
-            seats,
+            (0..nodes.len()).filter(|node| nodes[*node].gets_share()).collect();
+        let first_in = |rack| nodes.iter().position(|node| node.rack == rack);
+        let rack_nodes = (0..).map_while(first_in).collect();
+        let lacks_racks = takers.iter().any(|node| names[*node].is_none());
+        let mut model = ClusterModel {
+            nodes,
             takers,
-            rack_seats,
+            rack_nodes,
             lacks_racks,
             parts: Vec::new(),
             topics: Vec::new(),
             steps: 0,
         };
         for (name, partitions) in &view.topics {
-            let parts = board.parts.len()..board.parts.len() + partitions.len();
-            let rows = if parts.len() > COUNTED_PARTITIONS_MAX { board.seats.len() } else { 0 };
-            board.topics.push(PlacedTopic { name, parts, counts: vec![0; rows] });
-            partitions.iter().for_each(|partition| board.add(partition));
+            let parts = model.parts.len()..model.parts.len() + partitions.len();
+            let rows = if parts.len() > COUNTED_PARTITIONS_MAX { model.nodes.len() } else { 0 };
+            model.topics.push(PlacedTopic { name, parts, counts: vec![0; rows] });
+            partitions.iter().for_each(|partition| model.add(partition));
         }
-        board
+        model
     }
 
     fn add(&mut self, view: &'a PartitionView) {
         let (topic, bytes) = (self.topics.len() - 1, view.bytes());
         let weight = view.room_bytes();
         let mut slots = Vec::with_capacity(view.replicas.len());
-        let mut is_calm = !view.is_moving();
+        let mut is_healthy = !view.is_moving();
         for replica in &view.replicas {
-            let at = self.seat_of(replica);
-            let seat = &mut self.seats[at];
-            is_calm &= seat.is_up && replica.is_in_sync && !replica.is_damaged;
-            let present = replica.disk.filter(|disk| *disk < seat.disks.len());
-            let next = replica.next_disk.filter(|disk| *disk < seat.disks.len());
-            if let Some(disk) = present.filter(|_| replica.is_removing || next.is_some()) {
-                seat.disks[disk].departing += replica.bytes;
+            let at = self.node_of(replica);
+            let node = &mut self.nodes[at];
+            is_healthy &= node.is_up && replica.is_in_sync && !replica.is_damaged;
+            let present = replica.disk.filter(|disk| *disk < node.disks.len());
+            let next = replica.next_disk.filter(|disk| *disk < node.disks.len());
+            if let Some(disk) = present
+                && (replica.is_removing || next.is_some())
+            {
+                node.disks[disk].departing += replica.bytes;
             }
             if replica.is_removing {
                 continue;
@@ -194,14 +196,14 @@ impl<'a> PlanBoard<'a> {
                 _ => bytes,
             };
             let peak_bytes = if is_offline { 0 } else { weight };
-            let disk = next.or(present).unwrap_or_else(|| seat.emptiest(peak_bytes));
-            seat.disks[disk].add(bytes, peak_bytes);
-            seat.weight += weight;
-            seat.count += 1;
+            let disk = next.or(present).unwrap_or_else(|| node.emptiest(peak_bytes));
+            node.disks[disk].add(bytes, peak_bytes);
+            node.weight += weight;
+            node.count += 1;
             if let Some(count) = self.topics[topic].counts.get_mut(at) {
                 *count += 1;
             }
-            slots.push(ReplicaSlot { seat: at, disk, bytes, peak_bytes });
+            slots.push(ReplicaSlot { node: at, disk, bytes, peak_bytes });
         }
         let (was, reason) = (slots.clone(), None);
         self.parts.push(PlacedPartition {
@@ -211,48 +213,48 @@ impl<'a> PlanBoard<'a> {
             weight,
             slots,
             was,
-            is_calm,
+            is_healthy,
             reason,
             step: 0,
         });
     }
 
-    pub(crate) fn seat_of(&self, replica: &ReplicaView) -> usize {
-        self.seats.partition_point(|seat| seat.id < replica.broker)
+    pub(crate) fn node_of(&self, replica: &ReplicaView) -> usize {
+        self.nodes.partition_point(|node| node.id < replica.broker)
     }
 
     /// The number of a topic's replicas on a broker.
-    pub(crate) fn count(&self, topic: usize, seat: usize) -> usize {
+    pub(crate) fn count(&self, topic: usize, node: usize) -> usize {
         let topic = &self.topics[topic];
-        match topic.counts.get(seat) {
+        match topic.counts.get(node) {
             Some(count) => *count as usize,
-            None => self.parts[topic.parts.clone()].iter().filter_map(|one| one.slot(seat)).count(),
+            None => self.parts[topic.parts.clone()].iter().filter_map(|one| one.slot(node)).count(),
         }
     }
 
     /// The number of the partition's replicas in the rack of `node`, not counting the replica on `from`.
-    pub(crate) fn rack_mates(&self, part: usize, from: usize, seat: usize) -> usize {
-        let rack = self.seats[seat].rack;
-        let is_mate = |slot: &&ReplicaSlot| slot.seat != from && self.seats[slot.seat].rack == rack;
+    pub(crate) fn rack_mates(&self, part: usize, from: usize, node: usize) -> usize {
+        let rack = self.nodes[node].rack;
+        let is_mate = |slot: &&ReplicaSlot| slot.node != from && self.nodes[slot.node].rack == rack;
         self.parts[part].slots.iter().filter(is_mate).count()
     }
 
     /// Whether the move leaves the partition at least as well spread over racks as it is.
     pub(crate) fn keeps_racks(&self, part: usize, from: usize, to: usize) -> bool {
-        self.seats[from].rack == self.seats[to].rack
+        self.nodes[from].rack == self.nodes[to].rack
             || self.rack_mates(part, from, to) <= self.rack_mates(part, from, from)
     }
 
     /// The disk and size that a replica would have on a broker. A replica that moves back to its original broker keeps its disk.
-    fn slot_on(&self, part: usize, seat: usize) -> ReplicaSlot {
+    fn slot_on(&self, part: usize, node: usize) -> ReplicaSlot {
         let part = &self.parts[part];
         let new = || ReplicaSlot {
-            seat,
-            disk: self.seats[seat].emptiest(part.weight),
+            node,
+            disk: self.nodes[node].emptiest(part.weight),
             bytes: part.bytes,
             peak_bytes: part.weight,
         };
-        part.former(seat).copied().unwrap_or_else(new)
+        part.former(node).copied().unwrap_or_else(new)
     }
 
     /// Whether the broker has no replica of the partition, and has room for one. With it, the disk must stay within `share_max`.
@@ -261,14 +263,14 @@ impl<'a> PlanBoard<'a> {
             return false;
         }
         let slot = self.slot_on(part, to);
-        let disk = &self.seats[to].disks[slot.disk];
+        let disk = &self.nodes[to].disks[slot.disk];
         disk.takes(slot.peak_bytes, share_max(disk))
     }
 
     /// Whether a move for rack awareness or for equal shares is allowed, because it does not harm a more urgent goal.
     pub(crate) fn allows(&self, part: usize, from: usize, to: usize) -> bool {
         let Some(slot) = self.parts[part].slot(from) else { return false };
-        let giver = &self.seats[from].disks[slot.disk];
+        let giver = &self.nodes[from].disks[slot.disk];
         let share_max = |disk: &DiskFill| disk.spread_limit(giver);
         self.fits(part, to, share_max) && self.keeps_racks(part, from, to)
     }
@@ -282,10 +284,10 @@ impl<'a> PlanBoard<'a> {
     /// The best broker for a replica that must go, of those whose disk stays within `share_max`.
     pub(crate) fn best_taker(&self, part: usize, from: usize, share_max: i64) -> Option<usize> {
         let topic = self.parts[part].topic;
-        let may_take = |to: &usize| self.seats[*to].takes() && self.fits(part, *to, |_| share_max);
-        (0..self.seats.len()).filter(may_take).min_by_key(|to| {
-            let seat = &self.seats[*to];
-            (self.rack_mates(part, from, *to), seat.is_slow, self.count(topic, *to), seat.load())
+        let may_take = |to: &usize| self.nodes[*to].takes() && self.fits(part, *to, |_| share_max);
+        (0..self.nodes.len()).filter(may_take).min_by_key(|to| {
+            let node = &self.nodes[*to];
+            (self.rack_mates(part, from, *to), node.is_slow, self.count(topic, *to), node.load())
         })
     }
 
@@ -297,26 +299,26 @@ impl<'a> PlanBoard<'a> {
     /// Replaces the replica on `from`. A partition keeps the reason of its first move, because that is the most urgent one.
     pub(crate) fn put(&mut self, part: usize, from: usize, new: ReplicaSlot, reason: MoveReason) {
         let placed = &mut self.parts[part];
-        let Some(slot) = placed.slots.iter_mut().find(|slot| slot.seat == from) else { return };
+        let Some(slot) = placed.slots.iter_mut().find(|slot| slot.node == from) else { return };
         let old = std::mem::replace(slot, new);
         self.steps += 1;
         placed.step = self.steps;
         for (slot, sign) in [(old, -1_i32), (new, 1)] {
-            let seat = &mut self.seats[slot.seat];
-            let (disk, bytes) = (&mut seat.disks[slot.disk], i64::from(sign) * slot.bytes);
+            let node = &mut self.nodes[slot.node];
+            let (disk, bytes) = (&mut node.disks[slot.disk], i64::from(sign) * slot.bytes);
             disk.add(bytes, i64::from(sign) * slot.peak_bytes);
             if placed.was.contains(&slot) {
                 disk.departing -= bytes;
             }
-            seat.weight += i64::from(sign) * placed.weight;
-            seat.count = seat.count.saturating_add_signed(sign as isize);
-            if let Some(count) = self.topics[placed.topic].counts.get_mut(slot.seat) {
+            node.weight += i64::from(sign) * placed.weight;
+            node.count = node.count.saturating_add_signed(sign as isize);
+            if let Some(count) = self.topics[placed.topic].counts.get_mut(slot.node) {
                 *count = count.saturating_add_signed(sign);
             }
         }
         // Replicas that stay keep their positions in the list, so that a move does not change the preferred leader needlessly.
         for (at, was) in placed.was.iter().enumerate() {
-            if let Some(now) = placed.slots.iter().position(|slot| slot.seat == was.seat) {
+            if let Some(now) = placed.slots.iter().position(|slot| slot.node == was.node) {
                 placed.slots.swap(at, now);
             }
         }
@@ -325,14 +327,14 @@ impl<'a> PlanBoard<'a> {
 
     /// The partitions that differ from the view, the most urgent first.
     pub(crate) fn moves(&self) -> Vec<ProposedMove> {
-        let ids = |slots: &[ReplicaSlot]| slots.iter().map(|one| self.seats[one.seat].id).collect();
+        let ids = |slots: &[ReplicaSlot]| slots.iter().map(|one| self.nodes[one.node].id).collect();
         let mut changed: Vec<_> = self.parts.iter().filter(|part| part.slots != part.was).collect();
         changed.sort_by_key(|part| part.step);
         let moves = changed.into_iter().filter_map(|part| {
             let new = part.slots.iter().filter(|slot| !part.was.contains(slot));
             let directories = new.filter_map(|slot| {
-                let seat = &self.seats[slot.seat];
-                (seat.disks.len() > 1).then(|| (seat.id, seat.disks[slot.disk].path.clone()))
+                let node = &self.nodes[slot.node];
+                (node.disks.len() > 1).then(|| (node.id, node.disks[slot.disk].path.clone()))
             });
             Some(ProposedMove {
                 topic: self.topics[part.topic].name.clone(),

@@ -8,7 +8,7 @@ use crate::log_report::{LogExtent, LogHistory, LogStanding};
 
 /// Result of comparing the latest log with another log whose last record is older, from the least to the most serious.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Rivalry {
+pub(super) enum Divergence {
     /// The latest log has all records of the other log, or a commit proves that the remaining ones were replaced.
     Settled,
     /// The logs may differ, and no replica knows which of them was committed.
@@ -30,7 +30,10 @@ impl LatestLog {
     pub(super) fn new(log: LogExtent, others: impl Iterator<Item = LogExtent>) -> Option<Self> {
         let mut latest = Self { log, history: log.history? };
         for other in others {
-            let Some(known) = other.history.filter(|_| latest.contains(other)) else { continue };
+            let Some(known) = other.history else { continue };
+            if !latest.contains(other) {
+                continue;
+            }
             let own = &mut latest.history;
             own.high_watermark = own.high_watermark.max(known.high_watermark);
             own.committed_epoch = own.committed_epoch.max(known.committed_epoch);
@@ -38,11 +41,11 @@ impl LatestLog {
         Some(latest)
     }
 
-    pub(super) fn against(&self, other: LogExtent) -> Rivalry {
+    pub(super) fn against(&self, other: LogExtent) -> Divergence {
         let own = &self.history;
         let is_older = (0..self.log.last_epoch).contains(&other.last_epoch);
         if !is_older || self.contains(other) || other.log_end <= self.log.log_start {
-            return Rivalry::Settled;
+            return Divergence::Settled;
         }
         let has_led_later = other.history.is_some_and(|its| its.newest_epoch > own.newest_epoch);
         let is_missed = |its: LogHistory| {
@@ -52,26 +55,26 @@ impl LatestLog {
         };
         let has_other_commit = other.history.is_some_and(is_missed);
         match (own.standing, other.history.map(|its| its.standing)) {
-            (LogStanding::Valid, Some(LogStanding::PassedOver)) => return Rivalry::Settled,
-            (LogStanding::PassedOver, Some(LogStanding::Valid)) => return Rivalry::Stronger,
+            (LogStanding::Valid, Some(LogStanding::PassedOver)) => return Divergence::Settled,
+            (LogStanding::PassedOver, Some(LogStanding::Valid)) => return Divergence::Stronger,
             (LogStanding::PassedOver | LogStanding::Unknown, _) if has_led_later => {
-                return Rivalry::Stronger;
+                return Divergence::Stronger;
             }
             // The broker has skipped part of the metadata log by loading a snapshot, so it may have missed an unclean election that
             // discarded the commits of the latest log.
             (LogStanding::Unknown, Some(LogStanding::Valid)) => {
-                return if has_other_commit { Rivalry::Stronger } else { Rivalry::Open };
+                return if has_other_commit { Divergence::Stronger } else { Divergence::Open };
             }
             (LogStanding::PassedOver | LogStanding::Unknown, _) if has_other_commit => {
-                return Rivalry::Open;
+                return Divergence::Open;
             }
             _ => {}
         }
         // Every later leader had the commits of the latest log, so the other log's differing records cannot have been committed.
         if other.log_end <= own.high_watermark || other.last_epoch < own.committed_epoch {
-            return Rivalry::Settled;
+            return Divergence::Settled;
         }
-        if has_led_later || has_other_commit { Rivalry::Stronger } else { Rivalry::Open }
+        if has_led_later || has_other_commit { Divergence::Stronger } else { Divergence::Open }
     }
 
     /// Whether the log may lead without an unclean election. `all` are the logs of all replicas, including this one.

@@ -89,7 +89,7 @@ impl Partition {
                 self.write(at);
             }
             if self.now_ms % PAUSE_MS == 0 {
-                self.look();
+                self.check();
             }
             let oldest_ms = self.appended_ms.get(self.leader.high_watermark() as usize);
             self.longest_ms = self.longest_ms.max(oldest_ms.map_or(0, |at| self.now_ms - at));
@@ -101,9 +101,9 @@ impl Partition {
         self.appended_ms.len() as i64
     }
 
-    fn look(&mut self) {
+    fn check(&mut self) {
         let advancing: Vec<i32> = self.leader.advancing().collect();
-        let look = DelayLook {
+        let check = DelayLook {
             pause_ms: PAUSE_MS as i32,
             limit_ms: self.limit_ms,
             is_awaited: self.is_awaited,
@@ -111,12 +111,12 @@ impl Partition {
             speeds: &[],
             is_lag_expected: self.is_lag_expected,
         };
-        self.leader.report_stalls(self.now_ms, &look, &mut self.brokers);
+        self.leader.report_stalls(self.now_ms, &check, &mut self.brokers);
         if let Some(id) = self.slow_disk {
             self.brokers.note_slow_disk(id, self.now_ms);
         }
         let speeds = self.brokers.speeds(self.now_ms, self.limit_ms);
-        self.handle(LeaderEvent::Look(DelayLook { speeds: &speeds, ..look }));
+        self.handle(LeaderEvent::Look(DelayLook { speeds: &speeds, ..check }));
     }
 
     /// Follower 3 stores `batch` records in `write_ms`, and producers wait once `in_flight_max` records are uncommitted.
