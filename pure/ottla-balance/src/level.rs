@@ -1,20 +1,20 @@
-//! Gives brokers equal numbers of something: the replicas of a topic, all replicas, or leaderships. Each step goes from
-//! the broker with the most to one with at least two fewer, so the steps are few and end.
+//! Evens out a count across brokers: the replicas of a topic, all replicas, or leaderships. Each step moves one from the broker
+//! with the most to a broker with at least two fewer, so there are few steps and the loop terminates.
 
 use std::collections::VecDeque;
 
-/// Partitions that are compared after the first one that may go.
+/// After the first partition that may move is found, at most this many more are compared with it.
 const COMPARED_MAX: usize = 48;
 
-/// The thing whose numbers are levelled.
+/// What is evened out: replicas or leaderships, with the rules for moving them.
 pub(crate) trait Levelled {
-    /// Whether a broker may pass a partition on for another, if no direct step is possible.
+    /// Whether a chain of moves through other brokers may be used if no direct move is possible.
     const HAS_CHAINS: bool;
 
     fn allows(&self, part: usize, from: usize, to: usize) -> bool;
 
-    /// The group of a broker, a number below that of the brokers. A search skips whole groups.
-    fn group(&self, _seat: usize) -> usize {
+    /// The group of a broker, such as its rack, as an index below the number of brokers. A search skips whole groups.
+    fn group(&self, _node: usize) -> usize {
         0
     }
 
@@ -23,38 +23,40 @@ pub(crate) trait Levelled {
         std::iter::once(0)
     }
 
-    /// The partition with the lowest value goes.
-    fn misfit(&self, part: usize, from: usize, to: usize) -> (i64, i64);
+    /// The cost of moving a partition. The partition with the lowest cost is moved.
+    fn move_cost(&self, part: usize, from: usize, to: usize) -> (i64, i64);
 
-    /// Among brokers with equal numbers, the one with the highest load gives, and the one with the lowest takes.
-    fn load(&self, seat: usize) -> (i64, usize);
+    /// Breaks ties between brokers with equal counts: the one with the highest load gives, and the one with the lowest load
+    /// receives.
+    fn load(&self, node: usize) -> (i64, usize);
 
     fn shift(&mut self, part: usize, from: usize, to: usize);
 }
 
-/// The numbers of all brokers, and the partitions that each may give away.
+/// The count of each broker, and the partitions that each may give away.
 pub(crate) struct LevelShares {
     pub(crate) counts: Vec<usize>,
     pub(crate) movable: Vec<Vec<usize>>,
 }
 
 impl LevelShares {
-    pub(crate) fn new(seats: usize) -> LevelShares {
-        LevelShares { counts: vec![0; seats], movable: vec![Vec::new(); seats] }
+    pub(crate) fn new(nodes: usize) -> LevelShares {
+        LevelShares { counts: vec![0; nodes], movable: vec![Vec::new(); nodes] }
     }
 
-    pub(crate) fn add(&mut self, seat: usize, part: usize, is_movable: bool) {
-        self.counts[seat] += 1;
-        self.movable[seat].extend(is_movable.then_some(part));
+    pub(crate) fn add(&mut self, node: usize, part: usize, is_movable: bool) {
+        self.counts[node] += 1;
+        self.movable[node].extend(is_movable.then_some(part));
     }
 
-    /// Shifts partitions until the numbers of `takers` differ by at most one, or no step is allowed.
+    /// Moves partitions until the counts of `takers` differ by at most one, or no move is allowed.
     pub(crate) fn level<L: Levelled>(mut self, subject: &mut L, takers: &[usize]) {
         let mut open = takers.to_vec();
-        // For each giver, the brokers to which it had nothing to give. Chains still find what changes later.
+        // For each broker, the brokers to which it could move nothing, so that they are not tried again. If that changes later, the
+        // search for chains still finds the move.
         let mut refused: Vec<Vec<bool>> = vec![Vec::new(); self.counts.len()];
         loop {
-            let rank = |seat: &usize| (self.counts[*seat], subject.load(*seat));
+            let rank = |node: &usize| (self.counts[*node], subject.load(*node));
             let Some(from) = open.iter().copied().max_by_key(rank) else { return };
             let is_lower = |to: &usize| self.counts[*to] + 2 <= self.counts[from];
             if !open.iter().any(is_lower) {
@@ -74,7 +76,7 @@ impl LevelShares {
             }
             match if L::HAS_CHAINS { self.chain(subject, &open, from) } else { Err(vec![from]) } {
                 Ok(chain) => chain.into_iter().for_each(|step| self.shift(subject, step)),
-                Err(reached) => open.retain(|seat| !reached.contains(seat)),
+                Err(reached) => open.retain(|node| !reached.contains(node)),
             }
         }
     }
@@ -84,7 +86,7 @@ impl LevelShares {
         let last = all.iter().rposition(|part| subject.allows(*part, from, to))?;
         let near = all[last.saturating_sub(COMPARED_MAX)..=last].iter().copied();
         near.filter(|part| subject.allows(*part, from, to))
-            .min_by_key(|part| subject.misfit(*part, from, to))
+            .min_by_key(|part| subject.move_cost(*part, from, to))
     }
 
     fn shift(&mut self, subject: &mut impl Levelled, (part, from, to): (usize, usize, usize)) {
@@ -96,8 +98,9 @@ impl LevelShares {
         self.add(to, part, true);
     }
 
-    /// Searches breadth first for steps that end at a broker with two fewer than `giver`; those between keep their
-    /// numbers. Without such steps it returns the brokers that it has reached: none of them can give anything away.
+    /// Searches breadth first for a chain of moves that ends at a broker with two fewer than `giver`; the brokers in between keep
+    /// their counts. If there is no such chain, returns the brokers that it has reached, because none of them can give anything
+    /// away.
     fn chain(
         &self,
         subject: &impl Levelled,
@@ -105,13 +108,13 @@ impl LevelShares {
         giver: usize,
     ) -> Result<Vec<(usize, usize, usize)>, Vec<usize>> {
         let mut unreached = vec![Vec::new(); self.counts.len()];
-        for seat in open.iter().filter(|seat| **seat != giver) {
-            unreached[subject.group(*seat)].push(*seat);
+        for node in open.iter().filter(|node| **node != giver) {
+            unreached[subject.group(*node)].push(*node);
         }
         let mut reached = vec![giver];
         let mut waiting = VecDeque::from([(giver, Vec::<(usize, usize, usize)>::new())]);
         while let Some((from, steps)) = waiting.pop_front() {
-            // Two steps of one partition could together break a rule that each keeps.
+            // A chain moves each partition at most once, because two moves that are each allowed could together break a rule.
             let is_unused = |part: &&usize| steps.iter().all(|step| step.0 != **part);
             for part in self.movable[from].iter().filter(is_unused) {
                 let mut found = Vec::new();

@@ -1,8 +1,9 @@
-//! Runs the passes in the order of their goals. No pass undoes an earlier one, or changes the number of replicas.
+//! The planner: runs one pass per goal, the most urgent first. No pass undoes an earlier one, or changes a partition's replication
+//! factor.
 
-use crate::board::PlanBoard;
 use crate::bytes::WeightBand;
-use crate::moves::{BalancePlan, MoveReason, ProposedMove, RelievedDisks, RestingPartitions};
+use crate::model::ClusterModel;
+use crate::moves::{BalancePlan, MoveReason, MovedPartitions, ProposedMove, RelievedDisks};
 use crate::view::BalanceView;
 use crate::{bytes, directories, disks, leaders, replace, spread};
 
@@ -12,47 +13,53 @@ pub struct PlanGoals {
     pub relieves_disks: bool,
     /// Spreads replicas over racks and brokers, and leaders over brokers.
     pub spreads: bool,
-    /// The distance from the mean bytes that a broker may have.
+    /// How far a broker's bytes may be from the mean, in percent.
     pub tolerance_percent: i64,
-    /// Disks whose relief has begun. It goes on below the share at which it began.
+    /// Full disks that replicas are being moved off. This continues even after a disk has dropped below the usage that started it.
     pub relieved: RelievedDisks,
-    /// Partitions that have been copied for bytes, and are not copied for them again. Plans are carried out in parts, and
-    /// the next plan could otherwise take half of an exchange back, for ever.
-    pub resting: RestingPartitions,
+    /// Partitions that have been moved to even out bytes, and are not moved for that goal again. Plans are carried out in parts, so
+    /// the next plan could otherwise undo half of a swap, again and again.
+    pub already_moved: MovedPartitions,
 }
 
 impl PlanGoals {
     /// Notes a move for the next plans.
     pub fn note_begun(&mut self, begun: &ProposedMove) {
         if begun.reason == MoveReason::Bytes {
-            self.resting.insert((begun.topic.clone(), begun.partition));
+            self.already_moved.insert((begun.topic.clone(), begun.partition));
         }
     }
 }
 
 impl Default for PlanGoals {
     fn default() -> PlanGoals {
-        let (relieved, resting) = Default::default();
-        PlanGoals { relieves_disks: true, spreads: true, tolerance_percent: 10, relieved, resting }
+        let (relieved, already_moved) = Default::default();
+        PlanGoals {
+            relieves_disks: true,
+            spreads: true,
+            tolerance_percent: 10,
+            relieved,
+            already_moved,
+        }
     }
 }
 
 /// All moves that balance the cluster.
 pub fn plan(view: &BalanceView, goals: &PlanGoals) -> BalancePlan {
-    let (mut board, mut plan) = (PlanBoard::new(view, &goals.relieved), BalancePlan::default());
-    replace::replace_all(&mut board, &mut plan.hindrances);
+    let (mut model, mut plan) = (ClusterModel::new(view, &goals.relieved), BalancePlan::default());
+    replace::replace_all(&mut model, &mut plan.hindrances);
     if goals.relieves_disks {
-        disks::relieve_all(&mut board, &mut plan);
+        disks::relieve_all(&mut model, &mut plan);
     }
     if goals.spreads {
-        spread::over_racks(&mut board);
-        spread::each_topic(&mut board);
-        let band = WeightBand::of(&board, goals.tolerance_percent);
-        bytes::even_out(&mut board, band, &goals.resting);
-        bytes::even_counts(&mut board, band);
-        directories::spread_each_topic(&mut board);
-        leaders::by_number(&mut board);
-        leaders::by_traffic(&mut board);
+        spread::over_racks(&mut model);
+        spread::each_topic(&mut model);
+        let band = WeightBand::of(&model, goals.tolerance_percent);
+        bytes::even_out(&mut model, band, &goals.already_moved);
+        bytes::even_counts(&mut model, band);
+        directories::spread_each_topic(&mut model);
+        leaders::by_number(&mut model);
+        leaders::by_traffic(&mut model);
     }
-    BalancePlan { moves: board.moves(), ..plan }
+    BalancePlan { moves: model.moves(), ..plan }
 }

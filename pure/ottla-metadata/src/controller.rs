@@ -21,7 +21,7 @@ use ottla_protocol::messages::{
 use crate::image::{DelegationToken, MetadataImage, ReplayError};
 use crate::record::MetadataRecord;
 
-mod account;
+mod log_lines;
 mod acls;
 mod quotas;
 mod after_crash;
@@ -55,7 +55,7 @@ mod refusal;
 mod registration;
 mod renewal;
 mod reported_logs;
-mod rivals;
+mod divergence;
 mod scram_users;
 mod sessions;
 mod slow_brokers;
@@ -68,11 +68,11 @@ mod unregister;
 mod update_features;
 mod updates;
 
-pub use account::{Cause, LogLine, account};
 pub use balance::BalancerChange;
 pub use bootstrap::BOOTSTRAP_NAME;
 pub use internal_topics::NewInternalTopic;
 pub use later_logs::{EPOCHS_SKIPPED, report_later_logs};
+pub use log_lines::{Cause, LogLine, account};
 pub use producer_ids::{PRODUCER_ID_BLOCK, ProducerIdBlock};
 pub use soft::ControllerSoftState;
 pub use tokens::{TokenChange, TokenCommand};
@@ -107,8 +107,8 @@ pub enum ControllerCommand {
         request: AlterPartitionRequest,
         version: i16,
     },
-    /// An unclean election is refused with REQUEST_TIMED_OUT while the report of a replica is on its way. The caller
-    /// then asks again.
+    /// An unclean election is rejected with REQUEST_TIMED_OUT while the controller still waits for a replica to report its log end
+    /// offset. The caller then retries.
     ElectLeaders(ElectLeadersRequest),
     AlterPartitionReassignments(AlterPartitionReassignmentsRequest),
     ListPartitionReassignments(ListPartitionReassignmentsRequest),
@@ -123,14 +123,14 @@ pub enum ControllerCommand {
         request: UpdateFeaturesRequest,
         version: i16,
     },
-    /// Starts new leader epochs for partitions of a broker that restarted. Its old process may have
-    /// acknowledged records that are lost, and one epoch must not have two histories. The reply says how
-    /// many partitions are left for the next command.
+    /// Starts new leader epochs for partitions of a broker that restarted. Its old process may have acknowledged records that are
+    /// lost, and two different records must never have the same offset and leader epoch. The reply says how many partitions are
+    /// left for the next command.
     RenewLeaderEpochs {
         broker_id: i32,
     },
     ChangeToken(TokenCommand),
-    /// Removes the delegation tokens that have expired at this time of day.
+    /// Removes the delegation tokens that have expired at this wall-clock time.
     SweepTokens {
         wall_ms: i64,
     },
@@ -240,7 +240,7 @@ impl Controller {
         self.image.next_offset
     }
 
-    /// Decides about one command. `now_ms` must never decrease; it is not the time of day.
+    /// Decides about one command. `now_ms` must never decrease; it is monotonic time, not wall-clock time.
     pub fn handle(
         &self,
         soft: &mut ControllerSoftState,
@@ -250,7 +250,9 @@ impl Controller {
         soft.follow(&self.image, now_ms);
         let decision = self.decide(soft, now_ms, command);
         soft.unfinished.follow(&self.image, &decision.records);
-        if let Some(clocks) = soft.clocks.as_mut().filter(|_| !decision.records.is_empty()) {
+        if let Some(clocks) = soft.clocks.as_mut()
+            && !decision.records.is_empty()
+        {
             clocks.written_ms = now_ms;
         }
         decision
@@ -375,8 +377,7 @@ impl Controller {
         self.image.next_offset = self.image.next_offset.max(next_offset);
     }
 
-    /// Replaces the image by the committed one if both are at the same offset. They are equal then, and
-    /// share memory afterwards.
+    /// Replaces the image with `committed` if both are at the same offset. The two are equal then, so this only saves memory.
     pub fn share(&mut self, committed: &MetadataImage) {
         let same = self.image.next_offset == committed.next_offset;
         if same && self.before_transaction.is_none() {

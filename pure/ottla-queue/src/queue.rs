@@ -1,7 +1,7 @@
-//! `SharedQueue`: one partition as one share group sees it, on the partition's leader.
+//! `SharedQueue`: one partition as one share group sees it, on the partition's leader. Kafka calls it `SharePartition`.
 //!
-//! Locks and waits live only here. The share coordinator stores the start offset, and for ranges behind it the state and
-//! the number of deliveries. An acknowledgement counts once it is stored.
+//! Acquisition locks, delays and back-offs exist only here, in memory. The share coordinator stores the start offset, and the state
+//! and delivery count of the offset ranges after it. An acknowledgement takes effect once it is stored.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,7 +10,7 @@ use ottla_plant::{Plant, planted};
 
 use crate::counts::{QueueCounts, QueueTotals};
 use crate::dead_letters::DeadRange;
-use crate::notices::{NoticeBoard, QueueNotice};
+use crate::notices::{PendingNotices, QueueNotice};
 use crate::order::KeyOrder;
 use crate::rules::QueueRules;
 use crate::spans::{SpanMap, SpanState};
@@ -31,32 +31,33 @@ use ahead::DueExcerpts;
 pub use restore::RetryPause;
 use write::SpanChange;
 
-/// Call [`SharedQueue::advance`] before any other method, so that it sees the present.
+/// Call [`SharedQueue::advance`] before any other method, so that the queue knows the current time.
 #[derive(Debug)]
 pub struct SharedQueue {
     rules: QueueRules,
     now: QueueTime,
     spans: SpanMap,
-    /// First offset and end of the ranges in which records were first acquired. Kafka delivers them again in these
-    /// ranges. Empty if the group reorders.
-    lots: BTreeMap<i64, i64>,
-    /// If the group scans, only offsets below this one are offered.
+    /// The ranges in which records were first acquired, as first offset and end. Like Kafka's in-flight batches, they are
+    /// redelivered as a whole. Empty if the group may deliver out of order (`QueueRules::reorders`).
+    in_flight_batches: BTreeMap<i64, i64>,
+    /// If the group must inspect records before it delivers them (`QueueRules::scans`), only offsets below this one are offered.
     scanned: i64,
     is_node_full: bool,
-    /// The ranges that the share coordinator stores at most.
+    /// The most offset ranges that the share coordinator can store.
     ranges_max: i64,
     /// The wall time at which the last record with a shortened delay is due.
     shortened_until_ms: i64,
     order: KeyOrder,
     ahead: DueExcerpts,
-    /// Changes for the next write, and those of the write under way.
+    /// The changes for the next write to the share coordinator, and (next field) those of the write in flight.
     unwritten: Vec<SpanChange>,
     writing: Option<Vec<SpanChange>>,
-    /// By first offset. They outlast the log start: a letter is due even if its record is gone.
+    /// The ranges that wait for their dead letters, by first offset. They are kept even below the log start offset, because a dead
+    /// letter must be written even if its record is deleted.
     dead: BTreeMap<i64, DeadRange>,
     given_up: u64,
     totals: QueueTotals,
-    notices: NoticeBoard,
+    notices: PendingNotices,
 }
 
 /// The two clocks, in milliseconds.
@@ -78,9 +79,9 @@ impl SharedQueue {
         let sums = self.spans.sums();
         QueueCounts {
             start_offset: self.spans.start(),
-            held: (sums.held + sums.settling).unsigned_abs(),
+            held: (sums.held + sums.persisting).unsigned_abs(),
             delayed: sums.delayed.unsigned_abs(),
-            backing_off: sums.resting.unsigned_abs(),
+            backing_off: sums.backing_off.unsigned_abs(),
             blocked: sums.blocked.unsigned_abs(),
             retried: sums.retried.unsigned_abs(),
             dead: self.given_up,
@@ -94,12 +95,12 @@ impl SharedQueue {
         std::mem::take(&mut self.totals)
     }
 
-    /// The notices that are due. With `is_last`, all of them.
+    /// Removes and returns the notices that are due to be logged, or all of them if `is_last` is set.
     pub fn take_notices(&mut self, is_last: bool) -> Vec<QueueNotice> {
         self.notices.take(self.now.monotonic_ms, is_last)
     }
 
-    /// Whether a record waits that will be delivered before its time.
+    /// Whether any waiting record has a shortened delay, and so will be delivered earlier than it asked for.
     pub fn has_shortened_delays(&self) -> bool {
         self.now.wall_ms < self.shortened_until_ms
     }
@@ -109,16 +110,16 @@ impl SharedQueue {
         if planted(Plant::ShareKeyFreedByRelease) {
             self.free_keys(offsets.clone());
         }
-        match self.rules.backoff.filter(|_| count > 0) {
-            Some(backoff) => {
+        match self.rules.backoff {
+            Some(backoff) if count > 0 => {
                 let until_ms = self.now.monotonic_ms.saturating_add(backoff.after(count));
-                self.spans.set(offsets, count, SpanState::Resting { until_ms });
+                self.spans.set(offsets, count, SpanState::BackingOff { until_ms });
             }
-            None => self.offer(offsets, count),
+            _ => self.offer(offsets, count),
         }
     }
 
-    /// Makes records available, unless they wait for their key.
+    /// Makes records available, unless they must wait for an older record with the same key.
     fn offer(&mut self, offsets: Range<i64>, count: i16) {
         self.spans.set(offsets.clone(), count, SpanState::Available);
         for offset in self.order.blocked(offsets) {
@@ -141,7 +142,7 @@ impl SharedQueue {
         }
     }
 
-    /// Moves the start to the first unfinished offset from `least` on.
+    /// Moves the start offset to the first unfinished offset at or after `least`.
     fn move_start(&mut self, least: i64) {
         let mut start = least;
         while let Some(span) = self.spans.at(start)
@@ -155,8 +156,10 @@ impl SharedQueue {
         self.spans.cut_below(start);
         self.free_keys(passed);
         self.scanned = self.scanned.max(start);
-        while let Some(lot) = self.lots.first_entry().filter(|lot| *lot.get() <= start) {
-            lot.remove();
+        while let Some(in_flight) =
+            self.in_flight_batches.first_entry().filter(|in_flight| *in_flight.get() <= start)
+        {
+            in_flight.remove();
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Follows how long each broker has been up or down. A restart must move nothing, and a broker that stays away must be
-//! replaced.
+//! Tracks how long each broker has been up or down. A restart must not move any replica, but the replicas of a broker that stays
+//! down must be replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,21 +7,21 @@ use super::{BalancePace, SETTLE_INTERVALS};
 use crate::view::{BalanceView, BrokerFuture};
 
 #[derive(Debug, Default)]
-pub(super) struct BrokerPresence(BTreeMap<i32, PresenceSpell>);
+pub(super) struct BrokerPresence(BTreeMap<i32, PresencePeriod>);
 
 #[derive(Debug, Clone, Copy)]
-struct PresenceSpell {
+struct PresencePeriod {
     /// The epoch in which the broker is unfenced. `None` while it is down, even if it registers again and again.
     epoch: Option<i64>,
     since_ms: i64,
-    /// `ottla.balance.absent.ms` counts from here: the beginning of the spell, or the end of an outage. The brokers of a zone return
+    /// `ottla.balance.absent.ms` counts from here: the beginning of the period, or the end of an outage. The brokers of a zone return
     /// one after the other, and the first one must not get the replicas of the rest.
     absent_since_ms: i64,
 }
 
-impl PresenceSpell {
-    fn new(epoch: Option<i64>, now_ms: i64) -> PresenceSpell {
-        PresenceSpell { epoch, since_ms: now_ms, absent_since_ms: now_ms }
+impl PresencePeriod {
+    fn new(epoch: Option<i64>, now_ms: i64) -> PresencePeriod {
+        PresencePeriod { epoch, since_ms: now_ms, absent_since_ms: now_ms }
     }
 }
 
@@ -30,18 +30,22 @@ impl BrokerPresence {
         let mut epochs: BTreeMap<i32, Option<i64>> = self.0.keys().map(|id| (*id, None)).collect();
         epochs.extend(brokers.map(|(id, epoch, is_active)| (id, is_active.then_some(epoch))));
         for (id, epoch) in epochs {
-            if self.0.get(&id).is_none_or(|spell| spell.epoch != epoch) {
-                self.0.insert(id, PresenceSpell::new(epoch, now_ms));
+            if self.0.get(&id).is_none_or(|period| period.epoch != epoch) {
+                self.0.insert(id, PresencePeriod::new(epoch, now_ms));
             }
         }
     }
 
     /// The time for which a broker has been down; `None` if it is up.
     pub(super) fn down_ms(&self, id: i32, now_ms: i64) -> Option<i64> {
-        self.0.get(&id).filter(|spell| spell.epoch.is_none()).map(|spell| now_ms - spell.since_ms)
+        self.0
+            .get(&id)
+            .filter(|period| period.epoch.is_none())
+            .map(|period| now_ms - period.since_ms)
     }
 
-    /// Marks the absent brokers. Returns whether the cluster is calm enough to spread replicas, and the reasons to wait.
+    /// Marks the brokers that have been down for too long as absent. Returns whether the cluster is stable enough to spread
+    /// replicas, and the reasons to wait.
     pub(super) fn judge(
         &mut self,
         now_ms: i64,
@@ -55,32 +59,35 @@ impl BrokerPresence {
         for id in &holders {
             // A broker may be unregistered while it has replicas.
             view.brokers.entry(*id).or_default();
-            self.0.entry(*id).or_insert(PresenceSpell::new(None, now_ms));
+            self.0.entry(*id).or_insert(PresencePeriod::new(None, now_ms));
         }
         self.0.retain(|id, _| view.brokers.contains_key(id));
         let up = view.brokers.values().filter(|broker| broker.is_up).count();
         let missing = holders.iter().filter(|id| !view.brokers[id].is_up).count();
-        // So many brokers rarely die at once. More likely the network is split, and the rest could not hold everything.
+        // If more than a third of the brokers are missing, a network partition is more likely than their loss, and the remaining
+        // brokers could not hold all replicas.
         let is_outage = missing * 3 > up + missing;
         let in_lost_rack = brokers_of_lost_racks(view);
-        for (id, spell) in &mut self.0 {
+        for (id, period) in &mut self.0 {
             if is_outage || in_lost_rack.contains(id) {
-                spell.absent_since_ms = now_ms;
+                period.absent_since_ms = now_ms;
             }
         }
         let mut waits = Vec::new();
         for (id, broker) in &mut view.brokers {
-            let Some(spell) = self.0.get(id).filter(|_| broker.future == BrokerFuture::Stays)
-            else {
+            if broker.future != BrokerFuture::Stays {
+                continue;
+            }
+            let Some(period) = self.0.get(id) else {
                 continue;
             };
-            let lasted_ms = now_ms - spell.since_ms;
-            let cause = match spell.epoch {
+            let lasted_ms = now_ms - period.since_ms;
+            let cause = match period.epoch {
                 None if !holders.contains(id) => continue,
                 None if in_lost_rack.contains(id) => {
                     "is down, and no replicas are replaced while all brokers of its rack are"
                 }
-                None if now_ms - spell.absent_since_ms >= pace.absent_ms && !is_outage => {
+                None if now_ms - period.absent_since_ms >= pace.absent_ms && !is_outage => {
                     broker.future = BrokerFuture::Absent;
                     continue;
                 }
@@ -100,8 +107,9 @@ impl BrokerPresence {
     }
 }
 
-/// The brokers of the racks in which none is up. Such a zone usually returns, and copies would put two replicas into one of the
-/// others. A rack of one broker cannot be told from the death of that broker.
+/// The brokers of racks in which no broker is up. Such a zone usually returns, and replacing its replicas would put two replicas
+/// into one of the other racks. Racks with a single broker are excluded, because their outage cannot be told from the loss of that
+/// broker.
 fn brokers_of_lost_racks(view: &BalanceView) -> BTreeSet<i32> {
     let mut racks: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (id, broker) in &view.brokers {

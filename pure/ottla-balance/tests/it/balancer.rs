@@ -78,12 +78,12 @@ impl Timeline {
     }
 }
 
-/// Goal: no move in a day in which retention halves each partition every few hours, and traffic wavers and has bursts.
+/// Goal: no move in a day in which retention halves each partition every few hours, and traffic fluctuates and has bursts.
 #[test]
 fn a_steady_cluster_moves_nothing_in_a_day() {
     for seed in 0..3 {
-        let (mut dice, mut line) = (SplitMix::new(seed), Timeline::balanced(5));
-        let phases: Vec<i64> = (0..40).map(|_| dice.below(200) as i64).collect();
+        let (mut rng, mut line) = (SplitMix::new(seed), Timeline::balanced(5));
+        let phases: Vec<i64> = (0..40).map(|_| rng.below(200) as i64).collect();
         for minute in 0..24 * 60 {
             for (at, one) in line.view.topics.values_mut().flatten().enumerate() {
                 let most = if at < 20 { 1_000 * MIB } else { 300 * MIB };
@@ -92,8 +92,8 @@ fn a_steady_cluster_moves_nothing_in_a_day() {
             }
             for index in 0..20 {
                 let burst = if index == 3 && minute % 60 < 6 { 20 } else { 1 };
-                line.serve("a", index, burst * (50 + dice.below(50) as u64) * 1_000_000);
-                line.serve("b", index, (50 + dice.below(50) as u64) * 1_000_000);
+                line.serve("a", index, burst * (50 + rng.below(50) as u64) * 1_000_000);
+                line.serve("b", index, (50 + rng.below(50) as u64) * 1_000_000);
             }
             assert_eq!(line.pass(1), [], "seed {seed}, minute {minute}");
         }
@@ -202,7 +202,8 @@ fn the_outage_of_one_zone_in_three_starts_no_copying() {
     assert_eq!(line.pass(1)[0].reason, MoveReason::Absent { broker: 5 });
 }
 
-/// Goal: the command, which sees the sizes of one moment, does not undo what the balancer has left as it is.
+/// Goal: `ottla cluster rebalance`, which sees only the current sizes, uses the balancer's history and so moves nothing that the
+/// balancer has left in place.
 #[test]
 fn a_plan_with_the_balancers_history_is_the_balancers_plan() {
     let mut line = Timeline::balanced(5);

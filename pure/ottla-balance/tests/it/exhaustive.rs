@@ -7,13 +7,13 @@ use crate::world::*;
 
 /// One way to place all replicas.
 struct Placement {
-    /// Pairs of replicas in one rack, and the sum of the squares of each topic's replicas on each broker.
+    /// The number of pairs of replicas in one rack, and the sum of the squares of each topic's replica count on each broker.
     unevenness: (i64, i64),
     has_even_bytes: bool,
     copies: usize,
 }
 
-/// Rates the brokers of each partition, given as bits.
+/// Rates a placement. `masks` has the brokers of each partition as bits.
 fn rate(view: &BalanceView, racks: &[usize], masks: &[u32]) -> Placement {
     let (mut pairs, mut squares, mut copies) = (0, 0, 0);
     let (mut bytes, mut masks) = ([0; 5], masks.iter());
@@ -62,12 +62,12 @@ fn best(view: &BalanceView, racks: &[usize]) -> Placement {
 fn racks_and_topics_are_as_even_as_possible() {
     let (mut made, mut fewest) = (0, 0);
     for seed in 0..200 {
-        let mut dice = SplitMix::new(seed);
+        let mut rng = SplitMix::new(seed);
         let racks: Vec<usize> =
-            (0..2 + dice.below(3)).map(|_| dice.below(1 + seed as usize % 3)).collect();
-        let (mut view, factor) = (cluster(&racks), 1 + dice.below(3));
-        for _ in 0..3 + dice.below(3) {
-            add(&mut view, "t", &any_replicas(&mut dice, racks.len(), factor), 0);
+            (0..2 + rng.below(3)).map(|_| rng.below(1 + seed as usize % 3)).collect();
+        let (mut view, factor) = (cluster(&racks), 1 + rng.below(3));
+        for _ in 0..3 + rng.below(3) {
+            add(&mut view, "t", &any_replicas(&mut rng, racks.len(), factor), 0);
         }
         let (before, best) = (view.clone(), best(&view, &racks));
         made += copies(&settle(&mut view, usize::MAX));
@@ -77,19 +77,19 @@ fn racks_and_topics_are_as_even_as_possible() {
     assert!(fewest > 100 && made * 10 <= fewest * 11, "{made} copies for {fewest}");
 }
 
-/// Goal: a new broker gets its share of each topic and of the bytes, with at most 1.2 times the fewest copies. Equal sums
-/// of a few large numbers are a puzzle that a search by steps does not always solve, so it may miss one cluster in fifty.
+/// Goal: a new broker gets its share of each topic and of the bytes, with at most 1.2 times the fewest copies. A greedy search
+/// cannot always split a few large sizes into equal sums, so the planner may miss one cluster in fifty.
 #[test]
 #[allow(clippy::disallowed_macros)]
 fn a_new_broker_costs_few_copies() {
     let (mut made, mut fewest, mut possible, mut missed) = (0, 0, 0, 0);
     for seed in 0..150 {
-        let mut dice = SplitMix::new(seed);
+        let mut rng = SplitMix::new(seed);
         let (racks, factor, each) =
             [(&[0; 3][..], 1, 4), (&[0; 3], 2, 4), (&[0; 4], 3, 3)][seed as usize % 3];
         let mut view = cluster(racks);
         for topic in ["a", "b"] {
-            let sizes: Vec<i64> = (0..each).map(|_| (50 + dice.below(100) as i64) * MIB).collect();
+            let sizes: Vec<i64> = (0..each).map(|_| (50 + rng.below(100) as i64) * MIB).collect();
             add_even(&mut view, topic, racks.len() - 1, factor, &sizes);
         }
         let best = best(&view, racks);

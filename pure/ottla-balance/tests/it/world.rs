@@ -1,4 +1,4 @@
-//! Builds views, and carries moves out on them.
+//! Test fixture: builds a `BalanceView` of a cluster, and applies moves to it.
 
 use ottla_balance::{
     BalanceView, BrokerView, DiskView, PartitionView, PlanGoals, ProposedMove, plan,
@@ -9,9 +9,9 @@ use ottla_random::SplitMix;
 pub(crate) const MIB: i64 = 1 << 20;
 
 /// Different brokers among the first `brokers`.
-pub(crate) fn any_replicas(dice: &mut SplitMix, brokers: usize, count: usize) -> Vec<i32> {
+pub(crate) fn any_replicas(rng: &mut SplitMix, brokers: usize, count: usize) -> Vec<i32> {
     let mut left: Vec<i32> = (0..brokers as i32).collect();
-    (0..count.min(brokers)).map(|_| left.remove(dice.below(left.len()))).collect()
+    (0..count.min(brokers)).map(|_| left.remove(rng.below(left.len()))).collect()
 }
 
 /// Brokers from id 0 on, in these racks, on disks of unknown size.
@@ -51,7 +51,7 @@ pub(crate) fn add<'a>(
     all.push_mut(partition)
 }
 
-/// Adds a topic whose replicas go round the first `brokers`.
+/// Adds a topic whose replicas are placed round-robin on the first `brokers`.
 pub(crate) fn add_even(
     view: &mut BalanceView,
     topic: &str,
@@ -97,7 +97,7 @@ pub(crate) fn apply(view: &mut BalanceView, moves: &[ProposedMove]) {
     }
 }
 
-/// Plans and carries out until a plan is empty, `at_once` copies at a time and then the leaders. Returns all moves.
+/// Plans and applies moves until a plan is empty: `at_once` copies at a time, and then the leader changes. Returns all moves.
 pub(crate) fn settle(view: &mut BalanceView, at_once: usize) -> Vec<ProposedMove> {
     let (mut all, mut goals) = (Vec::new(), PlanGoals::default());
     loop {

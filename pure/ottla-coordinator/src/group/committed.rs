@@ -1,4 +1,4 @@
-//! Committed offsets of all groups of a shard. Offsets of open transactions are kept apart.
+//! Committed offsets of all groups of a shard (one partition of `__consumer_offsets`). Offsets of open transactions are kept apart.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -149,7 +149,9 @@ impl ShardOffsets {
     pub(crate) fn commit_pending(
         &mut self,
         producer_id: i64,
-        (group, topic, partition): (&Str, &Str, i32),
+        group: &Str,
+        topic: &Str,
+        partition: i32,
         offset: CommittedOffset,
     ) {
         self.pending.entry(producer_id).or_default().put(group, topic, partition, offset);

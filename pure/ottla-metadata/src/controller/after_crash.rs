@@ -1,17 +1,22 @@
-//! Elects a leader when the replicas return from a crash. A volume that was rolled back to a snapshot looks like a crash, so its
-//! replica may count as complete and lack committed records. A replica whose log continues it leads instead (ADR 48).
+//! Elects a leader when the replicas return from a crash (ADR 48).
+//!
+//! A replica in the ISR or among the eligible leader replicas is assumed to have all committed records; it is called complete here.
+//! But a volume that was rolled back to a snapshot looks like a crash, so such a replica may lack committed records after all. If
+//! another replica's log has all of its records and more, that replica is elected instead.
 
+use super::divergence::LatestLog;
 use super::leaders::Leaders;
 use super::most_data::Winner;
 use super::reported_logs::{CrashWait, ReplicaReport};
-use super::rivals::LatestLog;
 use crate::image::{PartitionId, PartitionRegistration};
 use crate::log_report::{LogExtent, LogStanding};
 
-/// The replica that leads in place of `candidate`, or the candidate. `is_complete` names those that count as complete.
+/// Returns the replica to elect: `candidate`, or a replica whose log extends the candidate's. `is_complete` tells whether a replica
+/// is assumed to have all committed records.
 pub(super) fn find(
     leaders: &Leaders<'_>,
-    (id, partition): (PartitionId, &PartitionRegistration),
+    id: PartitionId,
+    partition: &PartitionRegistration,
     replicas: &[i32],
     candidate: i32,
     is_complete: impl Fn(i32) -> bool,
@@ -26,11 +31,11 @@ pub(super) fn find(
         ReplicaReport::Awaited if may_wait => return Winner::Awaited,
         _ => return Winner::Replica(candidate),
     };
-    let (mut is_awaited, mut has_witness) = (false, false);
+    let (mut is_awaited, mut has_second_complete) = (false, false);
     for other in replicas.iter().copied().filter(|other| *other != candidate) {
         match leaders.may_lead(partition, other).then(|| leaders.reported(id, partition, other)) {
             Some(ReplicaReport::Log(log)) => {
-                has_witness |= is_complete(other);
+                has_second_complete |= is_complete(other);
                 if continues(log, best.0, is_complete(other)) {
                     best = (log, other);
                 }
@@ -39,14 +44,20 @@ pub(super) fn find(
             Some(ReplicaReport::Unavailable | ReplicaReport::Never) => {}
         }
     }
-    // One of two complete replicas has all committed records, unless both were rolled back.
-    if may_wait && is_awaited && !has_witness { Winner::Awaited } else { Winner::Replica(best.1) }
+    // There is no need to wait once a second complete replica has reported: one of the two has all committed records, unless both
+    // were rolled back.
+    if may_wait && is_awaited && !has_second_complete {
+        Winner::Awaited
+    } else {
+        Winner::Replica(best.1)
+    }
 }
 
 /// Whether `log` has all records of `shorter`, and more.
 fn continues(log: LogExtent, shorter: LogExtent, is_complete: bool) -> bool {
     let Some(latest) = LatestLog::new(log, std::iter::empty()) else { return false };
-    // The start and the standing of a replica that was out of sync prove nothing.
+    // A replica that was out of sync qualifies only if no unclean election has passed it over, and its log starts no later than the
+    // shorter one.
     let is_valid = log.history.is_some_and(|its| its.standing == LogStanding::Valid)
         && log.log_start <= shorter.log_start;
     (is_complete || is_valid)

@@ -18,7 +18,10 @@ pub(super) fn follow(image: &MetadataImage, records: &mut Vec<MetadataRecord>) {
         let MetadataRecord::Config(config) = record else { return None };
         let is_cordon = config.resource_type == ResourceType::Broker.code()
             && config.name == *CORDONED_LOG_DIRS;
-        let id = config.resource_name.parse().ok().filter(|_| is_cordon)?;
+        if !is_cordon {
+            return None;
+        }
+        let id = config.resource_name.parse().ok()?;
         let broker = image.brokers.get(id)?;
         let cordoned = match config.value.as_deref() {
             Some(ALL_LOG_DIRS) => broker.log_dirs.clone(),
@@ -35,7 +38,7 @@ pub(super) fn follow(image: &MetadataImage, records: &mut Vec<MetadataRecord>) {
     records.extend(changes);
 }
 
-/// The record that deletes the setting of a broker, if it has one.
+/// The record that deletes `cordoned.log.dirs` of a broker, if it is set.
 pub(super) fn lift(image: &MetadataImage, id: i32) -> Option<MetadataRecord> {
     image.configs.broker(id).get(CORDONED_LOG_DIRS)?;
     let record = ConfigRecord {

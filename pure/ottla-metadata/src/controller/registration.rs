@@ -11,7 +11,7 @@ use ottla_protocol::private_fields::BrokerCrashed;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::refusal::Refusal;
-use super::updates::{self, Movement, UpdateProgress};
+use super::updates::{self, BrokerTransition, UpdateProgress};
 use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MAX, fencing};
 use super::{cordon, later_logs};
 use crate::image::{BrokerRegistration, METADATA_VERSION, MetadataImage, PartitionId, directory};
@@ -47,7 +47,8 @@ pub(super) fn register(
     if same.is_none() && !planted(Plant::FormerLifeStaysInSync) {
         let detects = version >= VERSION_WITH_PREVIOUS_EPOCH;
         let is_clean = !detects || existing.is_some_and(|broker| has_all_records(broker, &request));
-        // Without eligible replicas and without reports, only the ISR remembers which replica had the most.
+        // Without eligible leader replicas and without log reports, only the ISR records which replica had the most data, so its
+        // last member must stay in it.
         let is_comparable = sends_reports || image.features.has_eligible_leader_replicas();
         let may_lack_records = !is_clean && is_comparable;
         let has_crashed = BrokerCrashed::is_among(&request.unknown_tagged_fields);
@@ -62,20 +63,22 @@ pub(super) fn register(
     let broker_epoch = same.map_or(image.next_offset, |broker| broker.epoch);
     let logs = later_logs::reported(&request);
     let has_crashed = BrokerCrashed::is_among(&request.unknown_tagged_fields);
-    // The node that was decommissioned has left, and these disks know nothing of it.
+    // A new node with fresh disks reuses the id of an unregistered one. It must not inherit the cordon of the decommissioned node.
     let is_successor = existing.is_none() && request.previous_broker_epoch < 0;
     records.push(record(image, request, same, broker_epoch).into());
-    records.extend(cordon::lift(image, id).filter(|_| is_successor));
+    if is_successor {
+        records.extend(cordon::lift(image, id));
+    }
     if same.is_none() {
         soft.sessions.begin(id, broker_epoch, now_ms, unfence);
         soft.logs.begin(id, broker_epoch, sends_reports, now_ms);
-        // The only broker has nobody to wait for.
+        // After a crash, elections wait for the other replicas to report their logs, unless this is the only broker.
         if has_crashed && image.brokers.iter().any(|other| other.id != id) {
             let waits_until_ms = now_ms.saturating_add(soft.session_timeout_ms());
             soft.logs.note_crash(id, waits_until_ms);
         }
     }
-    // Leaves space for unfencing.
+    // Leaves space in the batch for the record that unfences the broker.
     let raised = later_logs::raise_epochs(image, id, &logs, &mut records, RECORDS_MAX - 1);
     if raised == UpdateProgress::More {
         let message = "Some logs of this broker still need a new leader epoch. Register again.";
@@ -88,8 +91,8 @@ pub(super) fn register(
     ControllerDecision { records, reply: ControllerReply::Registered { broker_epoch } }
 }
 
-/// Whether the disks of the new process are those of the registered one, at its end. A disk that knows nothing of a
-/// stop that the broker has asked for is a backup.
+/// Whether the new process has the disks of the registered process, in the state in which that process left them. If the broker had
+/// asked for a controlled shutdown and its disk knows nothing of that, the disk was restored from a backup.
 fn has_all_records(existing: &BrokerRegistration, request: &BrokerRegistrationRequest) -> bool {
     let has_crashed = BrokerCrashed::is_among(&request.unknown_tagged_fields);
     existing.epoch == request.previous_broker_epoch
@@ -133,9 +136,11 @@ fn check(
     check_features(image, request)
 }
 
-/// Whether the new process succeeds the registered one, whose session then need not expire. Kafka's controller
-/// waits for that. A successor has all its directories, but so has a copy of them. The end of a process closes its
-/// connections, so an open one tells the two apart.
+/// Whether the new process is a restart of the registered one, so that it need not wait for the old session to expire, as it must
+/// with Kafka's controller.
+///
+/// A restarted broker has all of the registered log directories, but so does a second broker that runs on a copy of them. The
+/// heartbeat connection tells the two apart: it is closed if the old process has ended.
 fn is_restart(
     soft: &ControllerSoftState,
     existing: &BrokerRegistration,
@@ -233,21 +238,21 @@ fn leave_old_isrs(
         Some((_, partition)) => !is_own || partition.replicas != [id],
         None => false,
     };
-    // Leaves space for the registration and for unfencing.
+    // Leaves space in the batch for the records that register and unfence the broker.
     let records_max = RECORDS_MAX - 2;
-    let mut update = |movement, ids: &mut dyn Iterator<Item = PartitionId>| {
-        updates::change_partitions_within(image, soft, movement, ids, records, records_max)
+    let mut update = |transition, ids: &mut dyn Iterator<Item = PartitionId>| {
+        updates::change_partitions_within(image, soft, transition, ids, records, records_max)
     };
     let in_sync = &mut image.topics.in_sync_of(id).filter(shared);
     if !may_lack_records || planted(Plant::EligibleAfterUncleanStop) {
-        return update(Movement { is_orderly, ..Movement::leaves(id) }, in_sync);
+        return update(BrokerTransition { is_orderly, ..BrokerTransition::leaves(id) }, in_sync);
     }
-    let movement = Movement::unclean_shutdown(id);
-    let progress = update(movement, in_sync);
-    progress.and(update(movement, &mut image.topics.eligible_of(id).filter(shared)))
+    let transition = BrokerTransition::unclean_shutdown(id);
+    let progress = update(transition, in_sync);
+    progress.and(update(transition, &mut image.topics.eligible_of(id).filter(shared)))
 }
 
-/// The batch is full. The broker must register again until no partition is left.
+/// Rejects the registration because the batch is full. The broker must retry until it has been removed from all of its ISRs.
 fn reject_until_removed(
     existing: Option<&BrokerRegistration>,
     mut records: Vec<MetadataRecord>,
@@ -317,6 +322,6 @@ fn unfence_at_once(
     }
     let leaderless = after.topics.without_leader();
     let _progress =
-        updates::change_partitions(&after, soft, Movement::default(), leaderless, records);
+        updates::change_partitions(&after, soft, BrokerTransition::default(), leaderless, records);
     soft.unfinished.leaderless = true;
 }

@@ -69,15 +69,18 @@ impl Acls {
         self.index.similar(acl).any(|id| self.by_id.get(&id) == Some(acl))
     }
 
-    /// The ACLs that allow or deny an operation to a client. Looks at every ACL.
+    /// The ACLs that allow or deny an operation to a client. Scans every ACL.
     pub(crate) fn deciding(
         &self,
         subject: AclSubject<'_>,
         operation: AclOperation,
         resource: (AclResourceType, &[u8]),
     ) -> Vec<Acl> {
+        let (resource_type, name) = resource;
         let all = self.iter().map(|(_, acl)| acl);
-        all.filter(|acl| index::decides(acl, subject, operation, resource)).cloned().collect()
+        all.filter(|acl| index::decides(acl, subject, operation, resource_type, name))
+            .cloned()
+            .collect()
     }
 
     pub(crate) fn index(&self) -> &AclIndex {

@@ -12,12 +12,12 @@ use super::write::{ACKNOWLEDGED, ARCHIVED, ARCHIVING};
 use super::{QueueTime, SharedQueue};
 use crate::counts::QueueTotals;
 use crate::dead_letters::{DeadRange, DeathCause};
-use crate::notices::NoticeBoard;
+use crate::notices::PendingNotices;
 use crate::order::KeyOrder;
 use crate::rules::QueueRules;
 use crate::spans::{SpanMap, SpanState};
 
-/// The end of the back-off of some records. It is not stored, and has a meaning only on this node.
+/// The end of the back-off of some records. It is not stored, because it uses this node's monotonic clock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetryPause {
     offsets: Range<i64>,
@@ -32,7 +32,7 @@ impl SharedQueue {
             rules,
             now,
             spans: SpanMap::new(start),
-            lots: BTreeMap::new(),
+            in_flight_batches: BTreeMap::new(),
             scanned: start,
             is_node_full: false,
             ranges_max: RANGES_ASSURED,
@@ -44,7 +44,7 @@ impl SharedQueue {
             dead: BTreeMap::new(),
             given_up: 0,
             totals: QueueTotals::default(),
-            notices: NoticeBoard::default(),
+            notices: PendingNotices::default(),
         };
         // As in the share coordinator, the higher count and state wins an overlap.
         let mut stored: Vec<&StateBatch> = stored.iter().collect();
@@ -72,13 +72,13 @@ impl SharedQueue {
             match span.state {
                 SpanState::Available if count > 0 => {
                     if !self.rules.reorders() {
-                        self.lots.insert(offsets.start, offsets.end);
+                        self.in_flight_batches.insert(offsets.start, offsets.end);
                     }
                     self.reopen(offsets, count);
                 }
                 SpanState::Available if planted(Plant::ShareGapsFinished) => self.finish(offsets),
                 SpanState::Archiving => {
-                    // The cause is not stored.
+                    // The cause is not stored, so infer it from the delivery count.
                     let cause = match count {
                         0 => DeathCause::TimeToLive,
                         _ if count >= self.rules.delivery_limit => DeathCause::DeliveryLimit,
@@ -96,18 +96,18 @@ impl SharedQueue {
         self.move_start(self.spans.start());
     }
 
-    /// Goes on with the stored count of records that were given up.
+    /// Restores the stored count of records that the group has given up on.
     pub fn resume_given_up(&mut self, records: u64) {
         self.given_up = records;
     }
 
-    /// The pauses of records that have failed, including those that are over.
+    /// The back-offs of records whose delivery has failed, including back-offs that have already ended.
     pub fn pauses(&self) -> Vec<RetryPause> {
         let end = if self.rules.backoff.is_some() { self.spans.end() } else { 0 };
         let spans = self.spans.within(self.spans.start()..end).into_iter();
         let pauses = spans.filter(|span| span.count > 0).filter_map(|span| {
             let until_ms = match span.state {
-                SpanState::Resting { until_ms } => until_ms,
+                SpanState::BackingOff { until_ms } => until_ms,
                 SpanState::Available | SpanState::Blocked => self.now.monotonic_ms,
                 _ => return None,
             };
@@ -116,25 +116,26 @@ impl SharedQueue {
         pauses.collect()
     }
 
-    /// Takes over the pauses from before an unload, for records that were not delivered since. If they began again, a
-    /// worker that lives shorter than a pause would never get its record.
+    /// Restores the back-offs from before the queue was unloaded, for records that were not delivered since. If the back-offs
+    /// started again, a consumer that lives shorter than a back-off would never get its record.
     pub fn resume_pauses(&mut self, pauses: &[RetryPause]) {
         for &RetryPause { ref offsets, count, until_ms } in pauses {
             for span in self.spans.within(offsets.clone()) {
-                if span.count == count && matches!(span.state, SpanState::Resting { .. }) {
-                    self.spans.set(span.offsets, count, SpanState::Resting { until_ms });
+                if span.count == count && matches!(span.state, SpanState::BackingOff { .. }) {
+                    self.spans.set(span.offsets, count, SpanState::BackingOff { until_ms });
                 }
             }
         }
     }
 
-    /// Applies new settings. Locks keep their time. Waits that the settings have caused are worked out again.
+    /// Applies new settings. Existing locks keep their expiry time. Delays and back-offs that depend on the settings are computed
+    /// again.
     pub fn configure(&mut self, rules: &QueueRules) {
         let old = std::mem::replace(&mut self.rules, rules.clone());
-        // The group may have begun to hide aborted records.
+        // Drop the cached records, because the group may have switched to `read_committed`.
         self.ahead = DueExcerpts::default();
         if rules.reorders() {
-            self.lots.clear();
+            self.in_flight_batches.clear();
         }
         let rescans = (&old.delay, old.delay_max_ms, old.orders_by_key)
             != (&rules.delay, rules.delay_max_ms, rules.orders_by_key);
@@ -149,7 +150,7 @@ impl SharedQueue {
                 SpanState::Delayed { .. } | SpanState::Blocked if rescans => {
                     self.offer(span.offsets, span.count);
                 }
-                SpanState::Resting { .. } if old.backoff != rules.backoff => {
+                SpanState::BackingOff { .. } if old.backoff != rules.backoff => {
                     self.reopen(span.offsets, span.count);
                 }
                 _ => {}

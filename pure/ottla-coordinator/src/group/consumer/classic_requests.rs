@@ -73,7 +73,8 @@ pub(crate) fn join(
         requester: None,
         advance: Advance::Group,
     };
-    // SyncGroup sends a member back to JoinGroup until it has the newest target, so it cannot wait for one.
+    // No assignment interval applies: SyncGroup sends a classic member back to JoinGroup until it has the newest target assignment,
+    // so the member cannot wait for it.
     let interval_ms = 0;
     let advanced = draft.advance(groups, step, &image, interval_ms, &update);
     let next = advanced.map_err(|refusal| refusal.code)?;
@@ -94,7 +95,7 @@ pub(crate) fn join(
     Ok(response)
 }
 
-/// The member with what its request says.
+/// The member, updated with the fields of its request.
 fn updated(
     before: Option<&ConsumerMember>,
     member_id: &Str,
@@ -215,7 +216,7 @@ pub(crate) fn leave(
     let results = identities.iter().map(|identity| {
         let instance_id = identity.group_instance_id.as_ref();
         // An administrator can name a static member by its instance id alone.
-        let holder = instance_id.filter(|_| identity.member_id.is_empty());
+        let holder = if identity.member_id.is_empty() { instance_id } else { None };
         let holder = holder.and_then(|instance_id| draft.group.static_member(instance_id));
         let member_id = holder.map_or(&identity.member_id, |holder| &holder.member_id);
         let member =

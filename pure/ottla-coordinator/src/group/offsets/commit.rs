@@ -20,7 +20,7 @@ use crate::machine::TransactionalProducer;
 
 /// From this version on the error for a missing group is GROUP_ID_NOT_FOUND (KIP-848).
 const GROUP_ID_NOT_FOUND_VERSION: i16 = 9;
-/// The same for TxnOffsetCommit.
+/// Like `GROUP_ID_NOT_FOUND_VERSION`, for TxnOffsetCommit.
 const TRANSACTION_GROUP_ID_NOT_FOUND_VERSION: i16 = 6;
 /// The request has no retention time: `offsets.retention.minutes` applies.
 const DEFAULT_RETENTION: i64 = -1;
@@ -31,7 +31,8 @@ pub(crate) fn commit(
     groups: &mut LiveGroups,
     hard: &Hard,
     step: &mut GroupStep,
-    (token, version): (GroupToken, i16),
+    token: GroupToken,
+    version: i16,
     request: &OffsetCommitRequest,
 ) {
     let valid = validate(groups, hard, step, version, request);
@@ -44,7 +45,9 @@ pub(crate) fn commit_in_transaction(
     groups: &mut LiveGroups,
     hard: &Hard,
     step: &mut GroupStep,
-    (token, version, producer): (GroupToken, i16, TransactionalProducer),
+    token: GroupToken,
+    version: i16,
+    producer: TransactionalProducer,
     request: &OffsetCommitRequest,
 ) {
     // Old requests and some clients name no member. The producer's epoch then fences zombies.
@@ -54,7 +57,7 @@ pub(crate) fn commit_in_transaction(
     let valid = match validate(groups, hard, step, i16::MAX, request) {
         _ if !names_member && hard.share_group(&request.group_id).is_none() => Ok(()),
         Err(ErrorCode::RebalanceInProgress) => Ok(()),
-        // Older producers do not know these errors, and would end for good.
+        // Older producers do not know these errors, and would treat them as fatal.
         Err(ErrorCode::StaleMemberEpoch | ErrorCode::GroupIdNotFound)
             if version < TRANSACTION_GROUP_ID_NOT_FOUND_VERSION =>
         {

@@ -12,7 +12,7 @@ use super::command::StreamsOptions;
 use super::draft::StreamsDraft;
 use super::layout::TaskLayout;
 use super::records::StreamsRecord;
-use super::sticky::{self, TaskSeeker};
+use super::sticky::{self, AssignorMember};
 use super::topology::AppTopology;
 use crate::group::hard::Hard;
 use crate::group::soft::LiveGroups;
@@ -75,7 +75,7 @@ impl StreamsDraft {
         }
         // The clock may have gone back.
         let elapsed_ms = step.now.wall_ms.saturating_sub(self.group.assignment_time_ms);
-        // Without targets, the time is that at which the group became empty.
+        // If the group has no target assignment, `assignment_time_ms` is when it became empty, and the interval does not apply.
         if (0..i64::from(interval_ms)).contains(&elapsed_ms) && !self.group.targets.is_empty() {
             return Some("Assignment delayed due to the configured assignment interval.");
         }
@@ -85,7 +85,7 @@ impl StreamsDraft {
 
     fn assign(&mut self, topology: &AppTopology, layout: &TaskLayout, now: Now) {
         let group = Arc::clone(&self.group);
-        let members = group.members.iter().map(|(id, member)| TaskSeeker {
+        let members = group.members.iter().map(|(id, member)| AssignorMember {
             process_id: &member.profile.process_id,
             former: group.targets.get(id).map(Arc::as_ref),
             offsets: self.memory.offsets.get(id).map(|offsets| &*offsets.local),
@@ -107,7 +107,7 @@ impl StreamsDraft {
     }
 }
 
-/// The first members of a group have had their time to join.
+/// Ends the initial rebalance delay, in which the first members of a group could join, and computes the first assignment.
 pub(crate) fn end_first_delay(
     groups: &mut LiveGroups,
     hard: &Hard,

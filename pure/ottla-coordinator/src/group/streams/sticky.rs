@@ -12,47 +12,47 @@ use super::task::{TaskKey, TaskRole, TaskRoles};
 pub(super) const NAME: &str = "sticky";
 
 /// A member as the assignor sees it.
-pub(super) struct TaskSeeker<'a> {
+pub(super) struct AssignorMember<'a> {
     pub(super) process_id: &'a Str,
-    /// Its share of the last target assignment.
+    /// The member's tasks in the last target assignment.
     pub(super) former: Option<&'a TaskRoles>,
-    /// How far the state on its disk reaches.
+    /// The changelog offset of each task's state on the member's disk.
     pub(super) offsets: Option<&'a BTreeMap<TaskKey, i64>>,
 }
 
-/// Returns the share of each member. `tasks` are sorted, and each says whether it has state.
+/// Returns the tasks of each member. `tasks` are sorted, and each says whether it has state.
 pub(super) fn assign(
-    members: &[TaskSeeker],
+    members: &[AssignorMember],
     tasks: &[(TaskKey, bool)],
     standbys: usize,
 ) -> Vec<TaskRoles> {
     if members.is_empty() {
         return Vec::new();
     }
-    let mut dealer = TaskDealer::new(members, tasks);
-    // Members that give up tasks then keep the same partitions of all subtopologies.
+    let mut assignment = StickyAssignment::new(members, tasks);
+    // Go through the tasks by partition number, so that a member that loses tasks keeps the same partitions of all subtopologies.
     let mut by_partition: Vec<usize> = (0..tasks.len()).collect();
     by_partition.sort_by_key(|task| tasks[*task].0.1);
-    dealer.deal(&by_partition, 1, TaskRole::Active);
-    let standbys = standbys.min(dealer.processes.len() - 1);
+    assignment.assign_role(&by_partition, 1, TaskRole::Active);
+    let standbys = standbys.min(assignment.processes.len() - 1);
     let stateful = by_partition.into_iter().rev().filter(|task| tasks[*task].1);
-    dealer.deal(&stateful.collect::<Vec<_>>(), 1 + standbys, TaskRole::Standby);
-    dealer.shares
+    assignment.assign_role(&stateful.collect::<Vec<_>>(), 1 + standbys, TaskRole::Standby);
+    assignment.shares
 }
 
-/// An assignment while it is made. Members, processes and tasks are known by their positions.
-struct TaskDealer<'a> {
+/// An assignment under construction. Members, processes and tasks are identified by their indexes.
+struct StickyAssignment<'a> {
     tasks: &'a [(TaskKey, bool)],
     shares: Vec<TaskRoles>,
     process_of: Vec<usize>,
     processes: Vec<ProcessLoad>,
-    /// The rank and the position of each process. The first has the least work.
+    /// The load and the index of each process, the least loaded first.
     by_load: BTreeSet<((usize, u64), usize)>,
     /// For each task, the members that had it: the active one first.
     former: Vec<Vec<(TaskRole, usize)>>,
     /// For each task, the processes that have its state on disk: the most complete one first.
     stored: Vec<BTreeSet<(Reverse<i64>, usize)>>,
-    /// For each task, the processes that have got it.
+    /// For each task, the processes to which it has been assigned so far.
     holders: Vec<BTreeSet<usize>>,
     /// Every member has room for `quota` tasks, and `extras` members for one more.
     quota: usize,
@@ -61,24 +61,24 @@ struct TaskDealer<'a> {
 
 #[derive(Default)]
 struct ProcessLoad {
-    /// The number of tasks and the position of each member.
+    /// The number of tasks and the index of each member.
     members: BTreeSet<(usize, usize)>,
     tasks: u64,
 }
 
 impl ProcessLoad {
-    /// The number of tasks and the position of its member with the least work.
-    fn idlest(&self) -> (usize, usize) {
+    /// The number of tasks and the index of the process's least loaded member.
+    fn least_loaded(&self) -> (usize, usize) {
         self.members.first().copied().unwrap_or_default()
     }
 
     fn rank(&self) -> (usize, u64) {
-        (self.idlest().0, (self.tasks << 20) / self.members.len().max(1) as u64)
+        (self.least_loaded().0, (self.tasks << 20) / self.members.len().max(1) as u64)
     }
 }
 
-impl<'a> TaskDealer<'a> {
-    fn new(members: &[TaskSeeker], tasks: &'a [(TaskKey, bool)]) -> Self {
+impl<'a> StickyAssignment<'a> {
+    fn new(members: &[AssignorMember], tasks: &'a [(TaskKey, bool)]) -> Self {
         let position = |task: &TaskKey| tasks.binary_search_by(|(other, _)| other.cmp(task)).ok();
         let (mut positions, mut process_of) = (BTreeMap::new(), Vec::new());
         let mut processes: Vec<ProcessLoad> = Vec::new();
@@ -114,14 +114,15 @@ impl<'a> TaskDealer<'a> {
     }
 
     /// Gives out the tasks in this role, until each has `copies` holders.
-    fn deal(&mut self, tasks: &[usize], copies: usize, role: TaskRole) {
+    fn assign_role(&mut self, tasks: &[usize], copies: usize, role: TaskRole) {
         let given: usize = self.shares.iter().map(TaskRoles::len).sum();
         let open: usize = tasks.iter().map(|task| copies - self.holders[*task].len()).sum();
         let (total, members) = (given + open, self.shares.len());
         self.quota = total / members;
         let above = self.shares.iter().filter(|share| share.len() > self.quota).count();
         self.extras = (total % members).saturating_sub(above);
-        // Tasks that can stay as they are come first, so that no task that moves anyway takes their room.
+        // Tasks that can stay with their member are assigned first, so that a task that must move anyway does not use up that
+        // member's quota.
         for &task in tasks {
             let same = self.former[task].iter().filter(|(had, _)| *had == role);
             self.offer(task, same.map(|(_, member)| *member).collect(), copies, role);
@@ -130,7 +131,7 @@ impl<'a> TaskDealer<'a> {
             let mut near: Vec<usize> = self.former[task].iter().map(|(_, one)| *one).collect();
             near.sort_by_key(|member| self.shares[*member].len());
             let stored = self.stored[task].iter();
-            near.extend(stored.map(|(_, process)| self.processes[*process].idlest().1));
+            near.extend(stored.map(|(_, process)| self.processes[*process].least_loaded().1));
             self.offer(task, near, copies, role);
         }
         let mut by_subtopology = tasks.to_vec();
@@ -140,7 +141,7 @@ impl<'a> TaskDealer<'a> {
                 let mut processes = self.by_load.iter().map(|(_, process)| *process);
                 let free = processes.find(|process| !self.holders[task].contains(process));
                 let Some(process) = free else { break };
-                self.give(task, self.processes[process].idlest().1, role);
+                self.give(task, self.processes[process].least_loaded().1, role);
             }
         }
     }
