@@ -1,5 +1,5 @@
-//! Administration: topics, configurations, groups, records, the cluster. Work that takes several requests, such as lag
-//! or health, stands here too, so that every tool gets the same result.
+//! Administration of topics, configurations, groups, records and the cluster. Operations that take several requests, such as
+//! computing lag or health, are also here, so that every tool gets the same result.
 
 use ottla_env::Env;
 

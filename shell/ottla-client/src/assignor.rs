@@ -29,9 +29,11 @@ pub enum Assignor {
 /// A member and its subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Member {
+    /// The id that identifies the member within its group.
     pub id: Str,
     /// Set for static members. They are sorted by it, so their partitions do not depend on the member id.
     pub instance_id: Option<Str>,
+    /// The topics that the member subscribes to.
     pub topics: Vec<Str>,
     /// Partitions that the member reads at present.
     pub owned: Vec<TopicPartition>,

@@ -8,7 +8,7 @@ use ottla_protocol::ErrorCode;
 use crate::error::{Error, Result};
 use crate::options::ClientOptions;
 
-/// Wait while the last transaction of a producer is completed. That takes only milliseconds.
+/// The backoff while the coordinator completes a producer's previous transaction, which takes only milliseconds.
 pub(crate) const MARKERS_PAUSE: Duration = Duration::from_millis(20);
 
 /// State of the retries of one call.
@@ -41,7 +41,7 @@ impl<'a, E: Env> Backoff<'a, E> {
         self.wait_anyway(error).await
     }
 
-    /// The same for an error that the caller can resolve.
+    /// Like `wait`, for an error that is not retriable in general but that the caller can resolve.
     ///
     /// # Errors
     /// `error` itself if no time is left.

@@ -1,5 +1,5 @@
-//! The calls of a backup to a broker (ADR 56). They travel in a tagged field of DescribeCluster, which Apache Kafka
-//! ignores, and need CLUSTER_ACTION.
+//! The calls that the backup tool makes to a broker (ADR 56). They are sent in a tagged field of DescribeCluster, which Apache
+//! Kafka ignores, and need CLUSTER_ACTION.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ottla_protocol::private_fields::BackupBytes;
 use ottla_protocol::{DecodeError, Decoder, Encoder, RawTaggedField, Str};
 
-/// The longest pause of commits that a broker grants.
+/// The longest time for which a broker delays transaction commits for a backup.
 pub const BACKUP_HOLD_MAX: Duration = Duration::from_secs(1);
 
 /// The beginning of the note in which a node names the age of a backup.
@@ -20,13 +20,13 @@ pub enum BackupCall {
     Hold(Duration),
     /// Asks for the metadata records that describe no node and no partition. Each has its length (int32) in front.
     Settings,
-    /// Tells how a backup is doing. The answer is the byte 0 if another writer has the URL, and otherwise a
+    /// Reports the state of a backup. The answer is the byte 0 if another backup process already writes to the URL, and otherwise a
     /// [`BackupStatus`]. Release 0.4.0 answers with the byte 1 instead.
     Report(BackupReport),
     /// Asks for the ids of the data directories of all registered brokers. Each has 16 bytes.
     Directories,
-    /// Asks the regular writer of a URL for a full point with a number above `after`. The request lapses unless it is
-    /// repeated. The answer is a [`BackupStatus`].
+    /// Asks the scheduled backup process of a URL for a full restore point with a number above `after`. The request expires unless
+    /// it is repeated. The answer is a [`BackupStatus`].
     FullPoint { url: Str, after: u64 },
 }
 
@@ -34,13 +34,13 @@ pub enum BackupCall {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BackupReport {
     pub url: Str,
-    /// Names a process that makes points regularly. 0 for one that has made a single point.
+    /// Identifies a process that makes restore points on a schedule. 0 for a process that made a single restore point.
     pub writer: i64,
-    /// The first broker has chosen this writer, so the others do not choose.
+    /// The first broker has accepted this process as the URL's only writer, so the other brokers do not decide again.
     pub is_chosen: bool,
-    /// The time between two points. Zero once the writer has stopped.
+    /// The time between two restore points. Zero once the writer has stopped.
     pub every: Duration,
-    /// The age of the newest point.
+    /// The age of the newest restore point.
     pub age: Option<Duration>,
     /// The reason why the last attempt has failed, or empty.
     pub fault: Str,
@@ -52,13 +52,13 @@ pub struct BackupReport {
 /// A broker's knowledge of one backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BackupStatus {
-    /// A regular writer has reported a moment ago.
+    /// A scheduled backup process has reported recently.
     pub has_writer: bool,
-    /// A writer has reported a point since the broker's start.
+    /// A writer has reported a restore point since the broker's start.
     pub has_point: bool,
-    /// A command waits for a full point with a number above this.
+    /// A command waits for a full restore point with a number above this.
     pub full_after: Option<u64>,
-    /// These three come from the writer's last report.
+    /// This field and the next two come from the backup process's last report.
     pub copied_bytes: u64,
     pub failures: u64,
     pub fault: Str,

@@ -23,7 +23,7 @@ const URL_KEY: &str = "sasl.oauthbearer.token.endpoint.url";
 pub struct BearerLogin {
     source: BearerSource,
     extensions: Vec<(String, String)>,
-    /// The issuer's last token, and the time of day at which to ask for the next.
+    /// The issuer's last token, and the wall-clock time at which to ask for the next.
     held: Arc<Mutex<Option<(String, i64)>>>,
 }
 
@@ -92,7 +92,7 @@ impl BearerLogin {
                     either("scope", "scope").map(|scope| format!("&scope={}", url_encoded(&scope)));
                 let encoded = STANDARD.encode(login.join(":"));
                 let authorization = format!("Basic {encoded}");
-                // An issuer may read the secret as a form's value, with a blank for each plus sign.
+                // An issuer may decode the secret as a form value, which turns each plus sign into a space. Hide that spelling too.
                 let secrets = vec![encoded, url_encoded(&secret), secret.replace('+', " "), secret];
                 let form = format!("grant_type=client_credentials{}", scope.unwrap_or_default());
                 BearerSource::Issuer { url, authorization, form, secrets }
@@ -149,7 +149,7 @@ impl BearerLogin {
 
     /// Stops using a token that a broker has refused: the issuer may have withdrawn its key.
     pub(crate) async fn refused(&self, wall_ms: i64) {
-        /// Spares the issuer if all its tokens are refused.
+        /// Limits the rate of token requests if brokers reject every token.
         const PAUSE_MS: i64 = 5000;
         if let Some((_, until_ms)) = &mut *self.held.lock().await {
             *until_ms = (wall_ms + PAUSE_MS).min(*until_ms);

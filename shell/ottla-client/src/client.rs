@@ -55,7 +55,7 @@ struct KnownCluster {
 
 type ConnectionSlots<E> = BTreeMap<(ConnectionPeer, Lane), Arc<ConnectionSlot<E>>>;
 
-/// Holds the connection to one peer. The lock belongs to the caller that opens it.
+/// Holds the connection to one peer. A caller holds the lock while it opens the connection.
 struct ConnectionSlot<E: Env> {
     connection: tokio::sync::Mutex<Option<Arc<Connection<E>>>>,
 }
@@ -85,7 +85,9 @@ pub enum Target {
 /// The kind of a coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CoordinatorKind {
+    /// A group coordinator. Its key is a group id.
     Group,
+    /// A transaction coordinator. Its key is a transactional id.
     Transaction,
 }
 
@@ -412,7 +414,7 @@ impl<E: Env> Client<E> {
         Error::check(response.error_code, || "learn of the cluster".to_owned(), None)?;
         let now = self.inner.env.now();
         let mut known = self.inner.cluster.lock();
-        // In place unless a caller holds the old state: a copy for each new topic would cost all known ones.
+        // Updates in place unless a caller still holds the old state. Copying all known topics for each new one would be too slow.
         let cluster = Arc::make_mut(&mut known.cluster);
         if is_complete {
             cluster.topics.clear();

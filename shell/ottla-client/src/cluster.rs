@@ -11,9 +11,13 @@ use ottla_protocol::{Str, Uuid};
 /// A broker with the address that clients use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Broker {
+    /// The node's `node.id`.
     pub id: i32,
+    /// The advertised host name or IP address, without brackets.
     pub host: Str,
+    /// The advertised TCP port.
     pub port: i32,
+    /// The broker's `broker.rack`, if it has one.
     pub rack: Option<Str>,
 }
 
@@ -31,33 +35,47 @@ impl Broker {
 /// A partition and its leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Partition {
+    /// The partition's number in its topic, from 0.
     pub index: i32,
     /// -1 if there is none.
     pub leader: i32,
+    /// Rises with each change of the leader; -1 if the broker does not report it.
     pub leader_epoch: i32,
+    /// The brokers that have a replica. The first is the preferred leader.
     pub replicas: Vec<i32>,
+    /// The brokers whose replicas are in sync.
     pub isr: Vec<i32>,
+    /// The brokers whose replicas are offline, because the broker or its log directory is down.
     pub offline: Vec<i32>,
+    /// 0, or Kafka's error code for the partition, such as LEADER_NOT_AVAILABLE.
     pub error_code: i16,
 }
 
 /// A topic and its partitions in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Topic {
+    /// The name by which clients address the topic.
     pub name: Str,
+    /// The topic id (KIP-516). A topic that is deleted and created again gets a new one.
     pub id: Uuid,
+    /// The topic belongs to the cluster itself, as `__consumer_offsets` does.
     pub is_internal: bool,
     /// 0, or the reason why the topic is not available.
     pub error_code: i16,
+    /// The partitions, in the order of their numbers.
     pub partitions: Vec<Partition>,
 }
 
 /// Metadata of a cluster, as of the last answers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Cluster {
+    /// `None` until a broker has reported the id.
     pub cluster_id: Option<Str>,
+    /// The node that the last Metadata response named as controller. With KRaft it is a broker that forwards requests.
     pub controller_id: i32,
+    /// The live brokers, by node id.
     pub brokers: BTreeMap<i32, Broker>,
+    /// The topics that the client has asked for, by name. An entry may hold only an error code.
     pub topics: BTreeMap<Str, Topic>,
 }
 
@@ -114,7 +132,7 @@ impl Topic {
         self.place_of(index).map(|at| &self.partitions[at])
     }
 
-    /// A partition stands at its number, unless the broker has left some out.
+    /// A partition's position in the list equals its number, unless the broker has left some partitions out.
     fn place_of(&self, index: i32) -> Option<usize> {
         let is_it = |partition: &Partition| partition.index == index;
         let usual = usize::try_from(index).ok();

@@ -43,7 +43,7 @@ pub struct Connection<E: Env> {
     waiting: Arc<ResponseWaiters>,
     frames: mpsc::Sender<Vec<Bytes>>,
     reader: Task,
-    /// Shortly before the end of the login's session, if it has one.
+    /// The time from which the connection takes no new requests: shortly before its SASL session expires, if it does.
     spent_at: Option<MonoTime>,
 }
 
@@ -52,7 +52,7 @@ struct ResponseWaiters {
     state: Mutex<WaitingState>,
     /// Set when the connection has failed. The writer stops then.
     ended: watch::Sender<bool>,
-    /// Bytes of answers, also of one that is not complete yet.
+    /// The bytes of responses received so far, including those of an incomplete response.
     arrived_bytes: AtomicUsize,
 }
 

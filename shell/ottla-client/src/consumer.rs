@@ -46,22 +46,30 @@ pub struct ConsumerOptions {
     pub group_instance_id: Option<Str>,
     /// Where to begin if there is no committed offset, or if its record was deleted. With `None` that is an error.
     pub reset: Option<OffsetSpec>,
+    /// Whether records of open and aborted transactions are returned (`isolation.level`).
     pub isolation: Isolation,
     /// Interval of automatic commits. They cover the records that earlier polls returned.
     /// Leaving the group also commits.
     pub auto_commit: Option<Duration>,
+    /// The coordinator removes a member that sends no heartbeat for this long. Only for [`GroupProtocol::Classic`].
     pub session_timeout: Duration,
+    /// The time between two heartbeats. Only for [`GroupProtocol::Classic`].
     pub heartbeat_interval: Duration,
     /// Time that the other members wait for this one in a rebalance. Also the longest time allowed between polls.
     pub rebalance_timeout: Duration,
     /// Supported assignors, in order of preference.
     pub assignors: Vec<Assignor>,
+    /// A broker delays its response until it has this many bytes, or until `fetch_max_wait` has passed.
     pub fetch_min_bytes: i32,
+    /// The most bytes in one fetch response. A larger first batch is still returned.
     pub fetch_max_bytes: i32,
+    /// The most bytes of one partition in a fetch response (`max.partition.fetch.bytes`).
     pub partition_max_bytes: i32,
+    /// The longest time that a broker waits for `fetch_min_bytes`.
     pub fetch_max_wait: Duration,
     /// Most records that one poll returns.
     pub poll_records_max: usize,
+    /// The consumer's rack (`client.rack`). Empty if it has none.
     pub rack: Str,
 }
 
@@ -90,14 +98,23 @@ impl Default for ConsumerOptions {
 /// A record that was read. Key and value share the memory of the fetched batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumedRecord {
+    /// The name of the topic.
     pub topic: Str,
+    /// The partition's number in its topic, from 0.
     pub partition: i32,
+    /// The record's offset in its partition.
     pub offset: i64,
+    /// In milliseconds since 1970; -1 if the record has none.
     pub timestamp: i64,
+    /// Whether the producer or the broker set `timestamp`.
     pub timestamp_type: TimestampType,
+    /// The epoch of the leader that appended the record.
     pub leader_epoch: i32,
+    /// `None` is a null key, which differs from an empty one.
     pub key: Option<Bytes>,
+    /// `None` is a null value. In a compacted topic that is a tombstone, which deletes the key.
     pub value: Option<Bytes>,
+    /// Names and values, in order. A name may occur more than once.
     pub headers: Vec<(Str, Option<Bytes>)>,
 }
 

@@ -1,5 +1,5 @@
-//! The parts that backup, restore and mirror share: one description of a topic, one way to create it in a target, and
-//! one comparison of two sides. All speak only Kafka's protocol, and none reads the notes of a copier.
+//! The code that backup, restore and mirror share: describing a topic, creating it in a target cluster, and comparing it with its
+//! copy. It uses only Kafka's protocol, and never reads the progress that a copying tool has stored.
 //!
 //! Modules are listed lowest first: each uses only those above it.
 

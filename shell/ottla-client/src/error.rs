@@ -9,17 +9,51 @@ use ottla_protocol::ErrorCode;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Error {
     /// The connection could not be opened.
-    Connect { address: String, reason: String },
+    Connect {
+        /// The peer's address, as "host:port".
+        address: String,
+        /// The cause, for people to read.
+        reason: String,
+    },
     /// The connection was lost before the answer arrived.
-    Disconnected { address: String, reason: String },
+    Disconnected {
+        /// The peer's address, as "host:port".
+        address: String,
+        /// The cause, for people to read.
+        reason: String,
+    },
     /// No answer, or no successful one, within the time limit.
-    Timeout { doing: String, after: Duration },
+    Timeout {
+        /// The operation that failed, as a phrase for the error text.
+        doing: String,
+        /// The time limit that has passed.
+        after: Duration,
+    },
     /// The peer's answer is not valid in Kafka's protocol.
-    Protocol { address: String, reason: String },
+    Protocol {
+        /// The peer's address, as "host:port".
+        address: String,
+        /// The cause, for people to read.
+        reason: String,
+    },
     /// Broker and client have no version of a request in common.
-    Unsupported { api: String, address: String, reason: String },
+    Unsupported {
+        /// The name of the request, such as "ShareFetch".
+        api: String,
+        /// The peer's address, as "host:port".
+        address: String,
+        /// The cause, for people to read.
+        reason: String,
+    },
     /// Kafka answered with an error code.
-    Answer { code: ErrorCode, doing: String, message: Option<String> },
+    Answer {
+        /// The error code in the response.
+        code: ErrorCode,
+        /// The operation that failed, as a phrase for the error text.
+        doing: String,
+        /// The broker's own explanation, if it sent one.
+        message: Option<String>,
+    },
     /// The caller asked for something invalid.
     Invalid(String),
     /// The producer, consumer or client was closed.

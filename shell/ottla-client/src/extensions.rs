@@ -5,14 +5,15 @@ use ottla_protocol::messages::list_offsets_response::ListOffsetsPartitionRespons
 use ottla_protocol::private_fields::NextOffset;
 pub use ottla_protocol::private_fields::{TopicCounts, TrafficReport, WriterCounts};
 
-/// The replica id of a request for the times of records.
+/// The special replica id that marks a ListOffsets request as asking for the timestamps of records.
 pub const TIME_ASKER: i32 = -9404;
 /// The timestamp that says that no record follows an offset.
 const NO_RECORD: i64 = i64::MAX;
-/// The position that stands for offset 0. Higher offsets have lower positions.
+/// Such a request encodes an offset in its timestamp field, as a negative "position". This is the position of offset 0; higher
+/// offsets have lower positions.
 const FIRST_POSITION: i64 = -1_000_000;
 
-/// Turns an offset into the position that asks for its time, and such a position back into the offset.
+/// Converts an offset to the position that encodes it in a request, and a position back to its offset.
 pub fn reflected(number: i64) -> i64 {
     FIRST_POSITION.saturating_sub(number)
 }

@@ -9,7 +9,9 @@ use ottla_sasl::scram::ScramMechanism;
 pub enum LoginMechanism {
     /// The password goes over the network as it is.
     Plain,
+    /// SCRAM-SHA-256. The password does not go over the network.
     Scram256,
+    /// SCRAM-SHA-512. The password does not go over the network.
     Scram512,
 }
 
@@ -37,8 +39,11 @@ impl LoginMechanism {
 /// A user and the user's password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Login {
+    /// The SASL mechanism. The listener must have it enabled.
     pub mechanism: LoginMechanism,
+    /// The user name, without `User:`.
     pub user: String,
+    /// The password in clear text. `Debug` does not print it.
     pub password: String,
 }
 

@@ -5,13 +5,15 @@ use std::sync::OnceLock;
 
 use ottla_protocol::private_fields::BuildName;
 
-/// A constant of the program, which the libraries learn at its start: compiled into them, each commit would rebuild all.
+/// The program sets its git commit here at startup. If the commit were compiled into a library, every commit would rebuild all
+/// crates.
 static COMMIT: OnceLock<&str> = OnceLock::new();
 
 /// The build of Ottla that a node runs. It prints as `0.4.0 (1a2b3c4d)`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeBuild {
+    /// The release, such as `0.4.0`.
     pub version: String,
     /// `None` for a build from sources without git, and for a broker within another program.
     pub commit: Option<String>,
@@ -29,7 +31,7 @@ impl NodeBuild {
         COMMIT.get_or_init(|| commit);
     }
 
-    /// The build as it travels.
+    /// Converts the build to its wire format.
     #[doc(hidden)]
     pub fn name(self) -> BuildName {
         BuildName { version: self.version, commit: self.commit.unwrap_or_default() }

@@ -23,6 +23,7 @@ use crate::topic_partition::TopicPartition;
 /// The offset to find in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetSpec {
+    /// The log start offset: the first offset that clients can read.
     Earliest,
     /// The end: the last stable offset with `read_committed`, otherwise the high watermark.
     Latest,
@@ -35,8 +36,10 @@ pub enum OffsetSpec {
 /// Whether a reader sees records of transactions that are open or aborted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Isolation {
+    /// Reads all records below the high watermark, including those of open and aborted transactions.
     #[default]
     ReadUncommitted,
+    /// Reads up to the last stable offset, and skips the records of aborted transactions.
     ReadCommitted,
 }
 
@@ -45,30 +48,40 @@ pub enum Isolation {
 pub struct FoundOffset {
     /// -1 if there is no such record.
     pub offset: i64,
+    /// The record's timestamp in milliseconds since 1970, for a search by time; otherwise -1.
     pub timestamp: i64,
+    /// The leader epoch at that offset; -1 if unknown.
     pub leader_epoch: i32,
 }
 
 /// A committed offset of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Committed {
+    /// The offset of the next record that the group will read.
     pub offset: i64,
+    /// The leader epoch of the last record that was read; -1 if unknown.
     pub leader_epoch: i32,
+    /// Free text that the application stores with the offset.
     pub metadata: Str,
 }
 
 /// The member that commits, with its generation. The default commits from outside the group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Committer {
+    /// The generation, or the member epoch of KIP-848; -1 outside a group.
     pub generation: i32,
+    /// The id that identifies the member within its group.
     pub member_id: Str,
+    /// The `group.instance.id` of a static member (KIP-345).
     pub instance_id: Option<Str>,
 }
 
 /// Offsets to commit for a group, and the member that has read up to them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumedOffsets {
+    /// The id of the group whose offsets are committed.
     pub group: Str,
+    /// The member that has read the records. The coordinator rejects the commit if that member has been fenced.
     pub committer: Committer,
     /// The next offset to read in each partition.
     pub offsets: BTreeMap<TopicPartition, Committed>,

@@ -7,6 +7,7 @@ use std::time::Duration;
 pub struct ClientOptions {
     /// "host:port" of some of the cluster's brokers. The port defaults to 9092.
     pub bootstrap: Vec<String>,
+    /// Sent with each request (`client.id`). Brokers use it in logs, metrics and quotas.
     pub client_id: String,
     /// Whether the caller identifies topics by id, as nodes of a cluster do. If so, the newest version of every request
     /// is used. Otherwise versions that identify topics only by id are avoided.
@@ -52,8 +53,8 @@ impl Default for ClientOptions {
 /// Splits "host:port", "host" or "[v6]:port" into host and port.
 pub(crate) fn host_and_port(address: &str) -> Option<(&str, u16)> {
     const DEFAULT_PORT: u16 = 9092;
-    // Addresses may name the protocol, as in Kafka's configuration. Only PLAINTEXT is taken: the name of another
-    // would promise a security that the address cannot turn on.
+    // Addresses may begin with a protocol, as in Kafka's configuration. Only PLAINTEXT is accepted: `SSL://` would suggest that the
+    // address turns on encryption, which it does not.
     let address = address.strip_prefix("PLAINTEXT://").unwrap_or(address);
     if let Some(rest) = address.strip_prefix('[') {
         let (host, rest) = rest.split_once(']')?;

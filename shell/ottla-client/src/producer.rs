@@ -49,6 +49,7 @@ pub enum Acks {
 /// The settings of a [`Producer`].
 #[derive(Debug, Clone)]
 pub struct ProducerOptions {
+    /// Which replicas must have a record before it counts as delivered.
     pub acks: Acks,
     /// Retries neither duplicate nor reorder records. Needs [`Acks::All`].
     pub idempotent: bool,
@@ -61,7 +62,9 @@ pub struct ProducerOptions {
     pub request_bytes_max: usize,
     /// Most bytes of records in memory. [`Producer::send`] waits while they are in use. A larger record takes them all.
     pub buffer_bytes: usize,
+    /// The codec with which each batch is compressed.
     pub compression: Compression,
+    /// The level of the codec. `None` is the codec's default.
     pub compression_level: Option<i32>,
     /// A record that is not acknowledged within this time has failed.
     pub delivery_timeout: Duration,
@@ -89,11 +92,15 @@ impl Default for ProducerOptions {
 /// A record to send.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ProducerRecord {
+    /// The name of the topic to write to.
     pub topic: Str,
     /// `None`: chosen by the key. Records without a key go to one partition after another.
     pub partition: Option<i32>,
+    /// Records with equal keys go to the same partition, unless `partition` is set. `None` is a null key.
     pub key: Option<Bytes>,
+    /// `None` is a null value. In a compacted topic that is a tombstone, which deletes the key.
     pub value: Option<Bytes>,
+    /// Names and values, in order. A name may occur more than once.
     pub headers: Vec<(Str, Option<Bytes>)>,
     /// In milliseconds since 1970. `None` means the time of sending.
     pub timestamp: Option<i64>,
@@ -124,10 +131,13 @@ impl ProducerRecord {
 /// Position of a delivered record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delivered {
+    /// The name of the topic.
     pub topic: Str,
+    /// The partition's number in its topic, from 0.
     pub partition: i32,
     /// -1 if unknown: without acks, or if the broker does not remember the offset of a retried batch.
     pub offset: i64,
+    /// The timestamp that the record has in the log, in milliseconds since 1970.
     pub timestamp: i64,
 }
 

@@ -1,7 +1,8 @@
 //! Writes finished batches in transactions, without unpacking them. `ottla mirror` is built on it.
 //!
-//! Only the first batch of a partition in a transaction is retried. All later ones are pipelined without a limit from
-//! the broker's memory of duplicates, because any failure ends the writer, and its successor aborts the transaction.
+//! Only the first batch of a partition in a transaction is retried. Later batches are never retried: any failure ends the writer,
+//! and its successor aborts the transaction. So they can be pipelined beyond the five batches that a broker remembers for
+//! deduplication.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -85,7 +86,8 @@ impl<E: Env> BatchRelay<E> {
         if self.joined.is_empty() && !batches.is_empty() {
             self.begin().await?;
         }
-        // A request can have only one batch of a partition. Each wave has the next one of each.
+        // A request can hold only one batch per partition. So the batches are sent in waves, each with the next batch of every
+        // partition.
         let (mut first, mut waves) = (Vec::new(), Vec::<Vec<NumberedBatch>>::new());
         let mut depths = BTreeMap::<TopicPartition, usize>::new();
         for (index, (partition, bytes)) in batches.into_iter().enumerate() {
@@ -128,7 +130,8 @@ impl<E: Env> BatchRelay<E> {
     }
 
     async fn begin(&mut self) -> Result<()> {
-        // After a change to the newer protocol, records must not share an epoch with a marker that is on its way.
+        // After a switch to the KIP-890 protocol, records need a new epoch, because the last transaction's marker may not be
+        // written yet.
         if self.link.begin().await && self.has_committed {
             let next = self.link.renew().await.map_err(|refusal| refusal.error)?;
             self.continue_as(next);

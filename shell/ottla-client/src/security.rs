@@ -31,6 +31,7 @@ pub enum TokenLogin {
 }
 
 impl ClientSecurity {
+    /// Combines TLS and a login with a password. With neither, connections are PLAINTEXT.
     pub fn new(tls: Option<ClientTls>, login: Option<Login>) -> ClientSecurity {
         ClientSecurity { tls, login, token: None }
     }

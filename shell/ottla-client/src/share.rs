@@ -36,15 +36,19 @@ use session::LeaderSession;
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct ShareConsumerOptions {
+    /// The id of the share group.
     pub group: Str,
     /// Most records that one fetch asks for.
     pub poll_records_max: usize,
+    /// Whether a poll may return more records than `poll_records_max`.
     pub acquire_mode: ShareAcquireMode,
+    /// The most bytes in one fetch response. A larger first batch is still returned.
     pub fetch_max_bytes: i32,
     /// Longest wait of a fetch. An acknowledgement for the same broker waits until the fetch has ended.
     pub fetch_max_wait: Duration,
-    /// After so long without a poll or a commit, the member leaves its partitions to the others until the next one.
+    /// After this long without a poll or a commit, the member leaves its partitions to the others until the next one.
     pub idle_max: Duration,
+    /// The member's rack (`client.rack`), which is reported to the coordinator.
     pub rack: Option<Str>,
     /// A topic that is new to the group starts at its first record, unless the group sets `share.auto.offset.reset`. So
     /// does a topic that is deleted and created again. Apache Kafka ignores this.
@@ -73,8 +77,8 @@ pub enum ShareAcquireMode {
     /// All leaders are asked at once, and each rounds the limit up to the end of a batch. This is the fastest.
     #[default]
     BatchOptimized,
-    /// One leader is asked at a time, for exactly the limit (KIP-1206). This suits slow work. A leader that is a
-    /// second late is passed over, and its records come with a later poll. Needs Kafka 4.2.
+    /// One leader is asked at a time, for exactly the limit (KIP-1206). This suits slow work. A leader that answers over a second
+    /// late is skipped, and its records come with a later poll. Needs Kafka 4.2.
     RecordLimit,
 }
 
@@ -188,7 +192,8 @@ impl<E: Env> ShareConsumer<E> {
             }
             self.send_acks();
             if !self.records.is_empty() || limit == 0 {
-                // The locks run, so a surplus is handed out too, unless the caller wants an exact number.
+                // The locks are already running out, so records beyond the limit are returned too, unless the caller wants an exact
+                // number.
                 let count = if is_exact || limit == 0 { limit } else { usize::MAX };
                 return Ok(self.records.drain(..count.min(self.records.len())).collect());
             }

@@ -37,7 +37,7 @@ impl<E: Env> Client<E> {
     }
 }
 
-/// Looks at the connection within one request timeout.
+/// How often the connection is checked for progress within one request timeout.
 const LOOKS: u32 = 6;
 /// Enough for 20 MB at 50 kbit/s.
 const ANSWER_MAX: Duration = Duration::from_secs(3600);

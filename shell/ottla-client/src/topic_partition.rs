@@ -7,7 +7,9 @@ use ottla_protocol::Str;
 /// One partition of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
+    /// The name of the topic.
     pub topic: Str,
+    /// The partition's number in its topic, from 0.
     pub partition: i32,
 }
 

@@ -1,16 +1,16 @@
-//! The time for which a broker's producers and consumers have waited, by cause (ADR 52). A broker sends it in a tagged
-//! field of DescribeLogDirs if the request has that field. Brokers and clients share these definitions.
+//! How long produce and fetch requests have waited in a broker, by cause (ADR 52). A broker sends it in a tagged field of
+//! DescribeLogDirs if the request has that field. Brokers and clients share these definitions.
 
 use std::collections::BTreeMap;
 
 use ottla_protocol::RawTaggedField;
 use ottla_protocol::private_fields::{WaitCount, WaitCounts};
 
-/// The requests that wait.
+/// The kind of request that waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WaitSide {
     Produce,
-    /// Of consumers. The time until a partition gets records is no wait.
+    /// Fetches of consumers. Time spent waiting for new records does not count.
     Fetch,
 }
 
@@ -21,11 +21,11 @@ pub enum WaitCause {
     Quota,
     Memory,
     Disk,
-    /// The follower with this id, or with -1 one that is not known.
+    /// Waiting for the follower with this id, or with -1 for an unknown follower.
     Replica(i32),
-    /// The client's socket does not take an answer.
+    /// The client does not read the response from its socket fast enough.
     Socket,
-    /// A consumer has had its answer, more records are there, and it does not ask for them.
+    /// The consumer has received its response and more records are available, but it has not fetched again.
     Consumer,
 }
 
@@ -36,7 +36,7 @@ pub struct WaitReport {
     pub clock_micros: u64,
     /// For each side: all requests, those that were timed, and the microseconds of work on those.
     pub requests: [[u64; 3]; 2],
-    /// Microseconds, summed over all connections. Waits that go on count up to the report.
+    /// Microseconds, summed over all connections. A wait in progress counts up to the time of the report.
     pub waits: BTreeMap<(WaitSide, WaitCause), u64>,
 }
 
@@ -44,7 +44,7 @@ impl WaitSide {
     pub const ALL: [WaitSide; 2] = [WaitSide::Produce, WaitSide::Fetch];
 }
 
-/// A later release may add to the end.
+/// The causes in the order of their wire codes. A later release may append new ones.
 fn causes(node: i32) -> [WaitCause; 7] {
     use WaitCause::{Consumer, Disk, Memory, Processor, Quota, Replica, Socket};
     [Processor, Quota, Memory, Disk, Replica(node), Socket, Consumer]

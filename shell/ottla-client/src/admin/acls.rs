@@ -16,26 +16,36 @@ use crate::error::{Error, Result};
 /// One ACL: allows or denies a principal an operation on resources.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AclBinding {
+    /// The kind of resource: topic, group, cluster and so on.
     pub resource_type: AclResourceType,
     /// The literal name `*` stands for all resources. The cluster's name is `kafka-cluster`.
     pub name: Str,
+    /// Whether `name` is a whole name or a prefix.
     pub pattern_type: AclPatternType,
     /// `User:ann`, or `User:*` for all.
     pub principal: Str,
     /// An IP address, a network like `10.0.0.0/8`, or `*` for all.
     pub host: Str,
+    /// The operation that is allowed or denied.
     pub operation: AclOperation,
+    /// Whether the ACL allows or denies. A matching denial wins over every permission.
     pub permission: AclPermission,
 }
 
 /// Selects ACLs. `None` matches everything, so the default selects all ACLs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AclFilter {
+    /// Selects only ACLs on this kind of resource.
     pub resource_type: Option<AclResourceType>,
+    /// Selects only ACLs whose resource pattern matches.
     pub names: Option<AclNames>,
+    /// Selects only ACLs with exactly this principal, such as `User:ann`.
     pub principal: Option<Str>,
+    /// Selects only ACLs with exactly this host.
     pub host: Option<Str>,
+    /// Selects only ACLs for this operation.
     pub operation: Option<AclOperation>,
+    /// Selects only the ACLs that allow, or only those that deny.
     pub permission: Option<AclPermission>,
 }
 

@@ -20,16 +20,22 @@ use crate::error::{Error, Result};
 /// The registered nodes of a cluster, including those that do not serve clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterDescription {
+    /// The id that the cluster got when it was first formatted.
     pub cluster_id: Str,
+    /// All registered brokers, including fenced ones.
     pub brokers: Vec<BrokerListing>,
 }
 
 /// A registered broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerListing {
+    /// The node's `node.id`.
     pub id: i32,
+    /// The advertised host name or IP address, without brackets.
     pub host: Str,
+    /// The advertised TCP port.
     pub port: i32,
+    /// The broker's `broker.rack`, if it has one.
     pub rack: Option<Str>,
     /// The broker does not serve clients: it is down or not ready yet.
     pub fenced: bool,
@@ -45,10 +51,15 @@ impl BrokerListing {
 /// The metadata quorum, as its leader reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quorum {
+    /// The node id of the quorum's leader, which is the active controller.
     pub leader_id: i32,
+    /// The quorum's current epoch. Each election raises it.
     pub leader_epoch: i32,
+    /// The offset after the last committed record of the metadata log.
     pub high_watermark: i64,
+    /// The controllers whose votes count, including the leader.
     pub voters: Vec<QuorumReplica>,
+    /// The nodes that fetch the metadata log and have no vote.
     pub observers: Vec<QuorumReplica>,
     /// "host:port" of each controller's listeners, if the leader is new enough to report them.
     pub addresses: BTreeMap<i32, Vec<String>>,
@@ -57,7 +68,9 @@ pub struct Quorum {
 /// Progress of one node in the metadata log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumReplica {
+    /// The node's `node.id`.
     pub id: i32,
+    /// The id of the node's metadata directory. It distinguishes two disks that had the same node id (KIP-853).
     pub directory_id: Uuid,
     /// -1 if unknown.
     pub log_end_offset: i64,

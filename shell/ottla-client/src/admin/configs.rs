@@ -18,33 +18,47 @@ use crate::error::{Error, Result};
 /// A resource that has a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Resource {
+    /// The topic with this name.
     Topic(Str),
     /// One broker; `None` is the default for all brokers.
     Broker(Option<i32>),
+    /// The group with this id (KIP-848).
     Group(Str),
 }
 
 /// The place where a value is set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConfigSource {
+    /// Set for this topic.
     Topic,
+    /// Set at run time for this broker.
     DynamicBroker,
+    /// Set at run time as the default of all brokers.
     DynamicDefaultBroker,
+    /// Set in the configuration that the broker started with.
     StaticBroker,
+    /// Not set anywhere: the built-in default applies.
     Default,
+    /// Set for this group.
     Group,
+    /// Any other source, by its code in DescribeConfigs.
     Other(i8),
 }
 
 /// A setting and its value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigEntry {
+    /// The configuration key, such as `retention.ms`.
     pub name: Str,
     /// `None` if the value is secret, or if there is none.
     pub value: Option<Str>,
+    /// Where the effective value comes from.
     pub source: ConfigSource,
+    /// The setting cannot be changed while the broker runs.
     pub read_only: bool,
+    /// The value is a secret, so the broker does not return it.
     pub sensitive: bool,
+    /// The broker's description of the setting, if it sends one.
     pub documentation: Option<Str>,
     /// Values of the same setting in other places, most specific first.
     pub synonyms: Vec<(Str, Option<Str>, ConfigSource)>,
@@ -53,6 +67,7 @@ pub struct ConfigEntry {
 /// A change of one setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConfigChange {
+    /// Sets a key (first) to a value (second).
     Set(Str, Str),
     /// Resets the setting to its default.
     Delete(Str),
@@ -207,7 +222,7 @@ impl<E: Env> Admin<E> {
             })
         };
         let answered = self.client.retry(target, &request, |response| match check(response) {
-            // Kafka calls this error retriable, but the controller knows all topics.
+            // Kafka calls this error retriable, but the controller knows all topics, so a retry would not help.
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(()),
             other => other,
         });

@@ -1,5 +1,5 @@
-//! Closes a broker to new replicas, and opens it again. The state is Kafka's own setting (KIP-1066), which Kafka's tools
-//! show and its controllers respect.
+//! Cordons and uncordons a broker: a cordoned ("closed") broker gets no new replicas. The state is Kafka's own setting (KIP-1066),
+//! which Kafka's tools show and its controllers respect.
 
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
@@ -12,7 +12,7 @@ pub(super) const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 pub(super) const ALL_LOG_DIRS: &str = "*";
 
 impl<E: Env> Admin<E> {
-    /// Closes a broker to new replicas, or opens it. A broker of Ottla may be down meanwhile.
+    /// Cordons a broker, so that it gets no new replicas, or uncordons it. With Ottla this also works while the broker is down.
     ///
     /// # Errors
     /// The cluster's answer.

@@ -26,34 +26,47 @@ use crate::topic_partition::TopicPartition;
 /// An entry in the list of groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupListing {
+    /// The group id.
     pub group: Str,
+    /// The kind of client that forms the group, such as "consumer" or "connect". May be empty if the group only stores offsets.
     pub protocol_type: Str,
     /// Empty if the broker is too old to report it.
     pub state: Str,
     /// "classic", "consumer", "share"...; empty if the broker is too old to report it.
     pub kind: Str,
+    /// The node id of the group coordinator.
     pub coordinator: i32,
 }
 
 /// A group in detail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupDescription {
+    /// The group id.
     pub group: Str,
+    /// Kafka's name of the state, such as "Stable" or "Empty".
     pub state: Str,
+    /// The kind of client that forms the group, such as "consumer" or "connect". May be empty if the group only stores offsets.
     pub protocol_type: Str,
     /// The assignor in use.
     pub protocol: Str,
+    /// The node id of the group coordinator.
     pub coordinator: i32,
+    /// The current members. Empty if no client is in the group.
     pub members: Vec<GroupMember>,
 }
 
 /// A member of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupMember {
+    /// The id that identifies the member within its group.
     pub member_id: Str,
+    /// The `group.instance.id` of a static member (KIP-345).
     pub instance_id: Option<Str>,
+    /// The `client.id` that the member sends with its requests.
     pub client_id: Str,
+    /// The address that the member connects from, as the coordinator reports it.
     pub host: Str,
+    /// The partitions that are assigned to the member.
     pub assignment: Vec<TopicPartition>,
 }
 

@@ -21,17 +21,17 @@ pub fn refuses_acks_all(in_sync: usize, replicas: usize, min_insync: usize) -> b
     in_sync < min_insync.min(replicas)
 }
 
-/// False without any free space: a broker reports that for a directory that rejects records.
+/// Returns false if no space at all is free: brokers report that for a directory that rejects writes, which is a separate problem.
 pub fn is_nearly_full(free_bytes: u64, total_bytes: u64) -> bool {
     (1..FREE_BYTES_MIN.min(total_bytes / FREE_PARTS)).contains(&free_bytes)
 }
 
-/// Whether a partition that loses one of its `in_sync` replicas has no leader then, or refuses acks=all. Both
-/// `ottla cluster may-stop` and a node's readiness for a disruption budget follow this rule.
+/// Whether a partition would lose its leader, or reject acks=all, if one of its `in_sync` replicas stopped. Both `ottla cluster
+/// may-stop` and the readiness check for a Kubernetes disruption budget use this rule.
 pub fn needs_each_replica(in_sync: usize, replicas: usize, min_insync: usize) -> bool {
     refuses_acks_all(in_sync.saturating_sub(1), replicas, min_insync.max(1))
 }
 
-/// The cure for a partition whose brokers are up, and lack the disks of all its replicas.
+/// The advice for a partition whose brokers are up, but have lost the disks of all its replicas.
 pub const LOST_DISKS_CURE: &str =
     "mount the old disks, or give up their records with `ottla cluster elect --unclean TOPIC`";

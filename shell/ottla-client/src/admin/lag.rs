@@ -16,17 +16,19 @@ use crate::topic_partition::TopicPartition;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartitionLag {
+    /// The partition that the other fields describe.
     pub partition: TopicPartition,
+    /// The group's committed offset. `None` if it has not committed one in this partition.
     pub committed: Option<Committed>,
     /// The high watermark. `None` if the partition is gone, or has no leader that answers.
     pub end: Option<i64>,
     /// Index in [`GroupDescription::members`].
     pub member: Option<usize>,
-    /// The age of the first record that the group has not read, or 0 without one. Only Ottla's brokers tell it.
+    /// The age of the first record that the group has not read, or 0 without one. Only Ottla's brokers report it.
     pub behind_ms: Option<i64>,
     /// The lag of a share group, which may have finished records after its start offset.
     pub(super) unfinished: Option<i64>,
-    /// `None` if the leader has not told it.
+    /// The first unread record. `None` if the leader has not reported it.
     next: Option<NextRecord>,
 }
 
@@ -34,9 +36,9 @@ pub struct PartitionLag {
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct UnreadRecords {
-    /// The offsets from the first of them to the end.
+    /// The number of offsets from the first unread record to the end of the partition.
     pub count: i64,
-    /// The age of the first, or 0 without one. `None` if that is unknown.
+    /// The age of the first unread record, or 0 if there is none. `None` if the age is unknown.
     pub age_ms: Option<i64>,
 }
 
@@ -110,7 +112,7 @@ impl<E: Env> Admin<E> {
         for (group, committed) in groups.iter().zip(offsets) {
             all.push(partitions_of(group, committed?));
         }
-        // The ends come last. Otherwise a busy group would seem to be ahead of them.
+        // Read the end offsets last. Otherwise a busy group would seem to have committed beyond them.
         let partitions = all.iter().flatten().map(|row| row.partition.clone()).collect();
         let ends = self.known_ends(partitions).await?;
         for row in all.iter_mut().flatten() {

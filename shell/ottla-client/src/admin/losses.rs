@@ -1,4 +1,4 @@
-//! Gives up records that no replica can read, so that readers go on behind them.
+//! Accepts the loss of records that no replica can read, so that consumers can continue after them.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -20,11 +20,13 @@ use crate::error::{Error, Result};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AcceptedLoss {
+    /// The range of unreadable offsets; its end is exclusive.
     pub offsets: Range<i64>,
+    /// What became of these offsets.
     pub outcome: LossOutcome,
 }
 
-/// The fate of such offsets.
+/// What became of a range of unreadable offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LossOutcome {
@@ -32,9 +34,9 @@ pub enum LossOutcome {
     Lost,
     /// Another replica had them after all.
     Repaired,
-    /// They are accepted, and the broker has yet to remove them.
+    /// The loss is accepted, but the broker has not removed the damaged records yet.
     Pending,
-    /// The broker has found their damage only now, so they are not accepted.
+    /// The broker found this damage only during the request, so its loss is not accepted.
     Found,
 }
 
@@ -45,7 +47,7 @@ const OUTCOMES: [LossOutcome; 4] =
 const PATIENCE: Duration = Duration::from_secs(25);
 
 impl AcceptedLoss {
-    /// The directory that AlterReplicaLogDirs names to accept a loss. No data directory has a relative path with these signs.
+    /// A request to accept a loss is an AlterReplicaLogDirs request with this directory name. No real log directory can have it.
     #[doc(hidden)]
     pub const DIRECTORY: &str = "<accept-loss>";
 
@@ -75,8 +77,8 @@ impl AcceptedLoss {
 }
 
 impl<E: Env> Admin<E> {
-    /// Lets a broker give up the records of a partition that it reports as damaged or missing. It asks the other replicas for
-    /// damaged ones once more. Needs the right to alter the cluster.
+    /// Tells a broker to accept the loss of the records of a partition that it reports as damaged or missing. The broker first
+    /// tries once more to repair damaged records from the other replicas. Needs the right to alter the cluster.
     ///
     /// # Errors
     /// The broker's answer. Apache Kafka does not know the request.
@@ -96,7 +98,7 @@ impl<E: Env> Admin<E> {
             ..Default::default()
         };
         let request = AlterReplicaLogDirsRequest { dirs: vec![dir], ..Default::default() };
-        // A new client knows no broker by its id.
+        // A new client must load the metadata before it can address a broker by id.
         self.client.metadata(Some(&[])).await?;
         let response =
             self.client.call(Target::Broker(broker), Lane::default(), &request, PATIENCE).await?;

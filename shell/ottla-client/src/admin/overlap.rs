@@ -1,10 +1,10 @@
-//! Overlaps the requests about many groups, so that they do not cost a round trip each.
+//! Sends the requests about many groups concurrently, so that they do not cost a round trip each.
 
 use futures_util::future::join_all;
 
 use crate::error::Result;
 
-/// Most calls that are under way together. A connection queues as many, so they are sent in order.
+/// The most concurrent calls. A connection can queue this many requests, so they are sent in order.
 const CALLS_MAX: usize = 64;
 
 /// The results of the calls in order, up to and including the first error. Going on could cost a timeout for each round.

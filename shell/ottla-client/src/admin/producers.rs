@@ -1,4 +1,4 @@
-//! Producers of partitions, and transactions that nobody will end.
+//! Describes the producers of partitions, and finds and aborts hanging transactions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,8 +19,11 @@ use crate::topic_partition::TopicPartition;
 /// A producer that the leader of a partition remembers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ActiveProducer {
+    /// The producer id that InitProducerId assigned.
     pub producer_id: i64,
+    /// The current epoch of the producer id. Requests with a lower epoch are fenced.
     pub producer_epoch: i32,
+    /// The sequence number of the last record that the producer wrote to this partition.
     pub last_sequence: i32,
     /// Time of its last record, in milliseconds since 1970.
     pub last_timestamp: i64,
@@ -34,7 +37,9 @@ pub struct ActiveProducer {
 /// `read_committed` cannot read beyond it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HangingTransaction {
+    /// The partition in which the transaction is open.
     pub partition: TopicPartition,
+    /// The producer of the transaction. Its `transaction_start` is the offset at which to abort.
     pub producer: ActiveProducer,
 }
 
@@ -117,7 +122,7 @@ impl<E: Env> Admin<E> {
             match self.describe_transaction(&listed.transactional_id).await {
                 Ok(described) => known
                     .extend(described.partitions.into_iter().map(|at| (described.producer_id, at))),
-                // It has expired since it was listed.
+                // The transactional id has expired since it was listed.
                 Err(error) if error.code() == Some(ErrorCode::TransactionalIdNotFound) => {}
                 Err(error) => return Err(error),
             }

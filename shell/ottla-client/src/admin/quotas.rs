@@ -11,13 +11,14 @@ use super::Admin;
 use crate::client::Target;
 use crate::error::{Error, Result};
 
-/// The clients that have a quota: a name for `user`, `client-id`, both of them, or `ip`. `None` is the default, which
-/// holds for each name without a quota of its own.
+/// A quota entity: a name for `user`, `client-id`, both of them, or `ip`. `None` is the default, which applies to each name without
+/// a quota of its own.
 pub type QuotaHolder = BTreeMap<Str, Option<Str>>;
 
 /// The quotas of one holder.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ClientQuota {
+    /// The user, client id or address that the quotas apply to (Kafka's quota entity).
     pub holder: QuotaHolder,
     /// By Kafka's keys, such as `producer_byte_rate`.
     pub limits: BTreeMap<Str, f64>,

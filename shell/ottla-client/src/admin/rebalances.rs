@@ -13,8 +13,8 @@ use crate::error::Result;
 const VERSION_WITH_TAGS: i16 = 5;
 
 impl<E: Env> Admin<E> {
-    /// The last causes of a group's rebalances and its refused joins, the oldest first, as far as its coordinator
-    /// remembers them. Apache Kafka and releases before 0.5.0 remember none.
+    /// The causes of a group's latest rebalances, and its rejected joins, oldest first. Apache Kafka and Ottla before 0.5.0 do not
+    /// record them.
     ///
     /// # Errors
     /// If the broker does not answer.

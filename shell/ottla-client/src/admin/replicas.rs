@@ -26,7 +26,9 @@ const FIXED_NUMBER_VERSION: i16 = 1;
 pub struct Reassignment {
     /// All present replicas, including those that are added or removed.
     pub replicas: Vec<i32>,
+    /// The brokers that get a new replica.
     pub adding: Vec<i32>,
+    /// The brokers that lose their replica when the reassignment completes.
     pub removing: Vec<i32>,
 }
 

@@ -1,4 +1,4 @@
-//! Finds the offsets of places such as "the end" or "ten records back", and plans the reset of a group's offsets.
+//! Finds the offsets of positions such as "the end" or "ten records back", and plans the reset of a group's offsets.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,15 @@ use crate::error::{Error, Result};
 use crate::offsets::{Isolation, OffsetSpec};
 use crate::topic_partition::TopicPartition;
 
-/// A place in a partition. One that lies outside it stands for the nearer end.
+/// A position in a partition. A position outside the partition is clamped to its start or end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OffsetGoal {
+    /// The log start offset: the first offset that clients can read.
     Beginning,
+    /// The end of the partition, where new records appear.
     End,
+    /// Exactly this offset.
     Offset(i64),
     /// This many offsets before the end.
     BeforeEnd(i64),
@@ -31,9 +34,11 @@ pub enum OffsetGoal {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OffsetMove {
+    /// The offset that is committed now, if there is one.
     pub before: Option<i64>,
+    /// The offset to commit.
     pub after: i64,
-    /// The goal lies outside the partition, so `after` is its nearer end.
+    /// The goal lies outside the partition, so `after` was clamped to the partition's start or end.
     pub is_clamped: bool,
 }
 
@@ -68,7 +73,7 @@ impl<E: Env> Admin<E> {
         self.moves(goals, &before.collect(), Isolation::ReadUncommitted).await
     }
 
-    /// Finds the offsets of places, for a reader without committed offsets.
+    /// Resolves positions to offsets, for a reader without committed offsets.
     ///
     /// # Errors
     /// Those of [`Admin::list_offsets`], and [`Error::Invalid`] for a shift without a committed offset.

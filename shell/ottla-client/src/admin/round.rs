@@ -1,5 +1,5 @@
-//! One request to each of several brokers, for views that refresh themselves. A broker that fails is named in the
-//! result, and neither hides the others nor delays them for long.
+//! Sends one request to each of several brokers, for views that refresh periodically. A broker that fails is named in the result;
+//! the responses of the others are still returned, without a long delay.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,7 +35,7 @@ impl<E: Env> Admin<E> {
         for (broker, answer) in overlapped(calls).await.into_iter().flatten() {
             match answer {
                 Ok(answer) => answers.push((broker, answer)),
-                // An older broker still answers the other questions.
+                // An older broker does not count as failed, because it still answers the other requests.
                 Err(Error::Unsupported { .. }) => {}
                 Err(error) => drop(failed.insert(broker, error)),
             }

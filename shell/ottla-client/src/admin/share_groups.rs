@@ -26,19 +26,25 @@ use crate::topic_partition::TopicPartition;
 
 /// The group's key for the pause after a failed delivery.
 pub const SHARE_BACKOFF_KEY: &str = "ottla.share.retry.backoff.ms";
-/// The first pause in a group that Ottla's own workers create. Without one, a short outage uses up all deliveries.
+/// The initial retry backoff of share groups that Ottla's own consumers create. Without a backoff, a short outage would use up a
+/// record's delivery attempts.
 pub const SHARE_BACKOFF_USUAL: Duration = Duration::from_secs(1);
 
 /// A share group in detail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShareGroupDescription {
+    /// The group id.
     pub group: Str,
     /// "Empty", "Stable" or "Dead".
     pub state: Str,
+    /// Rises whenever the members or their subscriptions change.
     pub group_epoch: i32,
+    /// The group epoch for which the target assignment was computed.
     pub assignment_epoch: i32,
+    /// The name of the coordinator's assignor.
     pub assignor: Str,
+    /// The node id of the group coordinator.
     pub coordinator: i32,
     /// In the order of their ids.
     pub members: Vec<ShareGroupMemberDescription>,
@@ -48,11 +54,17 @@ pub struct ShareGroupDescription {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShareGroupMemberDescription {
+    /// The id that identifies the member within its group.
     pub member_id: Str,
+    /// The assignment epoch that this member has reached.
     pub member_epoch: i32,
+    /// The `client.id` that the member sends with its requests.
     pub client_id: Str,
+    /// The address that the member connects from, as the coordinator reports it.
     pub host: Str,
+    /// The topics that the member subscribes to.
     pub topics: Vec<Str>,
+    /// The partitions that are assigned to the member.
     pub assignment: Vec<TopicPartition>,
 }
 
@@ -60,8 +72,9 @@ pub struct ShareGroupMemberDescription {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShareGroupOffset {
-    /// All records below this offset are finished. The stored value may trail. `None` before the first fetch.
+    /// All records below this offset are finished. The stored value may be lower than the leader's. `None` before the first fetch.
     pub start: Option<i64>,
+    /// The leader epoch that is stored with the start offset, if it is known.
     pub leader_epoch: Option<i32>,
     /// The records that are not finished (KIP-1226). `None` before the first fetch, and from brokers before 4.2.
     pub lag: Option<i64>,
@@ -294,7 +307,7 @@ fn check(code: i16, doing: impl FnOnce() -> String, message: &Option<Str>) -> Re
     Error::check(code, doing, message.as_deref())
 }
 
-/// Kafka calls these errors retriable, but a topic that is not there does not come by waiting.
+/// Kafka calls these errors retriable, but waiting does not make a missing topic appear.
 fn is_missing(code: i16) -> bool {
     code == ErrorCode::UnknownTopicOrPartition.code() || code == ErrorCode::UnknownTopicId.code()
 }

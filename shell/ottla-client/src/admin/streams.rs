@@ -16,17 +16,23 @@ use crate::topic_partition::TopicPartition;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StreamsGroupDescription {
+    /// The group id.
     pub group: Str,
     /// "Empty", "NotReady", "Assigning", "Reconciling" or "Stable".
     pub state: Str,
     /// Empty if the broker is too old to report it.
     pub assignor: Str,
+    /// The node id of the group coordinator.
     pub coordinator: i32,
+    /// Rises whenever the members or their subscriptions change.
     pub group_epoch: i32,
     /// The group epoch for which the target tasks were computed.
     pub assignment_epoch: i32,
+    /// The version of the topology that the group runs.
     pub topology_epoch: i32,
+    /// The parts of the topology, each with its topics.
     pub subtopologies: Vec<SubtopologyTopics>,
+    /// The current members. Empty if no client is in the group.
     pub members: Vec<StreamsGroupMember>,
 }
 
@@ -34,11 +40,13 @@ pub struct StreamsGroupDescription {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SubtopologyTopics {
+    /// The id by which tasks refer to this subtopology.
     pub id: Str,
     /// Inputs that come from outside of the application.
     pub source_topics: Vec<Str>,
     /// Inputs that other parts write.
     pub repartition_topics: Vec<Str>,
+    /// The topics that back the state stores of this subtopology.
     pub changelog_topics: Vec<Str>,
 }
 
@@ -48,11 +56,15 @@ pub struct SubtopologyTopics {
 pub struct StreamsGroupMember {
     /// Its assignment has the partitions that its active tasks read.
     pub member: GroupMember,
+    /// The assignment epoch that this member has reached.
     pub epoch: i32,
+    /// Identifies the application's process. All its threads have the same value.
     pub process_id: Str,
     /// Host and port for interactive queries.
     pub endpoint: Option<(Str, u16)>,
+    /// The tasks that the member has now.
     pub tasks: StreamsTasks,
+    /// The tasks that the target assignment gives to the member.
     pub target_tasks: StreamsTasks,
 }
 
@@ -60,8 +72,11 @@ pub struct StreamsGroupMember {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StreamsTasks {
+    /// Tasks that the member processes.
     pub active: Vec<(Str, Vec<i32>)>,
+    /// Tasks whose state the member keeps up to date, so that it can take over quickly.
     pub standby: Vec<(Str, Vec<i32>)>,
+    /// Tasks whose state the member is restoring before they move to it.
     pub warmup: Vec<(Str, Vec<i32>)>,
 }
 

@@ -1,4 +1,5 @@
-//! All groups with their members and their lag. The number of requests depends only on the number of brokers.
+//! A survey: a snapshot of all groups with their members and their lag. The number of requests depends only on the number of
+//! brokers.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -29,9 +30,11 @@ pub struct GroupSurvey {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct GroupOverview {
+    /// The group's id, type, state and coordinator.
     pub listing: GroupListing,
     /// The assignor in use. Empty for a group without members.
     pub assignor: Str,
+    /// The current members. Empty if no client is in the group.
     pub members: Vec<GroupMember>,
     /// In order. The committed offset of a share group is its start offset.
     pub partitions: Vec<PartitionLag>,
@@ -94,7 +97,7 @@ impl<E: Env> Admin<E> {
         let mut survey = GroupSurvey::of(listings, failed);
         self.add_committed(&mut survey).await;
         self.add_members(&mut survey).await;
-        // The ends come last. Otherwise a busy group would seem to be ahead of them.
+        // Read the end offsets last. Otherwise a busy group would seem to have committed beyond them.
         self.add_ends(&mut survey).await?;
         Ok(survey)
     }
@@ -135,7 +138,7 @@ impl GroupSurvey {
         names.into_iter().map(|(broker, names)| (broker, request(names))).collect()
     }
 
-    /// The group that an answer is about. `None` if the answer is an error, which the group then keeps.
+    /// Finds the group that a response is about. If the response is an error, stores the error in the group and returns `None`.
     fn answered(&mut self, name: &Str, error_code: i16) -> Option<&mut GroupOverview> {
         let at = self.groups.binary_search_by(|group| group.listing.group.cmp(name)).ok()?;
         let group = &mut self.groups[at];

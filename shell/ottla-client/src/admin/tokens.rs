@@ -21,13 +21,19 @@ const USER: &str = "User";
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TokenListing {
+    /// The token's id, which is the user name in a login with the token.
     pub id: Str,
+    /// The token's secret. In base64 it is the password in a login with the token.
     pub hmac: TokenHmac,
     /// The user whose rights the token gives.
     pub owner: Str,
+    /// The user who created the token. It differs from `owner` if the token was created for another user (KIP-373).
     pub requester: Str,
+    /// The other users who may renew the token.
     pub renewers: Vec<Str>,
+    /// When the token was created.
     pub issued_at_ms: i64,
+    /// When the token expires unless it is renewed.
     pub expires_at_ms: i64,
     /// No renewal goes beyond this time.
     pub renewable_until_ms: i64,
@@ -134,7 +140,7 @@ fn check(code: i16, doing: &str) -> Result<()> {
     Error::check(code, || doing.to_owned(), None)
 }
 
-/// At least 1, because the cluster reads 0 as its longest period.
+/// At least 1 ms, because the cluster interprets 0 as its maximum period.
 fn period_ms(period: Option<Duration>) -> i64 {
     period.map_or(-1, |period| i64::try_from(period.as_millis()).unwrap_or(i64::MAX).max(1))
 }

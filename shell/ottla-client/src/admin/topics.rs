@@ -19,6 +19,7 @@ use crate::error::{Error, Result};
 /// A topic to create.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NewTopic {
+    /// At most 249 characters: ASCII letters, digits, `.`, `_` and `-`.
     pub name: Str,
     /// `None`: the broker's `num.partitions`.
     pub partitions: Option<i32>,
@@ -26,6 +27,7 @@ pub struct NewTopic {
     pub replication_factor: Option<i16>,
     /// The replicas of each partition. If given, the two numbers above are not used.
     pub assignments: Vec<Vec<i32>>,
+    /// The topic's own settings as key and value, such as `("cleanup.policy", "compact")`.
     pub configs: Vec<(Str, Str)>,
 }
 

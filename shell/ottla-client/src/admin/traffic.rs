@@ -26,7 +26,9 @@ pub type TrafficRates = BTreeMap<Str, TopicRates>;
 #[derive(Debug, Clone, Default, PartialEq)]
 #[non_exhaustive]
 pub struct TopicRates {
+    /// What all producers write to the topic.
     pub written: WriteRate,
+    /// Bytes per second that consumers fetch.
     pub bytes_out: f64,
     /// By user and client id. Empty if the caller may neither read the topic nor describe the cluster. A broker names a
     /// limited number of writers, so their sum may be less than `written`.
@@ -36,7 +38,9 @@ pub struct TopicRates {
 /// Records and bytes in a second.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct WriteRate {
+    /// Records per second.
     pub records: f64,
+    /// Bytes per second.
     pub bytes: f64,
 }
 
@@ -76,7 +80,7 @@ impl ClusterTraffic {
     pub fn rates_since(&self, earlier: &ClusterTraffic) -> TrafficRates {
         let mut rates = TrafficRates::new();
         for (broker, report) in &self.reports {
-            // The clock of a broker that has restarted may be anywhere.
+            // Clock readings from before and after a restart of the broker cannot be compared.
             let before = earlier.reports.get(broker).filter(|one| one.clock_ms < report.clock_ms);
             let per_second =
                 before.map_or(0.0, |one| 1e3 / (report.clock_ms - one.clock_ms) as f64);
@@ -94,7 +98,7 @@ impl ClusterTraffic {
 
 impl TopicRates {
     fn add(&mut self, now: &TopicCounts, before: &TopicCounts, per_second: f64) {
-        // A counter that has fallen has begun again at zero.
+        // A counter that has decreased was reset to zero.
         let rate =
             |now: u64, before: u64| now.checked_sub(before).unwrap_or(now) as f64 * per_second;
         self.written += WriteRate {

@@ -18,10 +18,13 @@ use crate::topic_partition::TopicPartition;
 /// An entry in the list of transactional ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransactionListing {
+    /// The producer's `transactional.id`.
     pub transactional_id: Str,
+    /// The producer id that InitProducerId assigned.
     pub producer_id: i64,
     /// Kafka's name, such as "Ongoing" or "CompleteCommit".
     pub state: Str,
+    /// The node id of the transaction coordinator.
     pub coordinator: i32,
 }
 
@@ -40,15 +43,21 @@ pub struct TransactionFilter {
 /// A transactional id and its current or last transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransactionDescription {
+    /// The producer's `transactional.id`.
     pub transactional_id: Str,
+    /// The producer id that InitProducerId assigned.
     pub producer_id: i64,
+    /// The current epoch of the producer id. Requests with a lower epoch are fenced.
     pub producer_epoch: i16,
+    /// Kafka's name of the state, such as "Ongoing" or "CompleteCommit".
     pub state: Str,
+    /// The producer's `transaction.timeout.ms`: the coordinator aborts a transaction that stays open for longer.
     pub timeout_ms: i32,
     /// In milliseconds since 1970; -1 if there was no transaction yet.
     pub start_ms: i64,
     /// Partitions of a transaction that has not ended.
     pub partitions: Vec<TopicPartition>,
+    /// The node id of the transaction coordinator.
     pub coordinator: i32,
 }
 

@@ -1,4 +1,4 @@
-//! The recent course of the groups, from a series of surveys: whether the lag grows, and how fast a group reads.
+//! Computes the trend of each group from a series of lag snapshots (surveys): whether its lag grows, and how fast it reads.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -6,12 +6,12 @@ use ottla_protocol::Str;
 
 use super::{GroupOverview, GroupSurvey};
 
-/// Surveys that are remembered.
+/// The number of surveys that are kept.
 const POINTS_MAX: usize = 30;
 /// Consumers commit every five seconds, so a shorter series shows only that rhythm.
 const SPAN_MIN_MS: i64 = 8_000;
 
-/// The courses of the groups in the last survey.
+/// The trends of the groups that were in the last survey.
 #[derive(Debug, Default, Clone)]
 pub struct GroupTrends {
     courses: BTreeMap<Str, GroupCourse>,
@@ -36,9 +36,9 @@ struct TopicProgress {
 struct CoursePoint {
     at_ms: i64,
     lag: i64,
-    /// Of the committed offsets.
+    /// The sum of the topic's committed offsets.
     sum: i64,
-    /// Sums of different partitions cannot be compared.
+    /// The number of partitions in `sum`. Sums over different partitions cannot be compared.
     partitions: usize,
 }
 
@@ -48,7 +48,7 @@ impl GroupTrends {
         let mut earlier = std::mem::take(&mut self.courses);
         let courses = survey.groups.iter().filter_map(|group| {
             let point = CoursePoint::of(group, at_ms)?;
-            // A copy of the name, because the survey's name holds a whole answer.
+            // Copy the name, because the survey's string would keep a whole response buffer alive.
             let known = earlier.remove_entry(&group.listing.group);
             let (name, mut course) =
                 known.unwrap_or_else(|| (group.listing.group.detach(), GroupCourse::default()));
@@ -117,7 +117,7 @@ impl GroupCourse {
     /// Committed records in a second. `None` while the series is too short.
     pub fn read_rate(&self) -> Option<f64> {
         let (first, last) = self.span()?;
-        // The time from one commit to another has no error from the rhythm of the commits.
+        // Measure from one commit to another, so that the commit interval does not distort the rate.
         let pairs = self.points.iter().zip(self.points.iter().skip(1));
         let mut commits = pairs.filter(|(one, next)| one.sum != next.sum).map(|(_, next)| next);
         let (first, last) = match (commits.next(), commits.next_back()) {
@@ -133,7 +133,8 @@ impl GroupCourse {
             return Some("caught up");
         }
         let (first, last) = self.span()?;
-        // The lag rises until each commit, so only halves that do not overlap show a direction.
+        // The lag rises and falls with each commit. So it counts as growing or shrinking only if the values in the two halves of
+        // the series do not overlap.
         let half = self.points.len() / 2;
         let (early, late) = (|| self.lags().take(half), || self.lags().skip(half));
         Some(if first.sum == last.sum && first.lag > 0 {

@@ -21,6 +21,7 @@ const SALT_BYTES: usize = 25;
 /// A user with a SCRAM password.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UserListing {
+    /// The user name, without `User:`.
     pub name: Str,
     /// Names of the mechanisms by which the user can log in.
     pub mechanisms: Vec<&'static str>,

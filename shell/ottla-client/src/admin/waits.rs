@@ -1,5 +1,5 @@
-//! Splits the time of produce and fetch requests into its waits. Brokers report counters, and two readings give the
-//! waits between them (ADR 52).
+//! Breaks the latency of produce and fetch requests down by what they waited for. Brokers report counters, and the difference of
+//! two readings gives the waits in between (ADR 52).
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use super::round::FailedBrokers;
 use crate::error::{Error, Result};
 use crate::wait_report::{WaitCause, WaitReport, WaitSide};
 
-/// A smaller part of the time is not listed.
+/// A wait with a smaller share of the total time is not listed.
 const SHARE_MIN: f64 = 0.005;
 
 /// A reading of the counters of all brokers.
@@ -29,8 +29,9 @@ pub struct ClusterWaits {
 pub struct WaitSplit {
     /// The time between the readings.
     pub seconds: f64,
+    /// The waits of produce requests.
     pub produce: RequestWaits,
-    /// Of consumers. The time until a partition gets records is no wait.
+    /// The waits of consumers' fetches. Time spent waiting for new records does not count.
     pub fetch: RequestWaits,
     /// The waits on these brokers are missing.
     pub failed: FailedBrokers,
@@ -40,6 +41,7 @@ pub struct WaitSplit {
 #[derive(Debug, Clone, Default, PartialEq)]
 #[non_exhaustive]
 pub struct RequestWaits {
+    /// The number of requests between the two readings, on all brokers.
     pub requests: u64,
     /// The longest comes first. Those below half a percent are left out.
     pub waits: Vec<WaitShare>,
@@ -57,9 +59,9 @@ pub struct WaitShare {
     pub seconds: f64,
     /// Its part of all waits of these requests, from 0 to 1.
     pub share: f64,
-    /// The mean for a request. `None` if the time had no request.
+    /// The mean wait per request, in milliseconds. `None` if there was no request.
     pub request_ms: Option<f64>,
-    /// The meaning of the wait, and its likely cure.
+    /// What the wait means, and how to reduce it.
     pub cure: String,
 }
 
@@ -210,7 +212,7 @@ fn cure(side: WaitSide, cause: WaitCause, node: i32) -> String {
 mod tests {
     use super::*;
 
-    /// Each broker has its clock, its produce requests, and its waits for its disk and for node 3.
+    /// Each tuple has a broker's id, its clock, its number of produce requests, and its waits for its disk and for node 3.
     fn reading(brokers: &[(i32, u64, u64, u64, u64)]) -> ClusterWaits {
         let reports = brokers.iter().map(|&(broker, clock_micros, requests, disk, replica)| {
             let waits = [(WaitCause::Disk, disk), (WaitCause::Replica(3), replica)];

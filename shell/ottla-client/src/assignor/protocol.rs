@@ -86,7 +86,7 @@ fn encode<M: Message>(message: &M) -> Bytes {
     encoder.into_bytes()
 }
 
-/// Reads a version newer than the newest known one like that one: new fields are only added at the end.
+/// A version newer than any known one is read as the newest known one, because new fields are only added at the end.
 fn decode<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
     let mut decoder = Decoder::new(bytes);
     let version = decoder.i16("version")?;

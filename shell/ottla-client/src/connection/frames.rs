@@ -85,7 +85,7 @@ async fn read_frame<R: AsyncRead + Unpin>(
     address: &Arc<str>,
     arrived_bytes: &AtomicUsize,
 ) -> Result<(i32, Bytes)> {
-    // A follower's largest fetch fits one step, so its records are not copied to a larger buffer.
+    // The buffer grows in steps of this size. A follower's largest fetch fits in one step, so its records are never copied.
     const STEP: usize = 16 << 20;
     let lost = |error| connection_lost(address, &error);
     let length = reader.read_i32().await.map_err(lost)?;
@@ -113,7 +113,7 @@ async fn read_frame<R: AsyncRead + Unpin>(
     Ok((correlation, body.freeze()))
 }
 
-/// One read takes a small answer together with its length field. Larger answers are read past this buffer.
+/// One read takes a small answer together with its length field. Larger answers bypass this buffer.
 const READ_BUFFER_BYTES: usize = 4 << 10;
 
 /// Largest answer in bytes. Leaves room for a record that exceeds Kafka's own limit on requests.

@@ -46,7 +46,7 @@ impl<E: Env> Connection<E> {
         else {
             return error;
         };
-        // No listener has a mechanism without a name, so it answers with the ones it has.
+        // Ask for a mechanism with an empty name. No listener has it, so the response lists the mechanisms that are enabled.
         let request = SaslHandshakeRequest { mechanism: Str::default() };
         let asked = Box::pin(async {
             let connection = Self::open_with(env, address, options, security).await?;

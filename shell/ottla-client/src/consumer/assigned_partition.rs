@@ -72,7 +72,7 @@ impl AssignedPartition {
         self.fetched.is_some() && !self.paused
     }
 
-    /// Whether a fetch is due, or may be as soon as a poll has returned the records that are here.
+    /// Whether a fetch is due now, or will be once a poll has returned the buffered records.
     pub(super) fn needs_leader(&self, now: MonoTime) -> bool {
         self.position.is_some() && !self.in_flight && !self.paused && self.not_before <= now
     }

@@ -148,7 +148,7 @@ impl<E: Env> CoordinatedMembership<E> {
         self.state.rejoin();
     }
 
-    /// Sends the next heartbeat at once: its answer has the current epoch.
+    /// Sends the next heartbeat at once: its response carries the current epoch.
     pub(super) fn refresh(&self) {
         self.state.beat_now();
     }

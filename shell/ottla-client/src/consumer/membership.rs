@@ -39,7 +39,7 @@ pub(super) struct Membership<E: Env> {
     /// to the following sync.
     owned_since: i32,
     heartbeat: Option<Heartbeat>,
-    /// The consumer reads what the last join has assigned. A poll may be dropped before that.
+    /// The consumer has applied the assignment of the last join. It may be false because a poll was cancelled before that.
     is_taken: bool,
     wake: Arc<Notify>,
     /// Number of partitions of the subscribed topics at the time of the assignment, to notice changes.

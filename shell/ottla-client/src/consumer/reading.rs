@@ -56,7 +56,8 @@ impl<E: Env> Consumer<E> {
         }
     }
 
-    /// The part of a poll that unpacks. A node calls it where the work holds up nobody, and counts the memory in `open`.
+    /// The part of a poll that decompresses and decodes. A broker calls it off its network threads, and accounts for the memory in
+    /// `open`.
     ///
     /// # Errors
     /// If the next batch is damaged.
@@ -271,7 +272,7 @@ impl<E: Env> Consumer<E> {
         let found = offsets::list(&self.client, wanted, isolation).await?;
         for (partition, found) in found {
             let Some(state) = self.assigned.get_mut(&partition) else { continue };
-            // No record is that late: continue at the end, which the next round finds.
+            // No record has such a late timestamp, so continue at the end offset, which the next poll looks up.
             if found.offset < 0 {
                 state.reset(OffsetSpec::Latest)
             } else {
@@ -406,7 +407,7 @@ impl<E: Env> Consumer<E> {
                 break;
             }
         }
-        // The next poll begins there. Otherwise busy partitions would keep a large batch waiting for ever.
+        // The next poll begins at the postponed batch. Otherwise busy partitions could starve a large batch.
         if let Some(at) = postponed {
             self.last_partition = Some(keys[(at + keys.len() - 1) % keys.len()].clone());
         }
@@ -458,7 +459,8 @@ impl<E: Env> Consumer<E> {
                 None => self.try_later(&partition),
             }
         }
-        // Partitions whose records are still here are left out. Soon they are wanted too, so the fetch must not wait.
+        // Partitions that still have buffered records are left out of this fetch. They will need a fetch soon, so this one must not
+        // wait at the broker.
         let held = self.assigned.iter().filter(|(_, state)| state.holds_records());
         let leader_of = |partition: &TopicPartition| {
             cluster.leader(&partition.topic, partition.partition).map(|(leader, _)| leader)
@@ -496,7 +498,7 @@ impl<E: Env> Consumer<E> {
     }
 }
 
-/// Whether the coordinator knows another epoch of a member, or not the member.
+/// Whether the error says that the member's epoch is stale, or that the coordinator does not know the member.
 fn has_changed(error: &Error) -> bool {
     let codes =
         [ErrorCode::StaleMemberEpoch, ErrorCode::UnknownMemberId, ErrorCode::FencedMemberEpoch];

@@ -1,5 +1,5 @@
-//! Compares a topic with its copy. It reads both sides, and takes no offset from a copier: a copier that has written a
-//! topic twice, or whose target was emptied, has notes that look right.
+//! Compares a topic with its copy by reading both. It does not trust the offsets that the copying tool has stored, because those
+//! still look right if a topic was copied twice or the target was emptied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -18,15 +18,15 @@ use crate::topic_partition::TopicPartition;
 pub struct PartitionComparison<'a, E: Env> {
     originals: RecordWalk<'a, E>,
     copies: RecordWalk<'a, E>,
-    /// The source's log start offset. The source has never had more records than this before its first.
+    /// The source's log start offset. It is an upper bound for the number of records that the source has deleted.
     start: i64,
-    /// The source's end when the comparison began. The target must have all below it, and may have later records.
+    /// The source's end when the comparison began. The target must have all records below it, and may have later records.
     due: i64,
     /// Gets each schema that a record of the source names.
     note_schema: &'a mut (dyn FnMut(NamedSchema) + Send),
 }
 
-/// A side that cannot be read.
+/// Says which of the two clusters could not be read.
 #[derive(Debug)]
 pub enum UnreadableSide {
     Source(Error),
@@ -36,7 +36,7 @@ pub enum UnreadableSide {
 /// The number of equal records or keys, or the first difference.
 pub type ComparedRecords = Result<u64, String>;
 
-/// Stands for the records of a partition and their order, for an original that cannot be read beside its copy.
+/// A hash of a partition's records and their order. It is used when the original cannot be read at the same time as its copy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PartitionDigest {
     pub records: u64,
@@ -44,7 +44,7 @@ pub struct PartitionDigest {
 }
 
 impl<'a, E: Env> PartitionComparison<'a, E> {
-    /// The walks must begin at the log start offsets.
+    /// Both readers must start at their log start offsets.
     pub fn new(
         originals: RecordWalk<'a, E>,
         copies: RecordWalk<'a, E>,
@@ -60,7 +60,8 @@ impl<'a, E: Env> PartitionComparison<'a, E> {
         let source = self.originals.partition.clone();
         let mut count = 0;
         let mut older_left = self.start;
-        // While all originals equal the first, an older copy of the same record cannot be told from their copies.
+        // The target may begin with records that the source has deleted. As long as all source records equal the first one, such an
+        // older record cannot be distinguished from their copies.
         let mut leading = None;
         while let Some(original) = self.next_original().await? {
             let mut copy = self.next_copy().await?;
@@ -108,8 +109,8 @@ impl<'a, E: Env> PartitionComparison<'a, E> {
         while let Some(copy) = self.next_copy().await? {
             found.insert(digest_of(&copy.key), (state(&copy), copy.offset));
         }
-        // The keys whose last record differs so far. The source may have gone on, so a later record may mend that, or
-        // else must not count.
+        // The keys whose last record differs so far. The source may have received more records since the comparison began, so a
+        // later record either resolves the difference or is ignored.
         let mut wrong = BTreeMap::new();
         let mut right = BTreeMap::new();
         while let Some(original) = self.next_original().await? {
@@ -231,7 +232,7 @@ pub fn setting_differences(
     differences.collect()
 }
 
-/// A broker may spell a list or a truth value in its own way.
+/// A broker may spell a list or a boolean in its own way.
 fn words(value: &str) -> BTreeSet<String> {
     let word = |text: &str| match text.parse::<f64>() {
         Ok(number) if text.contains('.') => number.to_string(),
@@ -240,7 +241,7 @@ fn words(value: &str) -> BTreeSet<String> {
     value.split(',').map(|text| word(text.trim())).collect()
 }
 
-/// A deleted key equals one that was never there.
+/// The hash of a key's last record. A deleted key counts as equal to a key that never existed.
 fn state(record: &Record) -> Option<u64> {
     record.value.is_some().then(|| digest(record))
 }

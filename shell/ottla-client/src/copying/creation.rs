@@ -123,7 +123,7 @@ fn is_invalid(error: &Error) -> bool {
     error.code() == Some(ErrorCode::InvalidConfig)
 }
 
-/// Waits until a broker lists the topics with so many partitions. The controller answers before all brokers know.
+/// Waits until a broker lists the topics with this many partitions. The controller answers before all brokers know.
 pub async fn appeared<E: Env>(
     target: &Client<E>,
     mut awaited: BTreeMap<Str, usize>,
@@ -152,7 +152,7 @@ pub async fn appeared<E: Env>(
     Ok(found)
 }
 
-/// Counts the brokers that are away too. Otherwise a topic from the time of a restart would lack a replica for good.
+/// Counts the brokers, including those that are down. Otherwise a topic created during a restart would permanently lack a replica.
 pub async fn count_brokers<E: Env>(target: &Client<E>) -> Result<usize> {
     let mut ids = BTreeSet::new();
     match Admin::new(target.clone()).describe_brokers().await {
@@ -175,7 +175,7 @@ pub fn find<'a>(cluster: &'a Cluster, name: &Str) -> Result<Option<&'a Topic>> {
     Error::check(topic.error_code, || format!("find topic \"{name}\""), None).map(|()| Some(topic))
 }
 
-/// Limits for one request. Its answer has all settings of each topic, and must pass a slow link in time.
+/// Limits for one request. The response has all settings of each topic, and must arrive in time even over a slow link.
 const CREATED_TOPICS_MAX: usize = 40;
 const CREATED_PARTITIONS_MAX: i32 = 1000;
 const APPEAR_MAX: Duration = Duration::from_secs(10);

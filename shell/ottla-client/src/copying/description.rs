@@ -107,8 +107,8 @@ impl LeavingReplicas {
     }
 }
 
-/// The replication factor of a topic whose partitions have so many replicas. It is the least, because a move that is not
-/// known only adds replicas.
+/// The replication factor of a topic, from the replica counts of its partitions. The smallest count is used, because an unnoticed
+/// reassignment can only add replicas.
 pub fn replication_factor(counts: impl Iterator<Item = usize>) -> usize {
     counts.min().unwrap_or(1)
 }
@@ -197,7 +197,7 @@ pub const FOLLOWED: [&str; 10] = [
     BATCH_BYTES,
     TIMESTAMP_TYPE,
 ];
-/// The answer for so many topics passes a slow link in time.
+/// The most names in one request, so that the response arrives in time even over a slow link.
 const NAMES_MAX: usize = 40;
 const WAIT: Duration = Duration::from_millis(100);
 const WAITS_MAX: usize = 20;

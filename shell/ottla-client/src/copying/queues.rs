@@ -1,7 +1,8 @@
 //! Reads the progress of share groups from the records of `__share_group_state`, and gives it to a copy (KIP-932).
 //!
-//! The start offset that a coordinator stores trails by the last acknowledgement, and jobs finish out of order. So a copy
-//! that takes only the start offset runs finished jobs again. The state batches say which jobs are finished.
+//! The start offset that a share coordinator stores lags behind the last acknowledgement, and records ("jobs") are finished out of
+//! order. So a copy that took only the start offset would deliver finished records again. The state batches say which records are
+//! finished.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -203,6 +204,6 @@ async fn find_coordinator<E: Env>(target: &Client<E>, key: String) -> Result<Tar
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
-/// Acknowledged, and archived.
+/// The delivery states Acknowledged and Archived.
 const FINISHED: [i8; 2] = [2, 4];
 const SHARE_KEY_TYPE: i8 = 2;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_protocol::records::Record;
 use serde_json::Value;
 
-/// The name of a schema in a record. Other data can look like an id too, so it counts only if a registry knows it.
+/// A record's reference to its schema. Other data can look like an id too, so it counts only if a registry knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NamedSchema {
     Id(i32),

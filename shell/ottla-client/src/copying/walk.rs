@@ -26,10 +26,10 @@ pub struct RecordWalk<'a, E: Env> {
     /// The offsets that are not fetched yet.
     pub rest: Range<i64>,
     ready: std::vec::IntoIter<Record>,
-    /// It begins small, because most walks want only a few records.
+    /// The fetch size. It starts small, because most callers want only a few records.
     fetch_bytes: i32,
     pub fetched_bytes: usize,
-    /// The log began after the offset that the walk wanted.
+    /// The log start offset was higher than the first requested offset.
     pub has_skipped: bool,
 }
 
@@ -59,7 +59,7 @@ impl<'a, E: Env> RecordWalk<'a, E> {
                 deadline = None;
                 continue;
             }
-            // A commit is confirmed before its markers are written.
+            // The coordinator confirms a commit before the markers are written, so the transaction may look open for a moment.
             let env = self.client.env();
             if env.now() >= *deadline.get_or_insert(env.now() + MARKERS_MAX) {
                 return Ok(None);
@@ -68,7 +68,7 @@ impl<'a, E: Env> RecordWalk<'a, E> {
         }
     }
 
-    /// False if the walk cannot get further.
+    /// Fetches more records. Returns false if no further record can be read.
     async fn fill(&mut self) -> Result<bool> {
         let from = self.rest.start;
         let fetched = match self.fetch_with_retries().await {
@@ -197,7 +197,7 @@ pub async fn offsets<E: Env>(
 ) -> Result<BTreeMap<TopicPartition, i64>> {
     let wanted: Vec<_> = partitions.iter().map(|one| (one.clone(), spec)).collect();
     let found = Admin::new(client.clone()).list_offsets(&wanted, isolation).await?;
-    // The names in an answer would keep all of its bytes alive.
+    // The topic names in a response would keep its whole buffer alive, so use the caller's names.
     Ok(partitions.iter().filter_map(|one| Some((one.clone(), found.get(one)?.offset))).collect())
 }
 
@@ -214,7 +214,7 @@ pub async fn offset<E: Env>(
         .ok_or_else(|| Error::answer(-1, format!("find an offset of {of}"), None))
 }
 
-/// Stands for all that a copy keeps of a record.
+/// A hash of all parts of a record that a copy preserves.
 pub fn digest(record: &Record) -> u64 {
     digest_of(&(record.timestamp, &record.key, &record.value, &record.headers))
 }

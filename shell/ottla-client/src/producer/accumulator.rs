@@ -34,7 +34,7 @@ pub(super) struct ProducerBatch {
     records: Vec<PendingRecord>,
     size: usize,
     opened: MonoTime,
-    /// Position of its first record in its partition, from 1. Unlike the sequence, it outlasts a producer id.
+    /// Position of its first record in its partition, from 1. Unlike the sequence, it is not reset by a new producer id.
     number: u64,
     /// Set when the batch is first sent. Its bytes do not change after that, unless it is split.
     pub(super) sequence: Option<i32>,
@@ -43,7 +43,8 @@ pub(super) struct ProducerBatch {
     bytes: Option<Bytes>,
     /// The last error, reported if the batch expires.
     pub(super) last_error: Option<Error>,
-    /// It is part of a batch that may be in the log. The broker recognises no part, so its rejection proves nothing.
+    /// This batch was split from one that may already be in the log. The broker cannot recognise a part as a duplicate, so a
+    /// rejection does not prove that its records are missing.
     pub(super) is_in_doubt: bool,
 }
 
@@ -79,7 +80,7 @@ struct PartitionQueue {
 /// All partitions of a producer.
 pub(super) struct Accumulator {
     queues: BTreeMap<TopicPartition, PartitionQueue>,
-    /// Has every partition with a batch that is not in flight. The sending task looks at no other.
+    /// Has every partition with a batch that is not in flight. The sending task checks only these.
     waiting: BTreeSet<TopicPartition>,
     sticky: StickyPartitions,
     batch_bytes: usize,
@@ -248,7 +249,7 @@ impl Accumulator {
                 after: self.delivery_timeout,
             };
             let error = batch.last_error.get_or_insert_with(timeout).clone();
-            // In the same step as `unfinished`: a commit that waits for the last batch must see the failure.
+            // Record the failure in the same step that lowers `unfinished`, so that a commit waiting for the last batch sees it.
             self.fail_transaction(&error);
             // A batch that was sent before may or may not be in the log, so its sequence cannot be used again.
             self.needs_new_id |= batch.sequence.is_some() && batch.producer == self.producer;
@@ -452,7 +453,7 @@ impl PartitionQueue {
 
     /// Takes out the batches that are too old, or that a later one has overtaken.
     fn expire(&mut self, now: MonoTime, limit: Duration, mut expired: impl FnMut(ProducerBatch)) {
-        // All retries are answered before the first of these is sent, so none that is overtaken gets through.
+        // All retries are answered before the first requeued batch is sent, so every overtaken batch is caught here.
         while self.requeued.front().is_some_and(|batch| batch.number < self.appended_number) {
             self.requeued.pop_front().into_iter().for_each(&mut expired);
         }

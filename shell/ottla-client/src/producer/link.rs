@@ -37,7 +37,7 @@ const NEWEST: i16 = i16::MAX;
 /// Producer id and epoch.
 pub(crate) type ProducerIdentity = (i64, i16);
 
-/// The way to the transaction coordinator.
+/// A transactional producer's connection to its coordinator, with the state of the open transaction.
 pub(crate) struct TransactionLink<E: Env> {
     client: Client<E>,
     lane: Lane,

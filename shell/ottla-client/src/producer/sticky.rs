@@ -21,8 +21,8 @@ impl StickyPartitions {
         StickyPartitions { turns: BTreeMap::new(), turn_bytes: TURN_BYTES.min(batch_bytes) }
     }
 
-    /// The partition for a record of `size` bytes. A turn lasts while the record `joins_batch` of its partition, so that
-    /// a fast producer still sends full batches. `next` gets the partition whose turn has ended.
+    /// Chooses the partition for a record of `size` bytes. The partition does not change while the record still fits into its open
+    /// batch (`joins_batch`), so that a fast producer sends full batches. `next` picks the next partition, given the previous one.
     pub(super) fn choose(
         &mut self,
         (topic, partitions): (&Str, usize),

@@ -1,11 +1,15 @@
 //! Transactions: records in many partitions, and offsets of a group, that become visible together or never.
 //!
-//! ```ignore
+//! ```no_run
+//! # use ottla_client::{Client, ProducerRecord, TransactionOptions, TransactionWriter};
+//! # async fn write<E: ottla_env::Env>(client: Client<E>) -> Result<(), Box<dyn std::error::Error>> {
 //! let mut writer = TransactionWriter::open(client, TransactionOptions::new("copier-1")).await?;
 //! let transaction = writer.begin().await?;
 //! transaction.send(ProducerRecord::new("orders", "a")).await?;
 //! transaction.send(ProducerRecord::new("stock", "b")).await?;
 //! transaction.commit().await?;
+//! # Ok(())
+//! # }
 //! ```
 //!
 //! `examples/copy.rs` reads, writes and commits the offsets of what it has read in one transaction.
@@ -31,6 +35,7 @@ pub struct TransactionOptions {
     pub transactional_id: Str,
     /// The coordinator aborts a transaction that takes longer.
     pub timeout: Duration,
+    /// The settings for batching and sending the records.
     pub producer: ProducerOptions,
 }
 
@@ -121,8 +126,8 @@ impl<E: Env> TransactionWriter<E> {
         let mut phase = self.state.phase.lock().await;
         self.state.end_last(&mut phase).await?;
         let is_upgraded = self.state.link().begin().await && self.number > 0;
-        // The marker of the last transaction may be on its way. Records of the newer protocol do not wait for it, so in the
-        // same epoch they would share that transaction's outcome.
+        // The marker of the last transaction may not be written yet. In the KIP-890 protocol records do not wait for it, so without
+        // a new epoch they could become part of that transaction.
         if let TransactionPhase::Ended { must_renew, .. } = &mut *phase {
             *must_renew |= is_upgraded;
         }
@@ -337,13 +342,14 @@ impl<E: Env> WriterState<E> {
         Ok(committed)
     }
 
-    /// Takes over the producer's next id and epoch. The older protocol has none, so the next transaction must get them.
+    /// Applies the producer id and epoch that EndTxn returned. The protocol before KIP-890 returns none; then the next transaction
+    /// must request a new epoch.
     fn ended(&self, committed: bool, next: Option<ProducerIdentity>) -> TransactionPhase {
         next.into_iter().for_each(|identity| self.continue_as(identity));
         TransactionPhase::Ended { committed, must_renew: next.is_none() }
     }
 
-    /// Gets a new epoch if the last transaction has left that to this one. A failure does not change its outcome.
+    /// Requests a new epoch if the last transaction ended without one. A failure does not change that transaction's outcome.
     async fn renew_if_due(&self, phase: &mut TransactionPhase) -> Result<()> {
         let TransactionPhase::Ended { committed, must_renew: true } = *phase else { return Ok(()) };
         let identity = self.link().renew().await.map_err(|refusal| note(phase, refusal))?;

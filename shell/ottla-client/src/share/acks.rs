@@ -1,6 +1,7 @@
 //! The acknowledgements that wait for one leader, and their division into requests.
 //!
-//! A leader takes all acknowledgements of a partition or none. So one that it may refuse must not travel with the others.
+//! A leader accepts either all acknowledgements of a partition or none. So an acknowledgement that it may reject must be sent
+//! separately.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,7 @@ pub(super) struct QueuedAck {
     last: i64,
     code: i8,
     lock: u64,
-    /// It travels only with those of the same lock.
+    /// This acknowledgement is sent only together with those of records that were locked by the same fetch.
     is_apart: bool,
     /// `None` if the consumer itself acknowledges offsets that the application never saw.
     asked: Option<(TopicPartition, ShareAck)>,

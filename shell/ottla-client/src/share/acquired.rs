@@ -17,7 +17,7 @@ pub(super) struct AcquiredOffsets {
     pub(super) fault: Option<BatchError>,
 }
 
-/// Unpacks records while there are `bytes_left` and `open` goes on, and releases the others.
+/// Decodes records until `bytes_left` is used up or `open` postpones a batch, and releases the remaining offsets.
 pub(super) fn pick(
     topic: &Str,
     answer: &PartitionData,
@@ -64,7 +64,7 @@ pub(super) fn pick(
                 });
             }
         }
-        // A gap finishes an offset for good, so it needs proof that no record is there.
+        // Acknowledging an offset as a gap is final, so it needs proof that the offset has no record.
         let proven = fetched.position.max(next).min(range.last_offset.saturating_add(1));
         unseen(next, proven - 1, GAP);
         unseen(proven, range.last_offset, ShareAck::Release as i8);

@@ -67,7 +67,7 @@ impl<E: Env> ShareConsumer<E> {
         self.outcomes.drain(..self.outcomes.len().saturating_sub(OUTCOMES_KEPT_MAX));
     }
 
-    /// Gives back the records of a late fetch that have waited here for half of their lock. Their work could not begin in
+    /// Releases records of a late fetch that have been buffered for half of their lock duration. They could not be processed in
     /// time.
     pub(super) fn release_stale(&mut self) {
         let (now, Some(lock)) = (self.client.env().now(), self.lock_duration) else { return };
@@ -147,7 +147,7 @@ impl<E: Env> ShareConsumer<E> {
         self.outcomes.extend(session.acks.settle(sent, results_of(answer)));
     }
 
-    /// The locks of the session are gone, or out of reach. The next fetch opens another one.
+    /// The session's locks are lost, or can no longer be acknowledged. The next fetch opens a new session.
     fn end_session(&mut self, broker: i32, error: &Error) {
         let Some(session) = self.sessions.get_mut(&broker) else { return };
         self.serial += 1;
@@ -158,7 +158,7 @@ impl<E: Env> ShareConsumer<E> {
         self.records.retain(|record| record.origin.session != ended.number);
     }
 
-    /// Pauses the fetches from a broker. The application hears of an error that cannot pass, or has lasted too long.
+    /// Pauses the fetches from a broker. The application gets the error if it is permanent or has lasted too long.
     fn note_trouble(&mut self, broker: i32, error: Error) {
         let Some(session) = self.sessions.get_mut(&broker) else { return };
         let (now, options) = (self.client.env().now(), self.client.options());

@@ -1,5 +1,5 @@
-//! Takes and acknowledges records without a share session, for a server that acts for workers who come and go. One node
-//! may take a record and another acknowledge it (ADR 45).
+//! Acquires and acknowledges records without a share session, for a server that acts on behalf of short-lived workers. One such
+//! fetch is a "take", and its locks are a "lease". One node may take a record and another acknowledge it (ADR 45).
 
 use std::time::Duration;
 
@@ -23,27 +23,36 @@ pub struct LeaseLine<E: Env> {
     lane: Lane,
 }
 
-/// The locks of one take in one topic, at one leader. Any number will do that other takes are unlikely to have.
+/// Identifies the locks that one fetch acquires in one topic, at one leader.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ShareLease {
+    /// The node id of the leader that holds the locks.
     pub broker: i32,
+    /// The id of the share group.
     pub group: Str,
+    /// The name of the topic whose records are locked.
     pub topic: Str,
+    /// The id of that topic, by which the requests address it.
     pub topic_id: Uuid,
+    /// Identifies the lease at the leader. Choose it at random, so that other leases are unlikely to have the same number.
     pub number: u32,
 }
 
-/// The limits of one take.
+/// The limits of one fetch under a lease.
 #[derive(Debug, Clone, Copy)]
 pub struct LeaseTerms {
+    /// The most records to lock.
     pub records_max: i32,
+    /// The most bytes of batches to fetch.
     pub bytes_max: i32,
+    /// How long the leader may wait for records if it has none.
     pub wait: Duration,
     /// The leader first checks that nobody has changed the group's offsets.
     pub confirms: bool,
 }
 
-/// The answer to a take. Its batches are not unpacked, so that the caller chooses the thread and counts the memory.
+/// The response to one fetch under a lease. Its batches are not decompressed yet, so that the caller can choose the thread and
+/// account for the memory.
 #[derive(Debug)]
 pub struct LeasedBatches {
     lease: ShareLease,
@@ -52,27 +61,31 @@ pub struct LeasedBatches {
     came_at: MonoTime,
 }
 
-/// The records of a take.
+/// The decoded records of one fetch under a lease.
 #[derive(Debug, Default)]
 pub struct LeasedRecords {
+    /// The records that are now locked for this lease.
     pub records: Vec<LockedRecord>,
+    /// How long the locks last, in milliseconds.
     pub lock_ms: i32,
     /// The error of one partition. Others may have given records.
     pub trouble: Option<Error>,
-    /// The records have filled the limit for unpacked bytes, or a batch was not opened. Further ones are to be released.
+    /// Decoding stopped early, at the limit for decompressed bytes or at a postponed batch. The remaining records must be released.
     pub is_cut: bool,
-    /// For the locked offsets that are not among `records`.
+    /// The acknowledgements for the locked offsets that are not among `records`.
     rest: Vec<(SharePartitionId, QueuedAck)>,
 }
 
-/// The unpacked records of a take have at most so many times its `bytes_max`, and one record more.
+/// The decompressed records of one fetch may have this many times its `bytes_max`, plus one record.
 const UNPACKED_TIMES: usize = 4;
 /// A lease has no member, but the requests need a name.
 const MEMBER_ID: Str = Str::from_static("lease");
-/// An epoch that continues a session. A leader that knows no leases refuses it, and so locks nothing.
+/// A session epoch that is only valid within an existing session. A leader without support for leases rejects it, and so locks
+/// nothing.
 const EPOCH: i32 = 1;
 
 impl<E: Env> LeaseLine<E> {
+    /// Creates a line with its own connections. It does not connect yet.
     pub fn new(client: Client<E>) -> Self {
         LeaseLine { lane: client.new_lane(), client }
     }
@@ -185,8 +198,8 @@ impl<E: Env> Drop for LeaseLine<E> {
 }
 
 impl LeasedBatches {
-    /// Reads the records until `open` leaves a batch closed. It may be called again, and [`LeaseLine::settle_rest`] must
-    /// follow the last call.
+    /// Reads the records until `open` postpones a batch. It may be called again, and [`LeaseLine::settle_rest`] must follow the
+    /// last call.
     pub fn unpack(&self, open: BatchOpener<'_>) -> LeasedRecords {
         let LeasedBatches { lease, answer, .. } = self;
         let mut taken =

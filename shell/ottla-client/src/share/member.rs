@@ -119,7 +119,7 @@ impl<E: Env> BeatingMember<E> {
     async fn run(self: Arc<Self>) {
         let (env, options) = (self.client.env(), self.client.options());
         let mut pause = options.retry_backoff;
-        // The time since the last success would also count a pause of this process.
+        // Measure from the first failure, because the time since the last success would include a pause of this process.
         let mut failing_since = None;
         // The topics that the coordinator knows. A heartbeat with topics also makes it repeat the assignment.
         let mut told = None;

@@ -46,9 +46,13 @@ impl Deref for LockedRecord {
 #[non_exhaustive]
 #[repr(i8)]
 pub enum ShareAck {
+    /// The record was processed, and is not delivered again.
     Accept = 1,
+    /// The record is given back for another delivery, unless it has reached the group's delivery limit.
     Release = 2,
+    /// The record cannot be processed, and is not delivered again.
     Reject = 3,
+    /// The member is still working on the record, so its lock starts again (KIP-1222).
     Renew = 4,
 }
 
@@ -56,8 +60,11 @@ pub enum ShareAck {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AckOutcome {
+    /// The partition of the record.
     pub partition: TopicPartition,
+    /// The record's offset in its partition.
     pub offset: i64,
+    /// The acknowledgement that was sent.
     pub ack: ShareAck,
     /// `Ok` if the leader has stored the acknowledgement, or the group had finished the record already. After an error
     /// the acknowledgement may have counted or not.
@@ -75,6 +82,6 @@ pub(super) struct LockOrigin {
     pub(super) partition: SharePartitionId,
     /// Records with the same number were locked together, so they expire together.
     pub(super) lock: u64,
-    /// About the end of the first lock.
+    /// The approximate time at which the lock expires unless it is renewed.
     pub(super) until: MonoTime,
 }

@@ -84,7 +84,8 @@ impl<E: Env> ShareConsumer<E> {
             if self.sessions.values().any(|one| one.is_fetching() && now < one.overdue_at) {
                 return next;
             }
-            // The leaders take turns and share the wait. None waits until all of them have had nothing.
+            // The leaders are asked in turn and divide the wait between them. No fetch waits until every leader has returned an
+            // empty response.
             let count = by_leader.len();
             wait /= u32::try_from(count).unwrap_or(u32::MAX).max(1);
             if self.empty_fetches + 1 < count {
@@ -214,7 +215,7 @@ impl<E: Env> ShareConsumer<E> {
 
     /// Closes the sessions, which releases their records.
     pub(super) async fn close_sessions(&mut self) {
-        // A fetch under way may still bring gaps.
+        // A fetch in flight may still return gaps, which must be acknowledged.
         while self.sessions.values().any(|session| session.request.is_some()) {
             self.next_answer().await;
             self.send_acks();

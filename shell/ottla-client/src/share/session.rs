@@ -23,7 +23,7 @@ pub(super) struct LeaderSession<E: Env> {
     pub(super) number: u64,
     /// `None` until the first fetch is answered.
     pub(super) connection: Option<Arc<Connection<E>>>,
-    /// Of the next request.
+    /// The session epoch of the next request.
     pub(super) epoch: i32,
     /// The partitions that the leader has in the session.
     pub(super) partitions: NamedPartitions,
@@ -31,7 +31,7 @@ pub(super) struct LeaderSession<E: Env> {
     /// The request under way, and its acknowledgements.
     pub(super) request: Option<Task>,
     pub(super) sent: AckQueue,
-    /// From then on, the request under way keeps no other leader from being asked.
+    /// After this time, the request in flight no longer delays fetches from other leaders.
     pub(super) overdue_at: MonoTime,
     pub(super) trouble: Option<SessionTrouble>,
 }
@@ -67,7 +67,7 @@ impl<E: Env> LeaderSession<E> {
         self.request.is_some() && self.sent.is_empty()
     }
 
-    /// Notes the begin of a request for which the leader may take `wait`.
+    /// Records the start of a request that the leader may delay for `wait`.
     pub(super) fn expect_answer(&mut self, now: MonoTime, wait: Duration) {
         self.overdue_at =
             now + wait + if self.trouble.is_some() { PATIENCE / 10 } else { PATIENCE };

@@ -1,5 +1,5 @@
-//! Asks all nodes of a cluster at once: every node about itself, and a few about the whole cluster. The first good
-//! answer to each question counts. The whole round ends after [`ASK_MAX`], even if a node is gone, stopped or hangs.
+//! Queries all nodes of a cluster concurrently: every node about itself, and a few about the whole cluster. The first successful
+//! response to each request is used. Everything ends after [`ASK_MAX`], even if a node is down or hangs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::node_build::NodeBuild;
 use crate::options::ClientOptions;
 use crate::topic_partition::TopicPartition;
 
-/// Limit for all questions together, except that about `min.insync.replicas`.
+/// Time limit for all requests together, except the one for `min.insync.replicas`.
 const ASK_MAX: Duration = Duration::from_millis(1300);
 /// Limit for the question about `min.insync.replicas`, asked only if replicas are missing.
 const MIN_INSYNC_MAX: Duration = Duration::from_millis(300);
@@ -34,6 +34,7 @@ const REPORTS_MAX: usize = 64;
 /// Result of contacting a node at its address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NodeContact {
+    /// The node answered.
     Answers,
     /// The machine or the network refused the connection.
     Gone,
@@ -63,7 +64,7 @@ pub(super) struct ClusterAnswers {
     pub(super) moving: BTreeMap<TopicPartition, Reassignment>,
     pub(super) slow: Vec<SlowBroker>,
     pub(super) balancer_findings: Vec<BalancerFinding>,
-    /// Of the nodes that are only controllers.
+    /// The versions of the nodes that are only controllers.
     pub(super) controller_builds: BTreeMap<i32, NodeBuild>,
     /// `min.insync.replicas` of topics with missing replicas.
     pub(super) min_insync: BTreeMap<Str, usize>,
@@ -74,7 +75,7 @@ enum NodeReport {
     Node(i32, NodeAnswers),
     Topics(Arc<str>, Cluster),
     Quorum(Arc<str>, Quorum),
-    /// The user may not describe the cluster. Every verdict on it would be wrong.
+    /// The user may not describe the cluster, so its health cannot be judged.
     Denied(Error),
     Controller(ControllerReport),
     ControllerBuilds(BTreeMap<i32, NodeBuild>),
@@ -191,13 +192,13 @@ async fn first_answer<E: Env>(
     if let Ok(Some(found)) = found.await {
         return Ok(found);
     }
-    // A node that refuses, or an address that is none, says more than those that cannot be reached.
+    // Prefer an error about a rejected request or a malformed address: it is more useful than "unreachable".
     if let Some(error) = failure {
         return Err(error);
     }
     reasons.extend(silent.iter().map(|address| no_answer(address)));
     let (address, reason) = (options.bootstrap.join(","), reasons.join("; "));
-    // The error names the address itself. Only several addresses need it in front of each reason.
+    // The error already names the address. It is repeated before each reason only if there are several addresses.
     let reason = reason.strip_prefix(&format!("{address}: ")).unwrap_or(&reason).to_owned();
     Err(Error::Connect { address, reason })
 }

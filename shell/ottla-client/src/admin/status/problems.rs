@@ -17,7 +17,9 @@ const NAMED_REPLICAS_MAX: usize = 5;
 #[derive(Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClusterProblem {
+    /// A description of the problem, for people to read.
     pub problem: String,
+    /// The affected nodes, partitions or directories, one text for each.
     pub places: Vec<String>,
 }
 
@@ -124,7 +126,7 @@ fn findings(view: &ClusterStatus) -> impl Iterator<Item = ClusterProblem> {
             kinds.entry(finding.problem.clone()).or_default().push(place);
         }
     }
-    // Such a broker is down or decommissioned, which is reported by itself.
+    // Findings about a broker that is down or decommissioned are skipped, because that is reported separately.
     for finding in &view.balancer_findings {
         let problem = format!(
             "{}the balancer cannot move replicas: {}",

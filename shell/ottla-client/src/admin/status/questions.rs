@@ -1,4 +1,4 @@
-//! The questions. Each is one request on an open connection and is never retried.
+//! The requests from which the cluster status is built. Each is sent on an open connection and is never retried.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +31,9 @@ const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LogDirStatus {
+    /// The directory's path on the node.
     pub path: String,
+    /// The node reports an error for the directory, and serves no replica from it.
     pub is_offline: bool,
     /// Free and total bytes, if the node reports them.
     pub space: Option<(u64, u64)>,

@@ -1,4 +1,5 @@
-//! The state of a directory's scrubber and repairs. It travels in a tagged field of the directory in DescribeLogDirs.
+//! The state of a log directory's scrubber (the background check for corruption) and of its repairs. It is sent in a tagged field
+//! of the directory in DescribeLogDirs.
 
 use ottla_protocol::RawTaggedField;
 use ottla_protocol::private_fields::ScrubCounts;
@@ -9,9 +10,9 @@ use ottla_protocol::private_fields::ScrubCounts;
 pub struct ScrubStatus {
     /// Ranges of offsets that are damaged now.
     pub damaged: u64,
-    /// Ranges that are whole again, since the node's start.
+    /// The number of ranges that were repaired since the node started.
     pub repairs: u64,
-    /// Time since the scrubber has finished a round. `None` before the first.
+    /// Time since the scrubber last finished checking the whole directory. `None` before its first pass.
     pub age_ms: Option<i64>,
 }
 

@@ -15,23 +15,30 @@ use crate::cluster::Partition;
 use crate::node_build::NodeBuild;
 use crate::topic_partition::TopicPartition;
 
-/// A running observer fetches twice a second. The leader lists one that has gone for minutes.
+/// A running observer fetches twice a second. The leader keeps listing a stopped observer for minutes, so age must decide.
 const OBSERVER_AGE_MAX_MS: i64 = 2_000;
 
 /// A node of a cluster.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct NodeStatus {
+    /// The node's `node.id`.
     pub id: i32,
+    /// "host:port", if the node's address is known.
     pub address: Option<String>,
+    /// The broker's `broker.rack`, if it has one.
     pub rack: Option<String>,
     /// `None` unless the node runs Ottla 0.4.0 or later, and answers.
     pub build: Option<NodeBuild>,
     /// `None` for a node that is no broker.
     pub broker: Option<BrokerStatus>,
+    /// The node is a voter of the metadata quorum.
     pub is_voter: bool,
+    /// The node leads the metadata quorum, so it is the active controller.
     pub is_quorum_leader: bool,
+    /// The number of partitions that the node leads.
     pub leaders: usize,
+    /// The number of partitions with a replica on this node.
     pub replicas: usize,
     /// Metadata records that the node has not read yet; `None` if unknown.
     pub metadata_lag: Option<i64>,
@@ -47,14 +54,17 @@ pub struct NodeStatus {
 pub struct BrokerStatus {
     /// The controller lets the broker lead partitions and serve clients.
     pub is_unfenced: bool,
+    /// Whether the broker answered at its advertised address.
     pub contact: NodeContact,
     /// The broker was decommissioned and takes no new replicas.
     pub is_closed: bool,
     /// The broker stalls again and again, so it gets no leaderships.
     pub is_slow: bool,
-    /// It is slow, and each write to its disk takes long.
+    /// The broker is slow because each write to its disk takes long.
     pub has_slow_disk: bool,
+    /// The broker's log directories. Empty if it did not answer.
     pub log_dirs: Vec<LogDirStatus>,
+    /// The problems and notes that the broker reports about itself, such as missing records.
     pub findings: Vec<NodeFinding>,
 }
 
@@ -62,14 +72,17 @@ pub struct BrokerStatus {
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct PartitionStates {
+    /// The number of partitions in the cluster.
     pub total: usize,
     /// Fewer replicas are in sync than `min.insync.replicas`, so produce requests with acks=all fail.
     pub below_min_insync: Vec<String>,
+    /// The partitions that have no leader, and so can be neither read nor written.
     pub without_leader: Vec<String>,
-    /// Those without a leader whose brokers are all up, and lack the directories that had the replicas.
+    /// The leaderless partitions whose brokers are all up, but have lost the directories that held the replicas.
     pub on_lost_disks: Vec<String>,
     /// The leader does not answer, and no other has been elected yet.
     pub leader_away: Vec<String>,
+    /// The partitions with a replica that is out of sync. Replicas that a reassignment adds do not count.
     pub under_replicated: Vec<String>,
     /// Somebody asked for other replicas, and the move is in progress.
     pub moving: Vec<String>,
@@ -81,12 +94,17 @@ pub struct PartitionStates {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct ClusterStatus {
+    /// The id that the cluster got when it was first formatted.
     pub cluster_id: String,
+    /// The metadata quorum. `None` if no node could describe it in time.
     pub quorum: Option<Quorum>,
+    /// All known brokers and controllers, in the order of their ids.
     pub nodes: Vec<NodeStatus>,
+    /// The partitions that have a problem, grouped by the problem.
     pub partitions: PartitionStates,
     /// The partitions that lack a leader or a replica in sync, in order.
     pub ailing: Vec<(Str, Partition)>,
+    /// The reassignments in progress.
     pub moves: BTreeMap<TopicPartition, Reassignment>,
     pub(super) balancer_findings: Vec<BalancerFinding>,
 }
@@ -202,7 +220,8 @@ fn add_quorum(nodes: &mut BTreeMap<i32, NodeStatus>, quorum: &Quorum) {
     let lead = quorum.voters.iter().find(|voter| voter.id == quorum.leader_id);
     let log_end = lead.map(|leader| leader.log_end_offset).filter(|offset| *offset >= 0);
     let now_ms = lead.map(|leader| leader.last_caught_up_ms).filter(|ms| *ms >= 0);
-    // The leader lists a node once for each disk that it has had. The one that fetched last comes last, and counts.
+    // The leader lists a node once for each directory id that the node has had. The entry with the latest fetch is sorted last, so
+    // it wins.
     let replicas = quorum.observers.iter().map(|observer| (false, observer));
     let mut replicas: Vec<(bool, &QuorumReplica)> =
         replicas.chain(quorum.voters.iter().map(|voter| (true, voter))).collect();

@@ -1,4 +1,4 @@
-//! Adds the ends of the partitions to a survey of groups, and the first record that each group has not read.
+//! Adds the end offsets of the partitions to a survey of groups, and the first record that each group has not read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::client::Target;
 use crate::error::Result;
 use crate::extensions::{NextRecord, TIME_ASKER, reflected};
 
-/// Time that a broker may spend on reading records. It remembers their times, so the next survey gets further.
+/// Time that a broker may spend on reading records. The broker caches their timestamps, so the next survey gets further.
 const READ_MAX_MS: i32 = 100;
 const CONSUMER: i32 = -1;
 const LATEST: i64 = -1;
@@ -52,7 +52,7 @@ impl<E: Env> Admin<E> {
         Ok(())
     }
 
-    /// For the rows of groups that have their ends, and whose leaders the client knows.
+    /// Adds the first unread record to each row. The rows must have their end offsets, and the client must know the leaders.
     pub(in crate::admin) async fn add_next_records(&self, groups: &mut [Vec<PartitionLag>]) {
         let (mut read, cluster) = (ReadPartitions::of(groups.iter()), self.client.cluster());
         for PartitionLag { partition: at, end, .. } in groups.iter().flatten() {
@@ -66,7 +66,7 @@ impl<E: Env> Admin<E> {
         read.fill(groups.iter_mut(), self.client.env().wall_ms());
     }
 
-    /// Without an answer, the lag counts all offsets behind the committed one and has no age.
+    /// Without an answer, the lag counts all offsets after the committed one and has no age.
     async fn ask_next_records(&self, read: &mut ReadPartitions, mut failed: FailedBrokers) {
         for (_, answer) in self.round(read.requests(TIME_ASKER), &mut failed).await {
             read.each_answer(&answer, ReadPartition::add_next);
@@ -112,7 +112,7 @@ impl ReadPartitions {
         }
     }
 
-    /// The request of each leader: for the ends, or for the times at the offsets below them.
+    /// Builds one ListOffsets request per leader: for the end offsets, or for the timestamps at the committed offsets.
     fn requests(&self, replica_id: i32) -> Vec<(i32, ListOffsetsRequest)> {
         let mut by_leader = BTreeMap::<i32, Vec<ListOffsetsTopic>>::new();
         for (name, partitions) in &self.0 {

@@ -99,7 +99,8 @@ async fn send<E: Env>(
     client.call(Target::Broker(broker), lane, request, Duration::ZERO).await
 }
 
-/// The next heartbeat, and what the coordinator knows after it. It repeats nothing that is known already.
+/// Builds the next heartbeat, and returns it with the state that the coordinator will know afterwards. Fields that the coordinator
+/// already knows are left out.
 fn next_request(
     profile: &MemberProfile,
     fields: &mut MemberFields,
@@ -119,8 +120,8 @@ fn next_request(
     }
     let known = fields.reported.as_ref();
     if known.map(|known| &known.topics) != Some(&fields.topics) {
-        // An empty value ends the other kind of subscription. Any heartbeat that had it may have arrived, also if it was
-        // not answered.
+        // When the subscription changes between topic names and a pattern, an empty value must clear the other kind. This holds if
+        // any heartbeat carried that kind, because even an unanswered heartbeat may have arrived.
         match &fields.topics {
             WantedTopics::Named(topics) => {
                 fields.sent.names = true;
@@ -161,7 +162,7 @@ pub(super) fn farewell(
     }
 }
 
-/// Takes over an answer. `reported` was known to the coordinator with its request.
+/// Applies a heartbeat response. `reported` is the state that its request told the coordinator.
 fn react(
     profile: &MemberProfile,
     fields: &mut MemberFields,
@@ -216,7 +217,7 @@ fn refusal(profile: &MemberProfile, answer: &ConsumerGroupHeartbeatResponse) -> 
     Error::answer(answer.error_code, doing, own.or(answer.error_message.as_ref().map(Str::as_str)))
 }
 
-/// Adds what to do if the cluster does not know this protocol.
+/// Adds advice to the error if the cluster does not support this protocol.
 fn explained(error: Error) -> Error {
     match error {
         Error::Unsupported { api, address, reason } => {

@@ -146,7 +146,7 @@ impl SharedMember {
         self.beat.notified().await;
     }
 
-    /// Lets the consumer look at the state.
+    /// Wakes the consumer's poll, so that it checks the state.
     pub(super) fn wake_poll(&self) {
         self.wake.notify_one();
     }

@@ -323,9 +323,8 @@ fn a_recreated_topic_gets_one_batch_at_first() {
     assert!(take(&mut accumulator, 2).is_some());
 }
 
-/// Goal: a batch is not written behind a later one. Method: three batches are in flight when the topic is recreated. Only
-/// the last reaches it, and is accepted. The first fails, so the producer gets a new id, and the second is rejected under
-/// the old one.
+/// Goal: a batch is not written after a later one. Method: three batches are in flight when the topic is recreated. Only the last
+/// reaches it, and is accepted. The first fails, so the producer gets a new id, and the second is rejected under the old one.
 #[test]
 fn an_overtaken_batch_is_not_sent_under_a_new_id() {
     for is_answer_lost in [true, false] {

@@ -178,7 +178,7 @@ fn a_voter_has_a_new_disk() {
     assert_eq!(with_observer_at(99), NOTHING);
 }
 
-/// Goal: a controller that is no broker is missed after seconds, although it lacks only a few records.
+/// Goal: a controller that is no broker is reported within seconds, although it lacks only a few records.
 #[test]
 fn a_voter_has_stopped_fetching() {
     let mut answers = answers();
