@@ -309,8 +309,14 @@ mod tests {
         cat.args([&file, &file, &file]).stdout(std::process::Stdio::piped());
         cat.stderr(std::process::Stdio::piped());
         if let Err(reason) = probe() {
-            // Some containers do not allow watching calls.
-            return println!("skipped: {reason}");
+            // Some containers do not allow watching calls. The test runner hides what a passing test prints with
+            // `eprintln!`, so write to standard error directly.
+            let warning = format!(
+                "\nWARNING: the_second_open_of_a_file_fails was SKIPPED and has checked nothing: {reason}\n"
+            );
+            std::io::Write::write_all(&mut std::io::stderr(), warning.as_bytes()).unwrap();
+            std::fs::remove_dir_all(&folder).unwrap();
+            return;
         }
         let (child, watch) = CallWatch::start(cat, &folder, Some(fault)).unwrap();
         let output = child.wait_with_output().unwrap();
