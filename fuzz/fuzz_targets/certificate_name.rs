@@ -1,4 +1,4 @@
-//! See `ottla_fuzz::target::tls`.
+//! The libFuzzer entry point of the target `certificate_name`, which is defined in `ottla_fuzz::target::tls`.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

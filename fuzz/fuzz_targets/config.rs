@@ -1,4 +1,4 @@
-//! See `ottla_fuzz::target::config`.
+//! The libFuzzer entry point of the target `config`, which is defined in `ottla_fuzz::target::config`.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

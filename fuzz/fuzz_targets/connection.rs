@@ -1,4 +1,4 @@
-//! See `ottla_fuzz::target::connection`.
+//! The libFuzzer entry point of the target `connection`, which is defined in `ottla_fuzz::target::connection`.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! See `ottla_fuzz::target::tls`.
+//! The libFuzzer entry point of the target `handshake`, which is defined in `ottla_fuzz::target::tls`.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! See `ottla_fuzz::target::batches`.
+//! The libFuzzer entry point of the target `legacy`, which is defined in `ottla_fuzz::target::batches`.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

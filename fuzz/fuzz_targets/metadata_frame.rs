@@ -1,4 +1,4 @@
-//! See `ottla_fuzz::target::logs`.
+//! The libFuzzer entry point of the target `metadata_frame`, which is defined in `ottla_fuzz::target::logs`.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! See `ottla_fuzz::target::schemas`.
+//! The libFuzzer entry point of the target `pattern`, which is defined in `ottla_fuzz::target::schemas`.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

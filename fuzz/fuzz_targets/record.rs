@@ -1,4 +1,4 @@
-//! See `ottla_fuzz::target::wire`.
+//! The libFuzzer entry point of the target `record`, which is defined in `ottla_fuzz::target::wire`.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! See `ottla_fuzz::target::disk`.
+//! The libFuzzer entry point of the target `recovery`, which is defined in `ottla_fuzz::target::disk`.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

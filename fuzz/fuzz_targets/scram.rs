@@ -1,4 +1,4 @@
-//! See `ottla_fuzz::target::logins`.
+//! The libFuzzer entry point of the target `scram`, which is defined in `ottla_fuzz::target::logins`.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! See `ottla_fuzz::target::codecs`.
+//! The libFuzzer entry point of the target `snappy`, which is defined in `ottla_fuzz::target::codecs`.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! See `ottla_fuzz::target::telemetry`.
+//! The libFuzzer entry point of the target `telemetry`, which is defined in `ottla_fuzz::target::telemetry`.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

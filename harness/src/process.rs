@@ -86,7 +86,7 @@ impl NodeProcess {
         self.signal("-TERM");
     }
 
-    /// Stops the process in good order. Returns the time it took.
+    /// Stops the process gracefully. Returns the time it took.
     pub fn stop(&mut self) -> Result<Duration, String> {
         self.ask_to_stop();
         self.await_end()

@@ -17,7 +17,7 @@ pub fn retry<T, E>(
     }
 }
 
-/// Looks until it finds something; `None` after the limit.
+/// Calls `look` until it returns a value; `None` after the time limit.
 pub fn poll<T>(limit: Duration, pause: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
     retry(limit, pause, || look().ok_or(())).ok()
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask all-features`: runs `conformance/all_features`, whose applications and whose reader are librdkafka.
+//! `cargo xtask all-features`: runs `conformance/all_features`, whose applications and verifying reader use librdkafka.
 
 use std::process::Command;
 

@@ -1,7 +1,6 @@
-//! `cargo xtask chaos` and `cargo xtask mixed`: run a cluster of real processes, and kill, pause and disconnect its
-//! nodes under the load of real clients. At the end, the judge compares the remaining records with the answers that
-//! clients got, and the replicas are compared byte for byte. A seed determines the disturbances, but not their exact
-//! timing.
+//! `cargo xtask chaos` and `cargo xtask mixed`: run a cluster of real processes, and kill, pause and disconnect its nodes under the
+//! load of real clients. At the end, the history checker (`ottla-judge`) compares the remaining records with the answers that
+//! clients got, and the replicas are compared byte for byte. A seed determines the disturbances, but not their exact timing.
 
 mod churn;
 mod measure;
@@ -114,7 +113,7 @@ fn disturb(
     if let (Some(_), Some(binary)) = (&options.upgrade_from, &options.run.binary) {
         upgrade::node_by_node(cluster, binary, &mut drivers, &mut report)?;
     }
-    // The control also destroys topics, so none are created and deleted then.
+    // A control run (deliberate data loss) destroys topics too, so it does not create and delete any.
     let churn = options.churns().then(|| Churn::start(cluster.addresses(), options.run.seed));
     let (can_cut, has_power) = (cluster.network.can_be_cut(), !cluster.disks.is_empty());
     let mut acts = options.acts.clone();
@@ -209,7 +208,7 @@ fn act(cluster: &mut TestCluster, round: &ChaosRound, target: u16) -> Result<(),
         }
         Act::Pause => cluster.node(target).pause(),
         Act::Move => {
-            // The next two, whoever they are; what is refused now is asked for again later.
+            // Reassign to the next two brokers, whatever their state. A request that is rejected now is repeated later.
             let mut replicas = cluster.broker_ids();
             let count = replicas.len();
             replicas.rotate_left(usize::from(target) % count.max(1));
@@ -251,8 +250,8 @@ fn act(cluster: &mut TestCluster, round: &ChaosRound, target: u16) -> Result<(),
     cluster.network.heal(count)
 }
 
-/// The control: kills all nodes and loses all data that is not synced. Without disks of their own, it cuts off synced
-/// bytes instead, as if the disks had lied.
+/// The control run, which shows that the checks detect data loss: kills all nodes and discards their unsynced data. If the nodes
+/// have no disks of their own, it truncates synced bytes instead, as if the disks had ignored fsync.
 fn destroy(cluster: &mut TestCluster, report: &mut TortureReport) -> Result<(), String> {
     // The system writes data at any time by itself. Sync now, so that only newer data can be lost.
     cluster.disks.iter().try_for_each(NodeDisk::sync)?;
@@ -271,7 +270,7 @@ fn destroy(cluster: &mut TestCluster, report: &mut TortureReport) -> Result<(), 
     cluster.spawn_missing()
 }
 
-/// Stops clients and nodes in good order, reads everything back, and compares the replicas.
+/// Stops clients and nodes gracefully, reads everything back, and compares the replicas.
 fn end(
     cluster: &mut TestCluster,
     mut drivers: Drivers,

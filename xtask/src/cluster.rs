@@ -264,8 +264,8 @@ impl TestCluster {
         self.nodes.iter().flat_map(directories).collect()
     }
 
-    /// Stops all nodes at the same time. Returns an error for each Ottla node that had to be killed. Kafka's nodes are
-    /// excused: the last ones wait for a quorum that has already stopped.
+    /// Stops all nodes at the same time. Returns an error for each Ottla node that had to be killed. That is no error for Kafka's
+    /// nodes, because the last ones wait for a quorum that has already stopped.
     pub(crate) fn stop(&mut self) -> Vec<String> {
         self.nodes.iter_mut().for_each(|node| node.ask_to_stop());
         let mut wrong = Vec::new();

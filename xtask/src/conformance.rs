@@ -140,7 +140,8 @@ fn run_command(command: &str, target: &ConformanceTarget) -> ClientResult {
     ClientResult { name: "command", passed: usize::from(failed.is_empty()), failed }
 }
 
-/// Runs the clients in two lines, because they mostly wait: those that share the target, and those with their own nodes.
+/// Runs the clients in two parallel sequences, because they mostly wait: those that share the target, and those with their own
+/// nodes.
 fn run_clients(
     target: &ConformanceTarget,
     clients: &[&'static ConformanceClient],
@@ -148,7 +149,7 @@ fn run_clients(
 ) -> Vec<ClientResult> {
     let mut rows = Vec::new();
     let (mut sharing, mut apart) = (Vec::new(), Vec::new());
-    // Clients share installations, so these come first and in order.
+    // Clients share installations, so install them first, one after the other.
     for &client in clients {
         match client.install() {
             Err(message) => {

@@ -1,6 +1,6 @@
-//! `cargo xtask faults`: makes each system call of the real binary on its data fail in turn while the process goes on,
-//! and checks its promises: acknowledged records are there once and in order, a node that cannot continue ends and
-//! names the file, and nothing waits forever. Every round has the same load.
+//! `cargo xtask faults`: makes each system call of the real binary on its data fail in turn while the process goes on, and checks
+//! its guarantees: acknowledged records are there once and in order, a node that cannot continue ends and names the file, and
+//! nothing waits forever. Every round has the same load.
 
 mod life;
 mod listener;
@@ -101,7 +101,7 @@ pub(crate) fn run(options: &FaultOptions) -> Result<(), String> {
     }
 }
 
-/// Runs every round. Returns in how many a promise was broken.
+/// Runs every round. Returns the number of rounds in which a guarantee was violated.
 fn campaign(options: &FaultOptions, world: &FaultWorld) -> Result<usize, String> {
     let start = Instant::now();
     let mut tallies: BTreeMap<String, FaultTally> = BTreeMap::new();
@@ -122,10 +122,10 @@ fn campaign(options: &FaultOptions, world: &FaultWorld) -> Result<usize, String>
         println!("{name} life: {calls} calls on its data, {chosen} of them will fail in turn");
         plans.push(faults.into_iter().map(move |fault| (life, fault)));
     }
-    // Alternate between the lives, so that a campaign that is cut short has covered both.
+    // Alternate between the node's runs ("lives"), so that a campaign that is cut short has covered both.
     while let Some(at) = (0..plans.len()).max_by_key(|at| plans[*at].len()) {
         let Some((life, fault)) = plans[at].next() else { break };
-        // A slow machine must not pass without a round.
+        // Run at least one round, so that a slow machine does not pass without testing anything.
         if rounds > 0 && options.seconds.is_some_and(|limit| start.elapsed().as_secs() >= limit) {
             break;
         }
@@ -152,7 +152,7 @@ fn list(life: NodeLife, calls: &[CallKind]) {
     counts.iter().for_each(|(kind, count)| println!("{count:>6} {kind}"));
 }
 
-/// The faults for one life, each for one call.
+/// The faults for one run of the node, each for one call.
 fn faults(options: &FaultOptions, calls: &[CallKind]) -> Vec<CallFault> {
     let (only, every) = (options.only.as_deref().map(CallKind::parse), options.every.max(1));
     let mut found = Vec::new();
@@ -172,7 +172,7 @@ fn faults(options: &FaultOptions, calls: &[CallKind]) -> Vec<CallFault> {
         let error = options.error.clone().or_else(|| InjectedError::parse(error).ok());
         found.extend(error.map(|error| CallFault { kind: kind.clone(), at, error }));
     }
-    // In several passes with large steps, so that a campaign that is cut short has covered the whole life.
+    // In several passes with large steps, so that a campaign that is cut short has covered the node's whole run.
     let passes = (0..STEP).flat_map(|first| found.iter().skip(first).step_by(STEP));
     passes.skip(options.seed % every).step_by(every).cloned().collect()
 }
@@ -190,7 +190,7 @@ fn likely(call: &str) -> &'static [&'static str] {
     }
 }
 
-/// Prints the broken promises of a round, and the options that repeat it.
+/// Prints the violated guarantees of a round, and the options that repeat it.
 fn report(life: NodeLife, fault: &CallFault, round: &FaultRound) {
     if round.broken.is_empty() {
         return;

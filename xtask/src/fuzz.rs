@@ -61,7 +61,7 @@ struct TargetResult {
     took: Duration,
     /// Coverage counters that were reached.
     coverage: u64,
-    /// Most bytes held beyond four times the input.
+    /// The peak of allocated bytes, minus four times the input size.
     held: u64,
     fault: Option<String>,
 }
@@ -109,7 +109,7 @@ fn number(text: &str) -> Result<u64, std::num::ParseIntError> {
 fn stable() -> Result<(), String> {
     let mut cargo = Command::new("cargo");
     cargo.args(["test", "--release", "--locked", "--no-default-features"]).current_dir(fuzz_dir());
-    // The build takes far longer than the run.
+    // Do not optimize: the build takes far longer than the run.
     cargo.envs([("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0"), ("CARGO_PROFILE_RELEASE_DEBUG", "0")]);
     harness::run(&mut cargo).map_err(|error| format!("{error}\nfuzz: a target failed"))
 }
@@ -129,7 +129,7 @@ fn build(options: &FuzzOptions) -> Result<PathBuf, String> {
     let mut cargo = Command::new("cargo");
     cargo.args(["+nightly", "build", "--release", "--locked", "--target", MACHINE, "--target-dir"]);
     cargo.arg(&into).current_dir(fuzz_dir()).env("RUSTFLAGS", flags);
-    // The cargo that runs this task sets them, for another compiler.
+    // The cargo that runs this task has set these variables for its own toolchain, which is not the one for fuzzing.
     cargo.env_remove("RUSTUP_TOOLCHAIN").env_remove("CARGO");
     for target in &options.targets {
         cargo.args(["--bin", target]);

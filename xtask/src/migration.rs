@@ -165,8 +165,8 @@ impl Migration {
     }
 }
 
-/// Waits until Kafka stores log starts. Older versions begin after 30 s, and a kill before that brings deleted records
-/// back.
+/// Waits until Kafka has checkpointed the log start offsets. Older versions begin after 30 s, and a kill before that brings deleted
+/// records back.
 fn await_log_starts(directories: &[PathBuf]) -> Result<(), String> {
     let is_stored = |directory: &PathBuf| {
         directory.join("log-start-offset-checkpoint").metadata().is_ok_and(|file| file.len() > 0)
@@ -208,7 +208,7 @@ impl MigrationClient {
         Ok(MigrationClient { child, lines })
     }
 
-    /// Lets the client compare the cluster and change it.
+    /// Lets the client verify the cluster's contents, and then change them.
     fn round(&mut self) -> Result<String, String> {
         let input = self.child.stdin.as_mut().ok_or("the client has no input")?;
         let mut line = String::new();

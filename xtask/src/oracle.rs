@@ -22,7 +22,7 @@ pub(crate) struct OracleOptions {
 }
 
 pub(crate) fn run(options: &OracleOptions) -> Result<(), String> {
-    // Through rustup, which keeps the toolchain for a dependency that names another one in its own folder.
+    // Run cargo through rustup, which keeps our toolchain even for a dependency that names another one in its own folder.
     let mut cargo = Command::new("cargo");
     // The paths travel as variables, so that the shell does not split them.
     cargo.env("KAFKA_WIRE_ORACLE", r#"java -cp "$ORACLE_JARS/*" "$ORACLE_PROGRAM""#);

@@ -45,7 +45,7 @@ pub(crate) fn binary(release: &str) -> Result<PathBuf, String> {
     eprintln!("building the release {release}");
     let status = Command::new("cargo")
         .args(["build", "--quiet", "--locked", "-p", "ottla"])
-        // The build takes far longer than the runs.
+        // Do not optimize dependencies: the build takes far longer than the runs.
         .args(["--config", "profile.dev.package.\"*\".opt-level=0"])
         .args(["--config", "profile.dev.package.ottla-env.opt-level=0"])
         .args(["--config", "profile.dev.package.ottla-log.opt-level=0"])

@@ -1,6 +1,6 @@
-//! `cargo xtask torture`: kills the real binary at random moments under the load of real clients and starts it again on
-//! the same directory. At the end, the judge compares its records with the answers that clients got. A seed determines
-//! the choices, but not their exact timing.
+//! `cargo xtask torture`: kills the real binary at random moments under the load of real clients and starts it again on the same
+//! directory. At the end, the history checker (`ottla-judge`) compares its records with the answers that clients got. A seed
+//! determines the choices, but not their exact timing.
 
 pub(crate) mod damage;
 pub(crate) mod drivers;
@@ -19,7 +19,7 @@ use report::TortureReport;
 
 use crate::files;
 
-/// The broker often runs for a shorter time than a new group's usual delay and the usual session timeouts, so that dead
+/// Short group timeouts. The broker often runs for less time than the default initial rebalance delay and session timeout, so dead
 /// members would never be detected.
 const SETTINGS: [&str; 2] =
     ["group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000"];
@@ -29,7 +29,7 @@ const TOPICS: [(&str, i32); 3] = [("alpha", 4), ("beta", 3), ("gamma", 1)];
 /// Settings of all topics: segments roll often, and nothing is ever deleted.
 pub(crate) const KEPT: [(&str, &str); 3] =
     [("segment.bytes", "1048576"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
-/// How long the brokers run before the control destroys data.
+/// How long the brokers run before a control run destroys data.
 pub(crate) const CONTROL_LIFE: Duration = Duration::from_secs(5);
 
 /// Options of `torture`, which `chaos` has too.
@@ -68,7 +68,7 @@ pub(crate) struct TortureOptions {
 }
 
 impl TortureOptions {
-    /// The numbers of the rounds while there is time, each with whether the control destroys data in it.
+    /// The numbers of the rounds while there is time, each with whether a control run destroys data in it.
     pub(crate) fn numbered_rounds(&self, start: Instant) -> impl Iterator<Item = (u64, bool)> {
         let has_time = move |_: &u64| self.seconds.is_none_or(|s| start.elapsed().as_secs() < s);
         let numbers = (1..=self.rounds).take_while(has_time);
@@ -141,7 +141,7 @@ fn one_round(
     control: bool,
     report: &mut TortureReport,
 ) -> Result<Duration, String> {
-    // The control must run long enough for more records than it destroys.
+    // A control run must run long enough for more records than it destroys.
     std::thread::sleep(if control { CONTROL_LIFE } else { round.alive });
     node.process.check()?;
     node.process.kill();

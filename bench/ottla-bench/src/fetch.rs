@@ -1,5 +1,4 @@
-//! The lean consumer: each thread has one fetch in flight and counts batches by their headers, without decoding
-//! records.
+//! A minimal consumer: each thread has one fetch in flight and counts batches by their headers, without decoding records.
 
 use std::io::Write;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The lean producer: it builds its batches in advance and uses one thread per connection, with several requests in
-//! flight. It needs little more CPU than its system calls, so the broker is the bottleneck.
+//! A minimal producer: it builds its batches in advance and uses one thread per connection, with several requests in flight. It
+//! needs little more CPU than its system calls, so the broker is the bottleneck.
 
 use std::collections::VecDeque;
 use std::io::{Read, Write};

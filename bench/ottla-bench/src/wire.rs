@@ -1,4 +1,4 @@
-//! A connection of the lean client. It blocks, and handles one frame at a time.
+//! A connection of the minimal benchmark client. It blocks, and handles one frame at a time.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};

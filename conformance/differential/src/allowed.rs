@@ -81,7 +81,7 @@ struct Allow {
 }
 
 impl Allow {
-    /// One rule for each of the fields, so that each can become unused.
+    /// Splits a rule into one rule per field, so that each can be reported as unused.
     fn spread(self) -> Vec<Allow> {
         let of_field = |(path, kafka, ottla): &(String, Value, Value)| Allow {
             script: self.script.clone(),
@@ -97,7 +97,7 @@ impl Allow {
         if self.fields.is_empty() { vec![self] } else { self.fields.iter().map(of_field).collect() }
     }
 
-    /// Refuses a rule that would excuse more than it says.
+    /// Rejects a rule that would allow more differences than it names.
     fn check(&self) -> Result<(), String> {
         let is_exact = self.kafka.is_some() && self.ottla.is_some();
         let fault = if self.kafka.is_none() && self.ottla.is_none() {

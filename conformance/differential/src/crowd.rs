@@ -52,8 +52,8 @@ pub(crate) fn play_all(scripts: &[&RequestScript], venue: &Venue, who: &str) -> 
     played.into_inner().unwrap_or_else(|broken| broken.into_inner())
 }
 
-/// Four letters that change from run to run, so that runs against the same broker do not share names. The two
-/// sides differ too: playing Kafka against itself shows whether a script is steady.
+/// Four letters that change from run to run, so that runs against the same broker do not share names. The two sides differ too:
+/// playing Kafka against itself shows whether a script is deterministic.
 fn run_name(who: &str) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
     let side = u128::from(who == "kafka") * 26u128.pow(4) / 2;

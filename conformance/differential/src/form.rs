@@ -1,4 +1,4 @@
-//! Forms: named lists of steps with parameters, so that scripts need not repeat long requests.
+//! Forms are macros for scripts: named lists of steps with parameters, so that scripts need not repeat long requests.
 //!
 //! The step `{ form = "take", member = "b", quiet = true }` stands for the steps of the form `take`. In them, the text
 //! `%member` stands for that parameter. Other keys (`quiet`) go to the last step, and `body` adds to its body.

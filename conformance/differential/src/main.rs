@@ -39,8 +39,8 @@ const AUTHORIZER: [&str; 2] = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users=User:ANONYMOUS",
 ];
-/// Further settings for the families `share-*` and `streams-*`, which have a node of their own. Assignments come at
-/// once, locks may be short, and a script can deny itself a right on its own names.
+/// Further settings for the families `share-*` and `streams-*`, which have a node of their own. Assignments come at once, locks may
+/// be short, and a script can add ACLs that deny access to its own topics and groups.
 const QUEUES: [&str; 13] = [
     "node.id=0",
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",

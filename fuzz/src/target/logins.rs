@@ -1,4 +1,4 @@
-//! The messages of SASL mechanisms, which strangers send. No input may log in without a secret.
+//! The messages of SASL mechanisms, which unauthenticated clients send. No input may log in without a secret.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;

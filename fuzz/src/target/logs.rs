@@ -16,8 +16,8 @@ const STRUCTURES: usize = 1 << 20;
 /// Decodes a frame of the metadata log and replays it.
 pub const METADATA_FRAME: FuzzTarget =
     FuzzTarget { name: "metadata_frame", constant: STRUCTURES, run: metadata, seeds: frames };
-/// Replays records of `__consumer_offsets` into a shard. Each record is two bytes for the key's length, two for the
-/// value's length (0xffff for a tombstone), key and value.
+/// Replays records of `__consumer_offsets` into a group coordinator's state. Each record is two bytes for the key's length, two for
+/// the value's length (0xffff for a tombstone), key and value.
 pub const COORDINATOR: FuzzTarget = FuzzTarget {
     name: "coordinator",
     constant: STRUCTURES,

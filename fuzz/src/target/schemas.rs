@@ -13,7 +13,7 @@ const LIMITS: usize = 96 << 20;
 pub const SCHEMA: FuzzTarget =
     FuzzTarget { name: "schema", constant: LIMITS, run: schema, seeds: texts };
 
-/// The first byte chooses one of the sample schemas; the rest is a payload, behind the id.
+/// The first byte chooses one of the sample schemas; the rest is a payload, without the schema id before it.
 pub const PAYLOAD: FuzzTarget =
     FuzzTarget { name: "payload", constant: LIMITS, run: payload, seeds: payloads };
 
@@ -93,7 +93,7 @@ fn pattern(data: &[u8]) {
     assert_ne!(verdicts, (Some(()), Some(())), "a text fits a pattern or its opposite");
 }
 
-/// The crate turns a panic into a refusal, which must not hide it here.
+/// The schema crate turns a panic into an error. The fuzzer must still see it as a crash.
 fn answered<T>(result: Result<T, impl std::fmt::Display>) -> Option<T> {
     result.inspect_err(|error| assert!(!error.to_string().starts_with("Ottla failed"))).ok()
 }

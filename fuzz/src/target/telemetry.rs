@@ -2,13 +2,13 @@
 
 use crate::FuzzTarget;
 
-/// A report keeps 256 KiB. Its lists and the copy of its names need as much again, each.
+/// Memory limit. A report keeps 256 KiB; its lists and the copy of its names each need as much again.
 const REPORT: usize = 1 << 20;
 
 pub const TELEMETRY: FuzzTarget =
     FuzzTarget { name: "telemetry", constant: REPORT, run: telemetry, seeds: pushes };
 
-/// Prometheus refuses a whole page for one wrong name, or for one label that stands twice.
+/// Prometheus refuses a whole page for one wrong name, or for one label that occurs twice.
 fn telemetry(data: &[u8]) {
     let is_plain = |name: &str| name.bytes().all(|one| one.is_ascii_alphanumeric() || one == b'_');
     for (name, labels) in ottla_broker::fuzzing::telemetry(data).unwrap_or_default() {

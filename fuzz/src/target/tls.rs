@@ -1,4 +1,4 @@
-//! A stranger's side of a TLS handshake, and the name in a certificate.
+//! Input from an unauthenticated peer: its side of a TLS handshake, and the name in a certificate.
 
 use std::pin::pin;
 use std::sync::LazyLock;

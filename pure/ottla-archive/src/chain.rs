@@ -1,5 +1,5 @@
-//! The copy of one topic: its packs, and the offsets that they hold. A chain belongs to a topic id, so a topic that is
-//! made again has another.
+//! A chain is the backup of one topic: a sequence of packs (objects with record batches), and the offsets that they hold. A chain
+//! belongs to a topic id, so a recreated topic gets a new one.
 
 use std::ops::Range;
 
@@ -13,25 +13,25 @@ use crate::pack::{ClosingBatch, OpenPack, PackIndex, PackSpan};
 pub struct TopicChain {
     pub name: Str,
     pub id: Uuid,
-    /// The numbers of its packs, rising. A killed writer may have left other packs between the ranges.
+    /// The numbers of its packs, rising. A killed backup process may have left other packs between the ranges.
     pub packs: Vec<Range<u64>>,
     /// No number is used twice.
     pub next_pack: u64,
-    /// The print of the last pack since the chain began.
+    /// The fingerprint (footer CRC) of the chain's last pack. `None` if the chain has no pack yet.
     pub tip: Option<u32>,
     /// The size of the packs.
     pub bytes: u64,
-    /// The same with those that were dropped.
+    /// The same, including the packs that were dropped from the chain.
     pub written_bytes: u64,
     /// The time at which the chain began, with a whole copy of the topic.
     pub based_ms: i64,
-    /// Whether packs have followed the point in which it began.
+    /// Whether packs were added after the restore point in which the chain began.
     pub has_grown: bool,
     pub has_transactions: bool,
     pub partitions: Vec<PartitionChain>,
     /// The sizes of the last packs, as far back as they are small. The oldest comes first.
     pub small_packs: Vec<u64>,
-    /// The defaults of the source that decide which records the topic keeps. A point of release 0.4.0 has none.
+    /// The defaults of the source that decide which records the topic keeps. A restore point of release 0.4.0 has none.
     pub inherited: Vec<InheritedSetting>,
 }
 
@@ -40,11 +40,11 @@ pub struct TopicChain {
 pub struct InheritedSetting {
     pub key: Str,
     pub value: Str,
-    /// It comes from the configuration of one node, which no restore brings back.
+    /// The value comes from one node's static configuration, which a restore does not bring back.
     pub is_of_node: bool,
 }
 
-/// `stored_from <= start <= end`.
+/// The copied offsets of one partition. Invariant: `stored_from <= start <= end`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PartitionChain {
     /// The packs have no earlier offset.
@@ -65,7 +65,7 @@ pub struct FreshBatches {
     pub span: PackSpan,
     pub bytes: Bytes,
     pub max_timestamp: i64,
-    /// Some of the span's offsets have no record: the cleaner has been there.
+    /// Some offsets of the span have no record, because the log cleaner has removed them.
     pub has_holes: bool,
 }
 
@@ -86,15 +86,15 @@ impl TopicChain {
         self.packs.iter().cloned().flatten()
     }
 
-    /// No later point names a pack below this number.
+    /// No later restore point names a pack below this number.
     pub fn first_pack(&self) -> u64 {
         self.packs.first().map_or(self.next_pack, |range| range.start)
     }
 
-    /// Forgets all that was copied. Earlier points keep their packs.
+    /// Forgets all that was copied. Earlier restore points keep their packs.
     pub fn begin_anew(&mut self, now_ms: i64) {
         let partitions = vec![PartitionChain::default(); self.partitions.len()];
-        // The time also tells this chain from the one before it.
+        // The time also identifies the chain, so it must differ from that of the previous chain.
         let based_ms = now_ms + i64::from(now_ms == self.based_ms);
         let fresh = TopicChain::new(self.name.clone(), self.id, based_ms);
         *self = TopicChain { next_pack: self.next_pack, partitions, ..fresh };
@@ -117,8 +117,8 @@ impl TopicChain {
         (number, bytes)
     }
 
-    /// Takes a pack that a killed writer has left, if it continues the chain or begins a new one. Otherwise it only
-    /// skips its number.
+    /// Adopts a pack that a killed backup process has left, if it continues the chain or begins a new one. Otherwise only skips its
+    /// number.
     pub fn adopt(&mut self, number: u64, pack: Option<&PackIndex>) {
         self.next_pack = number + 1;
         let count = self.partitions.len();
@@ -159,9 +159,9 @@ impl TopicChain {
 
     /// The numbers of the last packs, if one pack of at most `bytes_max` should replace them.
     ///
-    /// Each point adds a pack to a topic with new records, so without merges the requests of a restore grow with the age
-    /// of the backup. A merge writes its bytes again. So it takes only packs whose sum is four times the largest of them,
-    /// and a byte is written a few times before its pack is not small any more.
+    /// Each restore point adds a pack to a topic with new records, so without merges the requests of a restore grow with the age of
+    /// the backup. A merge writes its bytes again. So it takes only packs whose sum is four times the largest of them, and a byte
+    /// is written a few times before its pack is not small any more.
     pub fn packs_to_merge(&self, bytes_max: u64) -> Vec<u64> {
         let mut total = 0;
         let mut largest = 0;
@@ -179,8 +179,8 @@ impl TopicChain {
         numbers
     }
 
-    /// Replaces the last packs by one with the same batches. Returns its number and its bytes, or `None` if these are
-    /// not the last packs. Earlier points keep theirs.
+    /// Replaces the last packs by one with the same batches. Returns its number and its bytes, or `None` if these are not the last
+    /// packs. Earlier restore points keep theirs.
     pub fn merge(
         &mut self,
         packs: &[(PackIndex, Vec<Bytes>)],
@@ -190,7 +190,8 @@ impl TopicChain {
         if !is_linked || Some(packs.last()?.0.print) != self.tip {
             return None;
         }
-        // A pack that continues none would look like a new copy of the topic to a writer that finds it after a kill.
+        // Always name a predecessor. A backup process that finds this pack after a kill would otherwise take it for the start of a
+        // new chain.
         let follows = packs.first()?.0.follows.or(Some(0));
         let (bytes, print) = OpenPack::merged(packs).seal(self.id, follows, now_ms);
         for (index, _) in packs {
@@ -208,8 +209,8 @@ impl TopicChain {
         self.packs.iter().any(|range| range.contains(&number))
     }
 
-    /// Whether a whole copy should replace the chain, because it holds much that the topic has removed. One partition
-    /// that deletes nothing keeps all packs from its first on, and a chain never learns of a compaction.
+    /// Whether a new full copy should replace the chain, because the chain holds much data that the topic has removed. That happens
+    /// because one partition that deletes nothing keeps all packs since its first, and because a chain never learns of compaction.
     pub fn is_outworn(&self, is_compacted: bool, now_ms: i64) -> bool {
         let sum = |of: fn(&PartitionChain) -> i64| self.partitions.iter().map(of).sum::<i64>();
         let (dead, live) = (sum(|one| one.start - one.stored_from), sum(|one| one.end - one.start));
@@ -236,7 +237,7 @@ impl TopicChain {
 }
 
 impl PartitionChain {
-    /// Follows the log start. Offsets that it has passed are never copied.
+    /// Advances to the log start offset. Lower offsets that were not copied yet never will be.
     pub fn raise_start(&mut self, start: i64) {
         if start > self.end {
             if self.stored_from == self.end {
@@ -247,7 +248,7 @@ impl PartitionChain {
         self.start = self.start.max(start);
     }
 
-    /// The offset to fetch. To compare the logs, it is that of the last copied record.
+    /// The offset to fetch. With `compares` it is that of the last copied record, so that the log can be compared with the copy.
     pub fn fetch_offset(&self, compares: bool) -> i64 {
         self.end - i64::from(compares && self.last.is_some() && self.start < self.end)
     }

@@ -1,4 +1,5 @@
-//! Tells the committed records of one partition from the others. It sees all batches once to learn the outcomes.
+//! Separates the committed records of one partition from the others. A first pass over all batches learns the outcome of each
+//! transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,8 +38,8 @@ impl TransactionOutcomes {
         Ok(())
     }
 
-    /// Notes that offsets from `offset` on are lost. They may have held the marker of any open transaction, which must
-    /// not take the outcome of its producer's next one. So it counts as aborted.
+    /// Notes that offsets from `offset` on are lost. They may have held the marker of any open transaction. So each such
+    /// transaction counts as aborted; otherwise it would get the outcome of its producer's next one.
     pub fn lose(&mut self, offset: i64) {
         let open = std::mem::take(&mut self.open);
         self.aborted.extend(open.into_iter().map(|(producer, first)| (producer, first, offset)));

@@ -1,8 +1,8 @@
-//! Proves from `__transaction_state` that ends of partitions split no committed transaction.
+//! Uses `__transaction_state` to prove that a set of end offsets splits no committed transaction.
 //!
-//! A coordinator stores PrepareCommit before the first marker, and CompleteCommit after the last. Let the ends be read
-//! between two readings of its log. If no transaction is between the two records at the first reading, and none is
-//! prepared up to the second, then each commit has all of its markers below the ends, or none.
+//! A coordinator writes PrepareCommit before the first marker, and CompleteCommit after the last. Suppose that the end offsets are
+//! read between two readings of the coordinator's log. If no transaction is between those two records at the first reading, and
+//! none is prepared before the second, then each commit has either all of its markers below the end offsets, or none.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ pub struct DecisionLog {
     next: i64,
     /// The transactional ids whose markers are being written.
     committing: BTreeSet<Str>,
-    /// The first offset since the mark that has a PrepareCommit, or may have had one.
+    /// The first offset since [`Self::mark`] that has a PrepareCommit, or may have had one.
     first_commit: Option<i64>,
 }
 
@@ -39,12 +39,12 @@ impl DecisionLog {
         !self.committing.is_empty()
     }
 
-    /// Notes the first reading.
+    /// Marks the first of the two readings. Only commits after it count.
     pub fn mark(&mut self) {
         self.first_commit = None;
     }
 
-    /// Whether no commit was decided from the mark up to `end`.
+    /// Whether no commit was decided between the call of [`Self::mark`] and the offset `end`.
     pub fn is_quiet_below(&self, end: i64) -> bool {
         self.next >= end && self.first_commit.is_none_or(|offset| offset >= end)
     }
@@ -82,7 +82,7 @@ impl DecisionLog {
         Ok(())
     }
 
-    /// The cleaner may have removed a commit there.
+    /// Skips offsets that have no records. The log cleaner may have removed a commit there, so they count as a possible commit.
     fn skip_to(&mut self, offset: i64) {
         if offset > self.next {
             self.first_commit.get_or_insert(self.next);

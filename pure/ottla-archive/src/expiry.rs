@@ -1,9 +1,10 @@
-//! Decides which points and packs a backup deletes. Points go first, from the oldest on, so none lacks a pack.
+//! Decides which restore points and packs (objects with record batches) a backup deletes. Restore points are deleted first, oldest
+//! first, so that no remaining one lacks a pack.
 
 use crate::names::parse_pack;
 use crate::point::{BackupPoint, PointHead};
 
-/// A writer's wish for the age at which points expire.
+/// The retention of restore points that a backup process asks for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RetentionWish {
     /// The retention of the backup stays.
@@ -14,11 +15,11 @@ pub enum RetentionWish {
     Exactly(i64),
 }
 
-/// The retention for the next point, in milliseconds. `history_ms` is the time from the oldest point to the newest.
+/// The retention for the next restore point, in milliseconds. `history_ms` is the time from the oldest point to the newest.
 ///
-/// All writers of a URL share its points. If each applied its own default, one run by hand would delete the history that
-/// the nodes keep. So each point carries the retention, and only an explicit wish shortens it. A point of release 0.4.0
-/// carries none, and then the history is the least that its writers have kept.
+/// All backup processes that write to a URL share its restore points. If each applied its own default, one manual run would delete
+/// the history that the nodes keep. So each restore point stores the retention, and only an explicit request shortens it. A restore
+/// point of release 0.4.0 stores none; then the existing history is taken as the minimum.
 pub fn retention_ms(wish: RetentionWish, stored_ms: Option<i64>, history_ms: i64) -> i64 {
     match wish {
         RetentionWish::Unchanged => stored_ms.unwrap_or(history_ms.max(USUAL_KEEP_MS)),
@@ -27,19 +28,19 @@ pub fn retention_ms(wish: RetentionWish, stored_ms: Option<i64>, history_ms: i64
     }
 }
 
-/// Whether a point is too old to keep. The newest never is.
+/// Whether a restore point is too old to keep. The newest never is.
 pub fn is_expired(point: &PointHead, newest: &PointHead, keep_ms: i64) -> bool {
     point.number < newest.number && newest.time_ms.saturating_sub(point.time_ms) > keep_ms
 }
 
-/// Whether to look for unused packs, now that `oldest` has taken the place of `expired`. That needs a listing of all
-/// packs, so it happens only a few times in the life of a point.
+/// Whether to look for unused packs, now that `oldest` has taken the place of `expired`. That needs a listing of all packs, so it
+/// happens only a few times in the life of a restore point.
 pub fn is_sweep_due(expired: &PointHead, oldest: &PointHead, keep_ms: i64) -> bool {
     let period_ms = (keep_ms / SWEEPS_IN_A_LIFE).max(1);
     expired.time_ms / period_ms != oldest.time_ms / period_ms
 }
 
-/// Whether no point from `oldest` on names an object, nor ever will. `gone` is a point before `oldest`.
+/// Whether an object is used by no restore point from `oldest` on, and never will be. `gone` is a restore point before `oldest`.
 pub fn is_unused(
     (name, modified_ms): (&str, i64),
     gone: Option<&BackupPoint>,
@@ -47,10 +48,10 @@ pub fn is_unused(
 ) -> bool {
     let Some((topic_id, number)) = parse_pack(name) else { return false };
     if let Some(topic) = oldest.topic_by_id(topic_id) {
-        // A merge leaves packs between those of the chain.
+        // The packs that a merge has replaced are unused too, although their numbers lie within the chain's range.
         return number < topic.first_pack() || number < topic.next_pack && !topic.has_pack(number);
     }
-    // The topic was deleted before that point, or made after it.
+    // The topic was deleted before that restore point, or made after it.
     let was_deleted = gone.is_some_and(|gone| gone.topic_by_id(topic_id).is_some())
         || oldest.head.time_ms.saturating_sub(modified_ms) > CLOCKS_APART_MS;
     was_deleted && newest.topic_by_id(topic_id).is_none()

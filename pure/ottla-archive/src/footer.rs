@@ -56,7 +56,7 @@ impl ChunkFooter {
         Ok(u32::from_be_bytes([*a, *b, *c, *d]) as usize + TRAILER_BYTES)
     }
 
-    /// Reads the footer from bytes that end with it. Also returns its CRC, which stands for the whole object.
+    /// Reads the footer from bytes that end with it. Also returns its CRC, which identifies the whole object.
     ///
     /// # Errors
     /// If it is damaged, or begins before `tail`.
@@ -77,7 +77,7 @@ impl ChunkFooter {
         Ok((ChunkFooter { chunks, notes: input.bytes()? }, crc))
     }
 
-    /// The place of each chunk in the object.
+    /// The byte range of each chunk in the object.
     pub fn places(&self) -> impl Iterator<Item = Range<u64>> {
         self.chunks.iter().scan(0, |end, chunk| {
             let start = std::mem::replace(end, *end + u64::from(chunk.len));

@@ -1,5 +1,5 @@
-//! The metadata of a restored cluster. It depends only on the point and on the node ids, so each machine can restore
-//! its own node.
+//! The metadata of a restored cluster. It depends only on the restore point and on the node ids, so each machine can restore its
+//! own node.
 
 use std::collections::BTreeSet;
 
@@ -24,14 +24,15 @@ pub const RETENTION_PAUSED: &str = "ottla.retention.paused";
 
 pub struct RestoredLayout<'a> {
     point: &'a BackupPoint,
-    /// Differs from the source's, so that a trial cannot join it.
+    /// The new cluster id. It differs from the source's, so that a trial restore cannot join the source cluster.
     pub cluster_id: Uuid,
     /// The replicas of each partition of each topic.
     pub replicas: Vec<Vec<Vec<i32>>>,
 }
 
 impl<'a> RestoredLayout<'a> {
-    /// The same brokers keep their replicas. Others get equal shares.
+    /// Assigns the replicas. With the same broker ids as in the source, each keeps its replicas. Otherwise the brokers get equal
+    /// shares.
     ///
     /// # Panics
     /// Without brokers.
@@ -43,7 +44,8 @@ impl<'a> RestoredLayout<'a> {
             if former == *brokers {
                 return old.to_vec();
             }
-            // A partition that was on all brokers may have had so few replicas for that reason alone.
+            // A partition that was on all brokers may have had few replicas only because the cluster was small, so give it at least
+            // three.
             let count = if old.len() >= former.len() { old.len().max(3) } else { old.len() };
             turn += 1;
             (0..count.clamp(1, ring.len())).map(|at| ring[(turn - 1 + at) % ring.len()]).collect()

@@ -1,4 +1,4 @@
-//! The names of a backup's objects, and of the topics that it treats apart. Names sort as their numbers do.
+//! The names of a backup's objects, and of the topics that it treats specially. Names sort as their numbers do.
 
 use ottla_protocol::Uuid;
 

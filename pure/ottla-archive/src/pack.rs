@@ -1,4 +1,5 @@
-//! A pack: batches of one topic, unchanged. Each chunk has whole batches of one partition.
+//! A pack: one object of a backup, with unchanged record batches of one topic. Each of its chunks has whole batches of one
+//! partition.
 
 use std::ops::Range;
 
@@ -13,9 +14,9 @@ use crate::footer::{ChunkEntry, ChunkFooter};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PackIndex {
     pub topic_id: Uuid,
-    /// The CRC of the footer.
+    /// The pack's fingerprint: the CRC of its footer.
     pub print: u32,
-    /// The print of the pack that this one continues. `None` if it begins a chain.
+    /// The fingerprint of the pack that this one continues. `None` if it begins a chain.
     pub follows: Option<u32>,
     pub written_ms: i64,
     /// The size of the whole object.
@@ -33,7 +34,7 @@ pub struct PackSpan {
     pub has_transactions: bool,
 }
 
-/// Enough of a batch to know it again.
+/// Enough of a batch's header to recognise the batch in a later fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClosingBatch {
     pub leader_epoch: i32,
@@ -58,7 +59,7 @@ impl OpenPack {
         let (len, crc, first_offset) = (batches.len() as u32, crc32c(batches), span.offsets.start);
         self.chunks.push(ChunkEntry { len, crc, first_batch: 0, first_offset, max_timestamp });
         self.spans.push(span);
-        // The footer must not make a full buffer double.
+        // Reserve room for the footer too, so that appending it does not double a full buffer.
         self.bytes.reserve(batches.len() + (self.spans.len() + 2) * SPAN_BYTES);
         self.bytes.extend_from_slice(batches);
     }
@@ -84,7 +85,7 @@ impl OpenPack {
         pack
     }
 
-    /// The object, and its print.
+    /// The object, and its fingerprint.
     pub fn seal(self, topic_id: Uuid, follows: Option<u32>, written_ms: i64) -> (Bytes, u32) {
         let OpenPack { mut bytes, chunks, spans } = self;
         let mut notes = FieldWriter::default();

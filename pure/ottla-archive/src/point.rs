@@ -1,4 +1,5 @@
-//! A point: the only record of what a backup holds. It is written last, and never changed.
+//! A restore point: the object that describes one state of a cluster, and the only record of what a backup holds. It is written
+//! last, and never changed.
 
 use bytes::Bytes;
 use ottla_metadata::MetadataRecord;
@@ -10,32 +11,32 @@ use crate::codec::{ArchiveDamage, FieldReader, FieldWriter, Readable, check_form
 use crate::names::{SHARE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::pack::ClosingBatch;
 
-/// The first so many bytes of a point have its head.
+/// The head of a restore point lies within this many bytes from its start.
 pub const HEAD_BYTES_MAX: u64 = 1024;
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct BackupPoint {
     pub head: PointHead,
-    /// In the order of their ids. `__transaction_state` has only its ends.
+    /// In the order of their ids. `__transaction_state` has only its end offsets, and no records.
     pub topics: Vec<TopicChain>,
     /// Features, settings, quotas, ACLs, users, tokens and the next producer id.
     pub settings: Vec<MetadataRecord>,
     /// The ids of the brokers' data directories, if the source tells them.
     pub directories: Vec<Uuid>,
-    /// The topics that earlier points have and this one lacks, in the order of their last points.
+    /// The topics that earlier restore points have and this one lacks, in the order of their last points.
     pub deleted: Vec<StoredTopic>,
-    /// `deleted` has each topic whose last point has at least this number. `None` in a point of release 0.4.0.
+    /// `deleted` has each topic whose last restore point has at least this number. `None` in a point of release 0.4.0.
     pub deleted_since: Option<u64>,
 }
 
-/// A topic, and the last point that has it. Topics of one name differ in their ids.
+/// A topic, and the last restore point that has it. Topics of one name differ in their ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredTopic {
     pub name: Str,
     pub id: Uuid,
     pub last_point: u64,
     pub last_time_ms: i64,
-    /// The offsets between the log starts and the ends in that point.
+    /// The offsets between the log start offsets and the end offsets in that restore point.
     pub offsets: u64,
 }
 
@@ -49,15 +50,16 @@ pub struct PointHead {
     pub topics: u64,
     /// The size of all its packs.
     pub bytes: u64,
-    /// The size of those that the point before it lacks.
+    /// The size of the packs that the previous restore point does not have.
     pub added_bytes: u64,
-    /// Offsets that were written after the point before it, and deleted before this one.
+    /// The number of offsets that were written after the previous restore point and deleted before this one, so that neither has
+    /// them.
     pub missed: u64,
-    /// No transaction was being committed at its ends.
+    /// No transaction was being committed when the end offsets were read.
     pub has_whole_transactions: bool,
-    /// The source has sent its own metadata. Apache Kafka keeps users and tokens to itself.
+    /// The source has sent its complete metadata. Apache Kafka does not return users and tokens.
     pub has_all_settings: bool,
-    /// The age at which the points of this backup expire. `None` in a point of release 0.4.0.
+    /// The age at which the restore points of this backup expire. `None` in a point of release 0.4.0.
     pub keep_ms: Option<i64>,
 }
 
@@ -70,7 +72,7 @@ impl BackupPoint {
         self.topics.binary_search_by_key(&id, |topic| topic.id).ok().map(|at| &self.topics[at])
     }
 
-    /// One of its topics, as if no later point had it.
+    /// Describes one of its topics, with this restore point as the last one that has the topic.
     pub fn stored(&self, topic: &TopicChain) -> StoredTopic {
         StoredTopic {
             name: topic.name.clone(),
@@ -81,7 +83,7 @@ impl BackupPoint {
         }
     }
 
-    /// Fills the list of deleted topics. With it a restore finds all topics of a name without reading each point.
+    /// Fills the list of deleted topics. With it a restore finds all topics of a name without reading each restore point.
     pub fn note_deleted(&mut self, earlier: Option<&BackupPoint>) {
         let Some(earlier) = earlier else {
             self.deleted_since = Some(self.head.number);
@@ -110,8 +112,8 @@ impl BackupPoint {
         })
     }
 
-    /// The partitions with offsets that neither this point nor `earlier` has, and their number. Topics whose readers
-    /// delete their records are left out.
+    /// The partitions with offsets that neither this restore point nor `earlier` has, and their number. Topics whose readers delete
+    /// their records are left out.
     pub fn missed_since(&self, earlier: &BackupPoint) -> Vec<(String, u64)> {
         let is_purged = |name: &str| {
             [SHARE_TOPIC, TRANSACTIONS_TOPIC].contains(&name) || name.ends_with("-repartition")
@@ -212,7 +214,7 @@ impl BackupPoint {
 }
 
 impl PointHead {
-    /// Reads the first bytes of a point.
+    /// Reads the first bytes of a restore point.
     ///
     /// # Errors
     /// If they are damaged, or of a later release.

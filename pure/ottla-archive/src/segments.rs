@@ -1,5 +1,5 @@
-//! Lays the batches of a partition out as Kafka's segments. The same packs always give the same bytes at the same
-//! places, so a restore may repeat any step after a kill.
+//! Lays the batches of a partition out as Kafka's segments. The same packs always give the same bytes at the same file positions,
+//! so a restore may repeat any step after a kill.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ pub struct SegmentWrite {
 /// How far a restore into directories has come.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RestoreStand {
-    /// The log end offsets of each finished topic, in the order of the point.
+    /// The log end offsets of each finished topic, in the order of the restore point.
     pub ends: Vec<Vec<i64>>,
     /// The packs of the next topic that are written, and the state of its partitions after them.
     pub packs: usize,
@@ -41,7 +41,7 @@ pub struct RestoreStand {
 }
 
 impl SegmentPlan {
-    /// Places the batches of a chunk, without those that end below the log start.
+    /// Assigns the batches of a chunk to segments, skipping those that end below the log start offset.
     ///
     /// # Errors
     /// If they cannot be read.
@@ -76,8 +76,9 @@ impl SegmentPlan {
         self.next
     }
 
-    /// Fills offsets whose batches are lost with an empty batch, as the cleaner leaves one. They may have held the marker
-    /// of any open transaction, which must not take the outcome of its producer's next one. So it is aborted there.
+    /// Fills offsets whose batches are lost with an empty batch, like one that the log cleaner leaves. The lost offsets may have
+    /// held the marker of any open transaction. So each such transaction is aborted there; otherwise it would get the outcome of
+    /// its producer's next one.
     pub fn fill(
         &mut self,
         lost: std::ops::Range<i64>,
@@ -121,7 +122,7 @@ impl SegmentPlan {
             let marker = marker.expect("a marker has no text that could be too long");
             writes.push(self.append(partition.start, offsets, marker));
         }
-        // Only the name of an empty segment can say where a log ends that has no record there.
+        // If no record lies at the log's end, only the name of an empty segment can record the log end offset.
         if self.segment.is_none() || self.next < partition.end {
             writes.push(SegmentWrite {
                 base_offset: partition.end,

@@ -1,4 +1,4 @@
-//! The formats against stored bytes, and the decisions that no cluster in a test reaches in time.
+//! Checks the formats against stored bytes, and the decisions that would take too long to reach with a cluster in a test.
 
 use bytes::Bytes;
 use ottla_protocol::Uuid;

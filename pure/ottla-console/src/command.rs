@@ -75,7 +75,8 @@ impl ShellCommand {
     }
 }
 
-/// A comment stands for a command that cannot be shown. It has no text of a user: at its prompt, zsh knows no comments.
+/// A command that cannot be shown is replaced by a shell comment. The comment must contain no user input, because interactive zsh
+/// does not recognise comments and would run it.
 impl Display for ShellCommand {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         // A shell would end the word at the zero byte, and the command would hit another name.

@@ -1,5 +1,5 @@
-//! Keys, values and headers as people read them. Nothing is rounded or dropped in silence: numbers keep their digits,
-//! invisible characters get escapes, and a text that is cut says so.
+//! Keys, values and headers as people read them. Nothing is rounded or dropped silently: numbers keep their digits, invisible
+//! characters get escapes, and a text that is cut says so.
 
 use std::fmt::{self, Display, Formatter, Write as _};
 use std::ops::Range;
@@ -242,7 +242,7 @@ pub fn readable(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok().filter(|_| !bytes.iter().any(is_binary))
 }
 
-/// Controls, and characters that hide or that turn the text round.
+/// Control characters, and characters that are invisible or reverse the direction of text.
 pub fn is_invisible(one: char) -> bool {
     one.is_control()
         || matches!(one, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')

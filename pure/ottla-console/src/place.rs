@@ -5,7 +5,7 @@ const ROOT: &str = "/console/";
 /// The attributes whose links a browser follows by itself.
 const LINKS: [&str; 3] = [" href=", " src=", " action="];
 
-/// The way from a page to the console's first page. The default leaves all links as they are.
+/// The relative path from a page to the console's root. The default leaves all links as they are.
 #[derive(Debug, Default)]
 pub struct PagePlace(Option<String>);
 

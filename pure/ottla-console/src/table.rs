@@ -1,4 +1,4 @@
-//! Long tables: a search, an order, and one page of rows. All three are in the address, so each view has a link.
+//! Long tables: a search, an order, and one page of rows. All three are in the URL, so each view has a link.
 
 use std::cmp::Ordering;
 
@@ -11,15 +11,15 @@ use crate::shown::ShownCount;
 
 const PAGE_ROWS: usize = 50;
 
-/// The part of a table that an address asks for.
+/// The part of a table that a URL asks for.
 #[derive(Debug, Clone, Default)]
 pub struct TableQuery {
     path: String,
-    /// The other parameters of the address. Links keep them.
+    /// The other parameters of the URL. Links keep them.
     kept: Vec<(String, String)>,
     search: String,
     lower_search: String,
-    /// The key of a column, behind `-` for a descending order.
+    /// The key of a column, with a leading `-` for a descending order.
     sort: String,
     /// Counted from 0.
     page: usize,
@@ -37,7 +37,7 @@ pub struct TablePage<T> {
 }
 
 impl TableQuery {
-    /// Reads `q`, `sort` and `page` from the decoded parameters of an address.
+    /// Reads `q`, `sort` and `page` from the decoded parameters of a URL.
     pub fn new(path: &str, pairs: Vec<(String, String)>, default_sort: &str) -> TableQuery {
         let mut query =
             TableQuery { path: path.to_owned(), sort: default_sort.to_owned(), ..Self::default() };
@@ -115,7 +115,7 @@ impl<T> TablePage<T> {
         !self.query.lower_search.is_empty()
     }
 
-    /// It must stand outside the live part that has the table.
+    /// The search box. It must be outside the part of the page that is refreshed with the table.
     pub fn search_box(&self, label: &str) -> Safe<String> {
         Safe(TableSearch { label, query: &self.query }.to_string())
     }

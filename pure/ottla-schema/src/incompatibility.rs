@@ -1,4 +1,4 @@
-//! One reason why a schema cannot read the data of another, and the table of rules with their ways out.
+//! One reason why a schema cannot read the data of another, and the table of rules with their suggested fixes.
 
 use std::fmt;
 
@@ -36,7 +36,7 @@ impl Incompatibility {
         self.rule.name
     }
 
-    /// Only the new schema can change, so the way out depends on its role.
+    /// Only the new schema can change, so the suggested fix depends on its role.
     pub fn explained(&self, reader_is_new: bool) -> String {
         let place = if self.field.is_empty() { "the top level" } else { &self.field };
         let way_out =
@@ -45,14 +45,14 @@ impl Incompatibility {
     }
 }
 
-/// Takes the reader for the new schema.
+/// Assumes that the reader is the new schema.
 impl fmt::Display for Incompatibility {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.explained(true))
     }
 }
 
-/// A compatibility rule, with the way out for each role of the new schema.
+/// A compatibility rule, with the suggested fix for each role of the new schema.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Rule {
     pub(crate) name: &'static str,
@@ -61,7 +61,7 @@ pub(crate) struct Rule {
 }
 
 impl Rule {
-    /// A rule whose way out is the same in both directions.
+    /// A rule whose suggested fix is the same in both directions.
     pub(crate) const fn symmetric(name: &'static str, way_out: &'static str) -> Self {
         Self { name, for_new_reader: way_out, for_new_writer: way_out }
     }

@@ -54,7 +54,7 @@ impl CompatibilityLevel {
         matches!(self, Self::BackwardTransitive | Self::ForwardTransitive | Self::FullTransitive)
     }
 
-    /// The reasons to refuse `new`, each with the version, the field, the rule and the way out. Empty means compatible.
+    /// The reasons to refuse `new`, each with the version, the field, the rule and the suggested fix. Empty means compatible.
     pub fn check(
         self,
         new: &ParsedSchema,

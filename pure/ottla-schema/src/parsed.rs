@@ -99,7 +99,7 @@ impl ParsedSchema {
         }
     }
 
-    /// It takes time by the size of the schema, so keep the result for all rows of a table.
+    /// Its cost grows with the size of the schema, so keep the result for all rows of a table.
     pub fn fields(&self, path: &[i32]) -> SchemaFields<'_> {
         SchemaFields { schema: self, tree: self.type_tree(path) }
     }
@@ -223,7 +223,8 @@ impl ParsedSchema {
         self.validate_within(path, payload, &mut { MAX_CHECK_STEPS })
     }
 
-    /// Takes its steps from those that a batch has left. Protobuf needs none: each of its steps reads a byte.
+    /// Like [`Self::validate`], but charges its steps to the budget that the batch has left. Protobuf needs no budget, because each
+    /// of its steps consumes a byte.
     pub(crate) fn validate_within(
         &self,
         path: &[i32],

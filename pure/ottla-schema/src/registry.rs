@@ -1,4 +1,4 @@
-//! The schema registry as a machine. Its records are those of Confluent's topic `_schemas`.
+//! The schema registry as a pure state machine. Its records are those of Confluent's topic `_schemas`.
 //!
 //! Only [`Registry::replay`] changes the state. A change such as [`Registry::register`] takes `&self` and returns the
 //! records that carry it out. A schema is parsed when it is first needed, never during a replay.

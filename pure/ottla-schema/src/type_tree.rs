@@ -14,7 +14,7 @@ pub struct TypeTree {
     pub has_required_fields: bool,
 }
 
-/// Numbers that stand alone are positions in [`TypeTree::types`].
+/// Plain `usize` fields are positions in [`TypeTree::types`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ValueType {
     Null,

@@ -1,4 +1,4 @@
-//! Writes the steps of a walk as JSON, and remembers the types that JSON cannot express.
+//! Writes the values of a decoded payload as JSON, and remembers the types that JSON cannot express.
 
 use std::fmt::{self, Write as _};
 

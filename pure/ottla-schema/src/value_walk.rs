@@ -43,7 +43,7 @@ pub enum ScalarValue<'a> {
     Long(i128),
     Float(f32),
     Double(f64),
-    /// The bytes are an integer in big-endian two's complement. `scale` of its digits stand behind the point.
+    /// The bytes are an integer in big-endian two's complement. `scale` of its digits are after the decimal point.
     Decimal {
         unscaled: &'a [u8],
         scale: usize,

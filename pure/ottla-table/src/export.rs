@@ -1,8 +1,8 @@
 //! Records as CSV, with a column for each field. The header comes first, so a caller passes the records twice: once to
 //! [`ExportColumns::learn`], and once to [`ExportColumns::row`].
 //!
-//! The loader makes the same records of such a file. A cell cannot tell null from a missing field, or a list from a text
-//! that looks like one. So the last column has the JSON of each cell that the loader would misread, if there are any.
+//! Loading such a file must give the same records again. A cell cannot tell null from a missing field, or a list from a text that
+//! looks like one. So the last column has the JSON of each cell that the loader would misread, if there are any.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub use cell::FormulaGuard;
 use cell::{is_misread, line};
 pub use page::{gap_of_page, of_page};
 
-/// Excel reads a file without it in the encoding of the user's country.
+/// Without this mark, Excel reads a file in the legacy encoding of the user's locale.
 pub const BYTE_ORDER_MARK: &str = "\u{feff}";
 /// The column with the JSON of the cells that do not show their value exactly. It is an object whose names are those of
 /// columns. `key_text` and `value_text` have the text of a whole part, or null for a tombstone.
@@ -65,7 +65,7 @@ enum CellSource<'a> {
 }
 
 impl ExportColumns {
-    /// The place of each record, its key, its value and its headers.
+    /// The columns for each record's position, its key, its value and its headers.
     pub fn all(has_topic: bool) -> ExportColumns {
         let place = ["topic", "partition", "offset", "timestamp"].map(str::to_owned);
         ExportColumns::named(ColumnScope::All, &place[usize::from(!has_topic)..])
@@ -222,7 +222,7 @@ impl ExportColumns {
         }
         match (fault, &cells[..]) {
             (Some(fault), _) => Err(fault),
-            // Readers skip an empty line.
+            // CSV readers skip an empty line, so write a quoted empty cell.
             (None, [only]) if only.is_empty() => Ok("\"\"\r\n".to_owned()),
             (None, _) => Ok(line(cells)),
         }
@@ -335,7 +335,7 @@ fn visit_part(name: &str, part: PartView<'_>, with_objects: bool, each: CellVisi
         (PartView::Null, _) => {}
         (_, Some(json)) if is_json(json) => {
             visit_json(&mut name.to_owned(), json.trim_ascii(), (0, with_objects), each);
-            // The bytes of a key decide its partition and its identity, so even its spaces must come back.
+            // The bytes of a key decide its partition and its identity, so even its spaces must survive an export and a load.
             keeps_bytes = name == "value" || !is_plain || json::has_one_spelling(json);
         }
         (_, Some(number)) if json::is_number(number) => each(name, CellSource::Json(number)),
@@ -375,7 +375,7 @@ fn visit_json(
 
 /// `a.b` is the field `b` of `a`, and `a["b.c"]` its field `b.c`.
 fn push_name(path: &mut String, name: &str) {
-    // The loader trims the names of a header, and takes the guard off them.
+    // The loader trims the names of a header, and removes the apostrophes that escape formulas.
     if name.is_empty()
         || name.contains(['.', '['])
         || name.trim_end() != name

@@ -45,7 +45,7 @@ pub enum FilterVerdict {
     Unfit(String),
 }
 
-/// The counts of the verdicts that a user must be told.
+/// Counts the records on which the filter could not be evaluated. The user must be told of them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
 pub struct FilterMisses {
     pub lacking: u64,

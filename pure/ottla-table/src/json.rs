@@ -20,7 +20,7 @@ pub(crate) fn member<'a>(json: &'a str, name: &str) -> Option<&'a str> {
         .then_some(found)?
 }
 
-/// Looks only at the first sign.
+/// Looks only at the first character.
 pub(crate) fn is_object(json: &str) -> bool {
     json.trim_ascii_start().starts_with('{')
 }
@@ -104,7 +104,7 @@ pub(crate) fn push_compact(out: &mut String, json: &str) {
     out.push_str(&json[start..]);
 }
 
-/// The first string or number in JSON, and the text behind it.
+/// The first string or number in JSON, and the text after it.
 pub(crate) fn split_literal(json: &str) -> (&str, &str) {
     let bytes = json.as_bytes();
     let mut start = 0;

@@ -113,7 +113,7 @@ impl TableLoader {
         row.transpose()
     }
 
-    /// Says that the input is slow. The plan then needs only the rows that decide the delimiter and the header.
+    /// Tells the loader that the input arrives slowly. It then plans with only the rows that decide the delimiter and the header.
     pub fn hurry(&mut self) {
         if let RowSource::Csv(sheet) = &mut self.source {
             sheet.is_hurried = true;
@@ -125,7 +125,7 @@ impl TableLoader {
         if let RowSource::Csv(sheet) = &self.source { sheet.plan() } else { Some(Vec::new()) }
     }
 
-    /// A likely cure for a record that its schema refuses.
+    /// A likely fix for a record that its schema rejects.
     pub fn advice(&self) -> Option<String> {
         if let RowSource::Csv(sheet) = &self.source { sheet.advice() } else { None }
     }

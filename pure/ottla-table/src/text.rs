@@ -87,7 +87,7 @@ impl TextDecoder {
         self.decode(&pending, is_last, out)
     }
 
-    /// Moves ASCII to `out` while the encoding is open.
+    /// Moves ASCII to `out` while the encoding is still undecided.
     fn decide(
         &mut self,
         is_last: bool,

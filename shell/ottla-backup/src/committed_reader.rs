@@ -1,4 +1,4 @@
-//! Reads the committed records of a chain, a batch at a time.
+//! Reads the committed records of one topic from a backup, a batch at a time.
 
 use std::collections::VecDeque;
 
@@ -20,7 +20,7 @@ pub(crate) struct OutcomeReader<'a, E: Env> {
 }
 
 impl<'a, E: Env> OutcomeReader<'a, E> {
-    /// Reads a chain with transactions twice: the outcome of a record lies behind it.
+    /// A topic with transactions is read twice, because a transaction's marker comes after its records.
     pub(crate) async fn open(
         access: &'a PackAccess<'a, E>,
         chain: &'a TopicChain,
@@ -79,7 +79,7 @@ impl<'a, E: Env> OutcomeReader<'a, E> {
     }
 }
 
-/// Applies each committed record of a chain, if the point has it. Returns the offsets that were in damaged packs.
+/// Applies each committed record of a chain, if the restore point has it. Returns the offsets that were in damaged packs.
 pub(crate) async fn replay<E: Env>(
     access: &PackAccess<'_, E>,
     chain: Option<&TopicChain>,

@@ -1,5 +1,5 @@
-//! Fetches batches into packs, and uploads the packs. Its memory is the answers of one round, the open packs, and the
-//! uploads that are under way.
+//! Fetches batches into packs (the objects of a backup), and uploads the packs. It holds in memory the responses of one round of
+//! fetches, the open packs, and the uploads in progress.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -27,9 +27,9 @@ pub(crate) struct PackCopier<E: Env> {
     pub(crate) pack_bytes: usize,
     open_bytes: usize,
     uploads: VecDeque<Transfer<()>>,
-    /// Describes the first hole since the last point that no cleaner explains.
+    /// Describes the first hole since the last restore point that compaction cannot explain.
     pub(crate) hole: Option<String>,
-    /// The topics whose copy has begun anew in the middle of this point.
+    /// The topics whose copy has begun anew in the middle of this restore point.
     pub(crate) restarted: BTreeSet<Uuid>,
 }
 
@@ -38,21 +38,23 @@ pub(crate) struct TopicCopy {
     open: OpenPack,
     /// The store has no pack from the chain's next number on.
     pub(crate) is_listed: bool,
-    /// The leader epoch in which each partition was compared with its copy, since the last point.
+    /// The leader epoch in which each partition was compared with its copy, since the last restore point.
     pub(crate) compared: BTreeMap<usize, i32>,
     pub(crate) is_compacted: bool,
     pub(crate) inherited: Vec<InheritedSetting>,
-    /// From this time on, a hole in new offsets may have been a tombstone whose key is in the copy.
+    /// From this time on, missing offsets among the new records may have been a tombstone for a key that is in the backup.
     pub(crate) tombstones_until_ms: Option<i64>,
-    /// The time at which a killed writer began the chain, until a point has it.
+    /// If a killed backup process began this chain of packs: the time at which it began. Cleared once a restore point has the
+    /// chain.
     pub(crate) resumed_from_ms: Option<i64>,
 }
 
-/// The kind of goal that a copy has.
+/// What the end offsets of a copy are for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CopyGoal {
     CatchUp,
-    /// The ends of a point. It must not lack a record that the cleaner has removed for a later one.
+    /// The end offsets of a restore point. It must not lack a record that the log cleaner has removed in favour of one after those
+    /// offsets.
     Cut,
 }
 
@@ -110,7 +112,7 @@ impl<E: Env> PackCopier<E> {
         }
     }
 
-    /// Takes the packs that a killed writer has left, of each topic that has something to copy.
+    /// Adopts the packs that a killed backup process has left, for each topic that has something to copy.
     pub(crate) async fn resume(&mut self, ends: &PlaceOffsets) -> BackupResult {
         for (id, topic) in &mut self.topics {
             let is_behind =
@@ -196,7 +198,7 @@ impl<E: Env> PackCopier<E> {
             }
             queues.retain(|queue| !queue.is_empty());
         }
-        // All such topics begin anew in one turn, however many they are.
+        // Restart all such topics in one attempt, however many they are.
         match restarts.pop_first() {
             Some((_, reason)) => Err(BackupError::Unsettled(reason)),
             None => Ok(self.progress.bytes() - before),

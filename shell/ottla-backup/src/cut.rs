@@ -1,7 +1,8 @@
-//! Finds the ends of a point: a moment at which no transaction is being committed.
+//! Finds the "cut" of a restore point: end offsets of all partitions from a moment at which no transaction is being committed.
 //!
-//! The transaction log is the proof (`ottla_archive::decisions`). The brokers' hold only makes such a moment likely, so
-//! nothing depends on a broker that keeps its word, and a cluster that is quiet anyway gets no hold.
+//! The transaction log proves that a cut is consistent (`ottla_archive::decisions`). Asking the brokers to delay commits (a "hold")
+//! only makes such a moment likely. So correctness does not depend on the brokers honouring the hold, and a quiet cluster gets no
+//! hold.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,14 +27,14 @@ pub(crate) struct PointCut {
     pub(crate) pause: Duration,
 }
 
-/// Follows the transaction log from point to point.
+/// Follows the transaction log from one restore point to the next.
 #[derive(Default)]
 pub(crate) struct CutFinder {
     logs: BTreeMap<(Uuid, usize), DecisionLog>,
 }
 
-/// The partitions in the order in which their ends are read. So no group is ahead of its input or of its output, and
-/// each record has its schema.
+/// The partitions, in the order in which their end offsets are read. The order ensures that no group's offset is ahead of its input
+/// or its output, and that each record has its schema.
 struct CutRounds {
     groups: Vec<SourcePlace>,
     records: Vec<SourcePlace>,
@@ -42,7 +43,8 @@ struct CutRounds {
 }
 
 impl CutFinder {
-    /// No commit was under way at the ends of a whole point, so the log before them need not be read.
+    /// Continues after a restore point. If no commit was in progress at its end offsets, the transaction log before them need not
+    /// be read.
     pub(crate) fn after(point: Option<&BackupPoint>) -> CutFinder {
         let whole = point.filter(|point| point.head.has_whole_transactions);
         let Some(topic) = whole.and_then(|point| point.topic(TRANSACTIONS_TOPIC)) else {
@@ -54,7 +56,7 @@ impl CutFinder {
         }
     }
 
-    /// Only a cluster with a broker that cannot hold commits may get a cut that is not whole.
+    /// Finds a cut. It may split a transaction only if some broker cannot delay commits.
     pub(crate) async fn find<E: Env>(
         &mut self,
         client: &Client<E>,
@@ -65,7 +67,7 @@ impl CutFinder {
         let (mut pause, mut can_hold) = (Duration::ZERO, true);
         for turn in 0..TURNS {
             self.read_on(client, &rounds.transactions).await?;
-            // The first turn also opens the connections.
+            // The first attempt asks for no hold, and also opens the connections.
             let time = (HOLD_FIRST * turn).min(BACKUP_HOLD_MAX);
             let (holds, began) = (turn > 0 && can_hold, env.now());
             if holds {
@@ -99,7 +101,7 @@ impl CutFinder {
         Ok(PointCut { ends, time_ms: env.wall_ms(), is_whole: false, pause })
     }
 
-    /// Begins anew where a log does not have the offset that was reached.
+    /// Starts reading a partition of the transaction log afresh if it no longer has the offset that was reached.
     async fn prepare<E: Env>(
         &mut self,
         client: &Client<E>,
@@ -208,7 +210,7 @@ pub(crate) async fn hold<E: Env>(
 }
 
 const TURNS: u32 = 10;
-/// Each turn asks for so much more. A hold usually ends long before.
+/// Each attempt asks the brokers to delay commits for this much longer. The delay usually ends long before.
 const HOLD_FIRST: Duration = Duration::from_millis(200);
 const POLL_PAUSE: Duration = Duration::from_millis(1);
 const FETCH_BYTES: usize = 1 << 20;

@@ -1,4 +1,5 @@
-//! Reads the settings of a cluster: from a node of Ottla its own records, and from others what Kafka's requests show.
+//! Reads the settings of a cluster: from Ottla as its own metadata records, and from other brokers as far as Kafka's requests show
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +24,7 @@ pub(crate) async fn retentions<E: Env>(
     client: &Client<E>,
     layout: &SourceLayout,
 ) -> BackupResult<BTreeMap<Str, DescribedSettings>> {
-    // The size of a segment is the choice of each cluster.
+    // Leave out the segment size, which each cluster chooses for itself.
     let keys = Vec::from_iter(FOLLOWED.into_iter().filter(|key| !key.starts_with("segment.")));
     of_topics(client, layout, Some(&keys)).await
 }
@@ -49,7 +50,7 @@ pub(crate) async fn directories<E: Env>(
     Ok(answer.unwrap_or_default().as_chunks::<16>().0.iter().copied().map(Uuid).collect())
 }
 
-/// The records for a point, and whether they are all that the cluster has.
+/// The records for a restore point, and whether they are all that the cluster has.
 pub(crate) async fn settings<E: Env>(
     client: &Client<E>,
     layout: &SourceLayout,
@@ -91,7 +92,7 @@ async fn described<E: Env>(
     layout: &SourceLayout,
 ) -> BackupResult<Vec<MetadataRecord>> {
     let admin = Admin::new(client.clone());
-    // Only a user who may describe every topic learns that this one does not exist.
+    // Probe with a topic that does not exist. Only a user who may describe every topic gets UNKNOWN_TOPIC_OR_PARTITION for it.
     match admin.describe_topic(&"ottla-backup-of-every-topic".into()).await {
         Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
             let text = "this user may not describe all topics, so the backup could miss some; add an ACL for the topic *";

@@ -1,5 +1,5 @@
-//! Restores a point into empty data directories, as Kafka's plain files. The first start of a node adopts them, and
-//! builds the indexes.
+//! Restores a restore point into empty data directories, as Kafka's plain files. The first start of a node adopts them, and builds
+//! the indexes.
 //!
 //! Until a directory is complete, its `meta.properties` has a text that no node accepts. `restore.progress` in the first
 //! directory says what is synced.
@@ -39,9 +39,9 @@ pub struct RestoreNodes {
     pub brokers: BTreeSet<i32>,
     /// The directory of each node on this machine. One that is no broker gets only the metadata.
     pub directories: Vec<(i32, PathBuf)>,
-    /// The restore syncs its files and notes its progress after so many bytes.
+    /// The restore syncs its files and notes its progress after this many bytes.
     pub step_bytes: u64,
-    /// A damaged pack costs its records, and does not end the restore.
+    /// A damaged pack (backup object) loses only its own records, and does not end the restore.
     pub skips_damage: bool,
     /// Tiered topics become plain ones.
     pub without_tier: bool,
@@ -67,7 +67,8 @@ struct DirectoryRestore<'a, E: Env> {
     /// The files that were written since the last step, and their bytes.
     unsynced: BTreeSet<PathBuf>,
     unsynced_bytes: u64,
-    /// From the first damaged pack on, no step is noted. A repeated restore must meet the damage again to report it.
+    /// After the first damaged pack, progress is no longer saved, because a repeated restore must meet the damage again to report
+    /// it.
     has_met_damage: bool,
     losses: Vec<String>,
 }
@@ -75,7 +76,7 @@ struct DirectoryRestore<'a, E: Env> {
 /// Goes on with an unfinished restore, if the directories have one. It blocks on the disk.
 ///
 /// # Errors
-/// If a directory has other files, or the point cannot be read.
+/// If a directory has other files, or the restore point cannot be read.
 pub async fn restore_directories<E: Env>(
     vault: &BackupVault<E>,
     choice: PointChoice,
@@ -324,7 +325,7 @@ impl<E: Env> DirectoryRestore<'_, E> {
         let opened = self.vault.env.disk().open(&path, &OpenOptions::read_write_create());
         let written = opened.and_then(|file| {
             file.write_all_at(bytes, position)?;
-            // The disk works while the next packs arrive.
+            // Start writeback now, so that the disk works while the next packs are downloaded.
             if bytes.len() < WRITEBACK_BYTES_MIN {
                 Ok(())
             } else {
@@ -337,7 +338,7 @@ impl<E: Env> DirectoryRestore<'_, E> {
         Ok(())
     }
 
-    /// Syncs all that is written, and notes it.
+    /// Syncs all written files, and saves the progress.
     fn step(&mut self) -> BackupResult {
         let (disk, files) = (self.vault.env.disk(), std::mem::take(&mut self.unsynced));
         for path in &files {
@@ -410,7 +411,7 @@ fn write_metadata<E: Env>(
     let segment =
         path.join(METADATA_FOLDER).join(names::name(METADATA_START, SegmentFileKind::Log));
     env.disk().replace_file(&segment, &[]).map_err(failed(path))?;
-    // The files look like Kafka's, but the node need not keep them ready for Kafka at each stop.
+    // The files look like Kafka's, but they are not a migration: the node need not export them for Kafka at each stop.
     ottla_log::handover::stay(env.disk(), path).map_err(|error| refused(error.to_string()))?;
     let directory_id = Some(layout.directory_id(node_id));
     let identity =
@@ -418,7 +419,8 @@ fn write_metadata<E: Env>(
     write_identity(env, path, &identity).map_err(|error| refused(error.to_string()))
 }
 
-/// The settings of a node on this directory. A node reads the name as a list, which must not lead to another directory.
+/// The settings of a node on this directory. A node parses the path as a comma-separated list, so it must not resolve to another
+/// directory.
 fn config_of(path: &Path) -> BackupResult<BrokerConfig> {
     let layers = Layers::new([Setting::flag("log.dirs", path.to_string_lossy())]);
     match BrokerConfig::build(layers) {
@@ -466,5 +468,6 @@ const NAMES_MAX: usize = 20;
 const LOCK: &str = ".lock";
 const WRITEBACK_BYTES_MIN: usize = 256 << 10;
 const METADATA_FOLDER: &str = "__cluster_metadata-0";
-/// A snapshot at 0 would only hold the first records for a controller.
+/// The end offset of the first snapshot. A snapshot at offset 0 would be a bootstrap checkpoint, which only holds a controller's
+/// first records.
 const METADATA_START: i64 = 1;

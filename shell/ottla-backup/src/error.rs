@@ -12,11 +12,11 @@ pub enum BackupError {
     Store(String, StoreError),
     /// An object of the backup is damaged or missing.
     Damaged(String),
-    /// Another writer has taken the name of a pack or of a point.
+    /// Another backup process has already written an object with the name of this pack or restore point.
     Overtaken,
-    /// The cluster has changed while a point was taken.
+    /// The cluster has changed while a restore point was taken.
     Unsettled(String),
-    /// The backup has no such point or topic.
+    /// The backup has no such restore point or topic.
     NotFound(String),
     /// The backup has these topics of one name.
     Ambiguous(Vec<StoredTopic>),

@@ -1,7 +1,7 @@
-//! Asks the regular writer of a URL for a full point, and waits for it.
+//! Asks the scheduled backup process of a URL for a full restore point, and waits for it.
 //!
-//! A full copy takes many intervals. A second writer would lose the number of each pack to the regular one, and never
-//! finish. So the request goes to the broker that chooses the writer, and the writer gets it with its next report.
+//! A full copy takes many backup intervals. A second writer would lose the race for each pack number to the scheduled writer, and
+//! never finish. So the request goes to the broker that chooses the writer, and the writer receives it with its next report.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::error::{BackupError, BackupResult};
 use crate::source;
 use crate::writer::BackupWriter;
 
-/// `None` if the URL has no regular writer, or if that has stopped.
+/// `None` if the URL has no scheduled writer, or if that has stopped.
 pub(crate) async fn request<E: Env>(writer: &BackupWriter<E>) -> BackupResult<Option<PointHead>> {
     let vault = &writer.vault;
     let env = &vault.env;
@@ -61,7 +61,7 @@ pub(crate) async fn request<E: Env>(writer: &BackupWriter<E>) -> BackupResult<Op
             }
             last = status;
         }
-        // One point may have been under way. The bytes of further ones are no progress of the full point.
+        // One incremental restore point may have been in progress already. More of them mean that the writer ignores the request.
         if other_points > 1 || env.now().since(moved_at) > limit {
             return Err(BackupError::Refused(format!(
                 "the regular writer of {} makes no progress with the full point; see `ottla cluster health`. A writer of \
@@ -90,5 +90,5 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 /// A writer reports several times in this time.
 const REQUEST_KNOWN_AFTER: Duration = Duration::from_secs(30);
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// A writer that has failed waits for 30 s.
+/// Time limit without progress. It must exceed the 30 s for which a writer waits after a failure.
 const STANDSTILL_MAX: Duration = Duration::from_secs(120);

@@ -17,7 +17,7 @@ mod cut;
 mod copier;
 mod merge;
 mod retire;
-mod roll_call;
+mod missing_packs;
 mod succession;
 mod writer;
 mod full_request;

@@ -1,4 +1,5 @@
-//! Merges the small packs at the end of chains, so that the requests of a restore grow with its bytes.
+//! Merges the small packs (backup objects) at the end of each topic's chain, so that the number of requests of a restore depends on
+//! its bytes and not on the backup's age.
 
 use futures_util::future::join_all;
 use ottla_archive::chain::TopicChain;
@@ -16,7 +17,7 @@ pub(crate) async fn merge_small_packs<E: Env>(
     damage: &mut Option<String>,
 ) -> BackupResult {
     let bytes_max = copier.pack_bytes / 2;
-    // Without a listing, the next number may belong to a pack of a killed writer.
+    // Without a listing, the next number may belong to a pack of a killed backup process.
     let listed = copier.topics.values_mut().filter(|topic| topic.is_listed);
     let mut due = Vec::from_iter(
         listed.filter(|topic| !topic.chain.packs_to_merge(bytes_max as u64).is_empty()),
@@ -68,6 +69,6 @@ async fn merge<E: Env>(
     vault.create(&names::pack(chain.id, number), bytes).await
 }
 
-/// Each holds half a pack twice, so they take no more memory than the uploads of the copy.
+/// Each merge holds half a pack twice, so this many need no more memory than the uploads of a copy.
 const TOPICS_AT_ONCE: usize = 4;
 const SMALL_BYTES: usize = 1 << 20;

@@ -1,8 +1,8 @@
-//! Finds the topic that a restore means.
+//! Finds the topic to restore if several topics in a backup have had the same name.
 //!
-//! A running client creates a deleted topic again, and the next point has that one under the same name. A restore of "the
-//! newest point with this name" would bring back the empty topic and report success. So a topic is chosen by its id, and
-//! the user must choose if a name has several.
+//! A running client creates a deleted topic again, and the next restore point has that one under the same name. A restore of "the
+//! newest point with this name" would bring back the empty topic and report success. So a topic is chosen by its id, and the user
+//! must choose if a name has several.
 
 use futures_util::future::join_all;
 use ottla_archive::point::{BackupPoint, StoredTopic};
@@ -12,10 +12,10 @@ use ottla_protocol::Uuid;
 use crate::error::{BackupError, BackupResult};
 use crate::vault::{BackupVault, PointChoice, READS_AT_ONCE};
 
-/// The topics of this name in all readable points, in the order of their last points.
+/// The topics of this name in all readable restore points, in the order of their last points.
 ///
 /// # Errors
-/// If the store fails, or has no point.
+/// If the store fails, or has no restore point.
 pub async fn topics_named<E: Env>(
     vault: &BackupVault<E>,
     name: &str,
@@ -41,7 +41,7 @@ pub async fn topics_named<E: Env>(
                     found.push(topic);
                 }
             }
-            // The points of release 0.4.0 list no deleted topics, so each of them must be read.
+            // The restore points of release 0.4.0 list no deleted topics, so each of them must be read.
             unread.retain(|number| point.deleted_since.is_none_or(|since| *number < since));
         }
         count = (count * 2).min(READS_AT_ONCE);
@@ -50,7 +50,7 @@ pub async fn topics_named<E: Env>(
     Ok(found)
 }
 
-/// The point from which to restore a topic, and the other topics of its name.
+/// The restore point from which to restore a topic, and the other topics of its name.
 pub(crate) async fn choose<E: Env>(
     vault: &BackupVault<E>,
     (name, id): (&str, Option<Uuid>),

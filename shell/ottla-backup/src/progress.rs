@@ -1,10 +1,10 @@
-//! The progress of long work, for whoever shows it.
+//! The progress of a backup or restore, for display.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Clones are the same counters.
+/// Progress counters. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub struct BackupProgress(Arc<ProgressCounts>);
 
@@ -27,7 +27,7 @@ impl BackupProgress {
         done.saturating_mul(100).checked_div(total).unwrap_or(0).min(100)
     }
 
-    /// Begins a step of so many offsets, bytes or points.
+    /// Begins a step of this many offsets, bytes or restore points.
     pub(crate) fn begin(&self, total: u64) {
         self.0.done.store(0, Relaxed);
         self.0.total.store(total, Relaxed);

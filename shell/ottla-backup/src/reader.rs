@@ -1,4 +1,5 @@
-//! Reads the packs of a topic in order, a few ahead, and checks that they are the chain that the point names.
+//! Reads the packs (backup objects) of a topic in order, with some read-ahead, and checks that they form the chain that the restore
+//! point names.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -18,7 +19,7 @@ use crate::vault::{BackupVault, PackDownload, READS_AT_ONCE};
 pub(crate) struct PackAccess<'a, E: Env> {
     pub(crate) vault: &'a BackupVault<E>,
     pub(crate) progress: &'a BackupProgress,
-    /// A damaged pack costs its records, and does not end the restore.
+    /// A damaged pack (backup object) loses only its own records, and does not end the restore.
     pub(crate) skips_damage: bool,
 }
 
@@ -28,7 +29,7 @@ pub(crate) struct ChainReader<'a, E: Env> {
     /// The packs that are not requested yet, the last first.
     numbers: Vec<u64>,
     downloads: VecDeque<(u64, PackDownload)>,
-    /// The print of the pack that was read last.
+    /// The fingerprint of the pack that was read last.
     print: Option<u32>,
     /// The offset up to which each partition is read.
     covered: Vec<i64>,
@@ -157,7 +158,7 @@ impl<'a, E: Env> ChainReader<'a, E> {
         Ok((!lost.is_empty()).then_some(lost))
     }
 
-    /// The ends of the partitions that have no batch behind the last damaged pack.
+    /// The ends of the partitions that have no batch after the last damaged pack.
     fn lose_ends(&mut self) -> Vec<(usize, ChainPiece)> {
         let mut pieces = Vec::new();
         for (partition, own) in self.chain.partitions.iter().enumerate() {

@@ -1,4 +1,5 @@
-//! Drops what a backup need not keep: packs from chains, then old points, then the packs that no point names.
+//! Deletes what a backup no longer needs: it drops packs (objects with batches) from topics' chains, then deletes expired restore
+//! points, and then the packs that no restore point uses.
 
 use futures_util::future::join_all;
 use ottla_archive::chain::TopicChain;
@@ -26,7 +27,7 @@ pub(crate) async fn trim<E: Env>(vault: &BackupVault<E>, chain: &mut TopicChain)
     Ok(())
 }
 
-/// Deletes at most a page of expired points. Returns their number.
+/// Deletes at most a page of expired restore points. Returns their number.
 pub(crate) async fn expire<E: Env>(
     vault: &BackupVault<E>,
     newest: &BackupPoint,
@@ -45,7 +46,7 @@ pub(crate) async fn expire<E: Env>(
                 oldest = Some(head);
                 break;
             }
-            // It goes with the next point that expires.
+            // A missing or damaged restore point is deleted together with the next one that expires.
             Ok(None) | Err(BackupError::Damaged(_)) => {}
             Err(error) => return Err(error),
         }

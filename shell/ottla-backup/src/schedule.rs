@@ -1,5 +1,5 @@
-//! Makes points regularly, and reports to the brokers. They show the reports in health checks and metrics, and the first
-//! of them lets only one writer of a URL work.
+//! Makes restore points on a schedule, and reports to the brokers. The brokers show the reports in health checks and metrics, and
+//! the first broker allows only one writer per URL.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub struct BackupSchedule<E: Env> {
 
 struct BackupReporter<E: Env> {
     client: Client<E>,
-    /// The report without its age, and the time of the newest point.
+    /// The report without its age, and the time of the newest restore point.
     state: Mutex<(BackupReport, Option<i64>)>,
     progress: BackupProgress,
     /// The first broker's answer to the last report.
@@ -43,7 +43,7 @@ impl<E: Env> BackupSchedule<E> {
         BackupSchedule { writer, reporter }
     }
 
-    /// Lets the regular writer of the URL make the full point that this writer was to make. `None` if no point shall be
+    /// Lets the scheduled writer of the URL make the full restore point that this writer was to make. `None` if no point shall be
     /// full, or if there is no such writer.
     ///
     /// # Errors
@@ -63,7 +63,7 @@ impl<E: Env> BackupSchedule<E> {
         Ok(Some(CreatedPoint { head, pause: Duration::ZERO, fault, has_lost_objects: false }))
     }
 
-    /// Adds one point.
+    /// Adds one restore point.
     ///
     /// # Errors
     /// See [`BackupWriter::create`].
@@ -72,7 +72,7 @@ impl<E: Env> BackupSchedule<E> {
             return Ok(created);
         }
         let created = match self.writer.create().await {
-            // A broker that has just started learns of the regular writer with its next report.
+            // A broker that has just started learns of the scheduled writer with its next report.
             Err(BackupError::Overtaken) => {
                 self.delegate_full_point().await?.ok_or(BackupError::Overtaken)?
             }
@@ -83,8 +83,8 @@ impl<E: Env> BackupSchedule<E> {
         Ok(created)
     }
 
-    /// Adds a point whenever the newest is `every` old, and logs failures. `name` tells this writer from others. It must
-    /// not be 0, and a writer that has the same after a restart need not wait for its former self.
+    /// Adds a restore point whenever the newest is `every` old, and logs failures. `name` identifies this writer, and must not be
+    /// zero. A writer that keeps its name across a restart need not wait for its earlier claim to expire.
     pub async fn run(
         &mut self,
         every: Duration,
@@ -112,7 +112,7 @@ impl<E: Env> BackupSchedule<E> {
         }
     }
 
-    /// Tells the brokers to expect no further point.
+    /// Tells the brokers to expect no further restore point.
     pub async fn stop(&mut self) {
         self.reporter.state.lock().0.every = Duration::ZERO;
         let _unless_they_are_gone =
@@ -141,7 +141,8 @@ async fn make_points<E: Env>(
     }
     let mut statuses = reporter.status.subscribe();
     let mut last_full_point = 0;
-    // The next point does not bring lost ones back, so a person must get the time to see the loss.
+    // Keep reporting a loss for a while. The next restore point does not bring lost ones back, so an operator must have time to see
+    // it.
     let mut loss = None;
     loop {
         let is_requested =
@@ -197,7 +198,8 @@ impl<E: Env> BackupReporter<E> {
         }
     }
 
-    /// Returns false if another writer is chosen. Without an answer each writer works, and the store decides.
+    /// Returns false if the brokers have chosen another writer. If no broker answers, every writer goes on, and the store's
+    /// conditional writes decide between them.
     async fn send(&self) -> bool {
         let (client, env) = (&self.client, self.client.env());
         let _or_the_known_brokers = env.timeout(REPORT_MAX, client.metadata(Some(&[]))).await;

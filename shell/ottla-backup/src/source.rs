@@ -1,4 +1,4 @@
-//! The requests of a backup to its cluster. None is retried: after any failure the point begins with new metadata.
+//! The requests of a backup to its cluster. None is retried: after any failure the restore point begins with new metadata.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::error::{BackupError, BackupResult};
 
-/// Positions in ListOffsets.
+/// The special timestamps of ListOffsets.
 pub(crate) const LATEST: i64 = -1;
 pub(crate) const EARLIEST: i64 = -2;
 
@@ -59,8 +59,8 @@ impl SourceLayout {
         self.places.iter().filter(|place| is_wanted(&place.topic)).cloned().collect()
     }
 
-    /// Checks that no broker knows a later leader, or another partition. A deposed leader still answers, with an end
-    /// below that of its successor.
+    /// Checks that no broker knows a newer leader or another partition. A deposed leader still answers, with an end offset below
+    /// that of its successor.
     pub(crate) async fn confirm<E: Env>(&self, client: &Client<E>) -> BackupResult {
         let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
         let mut calls = Vec::new();

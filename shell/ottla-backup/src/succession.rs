@@ -9,11 +9,11 @@ use ottla_protocol::Uuid;
 use crate::error::{BackupError, BackupResult};
 use crate::vault::{BackupVault, READS_AT_ONCE};
 
-/// Fails if the newest point is of another cluster.
+/// Fails if the newest restore point is of another cluster.
 ///
-/// Nodes that have lost their disks start an empty cluster with the same settings. Its points would hide the good ones,
-/// and let them expire. If the settings name the cluster id, the id does not tell the two apart. But the empty cluster has
-/// none of the topic ids, and none of the data directories.
+/// Nodes that have lost their disks start an empty cluster with the same settings. Its restore points would hide the good ones, and
+/// let them expire. If the settings name the cluster id, the id does not tell the two apart. But the empty cluster has none of the
+/// topic ids, and none of the data directories.
 pub(crate) fn check_cluster(
     url: &str,
     newest: Option<&BackupPoint>,
@@ -41,7 +41,7 @@ pub(crate) fn check_cluster(
     Ok(())
 }
 
-/// The retention for the next point, in milliseconds.
+/// The retention for the next restore point, in milliseconds.
 pub(crate) async fn retention_ms<E: Env>(
     vault: &BackupVault<E>,
     newest: Option<&BackupPoint>,

@@ -1,9 +1,9 @@
-//! Restores one topic into a live cluster: it checks the target, creates the topic, produces the records, sets the groups,
-//! and compares the result with the point.
+//! Restores one topic into a live cluster: it checks the target, creates the topic, produces the records, sets the groups, and
+//! compares the result with the restore point.
 //!
-//! The committed records are produced in order, so the n-th of a partition gets the offset n. A restore that was killed
-//! goes on at the target's ends. A group whose name has the new topic's id marks the topic as unfinished, so no other
-//! topic is ever written to.
+//! The committed records are produced in order, so the n-th record of a partition gets offset n. A restore that was killed resumes
+//! at the target's end offsets. While the topic is unfinished, a marker group whose name contains the new topic's id exists, so a
+//! resumed restore never writes to any other topic.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -46,7 +46,7 @@ pub struct RestoreTopic {
     pub checks_schemas: bool,
     /// A tiered topic becomes a plain one.
     pub without_tier: bool,
-    /// A damaged pack costs its records, and does not end the restore.
+    /// A damaged pack (backup object) loses only its own records, and does not end the restore.
     pub skips_damage: bool,
 }
 
@@ -58,7 +58,7 @@ pub struct RestoredTopic {
     pub partitions: usize,
     pub replicas: usize,
     pub is_tiered: bool,
-    /// The `retention.ms` that the topic needs as its own. The restored one has -1, so that old records stay.
+    /// The `retention.ms` to set on the topic later. The restored topic has -1, so that old records are not deleted at once.
     pub retention_ms: Option<Str>,
     /// The other topics of this name in the backup.
     pub namesakes: Vec<StoredTopic>,
@@ -130,7 +130,7 @@ pub async fn restore_topic<E: Env>(
     Ok(RestoredTopic { head: point.head.clone(), ..restored })
 }
 
-/// The point and the topic of a restore that has begun. Fails if the cluster has another topic of this name.
+/// The restore point and the topic of a restore that has begun. Fails if the cluster has another topic of this name.
 async fn find_unfinished<E: Env>(
     vault: &BackupVault<E>,
     admin: &Admin<E>,

@@ -1,4 +1,4 @@
-//! The objects of one backup in their store. Each call has a time limit and a few retries.
+//! Reads and writes the objects of one backup in the object store. Each call has a time limit and a few retries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub struct BackupVault<E: Env> {
     store: Arc<dyn Store>,
 }
 
-/// The point to restore.
+/// The restore point to restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PointChoice {
     Newest,
@@ -48,10 +48,10 @@ impl<E: Env> BackupVault<E> {
         self.store.url()
     }
 
-    /// The head of each point, the oldest first.
+    /// The head of each restore point, the oldest first.
     ///
     /// # Errors
-    /// If the store fails, or has no point. A damaged head is an error of its own.
+    /// If the store fails, or has no restore point. A damaged head is an error of its own.
     pub async fn heads(&self) -> BackupResult<Vec<BackupResult<PointHead>>> {
         let mut heads = Vec::new();
         for numbers in self.all_points().await?.chunks(READS_AT_ONCE) {
@@ -69,7 +69,7 @@ impl<E: Env> BackupVault<E> {
         Ok(heads)
     }
 
-    /// Fails if the backup has no such point.
+    /// Fails if the backup has no such restore point.
     pub(crate) async fn choose(&self, choice: PointChoice) -> BackupResult<BackupPoint> {
         let mut numbers = self.all_points().await?;
         match choice {
@@ -110,7 +110,7 @@ impl<E: Env> BackupVault<E> {
         if numbers.is_empty() { Err(none()) } else { Ok(numbers) }
     }
 
-    /// Points are numbered from 1.
+    /// Restore points are numbered from 1.
     pub(crate) async fn points_after(&self, number: u64) -> BackupResult<Vec<u64>> {
         self.numbers(names::POINTS, (number > 0).then(|| names::point(number)), names::parse_point)
             .await
@@ -145,8 +145,10 @@ impl<E: Env> BackupVault<E> {
         folder: &str,
         after: Option<&str>,
     ) -> BackupResult<Vec<StoredObject>> {
-        self.insist(("list", folder), 0, || list_page(&*self.store, folder, after, PAGE_OBJECTS))
-            .await
+        self.with_retries(("list", folder), 0, || {
+            list_page(&*self.store, folder, after, PAGE_OBJECTS)
+        })
+        .await
     }
 
     /// `None` if it has expired.
@@ -201,7 +203,7 @@ impl<E: Env> BackupVault<E> {
         self.apart(async move { vault.create(&name, bytes).await })
     }
 
-    /// Checksums of whole packs would delay a node's network threads.
+    /// Runs work on another thread, because checksums of whole packs would delay a node's network threads.
     fn apart<T: Send + 'static>(
         &self,
         work: impl Future<Output = BackupResult<T>> + Send + 'static,
@@ -213,15 +215,15 @@ impl<E: Env> BackupVault<E> {
         Transfer(outcome)
     }
 
-    /// Writes a new object. A name that is taken may be this call's own attempt whose answer was lost.
+    /// Creates an object. If the name is taken, that may be this call's own earlier attempt, whose response was lost.
     pub(crate) async fn create(&self, name: &str, bytes: Bytes) -> BackupResult {
         for _ in 0..TRIES {
             let create = || self.store.create(name, bytes.clone());
-            match self.insist(("write", name), bytes.len(), create).await {
+            match self.with_retries(("write", name), bytes.len(), create).await {
                 Err(error) if error.store_fault() == Some(StoreFault::Exists) => {}
                 outcome => return outcome,
             }
-            // S3 also answers so while another write of the name is under way.
+            // S3 also returns this error while another write to the name is in progress.
             match self.get(name, ObjectPart::Whole, bytes.len()).await? {
                 Some(found) if found == bytes => return Ok(()),
                 Some(_) => break,
@@ -233,7 +235,7 @@ impl<E: Env> BackupVault<E> {
 
     pub(crate) async fn delete(&self, names: &[String]) -> BackupResult {
         for some in names.chunks(DELETES_AT_ONCE) {
-            self.insist(("delete", &some[0]), 0, || self.store.delete(some)).await?;
+            self.with_retries(("delete", &some[0]), 0, || self.store.delete(some)).await?;
         }
         Ok(())
     }
@@ -244,7 +246,8 @@ impl<E: Env> BackupVault<E> {
     }
 
     async fn get(&self, name: &str, part: ObjectPart, bytes: usize) -> BackupResult<Option<Bytes>> {
-        match self.insist(("read", name), bytes, || self.store.get(name, part.clone())).await {
+        match self.with_retries(("read", name), bytes, || self.store.get(name, part.clone())).await
+        {
             Err(error) if error.store_fault() == Some(StoreFault::Missing) => Ok(None),
             outcome => outcome.map(Some),
         }
@@ -254,8 +257,8 @@ impl<E: Env> BackupVault<E> {
         BackupError::Damaged(format!("{}/{name} cannot be read: {why}", self.url()))
     }
 
-    /// The time limit grows with the `bytes` that the call may carry.
-    async fn insist<'a, T: Send>(
+    /// Runs a store call with retries. The time limit grows with the `bytes` that the call may transfer.
+    async fn with_retries<'a, T: Send>(
         &self,
         (verb, name): (&str, &str),
         bytes: usize,
@@ -282,8 +285,8 @@ impl<E: Env> BackupVault<E> {
 }
 
 impl PointChoice {
-    /// The choice of a restore that has begun with a point. A time such as "an hour ago" means a later point at each run,
-    /// and two points must never be mixed. So only another number is a different choice.
+    /// Whether this choice fits a restore that has begun with restore point `begun`. A relative time such as "an hour ago" means a
+    /// later restore point at each run, and two must never be mixed. So only an explicit other number disagrees.
     pub(crate) fn agrees_with(self, begun: u64) -> bool {
         !matches!(self, PointChoice::Number(number) if number != begun)
     }
@@ -297,14 +300,14 @@ impl<T> Transfer<T> {
 
 /// Only a single large batch makes a pack larger.
 pub(crate) const PACK_BYTES_MAX: usize = 16 << 20;
-/// S3 lists so many in one request.
+/// S3 lists this many in one request.
 pub(crate) const PAGE_OBJECTS: usize = 1_000;
 pub(crate) const READS_AT_ONCE: usize = 16;
 const DELETES_AT_ONCE: usize = 256;
 const POINT_BYTES_USUAL: usize = 1 << 20;
 const FOOTER_BYTES_USUAL: u64 = 16 << 10;
 const CALL_MAX: Duration = Duration::from_secs(15);
-/// For each of the transfers that share a link.
+/// The slowest transfer rate that is tolerated, for each of the transfers that share a link.
 const BYTES_PER_SECOND_MIN: u64 = 30_000;
 const TRIES: u32 = 4;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);

@@ -1,4 +1,4 @@
-//! Reads every byte that a point names, once.
+//! Verifies a backup: reads every byte that its restore points use, once.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,9 +13,9 @@ use crate::vault::BackupVault;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct VerifiedBackup {
-    /// The points that can be restored.
+    /// The restore points that can be restored.
     pub whole: Vec<u64>,
-    /// Those that cannot.
+    /// The restore points that cannot be restored.
     pub broken: Vec<u64>,
     /// The damaged and the missing objects.
     pub faults: Vec<String>,
@@ -58,7 +58,7 @@ pub async fn verify<E: Env>(
         };
         if faults.is_empty() {
             report.whole.push(number);
-        // A writer may have deleted the point and its packs meanwhile.
+        // A writer may have deleted the restore point and its packs meanwhile.
         } else if vault.head(number).await != Ok(None) {
             report.broken.push(number);
             report.faults.extend(faults);
@@ -70,7 +70,7 @@ pub async fn verify<E: Env>(
 }
 
 impl CheckedPacks {
-    /// Reads the packs that earlier points lack, and returns the faults of all in the chain.
+    /// Reads the packs that earlier restore points lack, and returns the faults of all in the chain.
     async fn check<E: Env>(
         &mut self,
         vault: &BackupVault<E>,

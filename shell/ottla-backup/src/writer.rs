@@ -1,7 +1,8 @@
-//! Adds points to a backup.
+//! Adds restore points to a backup.
 //!
-//! A point takes four steps: copy until little is left, find the cut, copy the rest, write the point. A failure of the
-//! cluster repeats them, and keeps what was copied. Any other failure drops all state: the store has it.
+//! Making a restore point takes four steps: copy until little is left, find consistent end offsets (the cut), copy the rest, and
+//! write the restore point. After a failure of the cluster the steps are repeated, and what was copied is kept. After any other
+//! failure all state is dropped and read from the store again.
 
 use std::time::Duration;
 
@@ -20,17 +21,17 @@ use crate::error::{BackupError, BackupResult};
 use crate::progress::BackupProgress;
 use crate::source::{self, EARLIEST, LATEST, SourceLayout, SourcePlace};
 use crate::vault::BackupVault;
-use crate::{describe, merge, retire, roll_call, succession};
+use crate::{describe, merge, missing_packs, retire, succession};
 
 #[derive(Debug, Clone)]
 pub struct BackupOptions {
-    /// The age at which points expire.
+    /// The age at which restore points expire.
     pub keep: RetentionWish,
     /// The memory for records on their way to the store.
     pub memory_bytes: usize,
-    /// The first point copies every topic again, and so needs no earlier pack.
+    /// The first restore point copies every topic again, and so needs no earlier pack.
     pub is_full: bool,
-    /// A point fails once the cluster has sent nothing for so long.
+    /// A restore point fails once the cluster has sent nothing for this long.
     pub patience: Duration,
 }
 
@@ -41,9 +42,9 @@ pub struct BackupWriter<E: Env> {
     progress: BackupProgress,
     /// `None` after a failure.
     session: Option<WriterSession<E>>,
-    /// The highest number of a point that this writer has seen.
+    /// The highest number of a restore point that this writer has seen.
     highest_number: u64,
-    /// Says that the store has lost objects, until a point has reported it.
+    /// Says that the store has lost objects, until a restore point has reported it.
     pub(crate) loss: Option<String>,
 }
 
@@ -52,20 +53,21 @@ pub struct CreatedPoint {
     pub head: PointHead,
     /// The longest time for which commits of transactions were held.
     pub pause: Duration,
-    /// The point is stored, but the backup has missed records, or could not delete old objects.
+    /// The restore point is stored, but the backup has missed records, or could not delete old objects.
     pub fault: Option<String>,
-    /// The fault is that the store has lost or damaged objects of earlier points.
+    /// The fault is that the store has lost or damaged objects of earlier restore points.
     pub has_lost_objects: bool,
 }
 
 struct WriterSession<E: Env> {
     newest: Option<BackupPoint>,
-    /// The highest number in the store. A damaged point may have it.
+    /// The highest number in the store. A damaged restore point may have it.
     last_number: u64,
     copier: PackCopier<E>,
     finder: CutFinder,
-    /// Points until the packs are listed again. So that listing costs one request a point, however large the backup is.
-    points_to_roll_call: u32,
+    /// The number of restore points until the packs are listed again to find missing ones. It is chosen so that listing costs one
+    /// request per restore point, however large the backup is.
+    points_until_pack_check: u32,
     /// Says that the store has lost or damaged packs.
     loss: Option<String>,
 }
@@ -98,7 +100,7 @@ impl<E: Env> BackupWriter<E> {
         &self.progress
     }
 
-    /// The time of the newest point.
+    /// The time of the newest restore point.
     ///
     /// # Errors
     /// If the store fails, has the backup of another cluster, or the user lacks the right.
@@ -107,16 +109,16 @@ impl<E: Env> BackupWriter<E> {
         Ok(self.session.insert(session).newest.as_ref().map(|point| point.head.time_ms))
     }
 
-    /// Lets the next point copy every topic again, or go on with the chains of the store.
+    /// Lets the next restore point copy every topic again, or go on with the chains of the store.
     pub(crate) fn set_full(&mut self, is_full: bool) {
         self.options.is_full = is_full;
         self.session = None;
     }
 
-    /// Adds a point, and deletes those that have expired.
+    /// Adds a restore point, and deletes those that have expired.
     ///
     /// # Errors
-    /// If no point was added. The next call goes on with the packs that the store has.
+    /// If no restore point was added. The next call goes on with the packs that the store has.
     pub async fn create(&mut self) -> BackupResult<CreatedPoint> {
         let mut overtaken = 0;
         loop {
@@ -180,19 +182,19 @@ impl<E: Env> BackupWriter<E> {
             last_number,
             copier,
             finder,
-            points_to_roll_call: 0,
+            points_until_pack_check: 0,
             loss: None,
         })
     }
 
-    /// Whether the store has the points from `first` to `last`, and no later one. A store that has lost a point was emptied
+    /// Whether the store has the restore points from `first` to `last`, and no later one. A store that has lost a point was emptied
     /// or replaced, and lacks its packs too.
     async fn has_last_points(&self, first: u64, last: u64) -> BackupResult<bool> {
         let found = self.vault.points_after(first.saturating_sub(1)).await?;
         Ok(found.into_iter().eq(first.max(1)..=last))
     }
 
-    /// Only a full copy goes on behind a damaged point: that one may be of a later release.
+    /// Reads the newest restore point. Only a full backup may skip a damaged one, because it may really be of a later release.
     pub(crate) async fn newest_of(&self, numbers: &[u64]) -> BackupResult<Option<BackupPoint>> {
         for number in numbers.iter().rev() {
             match self.vault.point(*number).await {
@@ -219,7 +221,7 @@ impl<E: Env> BackupWriter<E> {
         let name = names::point(point.head.number);
         let bytes = point.encode().map_err(|why| self.vault.damaged(&name, &why))?;
         self.vault.create(&name, bytes).await?;
-        // The number of an expired point is free again.
+        // The write may have succeeded only because another writer's restore point with this number has already expired.
         if !self.has_last_points(session.last_number, point.head.number).await? {
             self.vault.delete(&[name]).await?;
             return Err(BackupError::Overtaken);
@@ -236,9 +238,8 @@ impl<E: Env> BackupWriter<E> {
         Ok(CreatedPoint { head, pause, fault, has_lost_objects: false })
     }
 
-    /// Only attempts without progress count against the limits. An attempt that has copied much, or has found further
-    /// topics to copy whole, has brought the point nearer. The time of an attempt that works is no failure, however long a
-    /// quota makes it.
+    /// Only attempts without progress count against the limits. An attempt that has copied much, or has found further topics that
+    /// need a full copy, is progress. A slow attempt is no failure, however long a quota makes it.
     async fn take_point_with_retries(
         &self,
         session: &mut WriterSession<E>,
@@ -277,13 +278,13 @@ impl<E: Env> BackupWriter<E> {
         }
     }
 
-    /// Lets the next point copy the topics again that lack packs.
+    /// Lets the next restore point copy the topics again that lack packs.
     async fn replace_lost_packs(&self, session: &mut WriterSession<E>) -> BackupResult {
-        session.points_to_roll_call = session.points_to_roll_call.saturating_sub(1);
-        let is_due = session.points_to_roll_call == 0 && !self.options.is_full;
+        session.points_until_pack_check = session.points_until_pack_check.saturating_sub(1);
+        let is_due = session.points_until_pack_check == 0 && !self.options.is_full;
         let Some(newest) = session.newest.as_ref().filter(|_| is_due) else { return Ok(()) };
-        let (ids, requests) = roll_call::incomplete_topics(&self.vault, newest).await?;
-        session.points_to_roll_call = requests;
+        let (ids, requests) = missing_packs::incomplete_topics(&self.vault, newest).await?;
+        session.points_until_pack_check = requests;
         for id in ids {
             let Some(topic) = session.copier.topics.get_mut(&id) else { continue };
             topic.begin_anew(self.vault.env.wall_ms(), "the store has lost packs of it");
@@ -326,7 +327,7 @@ impl<E: Env> BackupWriter<E> {
             return Err(BackupError::Unsettled(format!("{place} was truncated")));
         }
         session.copier.resume(&cut.ends).await?;
-        // Packs that were just taken over may reach beyond the cut.
+        // Packs that were just adopted from another writer may reach beyond the chosen end offsets.
         if places.iter().any(|one| cut.ends[&one.key()] < session.copier.end_of(one)) {
             return Err(BackupError::Overtaken);
         }
@@ -346,7 +347,7 @@ impl<E: Env> BackupWriter<E> {
         Ok((point, cut.pause))
     }
 
-    /// Decides which chains go on, and copies up to the present ends. Returns the bytes.
+    /// Decides which chains go on, and copies up to the current end offsets. Returns the bytes.
     async fn catch_up(
         &self,
         session: &mut WriterSession<E>,
@@ -374,7 +375,8 @@ impl<E: Env> BackupWriter<E> {
         let is_short =
             |copier: &PackCopier<E>, place: &SourcePlace| ends[&place.key()] < copier.end_of(place);
         if places.iter().any(|place| is_short(copier, place)) {
-            // The packs of a second writer may be newer than the first reading.
+            // Read the end offsets again before assuming a truncation: the packs of a second writer may be newer than the first
+            // reading.
             let again = source::offsets(&self.client, places, LATEST).await?;
             layout.confirm(&self.client).await?;
             for place in places {
@@ -403,7 +405,7 @@ impl<E: Env> BackupWriter<E> {
         copier.copy(places, &ends, CopyGoal::CatchUp).await
     }
 
-    /// The chains of the point, in the order of their ids.
+    /// The chains of the restore point, in the order of their ids.
     async fn finish_chains(
         &self,
         session: &mut WriterSession<E>,
@@ -449,12 +451,12 @@ impl<E: Env> BackupWriter<E> {
     }
 }
 
-/// Decides whether a chain goes on, and from when on a hole in its new offsets ends it.
+/// Decides whether a topic's chain of packs continues, and from when on missing offsets among its new records force a full copy.
 ///
-/// The cleaner may remove a key and its tombstone between two points. The chain still has the key, and a restore would
-/// bring it back. `delete.retention.ms` does not rule that out, because it may have been lower for a while. So any hole
-/// behind the last point begins a new copy. Only a copy that a killed writer has begun trusts that setting: it meets the
-/// holes of earlier cleanings all the way, and could never go on otherwise.
+/// The log cleaner may remove a key and its tombstone between two restore points. The backup still has the key, and a restore would
+/// bring it back. `delete.retention.ms` does not rule that out, because it may have been lower for a while. So any missing offset
+/// after the last restore point starts a new full copy. Only a copy that a killed backup process has begun trusts that setting: it
+/// meets the gaps of earlier cleanings all the way, and could never finish otherwise.
 fn review(
     topic: &mut TopicCopy,
     settings: &DescribedSettings,
@@ -478,7 +480,7 @@ fn review(
         until_ms.filter(|_| topic.is_compacted && topic.chain.tip.is_some());
 }
 
-/// A head with the counts and sizes of a point.
+/// A head with the counts and sizes of a restore point.
 fn totals(point: &BackupPoint, earlier: Option<&BackupPoint>) -> PointHead {
     let is_users = |one: &&TopicChain| !names::is_coordinators(&one.name);
     let added = |chain: &TopicChain| {
@@ -510,8 +512,8 @@ pub(crate) const LOST_POINTS: &str = "the store has lost its newest points or al
 const OVERTAKEN_MAX: u32 = 4;
 const UNSETTLED_MAX: u32 = 20;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// The trickle of a cluster that is in use is no progress.
+/// An attempt that copies less counts as no progress, because a cluster in use always has a few new records.
 const MOVED_BYTES_MIN: u64 = 1 << 20;
-/// A round that copies less leaves little for the time after the cut.
+/// Once a round copies less than this, the copy is close enough to the end to choose the final end offsets.
 const CAUGHT_UP_BYTES: u64 = 8 << 20;
 const ROUNDS_MAX: u32 = 3;

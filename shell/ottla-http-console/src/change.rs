@@ -1,4 +1,5 @@
-//! A change in two steps. A handler reads a form and plans the change. The frame shows the plan, or carries it out.
+//! Changes to the cluster take two steps. A handler reads a form and plans the change. Then `frame` shows the plan as a preview, or
+//! carries it out.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! The state of the cluster, the election of preferred leaders, and the abort of a transaction.
+//! The cluster page, and its actions: electing preferred leaders and aborting a transaction.
 
 use std::sync::Arc;
 
@@ -24,9 +24,9 @@ use super::change::{ActionForm, ChangeDone, ConsoleChange};
 use super::frame;
 use super::watched::{ConsoleWatches, gaps};
 
-/// Rows of the tables that have no pages.
+/// The most rows in tables without pagination.
 const ROWS_MAX: usize = 200;
-/// Places that the sentence about a problem names.
+/// The most nodes or directories that the sentence about a problem names.
 const PLACES_MAX: usize = 5;
 
 pub(super) fn routes(watches: &Arc<ConsoleWatches>) -> Vec<HttpRoute> {
@@ -151,7 +151,7 @@ fn disks(status: &ClusterStatus) -> Vec<DiskLine> {
     disks
 }
 
-/// Those without a leader come first.
+/// The partitions with a problem. Those without a leader come first.
 fn ailing(call: &HttpCall, status: &ClusterStatus) -> TablePage<AilingLine> {
     let mut rows: Vec<_> =
         status.ailing.iter().filter(|(topic, _)| call.may(Describe, Topic, topic)).collect();
@@ -196,7 +196,7 @@ async fn abort(
     let id = Str::from(&name.0);
     let shown = name.to_string();
     let change = ConsoleChange::new(ShellCommand::ottla("txn abort").arg(&id), async move {
-        // An abort would create an id that does not exist.
+        // Check that the id exists, because the abort request would create it.
         admin.describe_transaction(&id).await?;
         admin.abort_transaction(&id).await?;
         watches.cluster.outdate();

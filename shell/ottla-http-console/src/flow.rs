@@ -17,9 +17,10 @@ use ottla_protocol::acl::CLUSTER_NAME;
 use super::frame;
 use super::groups::VisibleGroup;
 use super::watched::{ConsoleWatches, GroupsMeasure, TrafficMeasure, gaps};
-use crate::pulse::lag_of;
+use crate::stats::lag_of;
 
-/// A broker reads its counters one after the other, so a small rest of a topic's rate is no writer.
+/// A broker reads its counters one after the other, so they do not add up exactly. A remainder below this share of a topic's rate
+/// is not shown as an unnamed producer.
 const REST_SHARE_MIN: f64 = 0.05;
 
 pub(super) fn routes(watches: &Arc<ConsoleWatches>) -> Vec<HttpRoute> {
@@ -59,7 +60,7 @@ fn is_internal(topic: &str) -> bool {
     topic.starts_with("__") || topic == "_schemas"
 }
 
-/// With the rights that a broker asks for its counters.
+/// The producers of each topic. This checks the same permissions that a broker requires for its traffic counters.
 fn writes(call: &HttpCall, traffic: &TrafficMeasure) -> Vec<FlowLink> {
     let mut links = Vec::new();
     let sees_all = call.may(Describe, Cluster, CLUSTER_NAME);

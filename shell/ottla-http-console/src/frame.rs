@@ -1,4 +1,4 @@
-//! Makes routes of pages and of changes.
+//! Turns the handlers of pages and of changes into HTTP routes.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use ottla_table::export;
 use percent_encoding::percent_decode_str;
 
 use super::change::{ActionForm, ConsoleChange, unwritten};
-use crate::pulse;
+use crate::stats;
 
 pub(super) const CSV: &str = "text/csv; charset=utf-8";
 
@@ -53,7 +53,7 @@ fn wanted_format(call: &HttpCall) -> HttpResult<String> {
     Ok(call.query("format")?.unwrap_or_else(|| usual.to_owned()))
 }
 
-/// Whether the page is wanted as a file, which cannot say that it is incomplete.
+/// Whether the page is requested as a JSON or CSV file. A file has no way to say that it is incomplete.
 pub(super) fn is_export(call: &HttpCall) -> bool {
     call.queries("format").next().is_some_and(|format| format == "csv")
 }
@@ -95,7 +95,7 @@ fn document(call: &HttpCall, page: &impl ConsolePage) -> HttpResult<String> {
     Ok(place_of(&call.head).relate(visit(call)?.document(page).map_err(unwritten)?))
 }
 
-/// A script may put the HTML into another page, so it completes the links itself.
+/// The base for a page's relative links. A script may insert the HTML into another page, so it resolves the links itself.
 pub(crate) fn place_of(head: &Parts) -> PagePlace {
     match sites::is_from_script(&head.headers) {
         true => PagePlace::default(),
@@ -154,7 +154,7 @@ async fn conclude(call: &HttpCall, change: ConsoleChange, typed: &str) -> HttpRe
         return Err(HttpError::new(403, "this console is read-only (ottla.console.read.only)"));
     }
     let made = change.make(typed).await;
-    pulse::outdate(call.node()?);
+    stats::outdate(call.node()?);
     answer::json(JSON, &made?)
 }
 
@@ -172,7 +172,7 @@ pub(super) fn may_change(
     !is_read_only(call) && call.may(operation, kind, name)
 }
 
-/// `default_sort` is the key of a column, behind `-` for a descending order.
+/// `default_sort` is the key of a column, with a leading `-` for a descending order.
 pub(super) fn table_query(call: &HttpCall, default_sort: &str) -> TableQuery {
     TableQuery::new(call.head.uri.path(), query_pairs(call), default_sort)
 }

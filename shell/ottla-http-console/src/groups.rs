@@ -26,14 +26,14 @@ use ottla_protocol::acl::AclResourceType::{Group, Topic};
 
 use super::frame;
 use super::watched::{ConsoleWatches, gaps};
-use crate::pulse::lag_of;
+use crate::stats::lag_of;
 
 mod changes;
 mod queue;
 
 /// Topics that a row of the list names.
 const NAMED_TOPICS_MAX: usize = 3;
-/// Rows of a group's tables that have no pages.
+/// The most rows in those tables of a group that have no pagination.
 const ROWS_MAX: usize = 200;
 const EVENTS_WAIT_MAX: Duration = Duration::from_secs(2);
 
@@ -68,7 +68,7 @@ pub(super) fn routes(watches: &Arc<ConsoleWatches>) -> Vec<HttpRoute> {
 /// A group without the topics that the user may not describe.
 pub(super) struct VisibleGroup<'a> {
     pub(super) group: Cow<'a, GroupOverview>,
-    /// `None` if a topic is hidden, because the course includes it.
+    /// The trend of the lag. `None` if a topic is hidden from the user, because the trend includes that topic.
     pub(super) course: Option<&'a GroupCourse>,
     lag: Option<i64>,
     lag_ms: Option<i64>,

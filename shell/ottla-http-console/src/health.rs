@@ -1,4 +1,4 @@
-//! The health of the cluster in one sentence, from this node's metadata and the last pulse. It asks nobody.
+//! The health of the cluster in one sentence, from this node's metadata and the latest [`ClusterStats`]. It sends no requests.
 
 use ottla_client::admin::health;
 use ottla_client::backup_call::BACKUP_NOTE;
@@ -7,14 +7,14 @@ use ottla_console::pages::overview::HealthVerdict;
 use ottla_console::shown::counted;
 use ottla_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
 
-use crate::pulse::ClusterPulse;
+use crate::stats::ClusterStats;
 
 const FINDINGS_MAX: usize = 8;
 
 pub(super) fn verdict(
     image: &MetadataImage,
     layers: &Layers,
-    pulse: &ClusterPulse,
+    stats: &ClusterStats,
 ) -> HealthVerdict {
     let mut offline = 0;
     let mut refusing = 0;
@@ -33,7 +33,7 @@ pub(super) fn verdict(
             }
         }
     }
-    let dirs = || pulse.nodes.values().flat_map(|node| &node.dirs);
+    let dirs = || stats.nodes.values().flat_map(|node| &node.dirs);
     let failed = dirs().filter(|dir| dir.error_code != 0 || dir.usable_bytes == 0).count();
     let known = |bytes: i64| u64::try_from(bytes).unwrap_or(0);
     let low = dirs()
@@ -41,7 +41,7 @@ pub(super) fn verdict(
     let fenced = image.brokers.iter().filter(|broker| broker.fenced).count();
     let silent = image
         .live_brokers()
-        .filter(|one| pulse.silent.contains(&one.id) && !pulse.nodes.contains_key(&one.id));
+        .filter(|one| stats.silent.contains(&one.id) && !stats.nodes.contains_key(&one.id));
     let kinds = [
         ("bad", offline, "partition", ["has", "have"], "no leader"),
         ("bad", refusing, "partition", ["has", "have"], "too few replicas in sync for acks=all"),
@@ -56,7 +56,7 @@ pub(super) fn verdict(
             let things = counted(count, thing).replace("directorys", "directories");
             (level, format!("{things} {} {rest}.", verbs[usize::from(count > 1)]))
         });
-    let findings = pulse.nodes.iter().flat_map(|(id, node)| {
+    let findings = stats.nodes.iter().flat_map(|(id, node)| {
         node.findings
             .iter()
             .filter(|one| !one.problem.starts_with(health::NOTE_PREFIX))
@@ -70,12 +70,12 @@ pub(super) fn verdict(
         };
         ("good", format!("The cluster is healthy: {brokers} up, and every replica is in sync."))
     });
-    let further = problems.map(|(_, text)| text).chain(backup_ages(pulse)).collect();
+    let further = problems.map(|(_, text)| text).chain(backup_ages(stats)).collect();
     HealthVerdict { level, sentence, further }
 }
 
-fn backup_ages(pulse: &ClusterPulse) -> impl Iterator<Item = String> {
-    pulse.nodes.values().flat_map(|node| &node.findings).filter_map(|one| {
+fn backup_ages(stats: &ClusterStats) -> impl Iterator<Item = String> {
+    stats.nodes.values().flat_map(|node| &node.findings).filter_map(|one| {
         let age = one.problem.strip_prefix(health::NOTE_PREFIX)?.strip_prefix(BACKUP_NOTE)?;
         Some(format!("The newest backup in {} is {age}.", one.place))
     })

@@ -21,7 +21,7 @@ use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use ottla_protocol::messages::{DescribeLogDirsRequest, FetchRequest, ListOffsetsRequest};
 use ottla_protocol::{ErrorCode, Request};
 
-/// The positions that ListOffsets takes in the place of a time.
+/// The special timestamps of ListOffsets.
 pub(super) const EARLIEST: i64 = -2;
 pub(super) const LATEST: i64 = -1;
 const OFFSETS_MAX: Duration = Duration::from_secs(3);
@@ -211,7 +211,7 @@ impl TopicLeaders {
         let Some(answer) = answer.filter(|answer| answer.error_code == 0) else { return Ok(None) };
         let mut partitions: Vec<_> =
             answer.responses.into_iter().flat_map(|topic| topic.partitions).collect();
-        // A leader sends a first batch of any size, so it can be counted only now.
+        // A leader always sends the first batch, whatever its size, so the memory can be accounted for only now.
         for records in partitions.iter_mut().filter_map(|one| one.records.as_mut()) {
             *records = self.memory.hold_if_large(records.len())?.with(std::mem::take(records));
         }
@@ -248,7 +248,7 @@ impl TopicLeaders {
         };
         let answer = client.env().timeout(limit, asking).await.ok().and_then(Result::ok);
         if answer.is_none() {
-            // The leader may have a new address. This node answers at once.
+            // The leader may have a new address, so refresh the metadata. The request goes to this node, which answers at once.
             let _for_the_next_call =
                 client.env().timeout(OFFSETS_MAX, client.metadata(Some(&[]))).await;
         }
@@ -256,7 +256,8 @@ impl TopicLeaders {
     }
 }
 
-/// Only such an answer proves that a partition has nothing. A leader that has records of others does not wait for its tier.
+/// Whether no partition in the response has records. Only then does an empty partition prove that it has none: a leader that has
+/// records of other partitions does not wait for a read from tiered storage.
 pub(super) fn has_no_records(answers: &[PartitionData]) -> bool {
     answers.iter().all(|one| one.records.as_ref().is_none_or(|bytes| bytes.is_empty()))
 }

@@ -10,7 +10,7 @@ use ottla_client::NodeBuild;
 use ottla_console::layout::ConsoleVisit;
 use ottla_http::{BrowserPages, FailureWriter, RouteTable};
 
-mod pulse;
+mod stats;
 
 mod change;
 
@@ -47,7 +47,7 @@ mod access;
 const POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; object-src 'none'";
 
 pub fn add_routes(table: &mut RouteTable) {
-    table.starts.push(pulse::start);
+    table.starts.push(stats::start);
     table.pages =
         Some(BrowserPages { path: "/console", assets: "/console/assets/", guards, failure });
     let routes = &mut table.routes;

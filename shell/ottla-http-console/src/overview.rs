@@ -18,7 +18,7 @@ use ottla_protocol::acl::AclResourceType::{Cluster, Group, Topic};
 use ottla_protocol::acl::CLUSTER_NAME;
 
 use super::{frame, health, topics};
-use crate::pulse::{self, ClusterPulse};
+use crate::stats::{self, ClusterStats};
 
 /// The rows of each of the two lists.
 const LISTED_MAX: usize = 5;
@@ -32,42 +32,42 @@ pub(super) fn routes() -> Vec<HttpRoute> {
 
 async fn overview(call: Arc<HttpCall>) -> HttpResult<OverviewPage> {
     let node = call.node()?;
-    let pulse = pulse::of(node).await;
+    let stats = stats::of(node).await;
     let image = node.gateway.image();
     let sees_cluster = call.may(Describe, Cluster, CLUSTER_NAME);
     let topics: Vec<_> =
         topics::visible(&call, &image).filter(|topic| !topics::is_internal(topic)).collect();
-    let activities = || topics.iter().filter_map(|topic| pulse.topics.get(&topic.name));
+    let activities = || topics.iter().filter_map(|topic| stats.topics.get(&topic.name));
     let records = activities().map(|one| one.records).fold(0, i64::saturating_add);
     let bytes = activities().map(|one| one.bytes).fold(0, u64::saturating_add);
-    let mut groups = groups(&call, &pulse);
-    let group_count = i64::try_from(groups.len()).ok().filter(|_| pulse.has_groups);
+    let mut groups = groups(&call, &stats);
+    let group_count = i64::try_from(groups.len()).ok().filter(|_| stats.has_groups);
     groups.retain(|group| !group.lag.is_zero());
     groups.sort_by_key(|group| Reverse((group.lag_ms.0, group.lag.0)));
     groups.truncate(LISTED_MAX);
     let is_new = topics.len() <= LISTED_MAX
         && records == 0
         && group_count == Some(0)
-        && pulse.silent.is_empty();
+        && stats.silent.is_empty();
     Ok(OverviewPage {
         cluster_id: node.gateway.cluster_id().to_owned(),
         health: sees_cluster
-            .then(|| health::verdict(&image, &node.gateway.config().layers, &pulse)),
-        plots: if sees_cluster { plots(&pulse) } else { Vec::new() },
+            .then(|| health::verdict(&image, &node.gateway.config().layers, &stats)),
+        plots: if sees_cluster { plots(&stats) } else { Vec::new() },
         topics: ShownCount::of(topics.len()),
         partitions: ShownCount::of(topics.iter().map(|topic| topic.partitions.len()).sum()),
         groups: group_count.into(),
-        records: pulse.is_measured().then_some(records).into(),
-        bytes: pulse.is_measured().then_some(bytes).into(),
-        busiest: busiest(&topics, &pulse),
+        records: stats.is_measured().then_some(records).into(),
+        bytes: stats.is_measured().then_some(bytes).into(),
+        busiest: busiest(&topics, &stats),
         slowest: groups,
         first_steps: (is_new && sees_cluster).then(|| first_steps(&call, &image)).flatten(),
     })
 }
 
-fn plots(pulse: &ClusterPulse) -> Vec<TimePlot> {
-    let history = pulse.history();
-    let now_ms = history.last().map_or(pulse.at_ms, |last| last.at_ms);
+fn plots(stats: &ClusterStats) -> Vec<TimePlot> {
+    let history = stats.history();
+    let now_ms = history.last().map_or(stats.at_ms, |last| last.at_ms);
     let line = |value: fn(&ActivitySample) -> f32| {
         history.iter().map(|sample| (sample.at_ms, f64::from(value(sample)))).collect()
     };
@@ -84,8 +84,8 @@ fn plots(pulse: &ClusterPulse) -> Vec<TimePlot> {
     ]
 }
 
-fn busiest(topics: &[&TopicImage], pulse: &ClusterPulse) -> Vec<BusyTopic> {
-    let known = topics.iter().filter_map(|topic| pulse.topics.get_key_value(&topic.name));
+fn busiest(topics: &[&TopicImage], stats: &ClusterStats) -> Vec<BusyTopic> {
+    let known = topics.iter().filter_map(|topic| stats.topics.get_key_value(&topic.name));
     let mut busy: Vec<_> = known.filter(|(_, one)| one.bytes_in > 0.0).collect();
     busy.sort_by(|(_, one), (_, other)| other.bytes_in.total_cmp(&one.bytes_in));
     let lines = busy.iter().take(LISTED_MAX).map(|(name, one)| BusyTopic {
@@ -97,8 +97,8 @@ fn busiest(topics: &[&TopicImage], pulse: &ClusterPulse) -> Vec<BusyTopic> {
     lines.collect()
 }
 
-fn groups(call: &HttpCall, pulse: &ClusterPulse) -> Vec<SlowGroup> {
-    let visible = pulse.groups.iter().filter(|(id, _)| call.may(Describe, Group, id));
+fn groups(call: &HttpCall, stats: &ClusterStats) -> Vec<SlowGroup> {
+    let visible = stats.groups.iter().filter(|(id, _)| call.may(Describe, Group, id));
     let lines = visible.map(|(id, group)| {
         let topics: Vec<_> =
             group.topics.iter().filter(|read| call.may(Describe, Topic, &read.topic)).collect();

@@ -1,5 +1,5 @@
-//! The records of a topic. One `scan` serves the list, the search, the live stream and the downloads. It reads as the
-//! caller, so ACLs and quotas hold.
+//! The records of a topic. One `scan` serves the list, the search, the live stream and the downloads. It reads as the caller, so
+//! ACLs and quotas apply.
 
 use hyper::Method;
 use ottla_http::route::{HttpRoute, RouteRight};

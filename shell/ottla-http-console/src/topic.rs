@@ -25,7 +25,7 @@ use ottla_protocol::acl::AclResourceType::{Group, Topic};
 use super::change::{ActionForm, ChangeDone, ConsoleChange};
 use super::leaders::{self, TopicLeaders};
 use super::{frame, topics};
-use crate::pulse;
+use crate::stats;
 
 pub(super) fn routes() -> Vec<HttpRoute> {
     let on = RouteRight::Topic;
@@ -69,7 +69,7 @@ pub(super) fn routes() -> Vec<HttpRoute> {
 pub(super) async fn head(call: &HttpCall, tab: &'static str) -> HttpResult<TopicHead> {
     let node = call.node()?;
     let topic = leaders::topic_of(call)?;
-    let activity = pulse::of(node).await.topics.get(&topic.name).copied();
+    let activity = stats::of(node).await.topics.get(&topic.name).copied();
     Ok(TopicHead {
         name: topic.name.to_string(),
         id: topic.id.to_string(),
@@ -89,7 +89,7 @@ pub(super) async fn head(call: &HttpCall, tab: &'static str) -> HttpResult<Topic
 }
 
 async fn partitions(call: Arc<HttpCall>) -> HttpResult<TopicPartitionsPage> {
-    // The caller may describe the topic. Only the node may ask for the sizes of logs.
+    // The caller may describe the topic, but the sizes of logs need a permission on the cluster. So ask as the node itself.
     let leaders = TopicLeaders {
         client: call.node()?.client(&HttpCaller::node()),
         ..TopicLeaders::of(&call, true)?
@@ -146,8 +146,8 @@ async fn settings(call: Arc<HttpCall>) -> HttpResult<TopicSettingsPage> {
 
 async fn groups(call: Arc<HttpCall>) -> HttpResult<TopicGroupsPage> {
     let topic = head(&call, "/groups").await?;
-    let pulse = pulse::of(call.node()?).await;
-    let readers = pulse.groups.iter().filter_map(|(id, group)| {
+    let stats = stats::of(call.node()?).await;
+    let readers = stats.groups.iter().filter_map(|(id, group)| {
         let read = group.topics.iter().find(|read| *read.topic == topic.name)?;
         call.may(Describe, Group, id).then_some((id, group.members, read))
     });
@@ -165,7 +165,7 @@ async fn groups(call: Arc<HttpCall>) -> HttpResult<TopicGroupsPage> {
         lag: read.records.into(),
         lag_ms: read.millis.into(),
     });
-    Ok(TopicGroupsPage { topic, table, is_complete: pulse.has_groups && pulse.silent.is_empty() })
+    Ok(TopicGroupsPage { topic, table, is_complete: stats.has_groups && stats.silent.is_empty() })
 }
 
 fn name_of(call: &HttpCall) -> Str {

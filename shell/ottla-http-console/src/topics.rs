@@ -21,7 +21,7 @@ use ottla_protocol::acl::CLUSTER_NAME;
 
 use super::change::{ActionForm, ChangeDone, ConsoleChange};
 use super::{frame, health};
-use crate::pulse;
+use crate::stats;
 
 pub(super) fn routes() -> Vec<HttpRoute> {
     vec![
@@ -50,12 +50,12 @@ struct SortedTopic<'a> {
 
 async fn list(call: Arc<HttpCall>) -> HttpResult<TopicsPage> {
     let node = call.node()?;
-    let pulse = pulse::of(node).await;
+    let stats = stats::of(node).await;
     let image = node.gateway.image();
     let query = frame::table_query(&call, "name");
     let shows_internal = call.query("internal")? == Some(true);
     let mut readers = BTreeMap::<&str, (usize, Option<i64>)>::new();
-    for (_, group) in pulse.groups.iter().filter(|(id, _)| call.may(Describe, Group, id)) {
+    for (_, group) in stats.groups.iter().filter(|(id, _)| call.may(Describe, Group, id)) {
         for read in &group.topics {
             let (count, worst) = readers.entry(&read.topic).or_default();
             (*count, *worst) = (*count + 1, read.millis.max(*worst));
@@ -69,7 +69,7 @@ async fn list(call: Arc<HttpCall>) -> HttpResult<TopicsPage> {
     let found =
         visible.into_iter().filter(|topic| query.matches(&topic.name)).map(|topic| SortedTopic {
             topic,
-            activity: pulse.topics.get(&topic.name),
+            activity: stats.topics.get(&topic.name),
             readers: readers.get(&*topic.name).copied().unwrap_or_default(),
         });
     let mut rows: Vec<_> = found.collect();
@@ -86,7 +86,7 @@ async fn list(call: Arc<HttpCall>) -> HttpResult<TopicsPage> {
         records_in: activity.map(|one| f64::from(one.records_in)).into(),
         bytes_in: activity.map(|one| f64::from(one.bytes_in)).into(),
         bytes_out: activity.map(|one| f64::from(one.bytes_out)).into(),
-        groups: if pulse.has_groups { ShownCount::of(readers.0) } else { ShownCount(None) },
+        groups: if stats.has_groups { ShownCount::of(readers.0) } else { ShownCount(None) },
         lag_ms: readers.1.into(),
         marks: marks(&call, &image, topic),
     });

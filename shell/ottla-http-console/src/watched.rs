@@ -1,5 +1,5 @@
-//! Measures of the cluster that only some pages need. A thread repeats each while somebody looks, so that trends have
-//! no holes. They are taken as the node: pages must check their user's rights.
+//! Measurements of the cluster that only some pages need. A thread repeats each one while its page is open, so that trends have no
+//! gaps. They are taken with the node's own permissions, so pages must check their user's.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,17 +22,17 @@ use super::frame;
 
 /// The thread ends, and its memory is freed, if no page has asked for this long.
 const IDLE_MAX: Duration = Duration::from_secs(60);
-/// A page waits this long for the first measure.
+/// A page waits this long for the first measurement.
 const WAIT_MAX: Duration = Duration::from_millis(200);
-/// An export waits this long for a measure of its own.
+/// An export waits this long for a measurement of its own.
 const EXPORT_WAIT_MAX: Duration = Duration::from_secs(50);
-/// A pause is at least this many times as long as its measure, within a limit.
+/// The pause after a measurement is at least this many times its duration, within a limit.
 const PAUSE_FACTOR: u32 = 8;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The rates are the mean over this many readings.
 const READINGS_MAX: usize = 3;
 
-/// The measures that the routes share.
+/// The measurements that the routes share.
 #[derive(Default)]
 pub(super) struct ConsoleWatches {
     pub(super) groups: Arc<MeasureLoop<GroupsMeasure>>,
@@ -50,7 +50,7 @@ pub(super) trait WatchedMeasure: Sized + Send + Sync + 'static {
 }
 
 pub(super) struct MeasureLoop<T> {
-    /// The time of the last question. `None` while no thread runs.
+    /// When a page last asked for the measurement. `None` while no thread runs.
     asked: Mutex<Option<MonoTime>>,
     latest: watch::Sender<Option<ottla_client::Result<Arc<T>>>>,
     changed: Notify,
@@ -67,7 +67,7 @@ impl<T> Default for MeasureLoop<T> {
 }
 
 impl<T: WatchedMeasure> MeasureLoop<T> {
-    /// `None` if the first measure takes a while.
+    /// `None` if the first measurement takes a while.
     pub(super) async fn get(self: &Arc<Self>, call: &HttpCall) -> HttpResult<Option<Arc<T>>> {
         let node = call.node()?;
         if self.asked.lock().replace(node.env.now()).is_none() {
@@ -75,7 +75,7 @@ impl<T: WatchedMeasure> MeasureLoop<T> {
             drop(node.env.spawn_dedicated("ottla-watch", Arc::clone(self).repeat(admin)));
         }
         let mut latest = self.latest.subscribe();
-        // The first measure may have begun before the request, and lack a group that the caller knows of.
+        // The first measurement may have begun before the request, and lack a group that the caller knows of.
         let mut changes = latest.clone();
         let fresh = async {
             for _ in 0..2 {
@@ -105,7 +105,7 @@ impl<T: WatchedMeasure> MeasureLoop<T> {
         loop {
             let began = env.now();
             let taken = T::take(&admin, last.as_deref()).await.map(Arc::new);
-            // A rate needs two measures, so the second comes early.
+            // A rate needs two measurements, so the second comes early.
             let least = if last.is_none() { T::PAUSE / 3 } else { T::PAUSE };
             last = taken.clone().ok().or(last);
             drop(self.latest.send_replace(Some(taken)));
@@ -169,7 +169,7 @@ pub(super) struct ClusterMeasure {
 }
 
 impl WatchedMeasure for ClusterMeasure {
-    /// Each measure logs in at each node.
+    /// Long, because each measurement logs in at every node.
     const PAUSE: Duration = Duration::from_secs(4);
 
     async fn take(admin: &Admin<OsEnv>, _: Option<&Self>) -> ottla_client::Result<Self> {

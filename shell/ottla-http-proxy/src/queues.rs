@@ -1,5 +1,6 @@
-//! Share groups over HTTP, for languages without a share consumer. A take locks jobs at their leader under a lease, and
-//! each job's id names that lease. So this node keeps nothing that an acknowledgement needs (ADR 45).
+//! Share groups over HTTP, for languages without a share consumer. A record of a queue is a "job", and a request for jobs is a
+//! "take". A take acquires its jobs at the partition leader under a lease, and each job's id names that lease. So this node keeps
+//! no state that an acknowledgement needs (ADR 45).
 
 use std::sync::Arc;
 

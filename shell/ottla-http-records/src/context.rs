@@ -1,4 +1,4 @@
-//! The context of a topic's subjects.
+//! Finds the schema registry context that holds a topic's subjects.
 
 use ottla_config::BrokerConfig;
 use ottla_http::started::StartedNode;

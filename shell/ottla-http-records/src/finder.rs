@@ -1,7 +1,7 @@
 //! Finds the schema that a stored record names: in the context of its topic, and only for a reader who may see it.
 //!
-//! Anyone can write any id into a topic of their own. So the right to read a record covers only the schemas of that
-//! topic's subjects, and any other schema needs the right that its route has.
+//! Anyone can write any schema id into a topic of their own. So the permission to read a record covers only the schemas of that
+//! topic's subjects. Any other schema needs the same permission as fetching it from the registry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const SUBJECTS_MAX: usize = 256;
 /// Most schemas that a finder keeps parsed, beside the registry's cache.
 const RECENT_MAX: usize = 4;
 
-/// It serves one read.
+/// Finds and caches schemas for the duration of one read.
 pub struct SchemaFinder {
     registry: Arc<SchemaRegistry>,
     image: Arc<MetadataImage>,
@@ -45,7 +45,7 @@ pub enum SchemaAudience {
     /// All who may read the topic.
     Topic,
     Caller(Arc<StartedNode>, HttpCaller),
-    /// Those who pass a check of [`SchemaFinder::take_used`].
+    /// Readers who are later checked against the result of [`SchemaFinder::take_used`].
     CheckedLater,
 }
 
@@ -56,7 +56,7 @@ pub struct SchemaOwners(Arc<[Subject]>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SchemaName {
     Guid([u8; 16]),
-    /// With whether a key has it: the subjects of keys and values may be in different contexts.
+    /// A schema id, and whether it is in a key: the subjects of keys and values may be in different contexts.
     Id(i32, bool),
 }
 

@@ -1,5 +1,5 @@
-//! Keys and values between their bytes and their form in JSON. JSON passes byte for byte: it is checked, never parsed
-//! into numbers and written again.
+//! Converts keys and values between their bytes and their form in JSON. JSON passes through byte for byte: it is validated, but
+//! never parsed and written again, which could change numbers.
 
 use std::borrow::Cow;
 
@@ -161,7 +161,7 @@ pub fn size_of_record(record: &ConsumedRecord) -> usize {
     size(&record.key) + size(&record.value) + headers.sum::<usize>()
 }
 
-/// Whether the JSON of these records is work for a turn. With a schema, a few bytes can take any time.
+/// Whether converting these records to JSON needs a worker slot. With a schema, even a few bytes can take very long.
 pub fn is_long_work<'a>(
     mut records: impl Iterator<Item = &'a ConsumedRecord>,
     uses_schemas: bool,

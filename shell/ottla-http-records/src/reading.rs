@@ -1,4 +1,5 @@
-//! Polls a consumer inside the node, and reads the jobs of a take. Unpacked batches count as memory, and large ones are unpacked in a turn.
+//! Polls a consumer inside the node, and decodes the records that an HTTP queue request has acquired. Decompressed batches are
+//! accounted for as memory, and large ones are decompressed in a worker slot.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,16 +21,16 @@ use ottla_protocol::records::{
 /// The bytes that one poll unpacks on a network thread. The memory that a reader has for its fetch covers a batch of
 /// this size without compression.
 const INLINE_BYTES_MAX: usize = 1 << 20;
-/// A header has two bytes in a batch, and this many in a record.
+/// A header takes at least two bytes in a batch, and this many in a decoded record.
 const HEADER_BYTES: usize = size_of::<(Str, Option<Bytes>)>();
 
-/// Locked jobs wait so long for memory, because a release costs them a delivery.
+/// How long acquired records wait for memory. It is long, because releasing them would use up a delivery attempt.
 const JOBS_PATIENCE: Duration = Duration::from_secs(5);
 const JOBS_PAUSE: Duration = Duration::from_millis(100);
 
 pub enum PollFault {
     Client(ottla_client::Error),
-    /// The node cannot go on: with status 503 at the moment, with another one never.
+    /// The node cannot continue. Status 503 means that this is temporary; any other status is permanent.
     Node(HttpError),
 }
 
@@ -68,14 +69,15 @@ pub async fn poll(
     Ok(Vec::new())
 }
 
-/// For a reader that has got nothing: its caller must not take a leader that cannot read for a partition without records.
+/// Call it after an empty poll. Fails if a leader cannot read a partition, so that the caller does not mistake that for a partition
+/// without records.
 pub fn check_readable(consumer: &Consumer<OsEnv>) -> Result<(), HttpError> {
     let Some(partition) = consumer.unreadable().next() else { return Ok(()) };
     let advice = "try again; `ottla cluster health` names the cause";
     Err(HttpError::new(503, format!("the leader cannot read {partition}; {advice}")))
 }
 
-/// Reads the jobs of a take. Also returns the reason if a batch stays closed.
+/// Decodes the acquired records. Also returns the reason if a batch could not be decompressed.
 pub async fn unpack_jobs(
     batches: &LeasedBatches,
     (node, owner): (&StartedNode, &WorkOwner),
@@ -100,13 +102,13 @@ pub async fn unpack_jobs(
     }
 }
 
-/// Unpacks the batches of one poll. After the first that it leaves for later it opens no other, so the consumer
-/// finishes its open batches and frees their memory.
+/// Decompresses the batches of one poll. Once it has postponed a batch it opens no other, so that the consumer finishes its open
+/// batches and frees their memory.
 struct CountingOpener<'a> {
     memory: &'a Arc<HttpMemory>,
     /// The bytes that the next batch may have.
     bytes_max: usize,
-    /// The same for all batches behind the first. A poll can leave them for the next one.
+    /// The same for all batches after the first. A poll can leave them for the next one.
     later_bytes_max: usize,
     refusal: Option<HttpError>,
 }
@@ -158,7 +160,7 @@ impl<'a> CountingOpener<'a> {
         Ok(self.memory.hold(bytes).map_err(OpenFault::Memory)?.with(body))
     }
 
-    /// A batch does not tell its unpacked size, so each try gets twice the memory of the last.
+    /// A batch does not state its decompressed size, so each attempt reserves twice the memory of the last.
     fn inflate(&self, codec: Compression, packed: &[u8]) -> Result<Bytes, OpenFault> {
         let mut limit = INLINE_BYTES_MAX.min(self.bytes_max);
         loop {

@@ -1,4 +1,4 @@
-//! Estimates from above the memory that the conversion of a key or value takes while it runs.
+//! Estimates an upper bound for the memory that converting a key or value needs, and reserves it.
 
 use std::sync::{Arc, Weak};
 
@@ -17,10 +17,10 @@ const VALUES_WITHOUT_BYTES: usize = 10_000;
 /// Most schemas of one read whose longest name is remembered.
 const MEASURED_MAX: usize = 16;
 
-/// The bytes to make a payload from JSON.
+/// The memory needed to encode a payload from JSON.
 ///
 /// # Errors
-/// If the node never has so much.
+/// If that exceeds the node's limit.
 pub(super) fn to_encode(
     workers: &HttpWorkers,
     schema: &ParsedSchema,
@@ -32,7 +32,7 @@ pub(super) fn to_encode(
     Ok(parsed + objects.saturating_mul(defaults).min(MAX_CONVERTED_BYTES))
 }
 
-/// Gives the memory to decode the records of one read.
+/// Reserves the memory for decoding the records of one read.
 pub(super) struct DecodeRooms {
     workers: Arc<HttpWorkers>,
     /// The last schemas that were used, each with the bytes of its longest name.
@@ -80,7 +80,7 @@ impl DecodeRooms {
     }
 }
 
-/// The bytes to parse JSON, and the number of its objects.
+/// The memory needed to parse JSON, and the number of its objects.
 fn to_parse(workers: &HttpWorkers, json: &[u8]) -> Result<(usize, usize), String> {
     let (values, objects) = count(json);
     let bytes = 2 * json.len() + values * VALUE_BYTES + objects * OBJECT_BYTES;

@@ -158,8 +158,8 @@ impl<'a> WriterSchemas<'a> {
     }
 }
 
-/// As the registry's route, it finds a subject that only one other context has. A subject that is elsewhere is never called
-/// missing, because its records would then be stored as plain JSON.
+/// Like the registry's route, this also finds a subject that exists in exactly one other context. A subject in another context is
+/// never reported as missing, because its records would then be stored as plain JSON.
 fn version_in_any_context(
     known: &Registry,
     subject: &Subject,

@@ -1,5 +1,5 @@
-//! Judges the fields and parameters that a route of the registry does not carry out. One that may change the result is
-//! refused by its name. Any other is ignored, with a header `Warning`.
+//! Checks the fields and parameters that a registry route does not support. If one may change the result, the request is rejected
+//! and the error names it. Any other is ignored, with a `Warning` header.
 
 use std::collections::BTreeMap;
 
@@ -101,7 +101,7 @@ fn judge(
     Ok(ignored)
 }
 
-/// A name without its case, its signs and its plural.
+/// Normalizes a name: lower case, without punctuation and without a plural ending.
 fn letters(name: &str) -> String {
     let letters: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
     letters.to_ascii_lowercase().trim_end_matches('s').to_owned()

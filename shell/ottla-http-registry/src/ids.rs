@@ -129,7 +129,7 @@ fn visible(
         return Err(RegistryCode::NoSchema.because(format!("Schema {id}{guid} not found")));
     }
     let found = found.filter(|version| call.may_see(&version.subject));
-    // The answer about an id names one version: the hint's, if that has the id.
+    // The response for an id names one version. Prefer one in the hinted subject, if that subject has the id.
     let versions = (most == 1 && !hint.name().is_empty())
         .then(|| registry.versions(&hint, SoftDeleted::Included).ok())
         .flatten();
@@ -143,7 +143,7 @@ fn visible(
     Ok(own.into_iter().chain(found).take(most).collect())
 }
 
-/// Names no subject: the caller may not know it.
+/// The error names no subject, because the caller may not be allowed to know it.
 fn denied(call: &SchemaCall) -> HttpError {
     let http = &call.http;
     let name = format!("schema {}{}", http.parameter("id"), http.parameter("guid"));

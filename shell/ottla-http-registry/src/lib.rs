@@ -25,12 +25,12 @@ mod about;
 
 use request::SchemaCall;
 
-/// The routes of a node, whose parts have its registry.
+/// The routes for a registry that runs inside a node.
 pub fn routes() -> Vec<HttpRoute> {
     rows(None).routes
 }
 
-/// All routes of a process that is only a registry.
+/// All routes of a standalone registry process.
 pub fn lone_routes(registry: Arc<SchemaRegistry>) -> Vec<HttpRoute> {
     let mut rows = rows(Some(registry));
     let ready = "Succeeds once the schemas are read";

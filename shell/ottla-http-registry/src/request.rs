@@ -128,7 +128,7 @@ impl SchemaCall {
         }
     }
 
-    /// The part of a list that `offset` and `limit` name. A negative limit is none.
+    /// The page of a list that `offset` and `limit` select. A negative limit means no limit.
     pub(super) fn page<T>(&self, all: impl IntoIterator<Item = T>) -> HttpResult<Vec<T>> {
         let number = |name| {
             let number = self.http.query::<i64>(name);

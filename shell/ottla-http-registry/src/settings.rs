@@ -55,7 +55,7 @@ pub(super) async fn put(call: SchemaCall) -> HttpResult<HttpResponse> {
     }
     let mut update =
         call.write(|registry| registry.reconfigure(&subject, &update, &cleared)).await?;
-    // The answer repeats the request, which has another name for the level.
+    // The response echoes the request, in which the compatibility level has a different field name.
     let level = update.compatibility_level.take();
     let mut answer = json!(update);
     if let Some(level) = level {
@@ -90,7 +90,7 @@ pub(super) async fn put_mode(call: SchemaCall) -> HttpResult<HttpResponse> {
             "Invalid mode. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT.",
         )
     })?;
-    // An import chooses ids, which all subjects share.
+    // IMPORT mode lets the caller choose schema ids, which all subjects share, so it needs a wider permission.
     if mode == RegistryMode::Import {
         call.require_administrator()?;
     }

@@ -1,4 +1,4 @@
-//! Schemas as the answers show them.
+//! Schemas in the form in which responses present them.
 
 use ottla_http::answer::{self, HttpResponse};
 use ottla_http::error::HttpResult;
@@ -18,11 +18,11 @@ pub(super) struct ShownSchema {
     pub(super) aliases: Vec<String>,
 }
 
-/// The thing that a request has named.
+/// What the request asked for, which decides the fields of the response.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ShownScope {
     Version,
-    /// The answer names one of the versions that have it.
+    /// A schema id. The response names one of the versions that have it.
     Id,
     Guid,
 }

@@ -1,4 +1,4 @@
-//! Finds the caller of a request, and enforces the right of its route.
+//! Authenticates the caller of a request, and enforces the permission that its route requires.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -17,9 +17,9 @@ use crate::started::StartedNode;
 /// The settings that decide who gets in. None of them changes while the node runs.
 pub(crate) struct AdmissionRules {
     pub(crate) sites: SiteRules,
-    /// The node has neither logins nor ACLs.
+    /// The node has neither authentication nor ACLs.
     is_unguarded: bool,
-    /// A listener has users.
+    /// At least one listener authenticates users.
     has_users: bool,
     allows_anonymous: bool,
     metrics_need_login: bool,
@@ -46,7 +46,8 @@ impl AdmissionRules {
     /// Sets the caller of `call`.
     pub(crate) async fn admit(&self, right: RouteRight, call: &mut HttpCall) -> HttpResult<()> {
         if right == RouteRight::Open || right == RouteRight::Metrics && !self.metrics_need_login {
-            // Prometheus may use any name for this node. So may probes, some of which look like a browser.
+            // Only metrics requests from a browser get the `Host` check. Prometheus may use any name for this node, and so may
+            // health probes, some of which look like a browser.
             let headers = &call.head.headers;
             return if right == RouteRight::Metrics && sites::is_from_browser(headers) {
                 self.sites.check_host(headers)
@@ -82,7 +83,7 @@ impl AdmissionRules {
             false => "no listener of this node has SASL, so show a client certificate",
         };
         let text = format!("this route needs a login: {how}, or start the node with {or_else}");
-        // Elsewhere each visit of a browser begins with this answer.
+        // On a node without users this rejection is unexpected, so log it. On other nodes every browser visit begins with a 401.
         if self.is_unguarded {
             self.sites.refusal(40101, text)
         } else {
@@ -102,13 +103,14 @@ fn check_right(right: RouteRight, call: &HttpCall) -> HttpResult<()> {
     }
 }
 
-/// `None` if the request brings no proof. A connection logs in once, as long as it repeats its header.
+/// Authenticates the request. Returns `None` if it has no credentials. The result is cached for the connection as long as the
+/// `Authorization` header stays the same.
 async fn log_in(
     node: &StartedNode,
     peer: &HttpPeer,
     header: Option<&HeaderValue>,
 ) -> HttpResult<Option<CallerLogin>> {
-    // Taken out, so that a wrong guess ends the exemption from the limit on failures.
+    // Remove the cached login, so that after a wrong password the connection is subject to the limit on failed logins again.
     let last = peer.login.lock().take();
     let last = last.filter(|(last, login)| last.as_ref() == header && node.gateway.holds(login));
     if let Some((_, login)) = &last {
@@ -148,7 +150,7 @@ async fn log_in(
                 ),
             }
         })?;
-    // A copy: the header itself would keep the connection's buffer.
+    // Copy the header, because the original would keep the connection's buffer alive.
     let header = header.and_then(|header| HeaderValue::from_bytes(header.as_bytes()).ok());
     *peer.login.lock() = Some((header, login.clone()));
     Ok(Some(login))

@@ -1,4 +1,4 @@
-//! Responses: whole ones, and streams.
+//! HTTP response bodies: complete ones, and streamed ones.
 
 use std::io;
 use std::pin::Pin;
@@ -31,7 +31,7 @@ pub enum HttpBody {
 
 type StreamWriter = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 
-/// Takes the pieces of a stream.
+/// Sends the chunks of a streamed response.
 pub struct PieceSender(mpsc::Sender<Bytes>);
 
 impl PieceSender {
@@ -67,7 +67,8 @@ pub fn with_status(status: StatusCode, mut response: HttpResponse) -> HttpRespon
     response
 }
 
-/// Status 200 with the pieces that `write` sends. After an error the connection breaks off, so that the client can tell.
+/// Status 200 with the pieces that `write` sends. After an error the connection is aborted, so that the client sees that the
+/// response is incomplete.
 pub fn stream<F>(media_type: &'static str, write: impl FnOnce(PieceSender) -> F) -> HttpResponse
 where
     F: Future<Output = io::Result<()>> + Send + 'static,

@@ -9,8 +9,9 @@ pub(crate) struct PrefixedPath {
     pub(crate) arrived: String,
 }
 
-/// Scheme, host and prefix, without a slash at the end. `Forwarded` (RFC 7239) comes before the older headers. Of
-/// several proxies, the first has seen the caller's own request. `own_prefix` holds unless a proxy names one.
+/// Returns the base URL: scheme, host and path prefix, without a trailing slash. `Forwarded` (RFC 7239) takes precedence over the
+/// older headers. With several proxies the first entry counts, because that proxy saw the original request. `own_prefix` is used
+/// unless a proxy sends a prefix.
 pub(crate) fn of_request(
     headers: &HeaderMap,
     has_tls: bool,

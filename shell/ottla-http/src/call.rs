@@ -1,4 +1,4 @@
-//! A request as its handler gets it: admitted, and with its caller.
+//! A request as its handler gets it, after authentication and authorization.
 
 use std::str::FromStr;
 use std::sync::Arc;
@@ -52,7 +52,8 @@ impl HttpCall {
         Ok(self.node()?.client(&self.caller))
     }
 
-    /// Work for the caller. If it `is_long`, it runs in the caller's turns and not on a network thread.
+    /// Creates a unit of work on behalf of the caller. If it `is_long`, it runs off the network threads and counts against the
+    /// caller's share of the worker slots (see `work`).
     pub fn work(&self, is_long: bool) -> HttpResult<HttpWork> {
         Ok(self.node()?.workers.work(&WorkOwner::Caller(self.caller.clone()), is_long))
     }
@@ -97,7 +98,7 @@ impl HttpCall {
         self.head.headers.get(name)?.to_str().ok()
     }
 
-    /// The beginning of URLs in an answer: the advertised one, or that of the request.
+    /// The base for URLs in a response: the advertised URL, or else the one that the request used.
     pub fn base_url(&self) -> String {
         let config = self.started.as_ref().map(|node| node.gateway.config());
         match config.as_ref().and_then(|config| config.ottla.http_advertised_url.as_ref()) {
@@ -111,7 +112,7 @@ impl HttpCall {
         }
     }
 
-    /// For requests that last: fails once the caller's password has changed or its token has expired.
+    /// For long-running requests: fails once the caller's password has changed or its token has expired.
     pub fn check_login(&self) -> HttpResult<()> {
         match &self.login {
             Some(login) if !self.node()?.gateway.holds(login) => {
@@ -149,7 +150,7 @@ impl HttpCall {
         Ok(posted.map(|fields::Posted(object)| object))
     }
 
-    /// Whether the ACLs allow the caller an operation. For lists, which leave out the rest.
+    /// Whether the ACLs allow the caller an operation. Lists use this to omit what the caller may not see.
     pub fn may(&self, operation: AclOperation, resource_type: AclResourceType, name: &str) -> bool {
         self.started
             .as_ref()
@@ -178,7 +179,7 @@ impl HttpCall {
     }
 }
 
-/// A text as one segment of a path, or as a value in a query.
+/// Percent-encodes a text for use as a path segment or a query value.
 pub fn escaped(text: &str) -> String {
     const ESCAPED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');

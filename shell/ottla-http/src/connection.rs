@@ -27,12 +27,12 @@ use crate::places::ConnectionPlace;
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// Time limit for the next request. Longer than that of most proxies, so that they close first.
 const IDLE_MAX: Duration = Duration::from_secs(75);
-/// Time limit for a client to take more of a response. It is short for a page of metrics, because a thread waits.
+/// Time limit for a client to read more of a response. The limit for a metrics page is shorter, because a thread waits for it.
 const STALL_MAX: Duration = Duration::from_secs(60);
 const PAGE_STALL_MAX: Duration = Duration::from_secs(5);
 /// Limit of the buffers for reading and for writing.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
-/// Limits for reading on after the last response.
+/// Limits for draining the client's input after the last response, before the socket is closed.
 const LINGER_MAX: Duration = Duration::from_secs(2);
 const LINGER_BYTES_MAX: u64 = 64 << 20;
 const TLS_HANDSHAKE: u8 = 22;
@@ -154,7 +154,7 @@ async fn exchange(
 
 /// Fails a write while the connection makes no progress, and notices a client that leaves.
 struct ImpatientStream<'a> {
-    /// The buffer takes the byte that a look for the end may find.
+    /// Buffered, because the check for end of stream may read a byte that must not be lost.
     stream: BufReader<Box<dyn PeerStream + 'a>>,
     env: &'a OsEnv,
     peer: &'a HttpPeer,
@@ -196,7 +196,7 @@ impl AsyncRead for ImpatientStream<'_> {
     ) -> Poll<io::Result<()>> {
         let before = into.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, into);
-        // Many clients take no response before they have sent their whole body.
+        // Reading counts as progress too, because many clients read no response until they have sent their whole body.
         if into.filled().len() > before {
             self.stalled = None;
         }
@@ -227,7 +227,8 @@ impl AsyncWrite for ImpatientStream<'_> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // While a handler waits, hyper does not read. But it flushes each time that its task wakes.
+        // While a handler waits, hyper does not read, and so would not notice a disconnect. But it flushes whenever its task wakes,
+        // so check here.
         self.look_for_end(cx);
         let polled = Pin::new(&mut self.stream).poll_flush(cx);
         self.limited(cx, polled)

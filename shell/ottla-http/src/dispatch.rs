@@ -1,4 +1,4 @@
-//! Leads a request to its route: checks its site, admits its caller, reads its body, and completes the response.
+//! Dispatches a request to its route: checks origin and host, authorizes the caller, reads the body, and completes the response.
 
 use std::io::Write as _;
 use std::sync::{Arc, OnceLock};
@@ -89,7 +89,7 @@ impl HttpDispatcher {
             (_, None) => failure(&error, error_type),
         });
         let headers = response.headers_mut();
-        // No other site may read a page, not even one that may call the other routes.
+        // No other origin may read a console page, not even one that CORS allows for the other routes.
         headers.extend(pages.map_or(granted, |pages| (pages.guards)()));
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
@@ -154,7 +154,7 @@ impl HttpDispatcher {
         Ok(response)
     }
 
-    /// Answers an unknown path, a wrong method, and the question of a browser before a call from another site.
+    /// Answers an unknown path, a wrong method, and a CORS preflight request.
     fn without_route(
         &self,
         head: &Parts,
@@ -179,7 +179,7 @@ impl HttpDispatcher {
             }
             let text = match error_type {
                 Some(_) => "no such route; /openapi.json lists them",
-                // A page would join the lines of the list.
+                // Browser pages get a short message, because HTML would join the lines of the list of routes.
                 None if self.table.pages_at(path).is_some()
                     && answer::is_html_wanted(&head.headers) =>
                 {
@@ -256,7 +256,7 @@ fn warning(text: &str) -> HeaderValue {
     HeaderValue::from_str(&value).unwrap_or(HeaderValue::from_static("299 ottla \"?\""))
 }
 
-/// Keeps the plain body, because its memory counts until the socket has taken the response.
+/// A compressed body. It holds on to the uncompressed one, whose memory stays accounted for until the response is sent.
 struct PackedBody {
     packed: Vec<u8>,
     _counted: Bytes,

@@ -1,5 +1,5 @@
-//! Reads the objects in a body so that no field is lost in silence. An unknown field is refused if the result may
-//! depend on it. Any other is ignored, and the caller gets a warning.
+//! Parses JSON request bodies so that no field is silently dropped. An unknown field is rejected if the result may depend on it.
+//! Any other unknown field is ignored, and the caller gets a warning.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 
 use crate::spelling;
 
-/// Most different unknown fields in a body, and the characters of a name that count.
+/// The most distinct unknown fields in a body, and the most characters of a name that are compared.
 const UNKNOWN_MAX: usize = 100;
 const NAME_CHARS_MAX: usize = 64;
 /// Most fields that a warning names.
@@ -25,9 +25,11 @@ pub const IGNORED: &str = "these fields are unknown and were ignored";
 /// An object of a body, with its unknown fields checked.
 pub struct Posted<T>(pub T);
 
-/// The rules for the unknown fields of a struct. One that resembles a field that is left out is always refused.
+/// The rules for the unknown fields of a struct. An unknown field that looks like a misspelling of an absent field is always
+/// rejected.
 pub trait BodyObject {
-    /// An object without one of these fields does something else, such as a delete. It may have no unknown field.
+    /// Fields whose absence changes the meaning of the object, for example into a delete. If one is absent, the object may have no
+    /// unknown field.
     const DECISIVE: &'static [&'static str] = &[];
 
     /// Advice for an unknown field that asks for something which the route does not do.
@@ -49,8 +51,8 @@ pub fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> serde_json::Result<(T, O
 type FieldNames = &'static [&'static str];
 
 thread_local! {
-    /// The unknown fields that [`parse`] has met, each with a bit for every known field that it resembles. Derived
-    /// readers have no argument that could carry them.
+    /// The unknown fields that [`parse`] has met, each with a bit for every known field that it resembles. This is thread-local
+    /// because derived `Deserialize` impls have no argument that could carry it.
     static UNKNOWN: RefCell<BTreeMap<(FieldNames, String), u32>> = RefCell::default();
 }
 
@@ -76,7 +78,7 @@ struct FieldRules {
     refusal: fn(&str) -> Option<&'static str>,
 }
 
-/// Stands between a derived reader and the JSON: first as its input, then as its visitor.
+/// Sits between a derived `Deserialize` impl and the JSON parser. It acts first as the deserializer, and then as the visitor.
 struct WithFieldRules<T>(T, FieldRules);
 
 impl<'de, D: Deserializer<'de>> Deserializer<'de> for WithFieldRules<D> {
@@ -113,7 +115,7 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for WithFieldRules<V> {
     }
 }
 
-/// Gives a derived reader the known fields of an object, and judges the others at its end.
+/// Passes the known fields of an object to a derived `Deserialize` impl, and checks the unknown ones at the end of the object.
 struct KnownFields<A> {
     map: A,
     rules: FieldRules,
@@ -176,7 +178,7 @@ impl<A> KnownFields<A> {
     fn judge(&self) -> Result<(), String> {
         let FieldRules { known, decisive, .. } = self.rules;
         let Some(first) = self.unknown.keys().next() else { return Ok(()) };
-        // Kafka's clients have many such settings, which resemble each other.
+        // Kafka's clients have many such tuning settings with similar names, so a resemblance does not suggest a typo.
         let is_tuning = |name: &str| name.ends_with(".ms") || name.ends_with(".bytes");
         for (name, resembled) in self.unknown.iter().filter(|(name, _)| !is_tuning(name)) {
             if let Some(meant) = known.get((resembled & !self.present).trailing_zeros() as usize) {
@@ -196,7 +198,7 @@ impl<A> KnownFields<A> {
     }
 }
 
-/// A number, a truth value or a text, with or without quotes. Confluent's proxy takes both.
+/// A number, a boolean or a string, with or without quotes. Confluent's proxy takes both.
 #[derive(Debug, Clone, Copy)]
 pub struct Unquoted<T>(pub T);
 
@@ -281,7 +283,7 @@ mod tests {
         }
     }
 
-    /// The entries and the warning, or the refusal without its place.
+    /// Returns the entries and the warning, or the error without its line and column.
     fn outcome(json: &str) -> String {
         match parse::<PostedList<SampleEntry, 2>>(json.as_bytes()) {
             Ok((PostedList(entries), warning)) => {
@@ -323,7 +325,7 @@ mod tests {
                 "invalid type: sequence, expected an object with the fields value, partition",
             ),
             ("[{},{},{}]", "this list takes at most 2 entries"),
-            // A refused body leaves nothing behind for the next.
+            // A rejected body must not leave unknown fields behind for the next body.
             ("[]", "[]"),
         ] {
             assert_eq!(outcome(json), expected, "{json}");

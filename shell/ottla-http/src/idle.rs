@@ -1,4 +1,4 @@
-//! A table of things that can be made again. It drops those that nobody has used for long.
+//! A cache of values that can be recreated. It evicts entries that have been idle for long.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! An HTTP server, and a node's metrics and health checks. Other crates add their routes to its `table`, and `dispatch`
-//! leads each request to one of them. Handlers act as their caller (ADR 39).
+//! An HTTP server, and a node's metrics and health checks. Other crates add their routes to its `table`, and `dispatch` passes each
+//! request to one of them. Handlers act with the permissions of their caller (ADR 39).
 //!
 //! A module uses only modules that stand before it in this file.
 

@@ -1,4 +1,4 @@
-//! The memory of bodies, streams and consumers. Past its limit a request is refused at once: it never waits.
+//! Accounts for the memory of HTTP bodies, streams and consumers. At the limit a request is rejected at once; it never waits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -8,7 +8,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::{HttpError, HttpResult};
 
-/// A scan of the console holds this much from its start. Each larger answer, batch, record or text counts by itself.
+/// A record scan of the console reserves this much when it starts. Any larger response, batch, record or text is accounted for
+/// separately.
 pub const USUAL_BYTES_MAX: usize = 2 << 20;
 
 /// HTTP's part of `ottla.memory.budget`.
@@ -16,7 +17,7 @@ pub const USUAL_BYTES_MAX: usize = 2 << 20;
 pub struct HttpMemory {
     pub limit_bytes: usize,
     used: AtomicUsize,
-    /// One permit for work that can wait, and that goes on although no memory is spare.
+    /// Lets one piece of background work at a time proceed although no memory is spare, so that it cannot starve.
     exception: Arc<Semaphore>,
 }
 
@@ -42,7 +43,7 @@ impl HttpMemory {
         held.resize(bytes).map(|()| held)
     }
 
-    /// Holds nothing for up to [`USUAL_BYTES_MAX`].
+    /// Reserves memory only for sizes above [`USUAL_BYTES_MAX`].
     pub fn hold_if_large(self: &Arc<Self>, bytes: usize) -> HttpResult<HeldMemory> {
         self.hold(if bytes > USUAL_BYTES_MAX { bytes } else { 0 }).map_err(|_| {
             let message = format!(
@@ -54,14 +55,14 @@ impl HttpMemory {
         })
     }
 
-    /// For work that can wait. An eighth of the memory stays free for requests, and for the pieces of streams.
+    /// Reserves memory for work that can wait. Leaves an eighth of the memory free for requests and for chunks of streams.
     pub fn hold_unhurried(self: &Arc<Self>, bytes: usize) -> Option<HeldMemory> {
         let mut held = self.hold(bytes.saturating_add(self.limit_bytes / 8)).ok()?;
         held.resize(bytes).ok().map(|()| held)
     }
 
-    /// For work that can wait. While half of the memory is in use, only one at a time gets any: consumer instances
-    /// and open streams may keep that half for ever.
+    /// Reserves memory for work that can wait, normally only while less than half is in use. Beyond that, one piece of work at a
+    /// time still gets memory, because consumer instances and open streams may occupy that half indefinitely.
     pub fn hold_spare(self: &Arc<Self>, bytes: usize) -> Option<HeldMemory> {
         let exception = match self.used.load(Relaxed) < self.limit_bytes / 2 {
             true => None,
@@ -73,7 +74,7 @@ impl HttpMemory {
 }
 
 impl HeldMemory {
-    /// Holds `bytes` in all.
+    /// Changes the reservation to `bytes` in total.
     pub fn resize(&mut self, bytes: usize) -> HttpResult<()> {
         let HttpMemory { limit_bytes, used, .. } = &*self.memory;
         let fits =
@@ -88,7 +89,7 @@ impl HeldMemory {
         Ok(())
     }
 
-    /// Bytes of a response that count until the socket has taken them.
+    /// Attaches the reservation to the bytes of a response, so that it lasts until they are written to the socket.
     pub fn with(self, bytes: impl AsRef<[u8]> + Send + 'static) -> Bytes {
         Bytes::from_owner(CountedBytes { bytes, _memory: self })
     }

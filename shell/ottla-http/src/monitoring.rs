@@ -28,10 +28,10 @@ pub(crate) const PATHS: &str = "\
 /openapi.json     all routes, with those for schemas and records";
 const PAGE: &str = "text/plain; version=0.0.4; charset=utf-8";
 const ONCE: &str = "once=true";
-/// Time limit for a client to take a page. A thread waits for it.
+/// Time limit for a client to read a metrics page. A thread waits for it.
 const PAGE_MAX: Duration = Duration::from_secs(60);
 
-/// The routes of a node. With `has_console`, the root leads a browser there.
+/// The routes of a node. With `has_console`, `/` redirects a browser to the console.
 pub fn routes(has_console: bool) -> Vec<HttpRoute> {
     let pages = [
         ("/metrics", PageKind::Node, "Metrics of this node"),
@@ -105,7 +105,8 @@ async fn root(call: HttpCall, has_console: bool) -> HttpResult<HttpResponse> {
         && answer::is_html_wanted(&call.head.headers)
     {
         *response.status_mut() = StatusCode::FOUND;
-        // Relative, because a proxy may have removed a prefix. Without a slash at its end, the prefix is no folder.
+        // The redirect is relative, because a proxy may have stripped a prefix. If the URL has no trailing slash, the target must
+        // repeat its last segment.
         let arrived = call.head.extensions.get::<PrefixedPath>().map_or("", |path| &path.arrived);
         let location = match arrived.rsplit('/').next().unwrap_or_default() {
             "" => "console/".to_owned(),
@@ -136,7 +137,7 @@ async fn ready(call: HttpCall) -> HttpResult<HttpResponse> {
         Some("false") | None => {}
         Some(_) => return Err(HttpError::new(400, "the parameter is synced=true|false")),
     }
-    // The node still serves its other partitions, and the command that cures these.
+    // The node stays ready: it still serves its other partitions, and the command that recovers the lost ones.
     line(&monitor.lost_disks().map_or("ready".to_owned(), |lost| format!("ready, but {lost}")))
 }
 

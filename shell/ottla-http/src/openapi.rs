@@ -56,7 +56,7 @@ fn operation(route: &HttpRoute) -> Value {
         "responses": {status.to_string(): success, "default": {"description": "Failure", "content": error}},
     });
     if route.right != RouteRight::Open {
-        // The empty entry: an open node needs no login.
+        // The empty entry says that a login is optional, because a node without users needs none.
         operation["security"] = json!([{"password": []}, {"token": []}, {"certificate": []}, {}]);
     }
     if let Some((media_types, schema)) = route.takes {
@@ -67,7 +67,7 @@ fn operation(route: &HttpRoute) -> Value {
     operation
 }
 
-/// The right for programs, and for people.
+/// Describes a route's required permission twice: as JSON for programs, and as text for people.
 fn right(right: RouteRight) -> (Value, String) {
     let (operation, kind, name) = match right {
         RouteRight::Open => return (json!("open"), "none".to_owned()),

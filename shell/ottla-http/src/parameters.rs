@@ -1,4 +1,4 @@
-//! Judges the parameters of a query that a route does not have, as `fields` does for a body.
+//! Rejects or warns about unknown query parameters, as `fields` does for a body.
 
 use hyper::Method;
 
@@ -7,7 +7,8 @@ use crate::error::{HttpError, HttpResult};
 use crate::route::HttpRoute;
 use crate::spelling;
 
-/// On any route these ask for other records, or for another change. They are spelled as by [`spelling::letters`].
+/// Parameters that are never ignored, because on any route they would select other records or another change. They are normalized
+/// as by [`spelling::letters`].
 const DECISIVE: [&str; 12] = [
     "partition",
     "partitionid",
@@ -34,7 +35,7 @@ pub(crate) fn check(route: &HttpRoute, call: &HttpCall) -> HttpResult<()> {
         let name: String = name.chars().take(NAME_CHARS_MAX).collect();
         let is_meant =
             |own: &&str| call.queries(own).next().is_none() && spelling::resembles(&name, own);
-        // The parameters of a delete narrow it, so without one it would delete more.
+        // The parameters of a DELETE are filters, so ignoring one would delete more than the caller intended.
         let is_filter = route.method == Method::DELETE && !route.query.is_empty();
         let is_decisive = is_filter || DECISIVE.contains(&spelling::letters(&name).as_str());
         let advice = match known().find(is_meant) {

@@ -22,7 +22,7 @@ pub struct HttpPeer {
     pub(crate) certified: Option<String>,
     /// The last login, with the header `Authorization` that it came from.
     pub(crate) login: Mutex<Option<(Option<HeaderValue>, CallerLogin)>>,
-    /// The time by which the client must have taken the page of metrics that it gets.
+    /// The deadline by which the client must have read the metrics page that is being sent.
     pub(crate) page_until: Mutex<Option<MonoTime>>,
     /// A handler sets this if it needs `has_left`. It costs a read, so other connections do without.
     pub is_watched: AtomicBool,
@@ -34,7 +34,7 @@ pub struct HttpPeer {
 }
 
 impl HttpPeer {
-    /// Marks the begin of a page of metrics, or with `None` its end.
+    /// Sets the deadline when a metrics page begins, or with `None` clears it at the end.
     pub(crate) fn set_page(&self, until: Option<MonoTime>) {
         *self.page_until.lock() = until;
         self.place.set_gets_page(until.is_some());

@@ -1,6 +1,7 @@
-//! Limits the connections. One that has not been admitted to a route for data is pending. These share a table
-//! in which a new one displaces the oldest, so that a health check always gets through: otherwise silent clients could
-//! have the node restarted. Every other connection holds a place of its own among the node's open files.
+//! Limits the number of HTTP connections. A connection is "pending" until a request on it is authorized for a data route. Pending
+//! connections share a table in which a new one evicts the oldest, so that a health check always gets through; otherwise idle
+//! clients could block health checks and get the node restarted. Every other connection holds its own slot ("place") in the node's
+//! limit of open files.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,10 +14,10 @@ use crate::error::{HttpError, HttpResult};
 use crate::memory::{HeldMemory, HttpMemory};
 use crate::started::StartedNode;
 
-/// Pending connections that need no place. More than the scrapes that can wait.
+/// This many pending connections are allowed without a slot. It is more than the number of scrapes that can be queued.
 const SPARE: usize = 24;
 const _: () = assert!(SPARE > 2 * (crate::scrapes::WAITING_MAX + 1));
-/// Most further pending connections. They get half of the places and an eighth of the memory at most.
+/// The most pending connections beyond those. They get at most half of the slots and an eighth of the memory.
 const PENDING_MAX: usize = 2048;
 /// Memory of a connection's buffers, with TLS.
 const CONNECTION_BYTES: usize = 24 << 10;
@@ -26,13 +27,13 @@ pub(crate) struct PendingConnections(Mutex<PendingOrder>);
 
 #[derive(Default)]
 struct PendingOrder {
-    /// By whether they get a page, and then by their arrival: the first is displaced.
+    /// The order of eviction: oldest first, except that connections which are receiving a metrics page come last.
     order: BTreeMap<(bool, u64), Arc<Notify>>,
     places: Vec<LentPlace>,
     arrivals: u64,
 }
 
-/// The place of one connection.
+/// One connection's slot, or its entry among the pending connections.
 pub(crate) struct ConnectionPlace {
     pending: Arc<PendingConnections>,
     arrival: u64,
@@ -41,7 +42,7 @@ pub(crate) struct ConnectionPlace {
 }
 
 impl PendingConnections {
-    /// `node` is `None` while it starts.
+    /// Registers a new connection as pending. `node` is `None` while the node starts.
     pub(crate) fn enter(self: &Arc<Self>, node: Option<&StartedNode>) -> ConnectionPlace {
         let mut table = self.0.lock();
         if table.order.len() >= SPARE + table.places.len() {
@@ -64,12 +65,12 @@ impl PendingConnections {
 }
 
 impl ConnectionPlace {
-    /// Completes when the connection has to make room.
+    /// Completes when the connection is evicted for a newer one.
     pub(crate) async fn displaced(&self) {
         self.displaced.notified().await;
     }
 
-    /// A pending connection that gets a page is displaced last.
+    /// A pending connection that is receiving a metrics page is evicted last.
     pub(crate) fn set_gets_page(&self, gets_page: bool) {
         let mut table = self.pending.0.lock();
         if let Some(entry) = table.order.remove(&(!gets_page, self.arrival)) {
@@ -77,7 +78,7 @@ impl ConnectionPlace {
         }
     }
 
-    /// Gives the connection a place of its own.
+    /// Gives the connection its own slot, so that it cannot be evicted.
     pub(crate) fn settle(&self, node: &StartedNode) -> HttpResult<()> {
         let mut own = self.own.lock();
         if own.is_none() {
@@ -89,7 +90,8 @@ impl ConnectionPlace {
         Ok(())
     }
 
-    /// The same in a process without a node, whose open files are all for HTTP. Without memory it stays pending.
+    /// The same in a process without a broker, where all open files are for HTTP. If no memory is left, the connection stays
+    /// pending.
     pub(crate) fn settle_alone(&self, memory: &Arc<HttpMemory>) {
         if let Ok(memory) = memory.hold(CONNECTION_BYTES) {
             *self.own.lock() = Some((None, memory));

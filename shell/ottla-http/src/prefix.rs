@@ -1,7 +1,6 @@
-//! The path below which a proxy shows this node. A proxy may remove it from requests, or pass it on.
+//! The path prefix under which a reverse proxy exposes this node. The proxy may strip it from requests, or pass it on.
 //!
-//! Only settings name a path that the node removes. With a header, a client could reach routes that its proxy keeps
-//! from it.
+//! The node strips only a configured prefix. If a header could name the prefix, a client could reach routes that its proxy blocks.
 
 use hyper::Uri;
 use hyper::http::request::Parts;
@@ -14,7 +13,7 @@ use crate::{answer, sites};
 /// Most segments of a prefix that the answer to an unknown path suggests.
 const GUESSED_SEGMENTS_MAX: usize = 4;
 
-/// Each has a slash at its beginning, and none at its end.
+/// The configured prefixes. Each begins with a slash and has no trailing slash.
 pub(crate) struct PathPrefixes {
     /// `ottla.http.path`, or empty.
     own: String,
@@ -44,7 +43,7 @@ impl PathPrefixes {
         Ok(PathPrefixes { own, advertised })
     }
 
-    /// Removes the longer prefix that a request has.
+    /// Strips the longest matching prefix from the request's path.
     pub(crate) fn remove(&self, head: &mut Parts) {
         if self.own.is_empty() && self.advertised.is_empty() {
             return;

@@ -20,13 +20,13 @@ use crate::work::{self, SHORT_BYTES_MAX};
 
 /// Largest body, also after gzip is undone. A small memory budget lowers it.
 const BODY_BYTES_MAX: usize = 32 << 20;
-/// A body counts so many times: as text, as values and as records.
+/// A body is accounted for this many times, because it is in memory as text, as parsed values and as records.
 pub const BODY_COPIES: usize = 3;
-/// One byte of gzip stands for so many at most.
+/// The highest possible compression ratio of gzip.
 const GZIP_RATIO_MAX: usize = 1032;
 /// Time limit for a whole body.
 const BODY_TIME_MAX: Duration = Duration::from_secs(60);
-/// The length that a client announces is believed up to this size.
+/// Memory is reserved in advance for the announced `Content-Length`, but only up to this size.
 const RESERVED_BYTES_MAX: usize = 256 << 10;
 
 pub fn bytes_max(node: &StartedNode) -> usize {

@@ -1,4 +1,4 @@
-//! One row of the table of routes. It cannot be made without its right and its description.
+//! One HTTP route. It cannot be constructed without its required permission and its description.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub struct HttpRoute {
     pub answers: (u16, &'static str),
     /// Further media types of a success.
     pub other_answers: &'static [&'static str],
-    /// Answers a fault of the node to a client that accepts only the media type of a success, and would give up after an
+    /// Turns a server error into a "retry" response, for a client that accepts only the success media type and would give up at an
     /// error status.
     pub try_again: Option<fn(&HttpError) -> HttpResponse>,
     pub handler: RouteHandler,
@@ -42,8 +42,8 @@ pub type BodySchema = fn() -> Value;
 type RouteHandler = Box<dyn Fn(HttpCall) -> Answering + Send + Sync>;
 type Answering = Pin<Box<dyn Future<Output = HttpResult<HttpResponse>> + Send>>;
 
-/// The right that a route needs. `admission` enforces it before the handler runs. All but the first two need a broker,
-/// and a login unless the node is open.
+/// The permission that a route requires. `admission` enforces it before the handler runs. All but the first two variants need a
+/// running broker, and a login unless the node has no users.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RouteRight {
     /// Nothing: the answer tells nothing about the cluster.
@@ -53,9 +53,9 @@ pub enum RouteRight {
     /// The resources are not in the path, so the brokers or the handler check them. The text names the rights.
     Each(&'static str),
     Cluster(AclOperation),
-    /// On `{topic}` of the path.
+    /// This operation on the `{topic}` in the path.
     Topic(AclOperation),
-    /// On `{group}` of the path.
+    /// This operation on the `{group}` in the path.
     Group(AclOperation),
 }
 

@@ -10,7 +10,7 @@ use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use tokio::sync::mpsc;
 
-/// Most scrapes that wait for each of the two threads. One whose client has left counts until its turn.
+/// The most scrapes queued for each of the two threads. A scrape whose client has disconnected counts until it is dequeued.
 pub(crate) const WAITING_MAX: usize = 8;
 /// Most pieces that wait for a client.
 const PIECES_MAX: usize = 4;
@@ -25,14 +25,14 @@ pub(crate) enum PageKind {
 /// Writes the metrics of a mirror, with or without those of single partitions.
 pub type MirrorPage = Arc<dyn Fn(bool) -> String + Send + Sync>;
 
-/// The flag asks for gzip.
+/// A queued scrape. The `bool` asks for gzip.
 type ScrapeOrder = (PageKind, PageOptions, bool, mpsc::Sender<Vec<u8>>);
 
 /// The threads end when this is dropped.
 pub(crate) struct Scrapes {
     pub(crate) monitor: Arc<Monitor<OsEnv>>,
     own: mpsc::Sender<ScrapeOrder>,
-    /// This page may wait for other brokers, which must not hold up the node's own.
+    /// The queue for the cluster-wide metrics. That page may wait for other brokers, so it must not delay the node's own page.
     cluster: mpsc::Sender<ScrapeOrder>,
 }
 
@@ -47,7 +47,7 @@ impl Scrapes {
         Self { monitor, own, cluster }
     }
 
-    /// The pieces of a page; the last is empty. `None` if too many scrapes wait.
+    /// Queues a scrape and returns the chunks of its page; the last chunk is empty. `None` if too many scrapes are queued.
     pub(crate) fn order(
         &self,
         kind: PageKind,

@@ -28,7 +28,7 @@ use crate::tls::HttpsKeys;
 
 const KEY: &str = "ottla.http.listen";
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
-/// Time between two looks at the keystore, and at all that callers have left behind.
+/// The interval at which the keystore is checked for changes and the idle state of callers is dropped.
 const UPKEEP_EVERY: Duration = Duration::from_secs(2);
 /// Memory for connections and bodies in a process without a node.
 const OWN_MEMORY_BYTES: usize = 128 << 20;
@@ -237,7 +237,8 @@ async fn accept(
                     "http connection",
                     connection::serve(Arc::clone(&dispatcher), accepted),
                 ));
-                // The new connection reads its request, and a displaced one closes its socket, before the next comes.
+                // Yield, so that the new connection can read its request and an evicted one can close its socket before the next
+                // accept.
                 tokio::task::yield_now().await;
             }
             Err(error) => {

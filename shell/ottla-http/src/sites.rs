@@ -1,5 +1,5 @@
-//! Keeps the pages of other sites out. A browser names such a page in `Origin`. A page whose own host name was pointed
-//! at this node (DNS rebinding) has no foreign origin, but it has a foreign `Host`.
+//! Protects against requests from web pages of other sites (CSRF). A browser names such a page in `Origin`. A page whose own host
+//! name was pointed at this node (DNS rebinding) has no foreign origin, but it has a foreign `Host`.
 //!
 //! A proxy may replace `Host`, and over plain HTTP a browser does not say whether a page is the site's own. So the
 //! console's scripts send a header that a page of another site cannot send (ADR 52).
@@ -21,9 +21,9 @@ use crate::error::{HttpError, HttpResult};
 
 /// Host names with these endings are local: public DNS does not give them to another site.
 const LOCAL_ENDS: [&str; 6] = [".localhost", ".local", ".internal", ".svc", ".home.arpa", ".test"];
-/// Before it lets a page of another site send this header, a browser asks the node. The console never agrees.
+/// A page of another site can send this header only after a CORS preflight, which the console never grants.
 const SCRIPT_HEADER: &str = "ottla-script";
-/// In this time the log gets each refusal once, and at most this many, each with at most this many bytes.
+/// Within this period each distinct rejection is logged once. The next constants limit their number and their length.
 const LOG_ROUND: Duration = Duration::from_secs(600);
 const LOGGED_MAX: usize = 16;
 const LOGGED_BYTES_MAX: usize = 512;
@@ -32,7 +32,7 @@ pub(crate) struct SiteRules {
     origins: Vec<String>,
     hosts: Vec<String>,
     env: OsEnv,
-    /// The end of the round, and its refusals.
+    /// The end of the current period, and the rejections logged in it.
     logged: Mutex<(MonoTime, BTreeSet<String>)>,
 }
 
@@ -72,7 +72,7 @@ impl SiteRules {
         }
     }
 
-    /// An error that names a setting. The operator gets it too, because a page or a program may hide it.
+    /// Creates an error that names a setting, and also logs it, because a page or a program may hide the response from the user.
     pub(crate) fn refusal(&self, code: u32, text: String) -> HttpError {
         let now = self.env.now();
         let line = &text[..text.floor_char_boundary(LOGGED_BYTES_MAX)];
@@ -179,7 +179,8 @@ pub fn is_from_script(headers: &HeaderMap) -> bool {
     headers.contains_key(SCRIPT_HEADER)
 }
 
-/// A browser sends such a request with its own logins, and does not ask first whether the node allows that.
+/// Whether an HTML form could have sent the request. A browser sends such a request with its stored credentials, and without a CORS
+/// preflight.
 fn could_be_form(head: &Parts) -> bool {
     let media_type = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let media_type = media_type.unwrap_or_default().to_ascii_lowercase();

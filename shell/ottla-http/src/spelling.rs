@@ -1,9 +1,9 @@
 //! Finds out whether an unknown name of a field or a parameter may be meant as a known one.
 
-/// These words stand in many names, and tell nothing about a name's meaning.
+/// These words occur in many names, and say nothing about a name's meaning.
 const FILLERS: [&str; 5] = ["id", "name", "count", "only", "ms"];
 
-/// Whether `unknown` has the words of `known` or some of them, or differs from it by a slip of the hand.
+/// Whether `unknown` has the words of `known` or some of them, or differs from it by a typo.
 pub(crate) fn resembles(unknown: &str, known: &str) -> bool {
     let theirs = words(unknown);
     let ours = words(known);
@@ -20,7 +20,7 @@ pub(crate) fn resembles(unknown: &str, known: &str) -> bool {
     };
     is_within(&theirs, &ours)
         || is_within(&ours, &theirs)
-        || slips(&their_letters, &our_letters, slips_max)
+        || is_within_edits(&their_letters, &our_letters, slips_max)
 }
 
 /// A name in lower case, without its separators and plurals: `dryRun` and `dry_run` are the same.
@@ -45,8 +45,8 @@ fn words(name: &str) -> Vec<String> {
     spaced.split_whitespace().map(singular).collect()
 }
 
-/// Whether at most `most` bytes are added, left out, replaced, or exchanged with their neighbour.
-fn slips(one: &str, other: &str, most: usize) -> bool {
+/// Whether the edit distance is at most `most`: bytes that are added, left out, replaced, or swapped with a neighbour.
+fn is_within_edits(one: &str, other: &str, most: usize) -> bool {
     let by_bytes = |text: &str| String::from_iter(text.bytes().map(char::from));
     one.len().abs_diff(other.len()) <= most
         && strsim::osa_distance(&by_bytes(one), &by_bytes(other)) <= most

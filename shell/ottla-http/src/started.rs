@@ -1,4 +1,4 @@
-//! The parts that routes get from a node that has started.
+//! The state of a started node that route handlers can use.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub struct StartedNode {
     pub workers: Arc<HttpWorkers>,
     next_warning: Mutex<MonoTime>,
     clients: IdleTable<HttpCaller, Client<OsEnv>>,
-    /// The parts that only some routes know, by their types.
+    /// Components that only some routes use, looked up by type.
     pub parts: Extensions,
 }
 

@@ -1,4 +1,4 @@
-//! The routes of one server. Each crate with routes adds its own, and the work that they need beside requests.
+//! The routing table of one server. Each crate with routes adds its own, with their startup hooks and periodic cleanup.
 
 use std::sync::{Arc, Weak};
 
@@ -18,7 +18,7 @@ pub struct RouteTable {
     pub routes: Vec<HttpRoute>,
     /// Each runs once, when the node has started and before a route gets it.
     pub starts: Vec<fn(&mut StartedNode)>,
-    /// Each runs every few seconds, and drops what callers have left behind.
+    /// Each runs every few seconds, and drops the idle state of callers.
     pub sweeps: Vec<Box<dyn Fn(MonoTime) + Send + Sync>>,
     pub pages: Option<BrowserPages>,
     /// A sentence about the routes that this program was built without. The answer to an unknown path has it.
@@ -32,7 +32,7 @@ pub struct BrowserPages {
     /// The beginning of the paths of styles and scripts. They tell nothing about the cluster, so a page of any site may
     /// ask for them.
     pub assets: &'static str,
-    /// The headers of every answer.
+    /// The security headers that are added to every response.
     pub guards: fn() -> HeaderMap,
     pub failure: fn(&Parts) -> FailureWriter,
 }
@@ -58,11 +58,11 @@ impl RouteTable {
 fn document_route(table: Weak<RouteTable>) -> HttpRoute {
     HttpRoute::new((Method::GET, "/openapi.json"), RouteRight::Open, "This document", move |call| {
         let mut document = table.upgrade().map(|table| {
-            // Pages may change with each release.
+            // Browser pages are left out of the document, because they may change with each release.
             let is_for_programs = |route: &&HttpRoute| table.pages_at(route.pattern).is_none();
             openapi::document(table.routes.iter().filter(is_for_programs))
         });
-        // Without a server, the paths of the document begin at the root of its host.
+        // Without a `servers` entry, clients would resolve the document's paths against the root of the host.
         let url = call.base_url();
         if let Some(document) = document.as_mut().filter(|_| url.matches('/').count() > 2) {
             document["servers"] = serde_json::json!([{ "url": url }]);

@@ -1,4 +1,4 @@
-//! The certificate of the addresses with `https://`. Changed files and settings hold for new connections.
+//! The certificate of the addresses with `https://`. Changed files and settings apply to new connections.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ pub(crate) struct HttpsKeys {
 }
 
 impl HttpsKeys {
-    /// Waits for the disk.
+    /// Loads the keystore. Blocks on disk I/O.
     pub(crate) fn open(env: &OsEnv, layers: &Layers) -> Result<HttpsKeys, String> {
         let settings = https_settings(env.disk(), layers)?;
         let tls = Arc::new(ServerTls::new(&settings)?);
@@ -27,7 +27,7 @@ impl HttpsKeys {
         Arc::clone(&self.current.lock().1)
     }
 
-    /// Waits for the disk.
+    /// Reloads the keystore if it has changed. Blocks on disk I/O.
     pub(crate) fn refresh(&self, env: &OsEnv, layers: &Layers) {
         let renewed = https_settings(env.disk(), layers).and_then(|settings| {
             if settings != self.current.lock().0 {

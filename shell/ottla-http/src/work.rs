@@ -1,7 +1,8 @@
-//! Keeps the work that a caller can enlarge off the network threads: schemas, large bodies, compressed batches.
+//! Keeps CPU-heavy work whose size a caller controls off the network threads: schemas, large bodies, compressed batches.
 //!
-//! Such work runs in turns. The node has a fixed number of them, and each owner gets a quarter at most. Long work gives
-//! its turn back between two records, so that it holds up only its owner, and even that one only for a record.
+//! Such work needs a worker slot, called a "turn". The node has a fixed number of slots, and each owner (a caller or a shared
+//! reader) gets at most a quarter. Long work releases its slot between two records, so that it delays only its own owner, and only
+//! for the time of one record.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -19,15 +20,16 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// One pass over so many bytes takes less than a millisecond, and may run on a network thread.
 pub const SHORT_BYTES_MAX: usize = 256 << 10;
-/// The memory that a turn may use while it converts one key or value. A larger conversion also needs a room.
+/// The memory that a worker slot may use to convert one key or value. A larger conversion must also acquire a memory permit
+/// (`room`).
 const TURN_BYTES: usize = 8 << 20;
 const ROOM_BYTES: usize = 128 << 20;
 const TURNS_MIN: usize = 8;
 const TURNS_MAX: usize = 64;
-/// A turn ends with the first record after this time.
+/// A worker slot is released at the first record boundary after this time.
 const TURN_TIME: Duration = Duration::from_millis(20);
 
-/// The turns and rooms of a node.
+/// A node's worker slots, and its memory permits for large conversions.
 pub struct HttpWorkers {
     env: OsEnv,
     turns: Arc<Semaphore>,
@@ -45,19 +47,19 @@ pub enum WorkOwner {
     Topic(Uuid),
 }
 
-/// One piece of work. A short one needs no turn, and runs where it is.
+/// One piece of work. Short work needs no worker slot, and runs on the current thread.
 pub struct HttpWork {
     pub workers: Arc<HttpWorkers>,
-    /// The turns of the owner. `None` for short work.
+    /// The owner's share of the worker slots. `None` for short work.
     own_turns: Option<Arc<Semaphore>>,
     progress: Mutex<WorkProgress>,
 }
 
 #[derive(Default)]
 struct WorkProgress {
-    /// The permits of the owner and of the node, and the time at which they came.
+    /// The current slot: the permits of the owner and of the node, and the time at which they were acquired.
     turn: Option<([Option<OwnedSemaphorePermit>; 2], MonoTime)>,
-    /// The time of the turns that have ended.
+    /// The total time for which earlier slots were held.
     spent: Duration,
 }
 
@@ -83,7 +85,7 @@ impl HttpWorkers {
         HttpWork { workers: Arc::clone(self), own_turns, progress: Mutex::default() }
     }
 
-    /// Waits until a conversion may use so much memory. Nothing may be awaited while the room is held.
+    /// Waits until a conversion may use this much memory. Nothing may be awaited while the permit is held.
     pub async fn room(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         if bytes <= TURN_BYTES { None } else { Arc::clone(&self.rooms).acquire_owned().await.ok() }
     }
@@ -95,8 +97,8 @@ impl HttpWorkers {
 }
 
 impl HttpWork {
-    /// Runs `future` in turns. It keeps its turn while it waits, because it may hold a lock that others need. So it must
-    /// wait neither for a client nor for records, and not for other work.
+    /// Runs `future` in a worker slot. The slot is kept while the future is pending, because it may hold a lock that others need.
+    /// So the future must not wait for a client, for records or for other work.
     pub async fn run<F: Future>(&self, future: F) -> F::Output {
         let mut future = pin!(future);
         if self.own_turns.is_none() {
@@ -108,7 +110,7 @@ impl HttpWork {
         output
     }
 
-    /// Lets waiting work go first if this turn has had its time. Call it between records, inside [`Self::run`].
+    /// Yields the worker slot to waiting work if its time slice is used up. Call it between records, inside [`Self::run`].
     pub async fn give_way(&self) {
         let began = self.progress.lock().turn.as_ref().map(|(_, began)| *began);
         if began.is_some_and(|began| self.workers.env.now().since(began) >= TURN_TIME) {
@@ -117,7 +119,7 @@ impl HttpWork {
         }
     }
 
-    /// The time of the turns that have ended, without the waits for them.
+    /// The total time for which earlier slots were held, excluding the time spent waiting for them.
     pub fn spent(&self) -> Duration {
         self.progress.lock().spent
     }
@@ -137,8 +139,8 @@ impl HttpWork {
     }
 }
 
-/// Runs `work` on this thread. If it `is_long`, another thread takes over the network tasks meanwhile. Without a turn
-/// this is only for one pass over bytes whose memory is counted.
+/// Runs `work` on this thread. If it `is_long`, another thread takes over the network tasks meanwhile. Outside a worker slot, use
+/// this only for a single pass over bytes whose memory is already accounted for.
 pub fn aside<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
     let has_threads = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
     match is_long && Handle::try_current().is_ok_and(has_threads) {
@@ -157,7 +159,7 @@ mod tests {
         WorkOwner::Topic(Uuid::from_random([number; 16]))
     }
 
-    /// One owner has more endless work than the node has turns, and the node has one network thread.
+    /// One owner has more endless work than the node has worker slots, and the node has one network thread.
     #[test]
     fn endless_work_holds_up_no_other_owner() {
         let most_at_once =
@@ -187,7 +189,7 @@ mod tests {
         assert_eq!(most_at_once.unwrap(), TURNS_MIN / 4);
     }
 
-    /// The long work ends only after the short one, which has to wait for one of its turns.
+    /// The long work ends only after the short one, which has to wait for one of their owner's worker slots.
     #[test]
     fn long_work_gives_way_to_its_own_owner() {
         let spent = ottla_env::os::run(Some(1), async |env| {

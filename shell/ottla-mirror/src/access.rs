@@ -25,7 +25,8 @@ pub(crate) struct AccessPlan {
     pub(crate) quotas: Vec<ClientQuota>,
 }
 
-/// A mirror that was to catch up copies them at its end instead: a first ACL may take its own rights away.
+/// Copies ACLs and quotas periodically. A one-off mirror copies them at its end instead, because the first ACL in the target may
+/// take away the mirror's own permissions.
 pub(crate) async fn watch<E: Env>(context: &MirrorContext<E>) -> Infallible {
     loop {
         context.env.sleep(ACCESS_EVERY).await;

@@ -1,5 +1,5 @@
-//! The last look of a mirror that was to catch up: it describes each copy, and checks that the target still has the
-//! records of earlier runs. It reads few records. Only `verify` reads all.
+//! The final check of a one-off mirror: it describes each copy, and checks that the target still has the records of earlier runs.
+//! It reads few records. Only `verify` reads all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -91,15 +91,15 @@ pub(crate) async fn describe_pairs<E: Env>(
 }
 
 fn differences((original, copy): &(TopicDescription, TopicDescription)) -> Vec<String> {
-    // The size of a segment is the choice of each cluster.
+    // Leave out the segment size, which each cluster chooses for itself.
     let keys = BTreeSet::from_iter(FOLLOWED.into_iter().filter(|key| !key.starts_with("segment.")));
     [shape_differences(original, copy), setting_differences(original, copy, &keys)].concat()
 }
 
 /// Says so if the target has removed the copy of a record that the source still has.
 ///
-/// A rehearsal leaves positions behind, and the operator may then empty the topic in the target. The next run would copy
-/// only the new records, and end as if all had arrived. A record that the target's own retention has removed is no fault.
+/// A trial run leaves its positions in the target, and the operator may then empty the topic there. The next run would copy only
+/// the new records, and end as if all had arrived. A record that the target's own retention has removed is no fault.
 pub(crate) async fn missing_copies<E: Env>(
     context: &MirrorContext<E>,
     (route, map): (&CopyRoute, &OffsetMap),
@@ -170,11 +170,11 @@ fn earlier_offsets(
     (count > 0).then_some((Differs, detail))
 }
 
-/// The offsets that each partition has, from its log start to its high watermark.
+/// The offsets that each partition has, from its log start offset to its high watermark.
 pub(crate) async fn logs<E: Env>(client: &Client<E>, topics: &[&Topic]) -> Result<PartitionLogs> {
     let all = Vec::from_iter(topics.iter().flat_map(|topic| partitions(topic)));
     let find = |spec| offsets(client, &all, spec, Isolation::ReadUncommitted);
-    // The search ends only when it has found each offset.
+    // The lookup returns only when it has found every offset.
     let starts = find(OffsetSpec::Earliest).await?;
     let ends = find(OffsetSpec::Latest).await?;
     Ok(starts.into_iter().zip(ends).map(|((at, start), (_, end))| (at, start..end)).collect())

@@ -17,7 +17,7 @@ pub(crate) struct MirrorContext<E: Env> {
     pub(crate) target: Client<E>,
     pub(crate) options: MirrorOptions,
     pub(crate) progress: MirrorProgress,
-    /// Asks the survey for new metadata of the source.
+    /// Asks the task that watches the source (`survey`) to refresh its metadata.
     pub(crate) outdated: Notify,
     /// Bytes to fetch at once from all leaders together. The session fits it to the pace of the target.
     pub(crate) fetch_bytes: AtomicI32,
@@ -73,7 +73,7 @@ pub(crate) async fn has_topic<E: Env>(client: &Client<E>, name: &Str) -> Result<
     }
 }
 
-/// The pause after a look at a cluster. On a slow link it grows, so that most of the time is left for records.
+/// The pause after polling a cluster's metadata. On a slow link it grows, so that most of the time is left for records.
 pub(crate) fn pause_after(usual: Duration, took: Duration) -> Duration {
     (took * 8).clamp(usual, usual * 12)
 }

@@ -1,4 +1,4 @@
-//! The reasons that end a session, or the mirror.
+//! The errors that end a copy session (one transactional producer), or the whole mirror.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ pub enum MirrorError {
     Target(Error),
     /// A later instance has taken over this name.
     Replaced(String),
-    /// A mirror that was to catch up could not copy everything.
+    /// A one-off mirror could not copy everything.
     Incomplete(String),
 }
 

@@ -1,4 +1,4 @@
-//! Tells the target of the jobs that a share group has finished behind its first unfinished one.
+//! Marks in the target the records ("jobs") that a share group has finished after its first unfinished record.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use crate::refine::refine;
 use crate::route::CopyRoute;
 use crate::share_starts::ShareStarts;
 
-/// Marks the copies of finished jobs. The group must have its start offsets. Returns a warning if some will run again.
+/// Marks the copies of finished records as finished. The group must already have its start offsets. Returns a warning if some will
+/// be delivered again.
 pub(crate) async fn copy<E: Env>(
     context: &MirrorContext<E>,
     group: &SourceGroup,
@@ -37,7 +38,7 @@ pub(crate) async fn copy<E: Env>(
     Ok((left > 0).then(|| format!("will run up to {left} finished jobs again{cause}")))
 }
 
-/// Returns the number of the source's offsets whose copies will not run again.
+/// Returns the number of the source's offsets whose copies will not be delivered again.
 async fn copy_partition<E: Env>(
     context: &MirrorContext<E>,
     group: &SourceGroup,
@@ -59,7 +60,7 @@ async fn copy_partition<E: Env>(
         let first = translate_exactly(context, (&route, &map), range.start).await?;
         let end = translate_exactly(context, (&route, &map), range.end).await?;
         let (Some(first), Some(end)) = (first, end) else { continue };
-        // The record of another writer is a job that nobody has run.
+        // A record that another producer wrote to the target has not been processed, so leave it unfinished.
         for part in foreign.within(&(first..end)) {
             if first_record(&context.target, &route.target, part).await.map_err(Target)?.is_some() {
                 continue 'ranges;
@@ -80,7 +81,7 @@ async fn copy_partition<E: Env>(
     Ok(count)
 }
 
-/// An offset that is too low would mark an unfinished job, so a guess does not count.
+/// Translates an offset only if the result is exact. A result that is too low would mark an unfinished record as finished.
 async fn translate_exactly<E: Env>(
     context: &MirrorContext<E>,
     (route, map): (&Arc<CopyRoute>, &OffsetMap),

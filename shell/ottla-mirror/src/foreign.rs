@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct ForeignOffsets {
     /// From the first to the last record of other writers. Copies may lie between them.
     known: Option<(i64, i64)>,
-    /// Gaps that nobody has read yet. Most hold only copies that were aborted.
+    /// Gaps that have not been read yet, and so may hold records of other writers. Most hold only aborted copies.
     doubtful: Vec<(i64, i64)>,
 }
 
@@ -29,13 +29,13 @@ impl ForeignOffsets {
         }
     }
 
-    /// The doubtful gaps, once they are so many that the mirror should read them.
+    /// Returns the unread gaps, once there are so many that the mirror should read them.
     pub(crate) fn crowded(&self) -> Vec<Range<i64>> {
         let is_crowded = self.doubtful.len() >= DOUBTFUL_MAX / 2;
         self.doubtful.iter().filter(|_| is_crowded).map(|(start, end)| *start..*end).collect()
     }
 
-    /// Ends the doubt about a gap, in which a reader finds no record before `first_record`.
+    /// Records the result of reading a gap: `first_record` is the first committed record in it, if there is one.
     pub(crate) fn settle(&mut self, gap: &Range<i64>, first_record: Option<i64>) {
         self.doubtful.retain(|one| *one != (gap.start, gap.end));
         if let Some(first) = first_record {

@@ -105,9 +105,9 @@ impl SourceGroup {
         })
     }
 
-    /// Moves a share group's offsets in the copied partitions to its first unfinished jobs. That costs more requests, so a
-    /// mirror does it only at its end. Returns the finished jobs behind them too.
-    pub(crate) async fn sharpen<E: Env>(
+    /// Moves a share group's offsets in the copied partitions to its first unfinished records. That costs more requests, so a
+    /// mirror does it only at its end. Also returns the finished records after those offsets.
+    pub(crate) async fn advance_to_unfinished<E: Env>(
         &self,
         context: &MirrorContext<E>,
         offsets: &mut OffsetsOfGroup,
@@ -140,7 +140,7 @@ impl SourceGroup {
         let has_bare_letters =
             wanted.values.get(DEAD_LETTER_TOPIC).is_some_and(|one| !one.is_empty())
                 && !is_on("errors.deadletterqueue.copy.record.enable");
-        // Workers must not run the copies that a failure of the mirror has aborted.
+        // Share consumers must not receive the copies that were aborted after a failure of the mirror.
         wanted.values.insert("share.isolation.level".to_owned(), "read_committed".to_owned());
         let lacking_topic = wanted
             .values

@@ -30,15 +30,16 @@ use crate::settings;
 use crate::share_starts::ShareStarts;
 use crate::state_topic::{NOTES, StateEntry, StateTable};
 
-/// Begins the warning for a group whose offset in the target is not the mirror's, and is behind unread records.
+/// The start of the warning for a group whose offset in the target was not set by the mirror, and lies after records that the group
+/// has not read.
 pub(crate) const AHEAD: &str = "is ahead in the target";
 
 pub(crate) struct GroupTranslator {
-    /// Has the offsets that the mirror has set. Their metadata is the group's own, so it cannot carry a mark.
+    /// Stores the offsets that the mirror has set. The commit metadata belongs to the group, so it cannot be used to mark them.
     notes: StateTable,
     /// The offsets of each group that need no further request to the target.
     settled: BTreeMap<Str, Vec<GroupPlace>>,
-    /// Records of other writers at which a group waits.
+    /// Records of other writers in the target, past which no group's offset is moved.
     barriers: BTreeSet<(TopicPartition, i64)>,
     /// The groups that a pattern matches, and that are left out all the same.
     pub(crate) left_out: BTreeMap<Str, NameRefusal>,
@@ -50,7 +51,7 @@ pub(crate) struct GroupPlace {
     pub(crate) route: Arc<CopyRoute>,
     offset: i64,
     metadata: Str,
-    /// By the map. `None` before the first copy.
+    /// The target offset according to the offset map. `None` before the first copy.
     translated: Option<i64>,
     forgotten: Option<ForgottenRuns>,
     foreign: ForeignOffsets,
@@ -66,7 +67,7 @@ pub(crate) struct GroupMoves {
     pub(crate) warnings: Vec<String>,
 }
 
-/// The value of a note `group/TOPIC/GROUP`: the offsets in the source and in the target, by partition.
+/// The value of the state topic's key `group/TOPIC/GROUP`: the offsets in the source and in the target, by partition.
 type NotedOffsets = BTreeMap<i32, (i64, i64)>;
 
 pub(crate) async fn watch<E: Env>(context: &MirrorContext<E>, state: &Str) -> Infallible {
@@ -86,7 +87,7 @@ pub(crate) async fn watch<E: Env>(context: &MirrorContext<E>, state: &Str) -> In
                 let took = context.now().since(began);
                 pause = pause_after(GROUPS_EVERY, took).max(took);
             }
-            // An outage has its own report.
+            // An outage of the source is reported elsewhere.
             Err(_) if !context.progress.lock().totals.is_source_up => {}
             Err(error) => {
                 let reason = format!("the offsets of groups cannot be translated {error}");
@@ -111,7 +112,7 @@ impl GroupTranslator {
         }
     }
 
-    /// In the last round of a mirror, each group must arrive.
+    /// Translates the offsets of all groups. In a mirror's last round, a group that cannot be updated is a failure.
     pub(crate) async fn translate_all<E: Env>(
         &mut self,
         context: &MirrorContext<E>,
@@ -138,7 +139,7 @@ impl GroupTranslator {
                 Err(fault) if fault.cause().is_some_and(|one| one.is_retriable()) => {
                     return Err(fault);
                 }
-                // The group has moved to the target.
+                // The group has members in the target, so it has already switched over.
                 Err(Target(error))
                     if error.code() == Some(ErrorCode::NonEmptyGroup) && !is_last =>
                 {
@@ -171,7 +172,7 @@ impl GroupTranslator {
         Ok(())
     }
 
-    /// Names the groups that a pattern matches, and that are left out for their underscore.
+    /// Names the groups that a pattern matches, and that are left out because their name begins with an underscore.
     fn note_left_out<E: Env>(&mut self, context: &MirrorContext<E>, groups: &[SourceGroup]) {
         let known = std::mem::take(&mut self.left_out);
         for SourceGroup { name, .. } in groups {
@@ -193,7 +194,7 @@ impl GroupTranslator {
     ) -> MirrorResult {
         let mut offsets = group.offsets(&context.source).await.map_err(Source)?;
         let jobs = match is_last {
-            true => group.sharpen(context, &mut offsets).await.map_err(Source)?,
+            true => group.advance_to_unfinished(context, &mut offsets).await.map_err(Source)?,
             false => ShareStarts::default(),
         };
         let places = places(context, &offsets);
@@ -205,7 +206,7 @@ impl GroupTranslator {
             let resource = Resource::Group(group.name.clone());
             settings::change(context, &resource, &missing).await.map_err(Target).map(|()| warning)
         };
-        // Workers without their settings do less harm than workers without their offsets.
+        // Go on after this failure: share consumers without their settings do less harm than without their offsets.
         let configured: MirrorResult<_> = configured.await;
         let mut moves = self.moves(context, group, &places).await?;
         if !moves.offsets.is_empty() {
@@ -214,7 +215,7 @@ impl GroupTranslator {
             self.notes.put(&context.target, &entries).await.map_err(Target)?;
         }
         moves.warnings.extend(finished_jobs::copy(context, group, &jobs).await?);
-        // Only a person knows whether the group has read those records in the target.
+        // Only the operator can know whether the group has read those records in the target.
         if let Some(ahead) = moves.warnings.iter().find(|one| is_last && one.starts_with(AHEAD)) {
             return Err(Incomplete(format!("group \"{}\" {ahead}", group.name)));
         }
@@ -350,7 +351,8 @@ pub(crate) fn places<E: Env>(
     offsets.iter().filter_map(place).collect()
 }
 
-/// The patterns that choose none of these groups. One that is a plain name comes with its fault.
+/// The patterns that match none of these groups. A pattern that is a plain name is returned with the reason why its group is
+/// missing.
 pub(crate) async fn unmatched<E: Env>(
     context: &MirrorContext<E>,
     groups: &[SourceGroup],

@@ -1,5 +1,5 @@
-//! A dry run, and `verify`. Both make the mirror's decisions and change nothing. All that a dry run would copy is a fault
-//! for `verify`.
+//! The dry run and `verify`. Both make the mirror's decisions and change nothing. Whatever a dry run would copy is a fault for
+//! `verify`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -80,7 +80,7 @@ async fn inspect<E: Env>(context: &MirrorContext<E>, verifies: bool) -> MirrorRe
         copier: SchemaCopier::default(),
     };
     if !context.options.without_schemas {
-        // The look at the schemas meets this failure again, and reports it.
+        // Ignore the error here. The check of the schemas meets it again, and reports it.
         let _reported_later = inspection.copier.read_source(&context.source).await;
     }
     inspection.topics(&notes).await?;
@@ -98,7 +98,7 @@ impl<E: Env> MirrorInspection<'_, E> {
         detail: impl Display,
     ) {
         let verdict = if verdict == Copy && self.verifies { Fault } else { verdict };
-        // A dry run has listed these.
+        // `verify` does not list what is left out; a dry run does.
         if verdict != LeftOut || !self.verifies {
             self.lines.push(MirrorLine {
                 verdict,
@@ -109,7 +109,7 @@ impl<E: Env> MirrorInspection<'_, E> {
         }
     }
 
-    /// A refusal becomes a line. An outage ends the inspection.
+    /// Turns a rejected request into a line of the report. An outage ends the inspection.
     fn checked<T>(
         &mut self,
         thing: (&'static str, &str),
@@ -230,7 +230,7 @@ impl<E: Env> MirrorInspection<'_, E> {
         }
         let mut detail = format!("offsets in {}", counted(copied.len() as u64, "partition"));
         let mut exact = offsets.clone();
-        let jobs = group.sharpen(context, &mut exact).await.map_err(Source)?;
+        let jobs = group.advance_to_unfinished(context, &mut exact).await.map_err(Source)?;
         detail.extend(self.repeated_jobs(group, &jobs).await?);
         let (missing, warning) = group.missing_settings(context).await?;
         warning.into_iter().for_each(|warning| self.add(LeftOut, thing, format!("it {warning}")));
@@ -243,7 +243,7 @@ impl<E: Env> MirrorInspection<'_, E> {
         }
         let places = groups::places(context, &offsets);
         let mut moves = translator.moves(context, group, &places).await?;
-        // A mirror that runs sets the first offsets, and one that ends sets the exact ones.
+        // A running mirror sets the reported start offsets, and one that ends sets the exact ones. Accept either.
         if !moves.offsets.is_empty() && exact != offsets {
             moves = translator.moves(context, group, &groups::places(context, &exact)).await?;
         }
@@ -271,7 +271,7 @@ impl<E: Env> MirrorInspection<'_, E> {
         Ok(())
     }
 
-    /// The end of a group's line, if finished jobs may run again.
+    /// The end of a group's line, if finished records may be delivered again.
     async fn repeated_jobs(
         &self,
         group: &SourceGroup,

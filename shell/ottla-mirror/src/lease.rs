@@ -1,6 +1,7 @@
 //! Lets the nodes of a cluster share one mirror: the owner writes a heartbeat, and another node takes over when that ends.
 //!
-//! The heartbeat only decides when a node tries. The target's transactions keep two owners from copying a record twice.
+//! The heartbeat only decides when a node tries to take over. It is the target's transactional fencing that keeps two owners from
+//! copying a record twice.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use crate::context::{MirrorContext, has_topic};
 use crate::progress::{MirrorSide, Obstacle};
 use crate::state_topic::{NOTES, StateEntry, StateTable};
 
-/// The value of the note [`ALIVE`].
+/// The value of the state topic's key [`ALIVE`].
 #[derive(Serialize, Deserialize)]
 struct OwnerHeartbeat {
     /// `None` for `ottla mirror`.
@@ -25,7 +26,8 @@ struct OwnerHeartbeat {
     time_ms: i64,
 }
 
-/// Returns when this node should claim the name. At its start it need not wait for its own last run.
+/// Waits until this node should claim the mirror's name. At startup it need not wait for the heartbeat of its own previous run to
+/// expire.
 pub(crate) async fn stand_by<E: Env>(context: &MirrorContext<E>, state: &Str, is_start: bool) {
     let mut notes = StateTable::new(state, NOTES);
     let (mut last, mut heard_at) = (None::<String>, context.now());
@@ -33,7 +35,7 @@ pub(crate) async fn stand_by<E: Env>(context: &MirrorContext<E>, state: &Str, is
         match look(context, &mut notes).await {
             Err(error) => {
                 context.progress.lock().note_down(MirrorSide::Target, &error, context.now());
-                // The owner may not reach the target either.
+                // The owner may be unable to reach the target too, so this outage does not count as its silence.
                 heard_at = context.now();
             }
             Ok(None) => break,

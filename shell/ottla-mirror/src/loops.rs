@@ -1,8 +1,8 @@
-//! Keeps records from travelling in a circle.
+//! Prevents replication loops between mirrors.
 //!
-//! Before a mirror writes to a topic, it notes the ids of all topics upstream in its state topic. Other mirrors read these
-//! notes in their source, and leave out a topic that stems from one in their target. Topic ids are random, while cluster
-//! ids are often copied from an example.
+//! Before a mirror writes to a topic, it records the ids of all topics upstream in its state topic. Other mirrors read these
+//! entries in their source, and leave out a topic that originates from one in their target. Topic ids are random, while cluster ids
+//! are often copied from an example.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,12 +16,12 @@ use crate::lease::ALIVE;
 use crate::options::MirrorOptions;
 use crate::state_topic::{NOTES, StateTable};
 
-/// The notes of the mirrors that write to this mirror's source.
+/// The state topic entries of the mirrors that write to this mirror's source.
 #[derive(Default)]
 pub(crate) struct UpstreamNotes(BTreeMap<Str, StateTable>);
 
 impl UpstreamNotes {
-    /// Reads the news in these state topics of the source.
+    /// Reads the new records in these state topics of the source.
     pub(crate) async fn refresh<E: Env>(
         &mut self,
         source: &Client<E>,
@@ -81,8 +81,8 @@ impl<'a> TargetTopicIds<'a> {
     }
 }
 
-/// Why a topic is left out, and whether the user must have expected its records: on the way back from a failover it has
-/// some that its original lacks.
+/// Returns why a topic is left out, and whether the user probably expected it to be copied. That is so when failing back: the topic
+/// then has records that its original lacks.
 pub(crate) fn loop_fault(options: &MirrorOptions, topic: &Str, original: &Str) -> (String, bool) {
     let reason = format!(
         "topic \"{topic}\" is left out: its records come from topic \"{original}\" of the target; to copy it back, \

@@ -1,4 +1,4 @@
-//! A mirror from its start to its end: one session after the other, beside the tasks that watch the source.
+//! Runs a mirror from start to end: one copy session after the other, beside the tasks that watch the source.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -92,7 +92,7 @@ async fn run<E: Env>(context: &Arc<MirrorContext<E>>, stop: watch::Receiver<bool
 fn announce<E: Env>(context: &MirrorContext<E>, view: &SourceView) -> MirrorResult {
     let (name, options) = (context.name(), &context.options);
     if options.until_caught_up {
-        // A name that is wrong or denied should not cost the time of a whole copy.
+        // Fail at once for a topic name that is wrong or denied, and not only after a whole copy.
         if let Some(error) = view.hidden.values().find(|error| !error.is_retriable()) {
             return Err(MirrorError::Source(error.clone()));
         }
@@ -112,7 +112,7 @@ fn announce<E: Env>(context: &MirrorContext<E>, view: &SourceView) -> MirrorResu
     Ok(())
 }
 
-/// Copies while this instance owns the name. In a node it stands by at other times.
+/// Copies while this instance owns the mirror's name. Inside a node, it is on standby at other times.
 async fn take_turns<E: Env>(
     context: &Arc<MirrorContext<E>>,
     views: &watch::Receiver<Arc<SourceView>>,
@@ -177,7 +177,9 @@ async fn meet_source<E: Env>(context: &MirrorContext<E>) -> MirrorResult<Arc<Sou
                 context.progress.lock().note_up(MirrorSide::Source);
                 return Ok(view);
             }
-            Err(error) if is_hopeless(context, &error) => return Err(MirrorError::Source(error)),
+            Err(error) if is_misconfigured(context, &error) => {
+                return Err(MirrorError::Source(error));
+            }
             Err(error) => {
                 context.progress.lock().note_down(MirrorSide::Source, &error, context.now())
             }
@@ -199,7 +201,7 @@ async fn copy<E: Env>(mut instance: MirrorInstance<E>) -> MirrorResult {
             Err(MirrorError::Target(error)) => (MirrorSide::Target, error),
             _ => return ended,
         };
-        if is_hopeless(&context, error) {
+        if is_misconfigured(&context, error) {
             return ended;
         }
         let was_refused = std::mem::take(&mut instance.was_refused);
@@ -218,7 +220,7 @@ async fn copy<E: Env>(mut instance: MirrorInstance<E>) -> MirrorResult {
     }
 }
 
-/// The last steps of a mirror that was to catch up.
+/// The last steps of a one-off mirror.
 async fn finish<E: Env>(context: &MirrorContext<E>) -> MirrorResult {
     await_markers(context).await;
     let mut translator = GroupTranslator::new(&state_topic(&context.name()));
@@ -253,7 +255,8 @@ async fn finish<E: Env>(context: &MirrorContext<E>) -> MirrorResult {
     }
 }
 
-/// A commit is confirmed before its markers are written. A consumer that starts after the mirror's end must see all copies.
+/// Waits for the transaction markers. A commit is confirmed before they are written, and a consumer that starts after the mirror's
+/// end must see all copies.
 async fn await_markers<E: Env>(context: &MirrorContext<E>) {
     let end = |one: &PartitionProgress| {
         Some((one.route.target.clone(), one.copy.map.last()?.target_end()))
@@ -262,7 +265,7 @@ async fn await_markers<E: Env>(context: &MirrorContext<E>) {
     let deadline = context.now() + MARKERS_MAX;
     while !ends.is_empty() && context.now() < deadline {
         let asked = Vec::from_iter(ends.keys().cloned());
-        // The copies are safe, whatever the answer is.
+        // The copies are committed in any case, so a failure here is not an error.
         let stable = offsets(&context.target, &asked, OffsetSpec::Latest, Isolation::ReadCommitted);
         let stable = stable.await.unwrap_or_default();
         ends.retain(|at, end| stable.get(at).is_none_or(|stable| stable < end));
@@ -272,8 +275,9 @@ async fn await_markers<E: Env>(context: &MirrorContext<E>) {
     }
 }
 
-/// Whether the mirror's own settings must be wrong. Once it has worked, it waits for a person to mend the cluster.
-fn is_hopeless<E: Env>(context: &MirrorContext<E>, error: &Error) -> bool {
+/// Whether the error shows that the mirror's own settings are wrong, so that it should end. Once it has worked, it instead waits
+/// for an operator to fix the cluster.
+fn is_misconfigured<E: Env>(context: &MirrorContext<E>, error: &Error) -> bool {
     let is_refusal = match error.code() {
         Some(code) => REFUSALS.contains(&code),
         None => !error.is_retriable(),

@@ -1,10 +1,11 @@
-//! Translates offsets of a source partition to those of its copy. The result is never ahead of the truth.
+//! Translates offsets of a source partition to those of its copy. The result may be too low but never too high, so a consumer may
+//! repeat records but never skips any.
 
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// The runs of copied records, in order. The map is exact for recent records. It forgets older runs evenly by their
+/// The runs of copied records, in order. The map is exact for recent records. It thins out older runs in proportion to their
 /// distance from the end, so its error is a fraction of a group's lag.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct OffsetMap(Vec<OffsetRun>);
@@ -89,7 +90,7 @@ impl OffsetMap {
         (source > gap.source.start && !gap.target.is_empty()).then_some(gap)
     }
 
-    /// Forgets the run that leaves the smallest gap for its distance from `end`.
+    /// Drops the run whose removal leaves the smallest gap, relative to its distance from `end`.
     fn forget_one(&mut self, end: i64) {
         let harm = |at: &usize| {
             let (before, after) = (self.0[at - 1].source as f64, self.0[at + 1].source as f64);

@@ -24,9 +24,9 @@ pub struct MirrorOptions {
     pub until_caught_up: bool,
     /// Retries even a refused login at the start. Without it, such an error ends a mirror that has not worked yet.
     pub never_gives_up: bool,
-    /// Leaves the schemas behind.
+    /// Does not copy schemas.
     pub without_schemas: bool,
-    /// Changes no setting of an existing topic, and copies to it even if it keeps less than the source.
+    /// Changes no setting of an existing topic, and copies to it even if it retains less data than the source.
     pub keeps_settings: bool,
     pub with_acls: bool,
     pub with_quotas: bool,
@@ -122,7 +122,7 @@ impl NameChoice {
         }
     }
 
-    /// The patterns that match none of these names. One that is a plain name comes with that name.
+    /// The patterns that match none of these names. A pattern that is a plain name is returned with that name.
     pub(crate) fn unmatched<'a>(
         &self,
         names: impl Iterator<Item = &'a Str> + Clone,
@@ -148,7 +148,8 @@ pub(crate) enum NameRefusal {
     NoPattern,
     Excluded,
     Internal,
-    /// Such names belong to one cluster, so only a pattern that begins with an underscore chooses them.
+    /// Names that begin with an underscore are internal to one cluster, so only a pattern that begins with an underscore selects
+    /// them.
     Underscore,
 }
 

@@ -23,7 +23,7 @@ use crate::state_topic::{StateEntry, StateTable};
 use crate::survey::SourceView;
 use crate::topics;
 
-/// The knowledge that outlasts a session.
+/// The planning state that is kept from one copy session to the next.
 #[derive(Default)]
 pub(crate) struct RoutePlanner {
     upstream: UpstreamNotes,
@@ -45,8 +45,9 @@ impl RoutePlanner {
         context.progress.lock().block(obstacle, reason, context.now());
     }
 
-    /// Holds a partition whose records the target has refused. A refusal costs a session and shows only one partition. So
-    /// all refused ones wait anew, and longer if they are many: otherwise their attempts leave no time for the others.
+    /// Pauses a partition whose records the target has rejected. Each rejection ends a session and reveals only one partition. So
+    /// the pause starts again for all rejected partitions, and is longer if there are many; otherwise their retries would leave no
+    /// time for the others.
     pub(crate) fn hold_refused<E: Env>(
         &mut self,
         context: &MirrorContext<E>,
@@ -75,7 +76,8 @@ impl RoutePlanner {
         forget_deleted(context, view);
         let names =
             Vec::from_iter(view.topics.iter().map(|one| context.options.target_name(&one.name)));
-        // Only a copy of a copy can stem from a topic of another name.
+        // Only a topic that is itself a copy can originate from a topic of another name. Without state topics, the same names are
+        // enough to check.
         let asked = view.state_topics.is_empty().then_some(&names[..]);
         let target = context.target.metadata(asked).await.map_err(Target)?;
         self.note_origins(context, view, &target, (notes, book)).await?;
@@ -106,7 +108,8 @@ impl RoutePlanner {
             let obstacle = Obstacle::Settings(source.name.clone());
             context.progress.lock().unblock(&Obstacle::Topic(source.name.clone()));
             let fault = self.settle(context, &copy.name, review, &mut news).await.err();
-            // Once the copy has begun, a halt would not save its records, and the source may remove others meanwhile.
+            // Keep copying a topic that has already begun. Stopping would not protect its records, and the source may delete others
+            // meanwhile.
             if fault.is_none() || book.has_topic(&copy.name) {
                 let limit = self.batch_limits.get(&copy.name).copied().unwrap_or(usize::MAX);
                 routes.extend(CopyRoute::all(source, copy, limit));
@@ -120,7 +123,7 @@ impl RoutePlanner {
         Ok(routes)
     }
 
-    /// Changes the settings of a copy. Fails with the reason if that may keep less than its source.
+    /// Changes the settings of a copy. Fails with the reason if the copy may retain less data than its source.
     async fn settle<E: Env>(
         &mut self,
         context: &MirrorContext<E>,
@@ -167,7 +170,7 @@ impl RoutePlanner {
             .map(|(name, error)| (name.clone(), Source(error.clone()).to_string()));
         let mut faults = BTreeMap::from_iter(hidden);
         let has_end = context.options.until_caught_up;
-        // For a mirror without an end, a topic may still come.
+        // A continuous mirror does not fail here, because the topic may still be created.
         if has_end {
             faults.extend(view.lacking(&context.options));
         }
@@ -221,7 +224,8 @@ impl RoutePlanner {
         if changes.is_empty() {
             return Ok(());
         }
-        // Two mirrors may begin in opposite directions at once. Each writes before it looks, so one sees the other.
+        // Two mirrors may begin in opposite directions at once. Each writes its entries before it reads the other's, so at least
+        // one detects the loop.
         notes.append(&context.target, &changes).await.map_err(Target)?;
         let source = context.source.metadata(None).await.map_err(Source)?;
         let state_topics = &SourceView::new(&source, &context.options).state_topics;
@@ -234,7 +238,7 @@ impl RoutePlanner {
         notes.append(&context.target, &withdrawals).await.map_err(Target)
     }
 
-    /// Updates `looping`, and returns the notes that must change.
+    /// Updates `looping`, and returns the state topic entries that must change.
     fn judge<E: Env>(
         &mut self,
         context: &MirrorContext<E>,
@@ -267,7 +271,7 @@ impl RoutePlanner {
     }
 }
 
-/// Reports the records that deleted topics have taken with them, and ends the other alarms about these topics.
+/// Reports records that were lost because their topic was deleted, and clears the other alarms about those topics.
 fn forget_deleted<E: Env>(context: &MirrorContext<E>, view: &SourceView) {
     let mut progress = context.progress.lock();
     let is_deleted = |CopyRoute { source, source_id, .. }: &CopyRoute| {

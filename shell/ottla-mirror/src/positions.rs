@@ -27,7 +27,7 @@ struct PartitionCopy {
     map: OffsetMap,
     /// Maps are large, so they are saved less often than positions. An old map only translates less exactly.
     is_map_saved: bool,
-    /// The saved map has offsets that the source has taken back.
+    /// The saved map has offsets that the source has since truncated, so it must be saved again.
     is_map_wrong: bool,
     /// Whether this session has written to the partition, and whether its open transaction has.
     has_written: (bool, bool),
@@ -109,7 +109,7 @@ impl PositionBook {
             let gap = before.unwrap_or(0)..batch.start;
             match gap.end - gap.start - markers {
                 ..=0 => {}
-                // A session that has ended leaves aborted copies behind.
+                // The gap may hold only aborted copies of an earlier session, or extra markers.
                 more if !in_session || more <= SPARE_MARKERS => {
                     copy.saved.foreign.add_doubtful(gap)
                 }
@@ -149,7 +149,7 @@ impl PositionBook {
             copy.map.truncate_target(first.target);
             copy.is_map_wrong = true;
         }
-        // The first run must be saved: the map takes it for the start of the copy.
+        // The first run must be saved: the map treats it as the start of the copy.
         copy.is_map_wrong |= copy.map.last().is_none() && !runs.is_empty();
         runs.iter().for_each(|run| copy.map.push(*run));
         copy.is_map_saved &= runs.is_empty();
@@ -179,7 +179,7 @@ impl PositionBook {
         entries
     }
 
-    /// Ends the transaction, and shows each route that it has moved.
+    /// Ends the transaction, and calls `show` for each route whose position it has moved.
     pub(crate) fn committed(&mut self, mut show: impl FnMut(&CopyRoute, CommittedCopy)) {
         for (key, route) in std::mem::take(&mut self.moved) {
             if let Some(copy) = self.copies.get_mut(&key) {
@@ -208,7 +208,7 @@ impl PositionBook {
         copy.map(|copy| copy.map.clone()).unwrap_or_default()
     }
 
-    /// Ends the doubt about a gap in the target. The next commit saves that.
+    /// Records whether a gap in the target holds records of other writers. The next commit saves the result.
     pub(crate) fn settle(&mut self, route: &Arc<CopyRoute>, gap: &Range<i64>, first: Option<i64>) {
         if let Some(copy) = self.copies.get_mut(&route.key()) {
             copy.saved.foreign.settle(gap, first);
@@ -221,8 +221,8 @@ impl PositionBook {
         self.has_key_with(&format!("{target}/"))
     }
 
-    /// Why records may be missing, if the target has copies from a deleted topic of this name, and none from this one. The
-    /// end of the deleted topic is not known.
+    /// Returns a warning that records may be missing, if the target has copies from a deleted topic of this name and none from the
+    /// present one. The end offset of the deleted topic is unknown.
     pub(crate) fn replaced_source(&self, route: &CopyRoute) -> Option<String> {
         if self.copies.contains_key(&route.key()) {
             return None;
@@ -257,7 +257,7 @@ fn json(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("numbers and texts can be written as JSON")
 }
 
-/// A coordinator that changes may write a marker again.
+/// The extra offsets that markers may take: after a change of coordinator, a marker may be written again.
 const SPARE_MARKERS: i64 = 2;
 const POSITION: &str = "position/";
 const MAP: &str = "offsets/";

@@ -29,9 +29,9 @@ pub struct MirrorSummary {
     pub behind: Duration,
     /// Offsets that the source removed before they were copied, or that the target lost afterwards.
     pub lost: u64,
-    /// How often the source has taken back records that were copied.
+    /// How often the source has truncated records that were copied.
     pub truncations: u64,
-    /// Topics, partitions and groups that wait for a person.
+    /// Topics, partitions and groups that are blocked until an operator acts.
     pub blocked: usize,
     pub is_source_up: bool,
     pub is_target_up: bool,
@@ -44,7 +44,7 @@ pub(crate) struct ProgressState {
     pub(crate) totals: MirrorSummary,
     /// By source partition.
     pub(crate) partitions: BTreeMap<TopicPartition, PartitionProgress>,
-    /// The partitions of topics that wait for a person: the position of each, or -1, and since when it waits.
+    /// The partitions of blocked topics: the position of each, or -1, and since when it is blocked.
     pub(crate) held: BTreeMap<TopicPartition, (i64, MonoTime)>,
     /// Their offsets that are still to be copied.
     pub(crate) held_lag: u64,
@@ -54,7 +54,7 @@ pub(crate) struct ProgressState {
     pub(crate) lost_at: Option<MonoTime>,
     /// Why the mirror has ended, if nobody has stopped it.
     pub(crate) end_reason: Option<String>,
-    /// The last look of a mirror that was to catch up.
+    /// The result of the final check of a one-off mirror.
     pub(crate) outcome: MirrorReport,
     /// The reason of each, and when it was last logged.
     obstacles: BTreeMap<Obstacle, (String, MonoTime)>,
@@ -79,7 +79,7 @@ pub(crate) struct PartitionProgress {
     pub(crate) waits_for_transaction: bool,
     /// The source's high watermark.
     end: Option<i64>,
-    /// An end of the source that the copy has yet to reach, and when it was seen.
+    /// An end offset of the source that the copy has yet to reach, and when it was seen.
     milestone: Option<(i64, MonoTime)>,
     /// The copy has all that the source had at this time.
     pub(crate) complete_at: MonoTime,
@@ -96,7 +96,7 @@ pub(crate) enum Obstacle {
     Settings(Str),
     /// A topic or a pattern that the mirror cannot find in the source, or that it leaves out although it was named.
     Named(Str),
-    /// A topic that was created again. Only a mirror with an end has this one, and keeps it to its end.
+    /// A topic that was deleted and created again. Only a one-off mirror reports this, and it is never cleared.
     Replaced(Str),
     Group(Str),
     /// All groups at once.
@@ -114,7 +114,8 @@ pub(crate) enum MirrorSide {
     Target,
     /// The leaders of the source's partitions. One may be out of reach while other brokers answer.
     Leaders,
-    /// The schemas, settings and notes that a session needs from the source. They too may fail while it lists its topics.
+    /// The schemas, settings and state topic entries that a session needs from the source. Reading them may fail even while listing
+    /// topics works.
     Lookups,
 }
 
@@ -135,7 +136,7 @@ impl MirrorProgress {
         }
     }
 
-    /// The topics in the target and their differences, once a mirror that was to catch up has ended.
+    /// The topics in the target and their differences, once a one-off mirror has ended.
     pub fn outcome(&self) -> MirrorReport {
         self.lock().outcome.clone()
     }
@@ -260,7 +261,7 @@ impl ProgressState {
         }
     }
 
-    /// Forgets all that only the owner of the name knows.
+    /// Forgets the state that is valid only while this instance owns the mirror's name.
     pub(crate) fn forget_plan(&mut self) {
         (self.has_plan, self.is_owner, self.held_lag) = (false, false, 0);
         self.outages[MirrorSide::Leaders as usize..].fill(None);

@@ -32,10 +32,11 @@ pub(crate) struct SourceCursor {
     route: Arc<CopyRoute>,
     position: SourcePosition,
     /// The position is outside the log, or not known yet.
-    is_astray: bool,
-    /// The log was compared with the position's time, and cannot have been replaced since.
+    is_out_of_range: bool,
+    /// The log was checked for truncation by timestamp, and cannot have been replaced since.
     is_compared: bool,
-    /// An offset below the position whose record the mirror has not read.
+    /// An offset below the position that holds a record which the mirror has not read. It shows that the log was truncated and has
+    /// grown again.
     unread: Option<i64>,
     /// The leader has accepted the position, and the session knows that.
     is_confirmed: bool,
@@ -75,7 +76,8 @@ impl<E: Env> LeaderReader<E> {
             if !parcels.is_empty() && session.send(parcels).await.is_err() {
                 return;
             }
-            // Without a fetch on its way, the reader does not notice a restart of the leader.
+            // While no fetch is in flight, the reader would not notice a restart of the leader. So check the logs again after a
+            // long pause.
             if self.context.now().since(answered_at) > UNWATCHED_MAX {
                 self.cursors.iter_mut().for_each(|cursor| cursor.is_compared = false);
             }
@@ -88,13 +90,14 @@ impl<E: Env> LeaderReader<E> {
         let is_awake = |cursor: &SourceCursor| cursor.rests_until.is_none_or(|at| at <= now);
         let awake =
             Vec::from_iter((0..self.cursors.len()).filter(|at| is_awake(&self.cursors[*at])));
-        let astray = Vec::from_iter(awake.iter().copied().filter(|at| self.cursors[*at].is_astray));
+        let out_of_range =
+            Vec::from_iter(awake.iter().copied().filter(|at| self.cursors[*at].is_out_of_range));
         if awake.is_empty() {
             return Ok((Vec::new(), 0));
         }
         self.compare_times(&awake).await?;
-        if !astray.is_empty() {
-            return Ok((self.find_places(&astray).await?, 0));
+        if !out_of_range.is_empty() {
+            return Ok((self.find_places(&out_of_range).await?, 0));
         }
         let request = |version| self.request(&awake, bytes_max, version);
         let to = (Target::Broker(self.leader), FETCH_LANE);
@@ -127,7 +130,7 @@ impl<E: Env> LeaderReader<E> {
                 }),
             }
         }
-        // The first look at a partition does not wait for records.
+        // The first fetch of a partition does not wait for records.
         let is_new = awake.iter().any(|at| !self.cursors[*at].is_confirmed);
         FetchRequest {
             max_wait_ms: if is_new { 0 } else { FETCH_WAIT.as_millis() as i32 },
@@ -155,12 +158,14 @@ impl<E: Env> LeaderReader<E> {
             cursor.has_got_records = false;
             parcels.extend(answer.and_then(|answer| cursor.take(&self.context, answer)));
         }
-        // The first partitions may fill an answer, and only the very first may exceed its size. So they take turns.
+        // The first partitions may fill an answer, and only the very first may exceed its size. So partitions that got records move
+        // to the end.
         self.cursors.sort_by_key(|cursor| cursor.has_got_records);
         parcels
     }
 
-    /// A single node keeps its leader epoch even if it loses records. The times of the new records give it away.
+    /// Detects truncation by timestamps. A single node keeps its leader epoch even if it loses records, but a record below the
+    /// position that is newer than all copied ones reveals the truncation.
     async fn compare_times(&mut self, awake: &[usize]) -> Result<()> {
         let mut wanted = Vec::new();
         for cursor in awake.iter().map(|at| &self.cursors[*at]).filter(|one| !one.is_compared) {
@@ -181,14 +186,15 @@ impl<E: Env> LeaderReader<E> {
     }
 
     /// Moves cursors that are outside their logs to the nearer end.
-    async fn find_places(&mut self, astray: &[usize]) -> Result<Vec<Parcel>> {
+    async fn find_places(&mut self, out_of_range: &[usize]) -> Result<Vec<Parcel>> {
         let context = &self.context;
-        let wanted = Vec::from_iter(astray.iter().map(|at| self.cursors[*at].route.source.clone()));
+        let wanted =
+            Vec::from_iter(out_of_range.iter().map(|at| self.cursors[*at].route.source.clone()));
         let isolation = Isolation::ReadUncommitted;
         let starts = offsets(&context.source, &wanted, OffsetSpec::Earliest, isolation).await?;
         let ends = offsets(&context.source, &wanted, OffsetSpec::Latest, isolation).await?;
         let mut parcels = Vec::new();
-        for at in astray {
+        for at in out_of_range {
             let cursor = &mut self.cursors[*at];
             let source = &cursor.route.source;
             match starts.get(source).zip(ends.get(source)) {
@@ -205,7 +211,7 @@ impl SourceCursor {
         SourceCursor {
             route,
             position,
-            is_astray: position.offset < 0,
+            is_out_of_range: position.offset < 0,
             is_compared: false,
             unread: None,
             is_confirmed: false,
@@ -223,7 +229,7 @@ impl SourceCursor {
         let source = &self.route.source;
         let fault = match Error::check(answer.error_code, || format!("read {source}"), None) {
             Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
-                self.is_astray = true;
+                self.is_out_of_range = true;
                 return None;
             }
             Err(error) if is_passing(&error) => None,
@@ -281,7 +287,7 @@ impl SourceCursor {
         end: i64,
     ) -> Option<Parcel> {
         let offset = self.position.offset;
-        self.is_astray = false;
+        self.is_out_of_range = false;
         if offset < start {
             if offset < 0 && start > 0 {
                 let source = &self.route.source;
@@ -335,7 +341,7 @@ impl SourceCursor {
     }
 }
 
-/// Whether new metadata or a little time will end the error.
+/// Whether the error is transient: new metadata or a short wait will end it.
 fn is_passing(error: &Error) -> bool {
     error.is_retriable() && error.code() != Some(ErrorCode::CorruptMessage)
 }
@@ -356,8 +362,8 @@ const EPOCH_VERSION: i16 = 12;
 const READ_COMMITTED: i8 = 1;
 const UNWATCHED_MAX: Duration = Duration::from_secs(1);
 const REST: Duration = Duration::from_millis(500);
-/// After so few bytes the reader pauses, so that a trickle does not cost a fetch for each record.
+/// After a fetch with fewer bytes the reader pauses, so that a slow producer does not cause one fetch per record.
 const TRICKLE_BYTES: usize = 8 << 10;
 const TRICKLE_PAUSE: Duration = Duration::from_millis(20);
-/// A deposed leader is fenced long before this time is over.
+/// How long a leader with an old epoch is distrusted. A deposed leader is fenced long before this time is over.
 const DOUBT_MAX: Duration = Duration::from_secs(60);

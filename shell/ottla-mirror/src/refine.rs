@@ -17,7 +17,7 @@ use crate::error::MirrorResult;
 use crate::offset_map::ForgottenRuns;
 use crate::route::CopyRoute;
 
-/// The offset in the target for `at` in the source. `None` if the records do not tell.
+/// The offset in the target for `at` in the source. `None` if the records do not determine it.
 pub(crate) async fn refine<E: Env>(
     context: &MirrorContext<E>,
     route: &CopyRoute,
@@ -42,7 +42,7 @@ pub(crate) async fn refine<E: Env>(
     Ok(None)
 }
 
-/// How often each record stands among the last of these offsets. `None` if they are too many.
+/// Counts how often each record (by its hash) occurs among the last of these offsets. `None` if there are too many.
 async fn count_read<E: Env>(
     source: &Client<E>,
     of: &TopicPartition,
@@ -60,7 +60,7 @@ async fn count_read<E: Env>(
     Ok(Some(read))
 }
 
-/// The offset after the last copy that stands before that of `next`, and that the group has read.
+/// The target offset after the last copy that the group has read and that comes before the copy of `next`.
 async fn find_copy<E: Env>(
     target: &Client<E>,
     (of, offsets): (&TopicPartition, Range<i64>),

@@ -15,16 +15,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::offset_map::OffsetRun;
 
-/// A place in a source partition.
+/// A position in a source partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SourcePosition {
-    /// The next offset to read; -1 before the mirror has looked at the partition.
+    /// The next offset to read; -1 before the mirror has first fetched the partition.
     pub(crate) offset: i64,
     /// The leader epoch of the last batch, or -1. With it the leader can tell that its log was truncated.
     pub(crate) epoch: i32,
     /// The first offset that was read in that epoch.
     pub(crate) epoch_start: i64,
-    /// The latest time of all records that were read, or -1. A later one below `offset` shows a truncation too.
+    /// The highest timestamp of all records read, or -1. A newer record below `offset` also shows a truncation.
     pub(crate) newest_ms: i64,
     /// The end of the last gap. Another replica may still have records there that compaction has removed from this one.
     pub(crate) gaps_end: i64,

@@ -1,4 +1,4 @@
-//! The result of a dry run, of `verify`, or of a mirror that was to catch up.
+//! The result of a dry run, of `verify`, or of a one-off mirror.
 
 use serde::Serialize;
 
@@ -24,7 +24,7 @@ pub struct MirrorLine {
 pub enum MirrorVerdict {
     /// The target has it.
     Ok,
-    /// A mirror would copy it. Only a dry run says so.
+    /// A mirror would copy it. Only a dry run reports this.
     Copy,
     LeftOut,
     /// The copy is complete, but unlike its original. This is no fault.

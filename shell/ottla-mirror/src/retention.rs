@@ -10,14 +10,14 @@ use ottla_protocol::Str;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct SettingsVerdict {
     pub(crate) changes: Vec<(&'static str, String)>,
-    /// The settings with which the target still keeps less than the source, as text.
+    /// The settings with which the target still retains less data than the source, as text.
     pub(crate) losses: Vec<String>,
 }
 
 /// Compares an existing topic of the target with its source.
 ///
-/// A default that keeps less is replaced. A value that the mirror has set follows the source; `earlier` has the source's
-/// values of the last look. A value that a person has chosen stays. So does each key that `may_change` denies.
+/// A default of the target that retains less data is overridden. A value that the mirror has set follows the source; `earlier` has
+/// the source's values at the last check. A value that an operator has chosen stays, and so does each key that `may_change` denies.
 pub(crate) fn judge(
     (source, target): (&DescribedSettings, &DescribedSettings),
     earlier: Option<&SettingValues>,
@@ -77,12 +77,12 @@ fn is_weaker(key: &str, source: &SettingValues, target: &SettingValues) -> bool 
     }
 }
 
-/// The settings for a new copy with so many replicas.
+/// The settings for a new copy with this many replicas.
 pub(crate) fn for_new_topic(source: &DescribedSettings, replicas: i16) -> Vec<(Str, Str)> {
     let is_copied = |(key, value): &(&String, &String)| {
         let is_own = source.own.contains(*key);
         match key.as_str() {
-            // The copy must bear the loss of a broker.
+            // Copy it only if it is below the number of replicas, so that the copy stays writable without one broker.
             MIN_IN_SYNC => {
                 is_own && value.parse().is_ok_and(|least| (2..replicas).contains(&least))
             }
@@ -106,7 +106,7 @@ fn is_local(key: &str) -> bool {
 
 const CREATE_TIME: &str = "CreateTime";
 const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
-/// The starts of keys that depend on a cluster's brokers or its storage, or that would refuse old records.
+/// The prefixes of keys that depend on a cluster's brokers or its storage, or that would refuse old records.
 const LOCAL: [&str; 10] = [
     "unclean.leader.election.",
     "leader.replication.",
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn the_target_keeps_what_the_source_keeps_or_the_loss_is_named() {
-        // The source, the target, the source at the last look; the changes and the losses.
+        // The source, the target, the source at the last check; the changes and the losses.
         let rows = [
             ("", "", None, "", ""),
             ("cleanup.policy!=compact", "", None, "cleanup.policy=compact", ""),

@@ -1,4 +1,4 @@
-//! The way of one partition, and the records that travel on it.
+//! A route (a source partition and its copy in the target), and the fetched batches that wait to be written to it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -32,7 +32,7 @@ pub(crate) struct SchemaUsers {
     pub(crate) topics: BTreeSet<Str>,
     /// The schemas that their records name.
     pub(crate) named: BTreeSet<NamedSchema>,
-    /// The copy has an end, so no mirror in the other direction undoes its changes.
+    /// This is a one-off mirror, so no mirror in the other direction undoes its changes.
     pub(crate) is_migration: bool,
 }
 
@@ -76,8 +76,8 @@ pub(crate) struct WantedVersion {
     subject: Subject,
     /// Topics other than that of its subject need it.
     is_referred_to: bool,
-    /// The target must serve it again if it was soft-deleted there. Two mirrors in opposite directions both see a
-    /// subject, and one would revive what the other deletes. So a mirror without an end revives only those of its topics.
+    /// The target must serve it again if it was soft-deleted there. Two mirrors in opposite directions both see a subject, and one
+    /// would revive what the other deletes. So a continuous mirror revives only the subjects of its own topics.
     is_revived: bool,
 }
 

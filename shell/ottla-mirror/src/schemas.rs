@@ -31,7 +31,7 @@ pub(crate) struct SchemaCopier {
     source: SchemaLog,
     target: SchemaLog,
     users: SchemaUsers,
-    /// The source has subjects that are not copied. Only then do the records need a look.
+    /// The source has subjects that are not copied. Only then must the records be scanned for the schemas that they use.
     leaves_subjects_out: bool,
     /// The schemas that records of the open transaction seem to name.
     seen: BTreeSet<NamedSchema>,
@@ -46,7 +46,8 @@ pub(crate) struct SchemaCopier {
 enum SchemaHolds {
     #[default]
     None,
-    /// The mirror cannot read or write the schemas. Topics that it has begun go on: their source may remove records.
+    /// The mirror cannot read or write the schemas, so topics that it has not begun wait. The others go on, because their source
+    /// may delete records.
     NotBegun,
     Topics(BTreeSet<String>),
     All,
@@ -75,7 +76,7 @@ impl SchemaCopier {
         self.source.id.is_some()
     }
 
-    /// Copies the schemas of these topics. A conflict ends a mirror that was to catch up.
+    /// Copies the schemas of these topics. A conflict ends a one-off mirror.
     pub(crate) async fn review<E: Env>(
         &mut self,
         context: &MirrorContext<E>,
@@ -147,7 +148,8 @@ impl SchemaCopier {
             Err(error) => Err(MirrorError::Source(error)),
         };
         self.note(context, copied)?;
-        // The next session looks at the records that may name the first subject that is left out.
+        // If a subject is left out for the first time, do not commit: the next session scans the records for schemas of that
+        // subject.
         Ok(self.holds == holds && (has_looked || !self.leaves_subjects_out))
     }
 
@@ -240,7 +242,7 @@ impl SchemaCopier {
         Ok(())
     }
 
-    /// Appends records as a registry does (ADR 38). It stops where another writer comes between.
+    /// Appends records as a registry does (ADR 38). It stops if another writer appends in between.
     async fn append<E: Env>(
         &mut self,
         context: &MirrorContext<E>,
@@ -262,7 +264,8 @@ impl SchemaCopier {
                 Err(error) if !error.code().is_some_and(|code| TAKEN.contains(&code)) => {
                     return Err(error);
                 }
-                // A rival's batch counts as a duplicate, so only the log tells whose it is.
+                // A competing writer's batch makes ours look like a duplicate, so only reading the log shows whose batch was
+                // appended.
                 _ if self.target.catch_up(target, Target::Any).await? != some => return Ok(()),
                 _ => rest = later,
             }

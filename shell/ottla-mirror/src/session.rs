@@ -1,5 +1,5 @@
-//! One stretch of copying with one producer. Any error ends it. The next session fences this one, and goes on from the
-//! positions that the target has committed, so no session needs to know the outcome of a failed request.
+//! A session: one stretch of copying with one transactional producer. Any error ends it. The next session fences this one, and
+//! resumes from the positions that the target has committed, so no session needs to know the outcome of a failed request.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -42,7 +42,7 @@ pub(crate) struct MirrorInstance<E: Env> {
     pub(crate) stop: watch::Receiver<bool>,
     /// The rate limit allows the next bytes at this time.
     pub(crate) paced_until: MonoTime,
-    /// The time that the last write was allowed beyond the usual. If it has failed, the next transactions get that too.
+    /// The extra time that the last write was allowed. If that write failed, the next transactions get the same extra time.
     pub(crate) patience: Duration,
 }
 
@@ -63,9 +63,9 @@ pub(crate) struct MirrorSession<'a, E: Env> {
     last_leader: Option<i32>,
     /// Records and bytes of the open transaction.
     written: (u64, u64),
-    /// The offsets that a mirror with an end has yet to reach.
+    /// The offsets that a one-off mirror has yet to reach.
     goals: BTreeMap<TopicPartition, i64>,
-    /// The partitions that have got a goal.
+    /// The partitions whose entry in `goals` has been set.
     aimed: BTreeSet<TopicPartition>,
 }
 
@@ -77,7 +77,8 @@ impl<E: Env> MirrorInstance<E> {
         topics::prepare_state(&context, &topic).await.map_err(Target)?;
         let mut notes = StateTable::new(&topic, NOTES);
         notes.catch_up(target).await.map_err(Target)?;
-        // The claim comes before the fence. So a fenced instance sees it, and does not fence its successor in turn.
+        // Write the ownership claim before fencing the old producer. Then a fenced instance sees the claim, and does not fence its
+        // successor in turn.
         if !self.has_claimed || !notes.entries.contains_key(OWNER) {
             let claim = [(OWNER.to_owned(), Some(self.id.clone())), lease::heartbeat(&context)];
             notes.append(target, &claim).await.map_err(Target)?;
@@ -173,7 +174,7 @@ impl<E: Env> MirrorSession<'_, E> {
         self.commit(true).await
     }
 
-    /// Looks at both clusters, and gives the readers their new partitions. No transaction may be open.
+    /// Checks both clusters for changes, and gives the readers their new partitions. No transaction may be open.
     async fn review(&mut self) -> MirrorResult {
         let context = Arc::clone(&self.context);
         self.notes.catch_up(&context.target).await.map_err(Target)?;
@@ -225,7 +226,8 @@ impl<E: Env> MirrorSession<'_, E> {
             for gap in self.book.open(route).1.foreign.crowded() {
                 match first_record(&self.context.target, &route.target, gap.clone()).await {
                     Ok(first) => self.book.settle(route, &gap, first),
-                    // The doubt stays. Only a mirror with groups needs the right to read the copies.
+                    // The gap stays unread. That is no error, because only a mirror with groups needs the permission to read the
+                    // copies.
                     Err(error) => return tracing::debug!(%error, "the mirror cannot read a gap"),
                 }
             }
@@ -312,7 +314,7 @@ impl<E: Env> MirrorSession<'_, E> {
         let context = &self.context;
         let mut size = context.fetch_bytes.load(Ordering::Relaxed);
         let next = next_size(size, context.now().since(began));
-        // A few quick bytes prove nothing about the link.
+        // A small, fast write proves nothing about the link's speed.
         if next < size || bytes >= u64::from(size.unsigned_abs() / 4) {
             size = next;
         }
@@ -374,7 +376,7 @@ impl<E: Env> MirrorSession<'_, E> {
             let mut all = Vec::from_iter(self.context.progress.lock().partitions.keys().cloned());
             all.retain(|source| self.aimed.insert(source.clone()));
             let ends = |seen| offsets(&self.context.source, &all, OffsetSpec::Latest, seen);
-            // Committed records may stand behind an open transaction.
+            // Committed records may lie after an open transaction, so use the high watermark.
             self.goals.extend(ends(Isolation::ReadUncommitted).await.map_err(Source)?);
             let stable = ends(Isolation::ReadCommitted).await.map_err(Source)?;
             if let Some((source, at)) =
@@ -396,12 +398,12 @@ impl<E: Env> MirrorSession<'_, E> {
     }
 }
 
-/// The time varies, so that two mirrors that have both yielded a topic do not claim it at the same moment again.
+/// The time has jitter, so that two mirrors that have both backed off from a topic do not claim it at the same moment again.
 fn next_review(env: &impl Env, took: Duration) -> MonoTime {
     env.now() + pause_after(REVIEW_EVERY, took) + Duration::from_millis(env.random_u64() % 2000)
 }
 
-/// The key of the note with the id of the newest instance.
+/// The key of the state topic entry with the id of the newest instance.
 const OWNER: &str = "owner";
 /// Errors with which a leader would answer the same batch again.
 const LASTING: [ErrorCode; 8] = [

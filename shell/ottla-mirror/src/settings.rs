@@ -21,7 +21,7 @@ use crate::state_topic::{StateEntry, StateTable};
 pub(crate) struct SettingsReview {
     pub(crate) verdict: SettingsVerdict,
     pub(crate) batch_bytes_max: usize,
-    /// The note to write once the changes are made.
+    /// The state topic entry to write once the changes are made.
     pub(crate) note: Option<StateEntry>,
 }
 
@@ -111,7 +111,7 @@ pub(crate) fn listed(changes: &[(impl AsRef<str>, String)]) -> String {
     Vec::from_iter(changes.iter().map(|(key, new)| format!("{}={new}", key.as_ref()))).join(", ")
 }
 
-/// Says that a copy keeps less than its source, and what to do.
+/// Says that a copy retains less data than its source, and what to do.
 pub(crate) fn loss_text(copy: &Str, losses: &[String]) -> String {
     format!(
         "topic \"{copy}\" in the target would not keep what the source keeps: it has {}; change that, or accept it \

@@ -1,5 +1,5 @@
-//! Finds the first unfinished job of a share group. The start offset that a cluster reports trails by the last
-//! acknowledgement, so those jobs would run again.
+//! Finds the first unfinished record of a share group. The start offset that a cluster reports lags behind the last
+//! acknowledgement, so copying it would deliver finished records again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -14,7 +14,7 @@ use ottla_protocol::{Str, Uuid};
 #[derive(Default)]
 pub(crate) struct ShareStarts {
     pub(crate) starts: BTreeMap<TopicPartition, i64>,
-    /// The number of finished offsets behind the starts.
+    /// The number of finished offsets after the start offsets.
     pub(crate) finished: u64,
     /// Those offsets, if the mirror may read the coordinators' topic.
     pub(crate) ranges: BTreeMap<TopicPartition, Vec<Range<i64>>>,
@@ -26,7 +26,7 @@ impl ShareStarts {
         group: &Str,
         partitions: &[TopicPartition],
     ) -> Result<ShareStarts> {
-        // In this order, new records do not count as finished.
+        // Read the end offsets before the lag, so that new records do not count as finished.
         let ends =
             offsets(source, partitions, OffsetSpec::Latest, Isolation::ReadCommitted).await?;
         let states = Admin::new(source.clone()).share_group_offsets(group).await?;
@@ -47,7 +47,7 @@ impl ShareStarts {
         }
         let keys = Vec::from_iter(doubtful.iter().map(|(at, id, ..)| (*id, at.partition)));
         let states = match read_states(source, group, &keys).await {
-            // Few users may read that topic. The caller warns of the jobs that run again.
+            // Few users may read that topic. The caller warns of the records that will be delivered again.
             Err(error) if !error.is_retriable() => QueueStates::default(),
             read => read?,
         };

@@ -1,8 +1,8 @@
 //! The compacted topic in the target that holds a mirror's state.
 //!
-//! Partition 0 has the positions, written in the transactions of the copies. Partition 1 has notes outside of any
-//! transaction: the instance that owns the name and its heartbeat, the origins and the settings of topics, and the offsets
-//! that groups have got.
+//! Partition 0 has the positions, written in the transactions of the copies. Partition 1 has entries ("notes") that are written
+//! outside of any transaction: the instance that owns the name and its heartbeat, the origins and the settings of topics, and the
+//! offsets that groups have got.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -152,7 +152,7 @@ pub(crate) fn pack(mut entries: &[StateEntry], now_ms: i64) -> Vec<Bytes> {
             bytes <= BATCH_BYTES_MAX
         };
         let (some, rest) = entries.split_at(entries.iter().take_while(fits).count().max(1));
-        // The positions of many partitions would take a good part of a slow link.
+        // Compress them, because the positions of many partitions would use much of a slow link.
         let compression =
             if bytes > PLAIN_BYTES_MAX { Compression::Lz4 } else { Compression::None };
         let mut builder =

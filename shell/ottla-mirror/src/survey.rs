@@ -66,7 +66,7 @@ impl SourceView {
             |name: &Str| options.topics.has(name) && options.target_name(name) != SCHEMAS;
         let is_state =
             |topic: &&Topic| topic.name.starts_with(STATE_PREFIX) && topic.partitions.len() > 1;
-        // A name in an answer would keep all of its bytes alive.
+        // Copy the name, because a string from a response would keep its whole buffer alive.
         let detached = |topic: &Topic| Topic { name: topic.name.detach(), ..topic.clone() };
         let fault = |name: &Str| Some((name.detach(), find(cluster, name).err()?));
         let refusal = |name: &Str| {
@@ -209,9 +209,9 @@ async fn look_at_ends<E: Env>(context: &MirrorContext<E>, view: &SourceView) -> 
     };
     let partitions: Vec<_> = routes.iter().map(|(route, _)| route.source.clone()).collect();
     let (source, now) = (&context.source, context.now());
-    // Records behind an open transaction are acknowledged, and the target lacks them.
+    // Records after an open transaction are acknowledged too, and the target lacks them. So use the high watermark.
     let ends = offsets(source, &partitions, OffsetSpec::Latest, Isolation::ReadUncommitted).await?;
-    // While the target works, the readers find losses. They know which records are on their way.
+    // While the target is up, the readers detect lost records, because only they know which records are in flight.
     let waiting = if is_target_up { &[] } else { &partitions[..] };
     let starts = offsets(source, waiting, OffsetSpec::Earliest, Isolation::ReadCommitted).await?;
     {
@@ -251,7 +251,7 @@ async fn look_at_transactions<E: Env>(
     Ok(())
 }
 
-/// Counts the lag of the topics that wait for a person.
+/// Counts the lag of the topics that are blocked until an operator acts.
 async fn look_at_held<E: Env>(context: &MirrorContext<E>, view: &SourceView) -> Result<()> {
     let mut held = context.progress.lock().held.clone();
     held.retain(|source, _| view.topic(&source.topic).is_some());

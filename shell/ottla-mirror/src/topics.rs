@@ -56,7 +56,7 @@ pub(crate) async fn prepare<E: Env>(
             return Err(fault);
         }
         let found = new.remove(&name).unwrap_or_else(|| Ok(target.topics[&name].clone()));
-        // The name in an answer would keep all of its bytes alive.
+        // Use the caller's name, because a string from a response would keep its whole buffer alive.
         found.map(|copy| Topic { name, ..copy }).map_err(MirrorError::Target)
     };
     Ok(sources.iter().map(copy).collect())

@@ -1,5 +1,5 @@
-//! Keeps long work from holding up the network threads. A client chooses schemas and payloads, and their limits in
-//! steps allow seconds.
+//! Keeps long work off the network threads, in a limited number of worker slots ("turns"). Clients choose the schemas and payloads,
+//! and even within the limits their processing can take seconds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,9 +9,9 @@ use parking_lot::{Condvar, Mutex};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
 
-/// Time limit for the wait for a turn.
+/// Time limit for waiting for a worker slot.
 const TURN_PATIENCE: Duration = Duration::from_secs(5);
-/// The fewest turns at a time, so that one long piece of work does not stop all others.
+/// The minimum number of worker slots, so that one long piece of work does not block all others.
 const TURNS_MIN: usize = 4;
 /// The requests of one caller that may parse or compare schemas at a time.
 const CALLER_PLACES: usize = TURNS_MIN / 2;
@@ -30,9 +30,9 @@ fn workers() -> Option<usize> {
 /// Limits the work that runs [`aside`] at a time, and so its memory.
 #[derive(Default)]
 pub(crate) struct WorkTurns {
-    /// Turns beyond the usual number.
+    /// Worker slots in addition to the usual number.
     extra: usize,
-    /// The owner of each turn that is taken, if it has one.
+    /// The owner of each occupied slot, if it has one.
     running: Mutex<Vec<Option<String>>>,
     ended: Condvar,
 }
@@ -40,17 +40,19 @@ pub(crate) struct WorkTurns {
 struct WorkTurn<'a>(&'a WorkTurns, Option<&'a str>);
 
 impl WorkTurns {
-    /// For work whose memory is counted elsewhere. Several callers with long work then leave turns for the others.
+    /// Creates a pool with extra slots, for work whose memory is accounted for elsewhere. Then several callers with long work still
+    /// leave slots for the others.
     pub(crate) fn wide() -> WorkTurns {
         WorkTurns { extra: 2 * TURNS_MIN, ..WorkTurns::default() }
     }
 
-    /// `None` if no turn came in time, or if `work` panicked. `work` must only read.
+    /// Runs `work` in a slot. Returns `None` if no slot became free in time, or if `work` panicked. `work` must not modify shared
+    /// state.
     pub(crate) fn run<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
         self.run_for(None, work)
     }
 
-    /// The same, but one owner never has all turns.
+    /// The same, but one owner never occupies all slots.
     pub(crate) fn run_for<T>(&self, owner: Option<&str>, work: impl FnOnce() -> T) -> Option<T> {
         let most = workers().unwrap_or(0).max(TURNS_MIN) + self.extra;
         aside(|| {
@@ -83,12 +85,12 @@ impl Drop for WorkTurn<'_> {
         if let Some(at) = running.iter().position(|one| one.as_deref() == self.1) {
             running.swap_remove(at);
         }
-        // The first waiter may be of an owner that must go on waiting.
+        // Wake all waiters, because the first one may belong to an owner that must keep waiting.
         self.0.ended.notify_all();
     }
 }
 
-/// The places of the callers that have requests at the moment.
+/// A semaphore for each caller with requests in progress. It limits that caller's concurrent requests.
 #[derive(Default)]
 pub(crate) struct CallerPlaces(Mutex<BTreeMap<String, Arc<Semaphore>>>);
 

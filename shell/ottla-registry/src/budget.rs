@@ -8,7 +8,7 @@ use ottla_schema::limits::MAX_CACHED_SCHEMA_BYTES;
 use ottla_schema::registry::{ParseDemand, ParseGate, Registry, RegistryCode, RegistryError};
 use parking_lot::{Condvar, Mutex};
 
-/// A smaller parse never waits. The number of turns bounds their sum.
+/// Parsing that needs less memory never waits. The number of worker slots bounds its total.
 const SMALL_BYTES: usize = 2 << 20;
 const CACHE_BYTES_MIN: usize = 16 << 20;
 /// Time limit for the wait for memory.
@@ -19,15 +19,17 @@ pub(crate) struct ParseBudget {
     parse_bytes: usize,
     /// A new schema that needs more is refused.
     new_bytes_max: usize,
-    /// The oldest first. That one never waits, so a schema above `parse_bytes` is parsed alone, and nobody waits in a circle.
+    /// The reservations, oldest first. The oldest never waits, so there is no deadlock, and a schema above `parse_bytes` is parsed
+    /// alone.
     holders: Mutex<Vec<Arc<HeldBytes>>>,
     freed: Condvar,
 }
 
-/// The largest new schema of one piece of work, and its largest stored one. It compares them, so it holds both.
+/// The memory for the largest new schema of one piece of work, and for its largest stored schema. Comparing them needs both at
+/// once.
 type HeldBytes = Mutex<[usize; 2]>;
 
-/// The gate of one piece of work. It keeps its memory until it is dropped.
+/// The memory reservation of one piece of work. It is released on drop.
 struct WorkGate {
     budget: Arc<ParseBudget>,
     held: Arc<HeldBytes>,
@@ -47,7 +49,8 @@ impl ParseBudget {
         })
     }
 
-    /// Runs `work`, which may block. `None` if memory did not come in time: its result would then blame a schema.
+    /// Runs `work`, which may block. Returns `None` if memory was not available in time, because the result would then wrongly
+    /// report an invalid schema.
     pub(crate) fn run<T>(
         self: &Arc<Self>,
         registry: Registry,

@@ -1,4 +1,4 @@
-//! The registry of a process: answers from memory, after it has read what the answer needs.
+//! A process's schema registry. It answers from memory, after reading `_schemas` as far as the answer requires.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -35,21 +35,21 @@ pub struct SchemaRegistry {
     reader: tokio::sync::Mutex<read::SchemaReader>,
     /// The number of rounds of reading that have begun.
     rounds: AtomicU64,
-    /// Until this time, known schemas are served without a look at the topic.
+    /// Until this time, known schemas are served without checking the topic for changes.
     trusted_until: Mutex<MonoTime>,
     /// The writers of this process take turns, so that they do not fence each other.
     writer: tokio::sync::Mutex<()>,
-    /// Whether the last look found a registry of another maker.
+    /// Whether the last check found another vendor's registry using the topic.
     has_seen_others: AtomicBool,
-    /// For questions and changes, which may parse and compare schemas.
+    /// Worker slots for queries and changes, which may parse and compare schemas.
     questions: WorkTurns,
     callers: CallerPlaces,
     budget: Arc<ParseBudget>,
-    /// For the checks of payloads.
+    /// Worker slots for validating record payloads.
     pub(crate) checks: WorkTurns,
 }
 
-/// The machine, and the part of the topic that it has replayed.
+/// The registry's state machine, and how far it has replayed the topic.
 #[derive(Clone)]
 struct Replayed {
     registry: Registry,
@@ -97,11 +97,11 @@ impl SchemaRegistry {
         self.topic.cluster_id()
     }
 
-    /// Answers a question with every change that any node has acknowledged before the call. While the topic cannot be
-    /// read, it answers with the known state, but never says that something does not exist.
+    /// Runs a query (`question`) on a state that includes every change that any node has acknowledged before the call. While the
+    /// topic cannot be read, it answers with the known state, but never says that something does not exist.
     ///
     /// # Errors
-    /// The question's, or the reason why the topic cannot be read.
+    /// The query's own error, or the reason why the topic cannot be read.
     pub async fn read<T>(
         &self,
         question: impl Fn(&Registry) -> Result<T, RegistryError>,
@@ -138,10 +138,10 @@ impl SchemaRegistry {
         Box::pin(self.read(question)).await
     }
 
-    /// Answers a question that may take long from the state as it is. Call it after a read.
+    /// Runs a possibly slow query on the current state, without reading the topic. Call it after a read.
     ///
     /// # Errors
-    /// The question's, or if no turn comes in time.
+    /// The query's own error, or if no worker slot becomes free in time.
     pub fn work<T>(
         &self,
         question: impl FnOnce(&Registry) -> Result<T, RegistryError>,
@@ -150,8 +150,8 @@ impl SchemaRegistry {
         answer.unwrap_or_else(|| Err(unavailable(&Error::Closed)))
     }
 
-    /// Waits until `caller` has few other requests that parse or compare schemas. Its further ones wait here, without
-    /// a thread or a turn, so they hold up nobody else.
+    /// Limits how many requests of `caller` parse or compare schemas at once. Further requests wait here without a thread or a
+    /// worker slot, so they delay nobody else.
     ///
     /// # Errors
     /// If the caller's other requests take too long.
@@ -164,12 +164,12 @@ impl SchemaRegistry {
         }
     }
 
-    /// Asks the state as it is. `None` before it is loaded.
+    /// Runs a query on the current state, without reading the topic. `None` before the state is loaded.
     pub(crate) fn peek<T>(&self, question: impl FnOnce(&Registry) -> T) -> Option<T> {
         self.state().as_ref().map(|replayed| question(&replayed.registry))
     }
 
-    /// Like [`Self::peek`], for a question that may parse schemas. Call it in a turn. `None` if no memory came in time.
+    /// Like [`Self::peek`], for a query that may parse schemas. Call it in a worker slot. `None` if no memory came in time.
     pub(crate) fn parsing<T>(&self, question: impl FnOnce(&Registry) -> T) -> Option<Option<T>> {
         match self.state() {
             Some(replayed) => self.budget.run(replayed.registry, question).map(Some),

@@ -1,4 +1,4 @@
-//! A batch that a log accepts only at one offset.
+//! A conditional append: a batch that the log accepts only at one offset.
 //!
 //! Its producer id and epoch follow from that offset, and its sequence number is 0. So two writers that have read
 //! equally far look like one idempotent producer: the log takes the first batch and treats the second as a duplicate or

@@ -1,4 +1,4 @@
-//! Drives the schema registry's machine on the topic `_schemas`, by Kafka's protocol alone. Begin to read in `driver`.
+//! Runs the schema registry's state machine on the topic `_schemas`, using only Kafka's protocol. Start reading in `driver`.
 //!
 //! There is no leader and no task. A request reads the topic up to its end, and a change is an append that the log
 //! accepts only at the offset up to which its writer has read (ADR 38).

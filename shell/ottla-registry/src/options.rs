@@ -7,11 +7,11 @@ use ottla_schema::CompatibilityLevel;
 #[derive(Debug, Clone)]
 pub struct RegistryOptions {
     pub topic: Str,
-    /// The group in which registries of other makers elect their writer.
+    /// The group in which other vendors' registries elect their writer.
     pub group: Str,
-    /// Replicas of a new topic, if the cluster has so many brokers. `None` leaves it to Ottla's controller.
+    /// Replicas of a new topic, if the cluster has this many brokers. `None` leaves it to Ottla's controller.
     pub replication_factor: Option<i16>,
-    /// The level where no record sets one.
+    /// The compatibility level that applies if no record sets one.
     pub default_level: CompatibilityLevel,
     /// The registry's part of the memory budget, in bytes: for parsed schemas, and for parsing.
     pub memory_bytes: usize,

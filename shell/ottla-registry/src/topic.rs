@@ -54,7 +54,7 @@ const ATTEMPT_MAX: Duration = Duration::from_secs(5);
 const BROKER_MAX_MS: i32 = 4000;
 /// The driver replays this much without a pause.
 const FETCH_BYTES: i32 = 1 << 20;
-/// An append waits for its commit, and reads must not wait behind it.
+/// A separate connection for appends. An append waits for its commit, and must not block reads meanwhile.
 const WRITE_LANE: Lane = Lane(1);
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;

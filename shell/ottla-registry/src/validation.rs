@@ -62,7 +62,7 @@ fn check(
     (batch, unpacked_bytes_max): (&Bytes, usize),
     is_caught_up: bool,
 ) -> Result<BatchVerdict, BatchError> {
-    // A batch that was damaged on its way must get the error after which its producer retries.
+    // A batch that was corrupted in transit must get the error that makes its producer retry.
     verify_crc(batch)?;
     let mut records = records(&BatchHeader::parse(batch)?, batch, unpacked_bytes_max)?;
     let mut checks: Vec<_> =

@@ -17,7 +17,7 @@ use crate::failure::FailureWords;
 pub(crate) struct CloudBucket {
     pub(crate) url: String,
     pub(crate) objects: Arc<dyn ObjectStore>,
-    /// The same bucket, with more patience.
+    /// A client for the same bucket that retries for longer, for multipart uploads.
     pub(crate) uploads: Arc<dyn ObjectStore>,
     /// Empty, or ends with a slash.
     pub(crate) prefix: String,
@@ -84,8 +84,8 @@ impl Store for CloudBucket {
                 Some(after) => self.objects.list_with_offset(Some(&folder), &self.path(after)?),
                 None => self.objects.list(Some(&folder)),
             };
-            // `object_store` drops the slash from the marker of a folder, whose name may then equal the last one of the page before.
-            // And some stores ignore the offset, as Azurite does.
+            // Filter the listing here too. `object_store` strips the slash from a folder marker, whose name may then equal the last
+            // name of the previous page. And some stores, such as Azurite, ignore the start offset.
             let offset = after.map(|after| self.path(after)).transpose()?;
             let listing =
                 listing.try_filter(|one| std::future::ready(Some(&one.location) > offset.as_ref()));

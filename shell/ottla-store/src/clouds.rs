@@ -1,7 +1,7 @@
-//! The three clouds: their keys, and their clients.
+//! Credentials and clients for S3, Google Cloud Storage and Azure.
 //!
-//! Without keys, each client would ask the machine's metadata address, and hang on a machine that has none. So that
-//! way, too, needs a variable.
+//! Without credentials, each client would query the instance metadata service, and hang on a machine that has none. So using that
+//! service must also be requested with a variable.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::variables::StoreVariables;
 
 pub(crate) struct Cloud {
     pub(crate) scheme: &'static str,
-    /// The beginning of its variables.
+    /// The prefix of the cloud's environment variables.
     pub(crate) prefix: &'static str,
     /// Each set of variables that is enough to log in.
     logins: &'static [&'static [&'static str]],

@@ -4,7 +4,7 @@
 use object_store::{Error, RetryError};
 use ottla_env::store::{StoreError, StoreFault};
 
-/// The words for the errors of one bucket.
+/// The texts for the error messages of one bucket.
 #[derive(Clone)]
 pub(crate) struct FailureWords {
     /// Names the variables with the keys.

@@ -1,6 +1,6 @@
 //! Object stores behind [`ottla_env::store::Store`]: a folder, S3, Google Cloud Storage and Azure.
 //!
-//! Keys come from the variables that each cloud's own tools read, and never from a URL. No error has them.
+//! Credentials come from the variables that each cloud's own tools read, and never from a URL. No error text contains them.
 //!
 //! Modules are listed lowest first: each uses only those above it.
 

@@ -1,5 +1,5 @@
-//! Watches the progress of a request and of its answer. A limit for the whole request would have to suit the slowest link and the
-//! largest object, so a lost one would cost minutes.
+//! Detects requests and responses that stall. A timeout for the whole request would have to suit the slowest link and the largest
+//! object, so a lost request would cost minutes.
 
 use std::io;
 use std::pin::Pin;

@@ -182,8 +182,9 @@ impl StoreTransport {
     }
 }
 
-/// A store names a code when it has no such object. A gateway whose store is away answers 404 without one, and that must not count
-/// as a loss. Such an answer gets the status of a failed gateway, which is retried, or else that of a request to the wrong server.
+/// Distinguishes a missing object from a gateway failure. A store's 404 has an error code. A gateway whose store is down answers
+/// 404 without one, and that must not count as a lost object. Such a response gets a gateway error status, which is retried; or, if
+/// the store has never answered, the status for a request to the wrong server.
 async fn doubt_absence(response: HttpResponse, has_answered: bool) -> HttpResponse {
     let (mut head, body) = response.into_parts();
     let body = Limited::new(body, ERROR_BYTES_MAX).collect().await;

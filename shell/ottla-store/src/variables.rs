@@ -26,7 +26,7 @@ impl StoreVariables {
         names.iter().all(|name| self.0.contains_key(*name))
     }
 
-    /// The variables of one cloud that its builder knows as keys.
+    /// The variables of one cloud that its `object_store` builder accepts as configuration keys.
     pub(crate) fn keys<K: std::str::FromStr>(&self, prefix: &str) -> Vec<(K, &str)> {
         let own = self.0.iter().filter(|(name, _)| name.starts_with(prefix));
         own.filter_map(|(name, value)| Some((name.to_ascii_lowercase().parse().ok()?, &**value)))

@@ -87,7 +87,7 @@ impl TestBroker {
             Setting::flag("ottla.flush", "none"),
         ];
         let layers = Layers::new(defaults.into_iter().chain(self.settings.iter().cloned()));
-        // A server only warns, but nobody reads the log of a test.
+        // A server only warns about an unknown key. Here it is an error, because nobody reads the log of a test.
         if let Some(unknown) =
             remarks(&layers).iter().find(|remark| matches!(remark, Remark::Unknown { .. }))
         {
@@ -212,7 +212,7 @@ async fn create(env: OsEnv, address: &str, topics: Vec<(String, i32)>) -> ottla_
     Ok(())
 }
 
-/// Runs the program of the guide.
+/// Runs the example in the Rust client guide as a doctest.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/guide/rust-client.md")]
 struct RustClientGuide;

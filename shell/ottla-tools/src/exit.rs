@@ -23,7 +23,7 @@ pub enum Exit {
 
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> Self {
-        // A script takes 0 to mean that its file is whole.
+        // A script takes exit code 0 to mean that the output is complete, so a failed write must change the code.
         let is_cut = exit == Exit::Done && output::has_failed();
         ExitCode::from(if is_cut { Exit::Failed } else { exit } as u8)
     }

@@ -1,7 +1,7 @@
 //! Output for people and scripts. It is not an error if the reader closes early (`| head`).
 //!
-//! Clients choose the names of groups, users and more. [`shown`] keeps such a name from forging a line or steering a
-//! terminal.
+//! Clients choose the names of groups, users and more. [`shown`] keeps such a name from faking a line of output or sending control
+//! sequences to a terminal.
 //!
 //! Commands wait for their reader, for example `less`. A node never does: see [`LogOutput`].
 

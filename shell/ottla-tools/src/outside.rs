@@ -1,4 +1,4 @@
-//! The variables and files of this process, as config providers and readers of settings reach them.
+//! Access to the environment variables and files of this process, for config providers and other readers of settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -31,8 +31,8 @@ pub fn read_settings(path: &Path) -> io::Result<Vec<u8>> {
     OsDisk.read_file(path, SETTINGS_BYTES_MAX)
 }
 
-/// Replaces the placeholders in the settings of a client, by the providers that they declare. Warns about Java classes
-/// that would guard the client.
+/// Replaces the placeholders in the settings of a client, by the providers that they declare. Warns about security-related Java
+/// classes that Ottla cannot load.
 ///
 /// # Errors
 /// A placeholder has no value.

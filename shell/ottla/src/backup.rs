@@ -70,7 +70,7 @@ async fn create(env: &OsEnv, flags: &CreateBackup) -> BackupOutcome {
     };
     let mut writer =
         BackupWriter::new(endpoint::connect(env, &flags.cluster).await?, vault, options);
-    // Wrong keys and a wrong URL end also a backup that would repeat for ever.
+    // Check the URL and the credentials first, so that a mistake also ends a backup that would otherwise retry for ever.
     writer.newest_ms().await.map_err(ending)?;
     let progress = writer.progress().clone();
     let mut schedule = BackupSchedule::new(writer);
@@ -88,7 +88,7 @@ async fn create(env: &OsEnv, flags: &CreateBackup) -> BackupOutcome {
     };
     let mut signals = os::shutdown_signal()
         .map_err(|error| (Exit::Failed, format!("cannot listen for signals: {error}")))?;
-    // The ids of nodes are small.
+    // Pick a large random writer id, so that it cannot collide with a node id.
     let name = (env.random_u64() | 1 << 40).cast_signed();
     tokio::select! {
         biased;
@@ -266,7 +266,7 @@ fn counted(count: u64, thing: &str) -> String {
     format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
 }
 
-/// With milliseconds, so that `--at` finds the same point.
+/// With milliseconds, so that `--at` finds the same restore point.
 fn utc(time_ms: i64) -> String {
     let time = OffsetDateTime::from_unix_timestamp(time_ms.div_euclid(1000)).ok();
     let text = time.and_then(|time| time.format(&Rfc3339).ok());

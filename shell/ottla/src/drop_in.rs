@@ -1,4 +1,4 @@
-//! The parts that stand in for Kafka's container images, its start scripts, ZooKeeper and the schema registry.
+//! Drop-in replacements for Kafka's container images, its start scripts, ZooKeeper and Confluent's schema registry.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The parts of a node that a build may leave out (ADR 55), and the refusals of a build without them.
+//! The optional features that a build may leave out (ADR 55), and the errors that a build without them reports.
 
 use std::sync::Arc;
 

@@ -147,7 +147,7 @@ pub(crate) fn forget(config: &BrokerConfig) -> io::Result<()> {
         // An earlier release may have left the settings in the directory of another node.
         own.extend(found.filter(|found| found.node_id == config.node_id).map(|_| folder));
     }
-    // All rosters go first: one that is left would miss the other directories.
+    // Remove the lists of log directories first. A leftover list would make the node report the other directories as missing.
     for name in [MANIFEST, ROSTER, META_PROPERTIES] {
         own.iter().try_for_each(|folder| removed(&folder.join(name)))?;
     }

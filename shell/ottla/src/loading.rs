@@ -29,7 +29,7 @@ pub(crate) struct Loaded {
     /// Settings that are almost certainly wrong. A node warns about them, and `config check` fails.
     pub(crate) mistakes: Vec<String>,
     pub(crate) joining: Joining,
-    /// The node stands in for a process of Apache Kafka: in the image, or as `kafka-server-start`.
+    /// The node replaces a process of Apache Kafka: in the image, or as `kafka-server-start`.
     pub(crate) as_kafka: bool,
     /// `zookeeper.connect`, if such a node has no other way to find its cluster.
     pub(crate) zookeeper: Option<Setting>,
@@ -87,7 +87,7 @@ fn collect(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
     let layers = find_metadata(&OsDisk, layers);
     let as_kafka = flags.as_kafka || image.is_some();
     let zookeeper = meeting_place(&layers, environment.zookeeper).filter(|_| as_kafka);
-    // The notes of the environment all say that ZooKeeper is not needed.
+    // With ZooKeeper discovery, drop the notes about the environment: they all say that ZooKeeper is not needed.
     if zookeeper.is_none() {
         notes.extend(environment.notes);
     }
@@ -109,7 +109,7 @@ fn resolve(
     Ok(provided)
 }
 
-/// Takes the user's keys from `complete`, because the names of listeners in variables have been mended there.
+/// Takes the user's keys from `complete`, because the names of listeners in variables have been corrected there.
 fn keys_without_listener(written: &Layers, complete: &Layers) -> Vec<String> {
     let is_written = |setting: &&Setting| {
         setting.key.starts_with("listener.name.")

@@ -19,7 +19,7 @@ pub(crate) struct NodeBackup {
     node_id: i32,
 }
 
-/// Ends the backup when it is dropped. The next start goes on with the packs that the store has.
+/// Ends the backup when it is dropped. The next start reuses the objects that were already uploaded.
 pub(crate) struct RunningBackup(Task);
 
 impl NodeBackup {

@@ -1,4 +1,4 @@
-//! Tells the program that has started a node how the node is: systemd by its socket, Testcontainers by a log line.
+//! Reports a node's state to the program that started it: to systemd by its notify socket, and to Testcontainers by a log line.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use ottla_env::Env;
 use ottla_env::os::{self, OsEnv};
 use ottla_tools::output::announce;
 
-/// Each message gives a start this much more time.
+/// Each message to systemd extends the startup timeout by this much.
 const START_EXTENSION: Duration = Duration::from_secs(60);
 
 /// Keeps systemd from killing a long recovery, which would only begin again. The node itself ends if a disk hangs.

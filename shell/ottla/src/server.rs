@@ -108,9 +108,9 @@ fn report(loaded: &Loaded) {
     }
 }
 
-/// Runs the node. If it knows its cluster only by ZooKeeper's address, it first meets the other brokers there.
+/// Runs the node. If it knows its cluster only by ZooKeeper's address, it first discovers the other brokers there.
 async fn meet_and_serve(env: OsEnv, config: BrokerConfig, loaded: &Loaded) -> Served {
-    // From here on, signals stop the node in good order, even while it starts.
+    // From here on, signals stop the node gracefully, even while it starts.
     let mut signals = match os::shutdown_signal() {
         Ok(signals) => signals,
         Err(error) => {
@@ -222,7 +222,7 @@ fn warn_of_settings(broker: &Broker<OsEnv>, config: &BrokerConfig, loaded: &Load
     }
 }
 
-/// The parts beside the broker whose settings can prevent its start.
+/// Prepares the components besides the broker, whose invalid settings must prevent the start.
 async fn prepare(
     env: &OsEnv,
     config: &BrokerConfig,
@@ -284,7 +284,7 @@ async fn give_back_memory(env: &OsEnv) -> Infallible {
     }
 }
 
-/// Stops in good order, or at once at a second signal.
+/// Shuts down gracefully, or immediately at a second signal.
 async fn stop(broker: Broker<OsEnv>, mirror: Option<RunningMirror>, mut signals: ShutdownSignals) {
     let stopping = async {
         if let Some(mirror) = mirror {

@@ -25,7 +25,7 @@ mod quorum;
 mod rebuild;
 mod scram;
 
-/// Format and inspect data directories, and hand them back to Apache Kafka.
+/// Format and inspect data directories, and export them to Apache Kafka.
 #[derive(Debug, Parser)]
 #[command(name = "ottla storage", no_binary_name = true, bin_name = "ottla storage")]
 #[command(infer_long_args = true, args_override_self = true)]
@@ -131,7 +131,7 @@ impl StorageSources {
     }
 }
 
-/// The options with which a directory is compared with those that the node had.
+/// The options for checking a log directory against the node's stored list of its directories.
 fn roll_options(config: &BrokerConfig, path: &Path) -> DataDirOptions {
     DataDirOptions {
         is_controller: config.is_controller(),

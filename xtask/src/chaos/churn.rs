@@ -14,7 +14,7 @@ use ottla_random::SplitMix;
 use crate::cluster::admin::{self, AskedTopic, PlannedTopic, TopicId};
 use crate::cluster::wire::{RequestFailure::Refused, WireResult};
 
-/// Names that are used again and again.
+/// The topic names, which are reused after each deletion.
 const NAMES: [&str; 3] = ["churn-a", "churn-b", "churn-c"];
 const PARTITIONS: i32 = 2;
 /// Records in each topic.

@@ -218,7 +218,7 @@ pub(crate) fn fetch(address: &str, id: TopicId, partition: i32) -> WireResult<Ve
     // As a consumer that does not wait, reads uncommitted records, and has no session.
     request.i32(-1).i32(0).i32(0).i32(FETCH_BYTES_MAX).i8(0).i32(0).i32(-1);
     request.count(1).raw(&id).count(1).i32(partition);
-    // From offset 0, without epochs and without a log start.
+    // From offset 0, without epochs and without a log start offset.
     request.i32(-1).i64(0).i32(-1).i64(-1).i32(FETCH_BYTES_MAX).end().end();
     let (forgotten_topics, rack) = (0, "");
     let mut answer = request.count(forgotten_topics).string(rack).send(address, LIMIT)?;

@@ -156,7 +156,7 @@ fn check_content(item: &PrivateItem, items: &[PrivateItem]) -> Result<(), String
         if !PRIMITIVES.iter().any(|(name, _)| *name == element) && !items.iter().any(is_declared) {
             return Err(format!("unknown type {element}"));
         }
-        // Such a list would swallow whatever follows it.
+        // A list without a count extends to the end of the field, so nothing may follow it.
         let ends_field =
             item.tag.is_some() && item.form == FieldForm::One && at + 1 == item.members.len();
         if type_.contains("[]") && !ends_field {

@@ -22,7 +22,7 @@ const STOP_MAX: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(5);
 /// Name of the final run without errors.
 const LOOK_BACK: &str = "after";
-/// Most broken promises to report per round.
+/// Most violated guarantees to report per round.
 const REPORTED_MAX: usize = 4;
 
 /// The run in which the call fails.
@@ -66,7 +66,7 @@ pub(super) enum LifeOutcome {
 /// Result of a round.
 pub(super) struct FaultRound {
     pub(super) outcome: LifeOutcome,
-    /// Descriptions of broken promises.
+    /// Descriptions of violated guarantees.
     pub(super) broken: Vec<String>,
     pub(super) seen: SeenCalls,
 }
@@ -105,7 +105,7 @@ impl FaultWorld {
         Ok(FaultRound { outcome, broken, seen })
     }
 
-    /// Directory of a node that was killed after its first life, with the history of its clients.
+    /// Directory of a node that was killed after its first run, with the history of its clients.
     fn template(&self) -> Result<PathBuf, String> {
         let place = self.folder.join("killed");
         if place.join("data").exists() {
@@ -151,7 +151,7 @@ impl FaultWorld {
         Ok(FaultedNode { process, watch })
     }
 
-    /// Starts the node, applies the load and, in the second life, stops the node.
+    /// Starts the node, applies the load and, in the second run, stops the node.
     fn live(
         &self,
         place: &Path,

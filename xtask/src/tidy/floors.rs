@@ -1,4 +1,4 @@
-//! Checks that a crate depends only on crates of lower floors, and that `pure/` never depends on `shell/`.
+//! Checks that a crate depends only on crates of lower layers ("floors"), and that `pure/` never depends on `shell/`.
 
 use crate::source;
 

@@ -1,4 +1,5 @@
-//! Checks that every planted bug is in the code, and that a lane of `.ci/run` searches for it or runs its test.
+//! Checks that every planted bug (a deliberate bug behind a switch, see `ottla-plant`) is in the code, and that a job of `.ci/run`
+//! searches for it or runs its test.
 
 use crate::source::{self, Source};
 

@@ -2,7 +2,7 @@
 
 use crate::source::Source;
 
-/// Beginnings of names that did not say their job, and the names to use.
+/// Prefixes of names that were retired because they were unclear, each with the name to use instead.
 const RETIRED: [(&str, &str); 7] = [
     ("Crew", "NodeTasks"),
     ("Doorway", "ListenerContext"),

@@ -1,17 +1,18 @@
-//! The control: destroys acknowledged records, as a disk would that loses synced data.
+//! The control run, which shows that the checks detect data loss. It destroys acknowledged records, as a disk would that loses
+//! synced data.
 
 use std::fs;
 use std::path::Path;
 
 use harness::error_at;
 
-/// Most groups to erase: enough to lose records, but not their topics as well.
+/// The most WAL groups (writes of the write-ahead log) to erase: enough to lose records, but not their topics as well.
 const GROUPS: usize = 8;
-/// A group begins at a multiple of this with [`MAGIC`]; see docs/storage-format.md.
+/// A WAL group begins at a multiple of this with [`MAGIC`]; see docs/storage-format.md.
 const ALIGNMENT: usize = 64;
 const MAGIC: &[u8] = b"OWAL";
 
-/// Erases the headers of the last groups of the write-ahead log. Returns their number.
+/// Erases the headers of the last writes (WAL groups) of the write-ahead log. Returns their number.
 pub(crate) fn cut_last_groups(data: &Path) -> Result<usize, String> {
     let mut groups = Vec::new();
     let mut files = Vec::new();
@@ -19,7 +20,7 @@ pub(crate) fn cut_last_groups(data: &Path) -> Result<usize, String> {
         let bytes = fs::read(&path).map_err(error_at(&path))?;
         for at in (0..bytes.len().saturating_sub(ALIGNMENT)).step_by(ALIGNMENT) {
             if bytes[at..].starts_with(MAGIC) {
-                // Sort by session, then by position in it.
+                // Sort by WAL epoch, then by position in it.
                 groups.push((number(&bytes, at + 32), number(&bytes, at + 16), files.len(), at));
             }
         }

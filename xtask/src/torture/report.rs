@@ -13,7 +13,7 @@ use serde_json::json;
 use super::drivers::EventCounts;
 use crate::files;
 
-/// Most violations to print per promise.
+/// Most violations to print per guarantee.
 const VIOLATIONS_MAX: usize = 20;
 
 /// Results of a run.
@@ -29,7 +29,7 @@ pub(crate) struct TortureReport {
     before: EventCounts,
     /// Errors that are not in any history.
     pub(crate) wrong: Vec<String>,
-    /// Broken promises, each with its first violations.
+    /// Violated guarantees, each with its first violations.
     broken: Vec<(String, Vec<String>)>,
     violations: usize,
     events: usize,
@@ -100,7 +100,7 @@ impl TortureReport {
         Ok(())
     }
 
-    /// Whether the result is right: no violations, or, in the control, a loss that the judge noticed.
+    /// Whether the result is as expected: no violations, or, in a control run, a data loss that the history checker detected.
     pub(crate) fn is_expected(&self, control: bool) -> bool {
         let lost = self.broken.iter().any(|(promise, _)| promise == "lost");
         if control { lost } else { self.violations == 0 && self.acknowledged > 0 }

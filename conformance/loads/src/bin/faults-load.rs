@@ -116,7 +116,7 @@ impl FixedLoad {
         Ok(())
     }
 
-    /// Creates the permanent topics and one for this life. Deletes the one of the previous life.
+    /// Creates the permanent topics and one for this run of the node. Deletes the one of the previous run.
     async fn topics(&mut self, producer: &Producer<OsEnv>) {
         let admin = Admin::new(self.client.clone());
         let own = format!("life{}", self.life);
@@ -204,7 +204,7 @@ impl FixedLoad {
             for partition in 0..partitions {
                 let at = TopicPartition::new(Str::from_static(name), partition);
                 if cluster.topic(name).is_none() {
-                    // The topic does not exist. The judge decides whether that is correct.
+                    // The topic does not exist. The history checker decides whether that is correct.
                     self.note("end", Some(&at), ",\"start\":0,\"o\":0");
                 } else {
                     wanted.push(at);

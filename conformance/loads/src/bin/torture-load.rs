@@ -233,7 +233,7 @@ async fn consume(load: Arc<TortureLoad>, who: &'static str) {
     }
 }
 
-/// One life of a member: reads records and commits their offsets.
+/// One membership in the group: reads records and commits their offsets.
 async fn membership(
     load: &TortureLoad,
     who: &str,

@@ -13,9 +13,9 @@ pub struct BalancePage {
     /// The value of `ottla.balance`. Empty if the active controller has no balancer.
     pub mode: String,
     pub has_planned: bool,
-    /// Sentences that say why some goals wait.
+    /// Sentences that explain why the balancer postpones some of its goals.
     pub waits: Vec<String>,
-    /// The first few hundred that the user may see, as for the hindrances.
+    /// The first few hundred moves that the user may see. The obstacles are limited in the same way.
     pub moves: Vec<BalanceMoveLine>,
     pub moves_total: usize,
     pub hindrances: Vec<String>,

@@ -25,7 +25,7 @@ pub struct ClusterPage {
     pub quorum: Option<QuorumFacts>,
     /// The partitions that lack a leader or a replica in sync.
     pub table: Option<TablePage<AilingLine>>,
-    /// The first few hundred, as for the transactions.
+    /// The first few hundred reassignments. The transactions are limited in the same way.
     pub moves: Vec<MoveLine>,
     pub moves_total: usize,
     pub transactions: Vec<OpenTransactionLine>,

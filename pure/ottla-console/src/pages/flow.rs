@@ -83,7 +83,7 @@ impl FlowGraph {
             topic.sum = sum(topic.links.iter().map(|at| &links[*at]), |link| !link.is_group);
         }
         let mut topics = FlowColumn::busiest(topics, 0);
-        // The topics of a producer stand together. An order by rate would change with each refresh.
+        // Keep the topics of a producer together. An order by rate would change with each refresh.
         topics.boxes.sort_by_cached_key(|FlowBox { sum, .. }| {
             (sum.is_group, sum.name.clone().filter(|_| !sum.is_group), sum.topic.clone())
         });
@@ -98,7 +98,7 @@ impl FlowGraph {
             all.retain(|one| one.links.iter().any(|at| topic_of(at).is_some()));
             let unconnected = count - all.len();
             let mut column = FlowColumn::busiest(all, unconnected);
-            // A box stands near its topics, so that few curves cross.
+            // Place each box near its topics, so that few curves cross.
             column.boxes.sort_by_cached_key(|one| {
                 let places = || one.links.iter().filter_map(topic_of);
                 (

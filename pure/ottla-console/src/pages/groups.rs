@@ -20,7 +20,7 @@ pub struct GroupsPage {
     pub table: TablePage<GroupLine>,
 }
 
-/// Of all groups that the user may see.
+/// Totals over all groups that the user may see.
 #[derive(Default, Serialize)]
 pub struct GroupTotals {
     pub groups: usize,
@@ -154,7 +154,7 @@ impl GroupPartitionLine {
 }
 
 impl GroupLine {
-    /// It gives the CSV of a cluster without groups its header.
+    /// A blank row as JSON, from which the CSV of a cluster without groups gets its header.
     pub fn blank_json() -> String {
         serde_json::to_string(&GroupLine::default()).unwrap_or_default()
     }

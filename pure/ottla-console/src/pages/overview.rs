@@ -42,7 +42,7 @@ pub struct BusyTopic {
     pub name: String,
     pub records_in: ShownRate,
     pub bytes_in: ShownByteRate,
-    /// Of the bytes of the busiest topic.
+    /// The topic's byte rate, as a share of the busiest topic's.
     pub share: ShareBar,
 }
 

@@ -18,9 +18,9 @@ pub struct TopicRecordsPage {
     pub records: RecordLines,
     /// The reason why the list is missing or incomplete.
     pub notice: String,
-    /// The places from which the script goes on. `None` if the records cannot be read.
+    /// The positions from which the page's script continues the list. `None` if the records cannot be read.
     pub places: Option<ListPlaces>,
-    /// The parameters of the address.
+    /// The parameters of the URL.
     #[serde(skip)]
     pub query: BTreeMap<String, String>,
     #[serde(skip)]
@@ -46,7 +46,7 @@ pub struct TopicKeysPage {
 /// A position has an offset for each partition: `0:12,1:7`.
 #[derive(Serialize)]
 pub struct ListPlaces {
-    /// The position behind the last record of the list.
+    /// The position after the last record of the list.
     pub next: String,
     /// The ends of the partitions, if the list begins with the newest record.
     pub ends: Option<String>,
@@ -153,7 +153,7 @@ impl TopicRecordsPage {
         )
     }
 
-    /// The choices behind "Options" that differ from their defaults.
+    /// The choices under "Options" that differ from their defaults.
     fn options_count(&self) -> usize {
         let names = ["in", "regex", "key", "value", "uncommitted"];
         names.into_iter().filter(|name| !self.asked(name).is_empty()).count()

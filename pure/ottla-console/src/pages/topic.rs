@@ -74,7 +74,7 @@ pub struct PartitionLine {
     pub end: ShownCount,
     pub records: ShownCount,
     pub bytes: ShownBytes,
-    /// Of the most records on the page.
+    /// The partition's number of records, as a share of the largest on the page.
     #[serde(skip)]
     pub share: ShareBar,
 }

@@ -28,13 +28,13 @@ pub struct TopicLine {
     pub replicas: usize,
     /// The offsets between start and end. Compaction and transactions leave fewer records than that.
     pub records: ShownCount,
-    /// Of one replica.
+    /// The size of one replica.
     pub bytes: ShownBytes,
     pub records_in: ShownRate,
     pub bytes_in: ShownByteRate,
     pub bytes_out: ShownByteRate,
     pub groups: ShownCount,
-    /// Of the group that is furthest behind.
+    /// The lag of the group that is furthest behind.
     pub lag_ms: ShownSpan,
     #[serde(flatten)]
     pub marks: TopicMarks,

@@ -1,4 +1,4 @@
-//! The waits of produce and fetch requests, each with its likely cure.
+//! The waits of produce and fetch requests, each with its likely fix.
 
 use askama::Template;
 use serde::Serialize;
@@ -33,7 +33,7 @@ pub struct WaitLine {
     /// From 0 to 1.
     pub share: f64,
     pub request_ms: Option<f64>,
-    /// Commands in it stand between backticks.
+    /// The advice. Commands in it are between backticks.
     pub cure: String,
 }
 
@@ -50,9 +50,9 @@ impl WaitLine {
         }
     }
 
-    /// The pieces of the cure, each with whether it is a command.
+    /// The pieces of the advice, each with whether it is a command.
     fn pieces(&self) -> impl Iterator<Item = (bool, &str)> {
-        // A wait below a millisecond needs no cure, whatever its share.
+        // A wait below a millisecond needs no advice, whatever its share.
         let cure =
             if self.request_ms.is_some_and(|millis| millis < 1.0) { "–" } else { &self.cure };
         [false, true].into_iter().cycle().zip(cure.split('`'))

@@ -183,7 +183,7 @@ impl<'a> AvroResolution<'a> {
             }
             tried = true;
         }
-        // A branch of the right kind has given a better reason.
+        // Keep the more specific reason that a union branch of the right kind has already given.
         if tried && !self.found.is_empty() {
             return false;
         }

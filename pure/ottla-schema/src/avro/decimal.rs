@@ -2,7 +2,7 @@
 
 use super::model::DecimalDigits;
 
-/// The conversion takes time by the square of the digits. A type with a higher precision counts as plain bytes.
+/// The conversion is quadratic in the number of digits. A type with a higher precision counts as plain bytes.
 pub(crate) const MAX_DECIMAL_DIGITS: usize = 1000;
 
 /// Returns None for a number far past [`MAX_DECIMAL_DIGITS`].

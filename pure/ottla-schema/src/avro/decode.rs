@@ -28,7 +28,7 @@ impl AvroSchema {
 struct AvroDecoder<'a> {
     schema: &'a AvroSchema,
     rest: &'a [u8],
-    /// A check has none.
+    /// `None` if the payload is only validated.
     visitor: Option<&'a mut dyn ValueVisitor>,
     steps: usize,
 }
@@ -164,7 +164,7 @@ impl<'a> AvroDecoder<'a> {
         let Some(digits) = this.decimal.filter(|_| self.visitor.is_some()) else {
             return self.put(ValueStep::Scalar(ScalarValue::Bytes(bytes)));
         };
-        // The conversion to text takes time by the square of the digits.
+        // The conversion to text is quadratic in the number of digits.
         self.steps = self.steps.saturating_sub(bytes.len().min(500).pow(2) / 8);
         self.put(ValueStep::Scalar(ScalarValue::Decimal { unscaled: bytes, scale: digits.scale }))
     }

@@ -34,7 +34,7 @@ impl AvroTime {
         Some(Self { kind, unit_nanos })
     }
 
-    /// It never rounds.
+    /// Parses a date or time into this type's number. It fails instead of rounding.
     pub(super) fn number(self, text: &str) -> Result<i64, PayloadError> {
         let unfit = |problem: &str| PayloadError::new(format_args!("{text:?} {problem}"));
         let nanos = self.kind.nanos(text).ok_or_else(|| {

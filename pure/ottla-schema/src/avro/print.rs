@@ -47,8 +47,8 @@ struct AvroPrinter<'a> {
 }
 
 impl AvroPrinter<'_> {
-    /// A type is defined at its first use, so the text can nest deeper than its source. `structure` refuses a schema
-    /// whose own types reach the cut.
+    /// A type is defined at its first use, so the text can nest deeper than its source. `structure` rejects a schema whose own
+    /// types would exceed the limit on nesting.
     fn of(&mut self, at: usize, enclosing: &str) -> JsonText {
         const CUT: usize = 130;
         self.depth += 1;

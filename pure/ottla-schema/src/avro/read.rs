@@ -1,4 +1,4 @@
-//! Reads the text of an Avro schema into the table of types. `structure` judges that table.
+//! Reads the text of an Avro schema into the table of types. `structure` validates that table.
 //!
 //! It takes defaults of the wrong type and names outside the specification's alphabet, because registries in use hold many
 //! of both. `flaws` finds them in a new schema.
@@ -38,7 +38,7 @@ impl AvroSchema {
 struct TypeReader<'j> {
     schema: AvroSchema,
     named: BTreeMap<String, usize>,
-    /// Names that are used but not yet defined, and the places kept for them. Java's library allows that order.
+    /// Names that are used but not yet defined, and the table positions reserved for them. Java's library allows that order.
     awaited: BTreeMap<String, usize>,
     /// The definitions of the document that is being read.
     definitions: BTreeMap<String, &'j JsonText>,

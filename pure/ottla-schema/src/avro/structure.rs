@@ -58,7 +58,7 @@ impl AvroSchema {
         inner.into_iter().try_for_each(|of| self.check_type(of, outer + levels, seen))
     }
 
-    /// A value must tell its branch: by its name, or by the keyword of a type without one.
+    /// Checks that a union's branches can be told apart: by their names, or by the keyword of an unnamed type.
     fn check_branches(&self, branches: &[usize]) -> Result<(), SchemaError> {
         let mut labels = BTreeSet::new();
         for branch in branches.iter().map(|of| &self.types[*of]) {

@@ -1,4 +1,4 @@
-//! The keywords of a subschema that have no subschema below them, ready for a payload.
+//! The JSON Schema keywords that have no subschemas, compiled for validating payloads.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -16,10 +16,10 @@ pub(super) enum KeywordCheck {
     Types(Value, u8),
     /// The fingerprints of the allowed values.
     Among(BTreeSet<String>),
-    /// The limit, the orders of a number to it that are allowed, and the words for the others.
+    /// A numeric limit, a test for the allowed results of comparing a number with it, and the words for a violation.
     Bound(Value, fn(Ordering) -> bool, &'static str),
     MultipleOf(Number),
-    /// The bit of the type, the limit for its size, and the order to the limit that is refused.
+    /// The bit of the JSON type, the limit for its size, and the result of the comparison that is a violation.
     Size(u8, u64, Ordering),
     Unique,
     /// Properties that an object needs, always or if it has the first one.
@@ -245,7 +245,7 @@ fn divides(step: &Number, number: &Number) -> bool {
         return false;
     };
     if high >= low {
-        // A step of 64 bits has no more factors 2 or 5 than that.
+        // A 64-bit divisor has at most 64 factors of 2 or 5, so more powers of ten cannot change the result.
         return (0..(high - low).min(64)).fold(number % step, |rest, _| rest * 10 % step) == 0;
     }
     let scaled = 10_u128.checked_pow(high.abs_diff(low)).and_then(|scale| scale.checked_mul(step));

@@ -75,7 +75,7 @@ impl<'a> JsonInclusion<'a> {
     pub(super) fn reads(&mut self, reader: usize, writers: &[usize]) -> bool {
         let pair = (reader, writers.to_vec());
         match self.known.get(&pair) {
-            // A refusal from a mere try has left no reasons, so the first real one is worked out again.
+            // A failure during a speculative comparison recorded no reasons, so compute it again when the reasons are wanted.
             Some(false) if self.tries == 0 && self.found.is_empty() => {}
             Some(verdict) => return *verdict,
             None => {}

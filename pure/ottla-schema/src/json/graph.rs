@@ -101,7 +101,8 @@ impl SchemaGraph {
         Ok(Self { nodes })
     }
 
-    /// Subschemas that apply to one value could loop, or double at each level, without ever reading more of a payload.
+    /// Limits subschemas that apply to the same value (`$ref`, `allOf` and the like). They could loop, or double at each level,
+    /// without consuming any of the payload.
     fn check_in_place(&self) -> Result<(), SchemaError> {
         let mut known = vec![None; self.nodes.len()];
         let mut unevaluated = 0;
@@ -145,10 +146,10 @@ impl SchemaGraph {
     }
 }
 
-/// The address of a schema without an `$id`. Nothing is ever fetched from it.
+/// The base URI of a schema without an `$id`. Nothing is ever fetched from it.
 const BASE: &str = "https://schema.invalid/-";
 
-/// The size of the addresses of a value and of all values in it. The library keeps one for each keyword.
+/// The size of the JSON pointers of a value and of all values in it. The library keeps one for each keyword.
 fn path_bytes(value: &Value, own: usize) -> usize {
     match value {
         Value::Array(items) => {
@@ -193,10 +194,10 @@ fn unresolved(error: jsonschema::ReferencingError) -> SchemaError {
     }
 }
 
-/// Finds a reference whose name is the end of an address, as it is after `$ref` was resolved against an `$id`.
+/// Finds a reference whose name is the end of a URI, as it is after `$ref` was resolved against an `$id`.
 struct ReferencesByName {
     references: Arc<Vec<(String, Value)>>,
-    /// One reference can be reached under ever new addresses.
+    /// Counts the bytes handed out, because one reference can be reached under ever new URIs.
     bytes: AtomicUsize,
 }
 

@@ -21,7 +21,8 @@ struct SchemaWalk<'a> {
     schema: &'a BoundedValidator,
     steps: &'a mut usize,
     depth: usize,
-    /// The number of enclosing subschemas that may fail. Nobody reads their reasons.
+    /// The number of enclosing subschemas that are allowed to fail, such as branches of `anyOf`. Inside them no error text is
+    /// built.
     tries: usize,
 }
 

@@ -101,7 +101,7 @@ impl<'a> WrittenValues<'a> {
         self.nodes().filter_map(move |node| node.checks.get(keyword))
     }
 
-    /// A measure of the work that one look at these values takes.
+    /// A measure of the work that one pass over these values takes.
     pub(super) fn weight(&self) -> usize {
         1 + self.parts.len()
             + self.choices.iter().map(Vec::len).sum::<usize>() / 16
@@ -121,7 +121,7 @@ pub(super) fn kinds_of(node: &Subschema) -> u8 {
 }
 
 pub(super) fn kind_names(mut kinds: u8) -> String {
-    // Fractions alone have no name.
+    // No type name means only non-integers, so `number` includes `integer`.
     kinds |= (kinds & NUMBER) >> 1;
     let mut names = Vec::new();
     for (name, kind) in KINDS {

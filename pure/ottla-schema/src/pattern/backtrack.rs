@@ -2,7 +2,7 @@
 
 use super::program::{CountedPattern, OpsLeft, OutOfSteps, PatternOp, is_edge};
 
-/// Most choices and old slots that a search remembers.
+/// The most choice points and saved slot values on the backtracking stack.
 const TRAIL_MAX: usize = 1 << 20;
 const UNSET: usize = usize::MAX;
 
@@ -81,7 +81,7 @@ impl TrialSearch<'_> {
                     self.trail.append(&mut own);
                     return Ok(Some(at));
                 }
-                // Only a scan counts.
+                // Only the linear-time matcher uses counted instructions.
                 PatternOp::Counted { .. } => None,
             };
             match reached.map(|next| (place, next)).or_else(|| self.last_choice(floor)) {

@@ -52,7 +52,7 @@ impl DialectReader<'_> {
         Ok(text)
     }
 
-    /// Reads a class, behind its bracket.
+    /// Reads a class, after its opening bracket.
     fn class(&mut self, depth: usize) -> Result<String, &'static str> {
         if depth > CLASS_DEPTH_MAX {
             return Err("its classes nest too deeply");
@@ -118,7 +118,7 @@ impl DialectReader<'_> {
         }
     }
 
-    /// Reads an escape, behind its backslash.
+    /// Reads an escape, after its backslash.
     fn escape(&mut self) -> Result<PatternAtom, &'static str> {
         let kind = self.rest.next_char().ok_or("it ends in a backslash")?;
         let class = |members: &str| {

@@ -28,7 +28,7 @@ pub(crate) struct OutOfSteps;
 #[derive(Default)]
 pub(super) struct PatternProgram {
     pub(super) code: Vec<PatternOp>,
-    /// It reads the text from right to left.
+    /// The program reads the text from right to left.
     pub(super) is_backward: bool,
     pub(super) counters: u32,
 }
@@ -53,7 +53,7 @@ pub(super) enum PatternOp {
     },
     Atomic(u32),
     Save(u32),
-    /// Fails at the place that a slot has, which ends a loop over an empty match.
+    /// Fails if the position has not advanced since it was saved in this slot. This ends a loop over an empty match.
     Moved(u32),
     Again {
         group: u32,
@@ -74,7 +74,7 @@ impl CountedPattern {
             return Err(format!("it is longer than {MAX_PATTERN_BYTES} bytes"));
         }
         let tree = Expr::parse_tree(&translate(pattern)?).map_err(|error| match error {
-            // Its position counts in the translation.
+            // Leave out the error's position, which refers to the translated pattern.
             fancy_regex::Error::ParseError(_, reason) => reason.to_string(),
             other => other.to_string(),
         })?;
@@ -115,7 +115,7 @@ impl OpsLeft {
 }
 
 impl PatternProgram {
-    /// The next character in the program's direction, and the place behind it.
+    /// The next character in the program's direction, and the position after it.
     pub(super) fn read(&self, text: &str, at: usize) -> Option<(char, usize)> {
         match self.is_backward {
             true => text[..at].chars().next_back().map(|one| (one, at - one.len_utf8())),
@@ -144,7 +144,7 @@ pub(super) fn is_edge(edge: Assertion, text: &str, at: usize) -> bool {
     }
 }
 
-/// A repetition compiles its body several times, so the tables know a part of the tree by its address.
+/// A repetition compiles its body several times, so the tables identify a node of the syntax tree by its memory address.
 struct PatternCompiler<'a> {
     made: CountedPattern,
     groups: BTreeMap<*const Expr, u32>,
@@ -181,7 +181,7 @@ impl PatternCompiler<'_> {
         Ok(number as u32)
     }
 
-    /// Each call pays for the two instructions that a choice or a loop puts around it.
+    /// Each call also accounts for the two instructions that an alternation or a loop puts around the expression.
     fn emit(&mut self, to: &mut PatternProgram, expr: &Expr) -> Compiled {
         self.hold(2 * size_of::<PatternOp>())?;
         if let Some(class) = self.single_class(expr)? {
@@ -212,7 +212,7 @@ impl PatternCompiler<'_> {
                 let is_behind = matches!(kind, LookAround::LookBehind | LookAround::LookBehindNeg);
                 let is_negated =
                     matches!(kind, LookAround::LookAheadNeg | LookAround::LookBehindNeg);
-                // Backtracking reads away from the place of the look-around. A scan reads towards it.
+                // The backtracking matcher reads away from the look-around's position. The linear-time matcher reads towards it.
                 let program = self.program(body, is_behind == self.made.backtracks)?;
                 to.code.push(PatternOp::Look { program, is_negated });
             }

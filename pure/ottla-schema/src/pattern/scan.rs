@@ -6,7 +6,7 @@ use fancy_regex::Assertion;
 
 use super::program::{CountedPattern, OpsLeft, OutOfSteps, PatternOp, PatternProgram, is_edge};
 
-/// The price of a further entry in a counter. It bounds their memory.
+/// The cost, in instructions, of one more entry in a counter. Charging it bounds the counters' memory.
 const COUNTER_ENTRY_OPS: usize = 16;
 
 pub(super) fn is_match(
@@ -32,7 +32,7 @@ struct PatternSearch<'a> {
     ends: Vec<Vec<u64>>,
 }
 
-/// The choices that are alive at one place of the text.
+/// The NFA threads that are alive at one position of the text.
 struct LiveChoices {
     /// Instructions to follow at this place.
     pending: Vec<u32>,

@@ -1,3 +1,5 @@
+//! Tests of the regular expressions of JSON Schema.
+
 use super::{CountedPattern, OutOfSteps};
 use crate::limits::MAX_COMPILED_PATTERN_BYTES;
 

@@ -199,8 +199,8 @@ impl ProtoFiles {
         Ok(())
     }
 
-    /// As in Confluent's registry, an import needs no reference of its name: it may bring only options, and a type may
-    /// come from any reference.
+    /// Creates a placeholder for an import without a reference of that name. Confluent's registry allows this too: the import may
+    /// provide only options, and a type may come from any reference.
     fn stand_in(&mut self, name: &str) -> Result<FileDescriptorProto, SchemaError> {
         if self.unknown_imports.len() == UNKNOWN_IMPORTS_MAX {
             return Err(SchemaError::new(unknown_import(name)));

@@ -83,9 +83,11 @@ impl ProtobufSchema {
         }
     }
 
-    /// The messages that a path can mean. First comes the one of the text, which Java's deserializer takes.
+    /// The messages that a path can mean. The first is the one found by counting messages in the `.proto` text, as Java's
+    /// deserializer does.
     ///
-    /// Most serializers count the messages of a descriptor. There each `map<K, V>` has one, at a place that the text hides.
+    /// Most serializers count the messages of a descriptor instead. There each `map<K, V>` has its own entry message, at a position
+    /// that the text does not show.
     pub(crate) fn messages_at(&self, path: &[i32]) -> Vec<MessageDescriptor> {
         let mut readings = vec![(self.written.package().to_owned(), &self.written.message_type)];
         for index in if path.is_empty() { &[0] } else { path } {

@@ -33,7 +33,7 @@ pub(super) fn print_file(file: &FileDescriptorProto, sort_imports: bool) -> Stri
     let public: BTreeSet<_> = file.public_dependency.iter().collect();
     let for_options: BTreeSet<_> =
         file.weak_dependency.iter().filter(|_| file.syntax() == "2024").collect();
-    // protoc wants the imports of options behind the others.
+    // protoc wants the imports of options after the others.
     let kind = |index| match index {
         _ if for_options.contains(&index) => (2, "option "),
         _ if public.contains(&index) => (1, "public "),

@@ -14,7 +14,7 @@ use super::subject::Subject;
 use crate::limits::{MAX_CACHED_SCHEMA_BYTES, MAX_CHECK_STEPS};
 use crate::{ParsedSchema, framing};
 
-/// The demands of a topic on its keys, or on its values.
+/// What a topic requires of its keys, or on its values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SubjectRule {
     pub is_key: bool,
@@ -65,7 +65,7 @@ enum SchemaTag {
 
 struct SeenSchema {
     stored: Arc<StoredSchema>,
-    /// Only if the rule looks behind the id.
+    /// Set only if the rule needs the schema itself, and not just its id.
     parsed: Option<Arc<ParsedSchema>>,
     /// The message paths whose subject has this schema.
     admitted: BTreeSet<Vec<i32>>,
@@ -182,7 +182,7 @@ impl SeenSchema {
 }
 
 impl SubjectRule {
-    /// Whether the rule looks behind the id, at the schema.
+    /// Whether the rule needs the parsed schema, and not just its id.
     pub fn parses(&self) -> bool {
         self.decodes || self.strategy != SubjectStrategy::TopicName
     }

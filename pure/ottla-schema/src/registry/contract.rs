@@ -60,7 +60,7 @@ struct ContractRule {
 }
 
 impl ContractMetadata {
-    /// These entries, and over them those of `later`.
+    /// Merges in the entries of `later`, which win over equal keys.
     pub(super) fn merged(mut self, later: Self) -> Self {
         self.tags.extend(later.tags);
         self.properties.extend(later.properties);
@@ -76,7 +76,7 @@ impl ContractMetadata {
 }
 
 impl ContractRules {
-    /// These rules, and behind them those of `later`, which replace rules of the same name.
+    /// These rules, and after them those of `later`, which replace rules of the same name.
     pub(super) fn merged(mut self, later: Self) -> Self {
         for (rules, later) in [
             (&mut self.migration_rules, later.migration_rules),
@@ -96,7 +96,7 @@ impl ContractRules {
         self.all().any(|rule| rule.executor.as_deref() == Some(name))
     }
 
-    /// Clients skip or fail on a rule that stands in the wrong list.
+    /// Clients skip or fail on a rule that is in the wrong list.
     pub(super) fn check(&self) -> Result<(), RegistryError> {
         let (migrating, others) =
             (["UPGRADE", "DOWNGRADE", "UPDOWN"], ["WRITE", "READ", "WRITEREAD"]);
@@ -116,7 +116,8 @@ impl ContractRules {
         self.migration_rules.iter().chain(&self.domain_rules).chain(&self.encoding_rules)
     }
 
-    /// Confluent's registry digests the flag `disabled` only if it is set. Ottla 0.3 had `with_unset_flags`.
+    /// Confluent's registry digests the flag `disabled` only if it is set. `with_unset_flags` reproduces the digest of Ottla 0.3,
+    /// which always included it.
     pub(super) fn hash_into(&self, digest: &mut Md5, with_unset_flags: bool) {
         for rule in self.all() {
             let head = [&rule.doc, &rule.kind, &rule.mode, &rule.executor].into_iter().flatten();

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A refusal. Its message names the cause and the way out.
+/// An error of the registry. Its message names the cause and the fix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegistryError {
     pub code: RegistryCode,

@@ -4,7 +4,7 @@ use super::error::RegistryError;
 use crate::SchemaFormat;
 use crate::limits::MAX_SUBSCHEMAS;
 
-/// Allows each parse of a [`super::Registry`].
+/// Is asked before each parse of a [`super::Registry`], so that the caller can limit the memory.
 pub trait ParseGate: Send + Sync {
     /// May wait for the memory.
     ///
@@ -26,7 +26,7 @@ const TEXT_COPIES: usize = 12;
 const JSON_OBJECT_BYTES: usize = 2000;
 const JSON_VALUE_BYTES: usize = 200;
 const PROTOBUF_MEMBER_BYTES: usize = 3000;
-/// A member of a descriptor in base64 takes so many characters at least.
+/// A member of a descriptor in base64 takes this many characters at least.
 const DESCRIPTOR_MEMBER_LENGTH: usize = 16;
 
 /// Counts the signs that begin or end the parts of a text. Those in strings and comments only raise the result.

@@ -69,7 +69,7 @@ impl Registry {
         ParsedSchema::parse(format, text, &imports).map_err(invalid)
     }
 
-    /// The names and texts of all schemas that `references` lead to, each behind those that it imports.
+    /// The names and texts of all schemas that `references` lead to, each after those that it imports.
     fn imports<'a>(
         &'a self,
         subject: &Subject,

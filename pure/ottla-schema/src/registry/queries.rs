@@ -1,4 +1,4 @@
-//! Questions about subjects, versions and ids.
+//! Queries about subjects, versions and ids.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub enum VersionChoice {
     Number(i32),
 }
 
-/// Whether a question is also about soft-deleted versions.
+/// Whether a query includes soft-deleted versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SoftDeleted {
     Hidden,

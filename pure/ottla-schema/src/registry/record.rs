@@ -12,8 +12,8 @@ use super::settings::SubjectSettings;
 use super::stored::{SchemaGuid, SchemaReference, StoredSchema};
 use super::subject::Subject;
 
-/// The records that carry out a change, and its answer. The records must be appended together, directly behind those
-/// that were replayed.
+/// The records that carry out a change, and its answer. The records must be appended together, directly after those that were
+/// replayed.
 #[derive(Debug)]
 pub struct RegistryChange<T> {
     pub records: Vec<RegistryRecord>,
@@ -158,7 +158,7 @@ impl<'a> SchemaJson<'a> {
     }
 }
 
-/// All that counts of a version whose other fields cannot be read.
+/// The only field that is needed from a version whose other fields cannot be read.
 #[derive(Deserialize)]
 pub(super) struct IdJson {
     pub(super) id: i32,

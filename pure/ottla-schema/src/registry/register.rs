@@ -448,7 +448,7 @@ fn check_import(subject: &Subject, is_import: bool, id: Option<i32>) -> Result<(
 }
 
 fn incompatible(subject: &Subject, level: CompatibilityLevel, faults: &[String]) -> RegistryError {
-    // Programs look for the first words.
+    // Clients match on the first words of this message.
     RegistryCode::Incompatible.because(format!(
         "Schema being registered is incompatible with an earlier schema for subject \"{subject}\" \
          (compatibility {}): {}",

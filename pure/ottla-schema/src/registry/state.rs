@@ -105,7 +105,7 @@ impl Registry {
         }
     }
 
-    /// The same registry, which keeps at most so many bytes of parsed schemas.
+    /// The same registry, which keeps at most this many bytes of parsed schemas.
     #[must_use]
     pub fn with_cache(self, cache_bytes_max: usize) -> Registry {
         Registry { cache_bytes_max, ..self }
@@ -190,7 +190,7 @@ impl RegistryEntries {
         match entry {
             EntryKey::Schema(subject, version) => {
                 let read = serde_json::from_slice(value).map_err(|error| {
-                    // Its writer has given the id, and records may carry it.
+                    // The record's writer has assigned this id, and payloads may carry it, so it must stay reserved.
                     if let Ok(IdJson { id }) = serde_json::from_slice(value) {
                         self.note_id(subject.context(), id);
                     }

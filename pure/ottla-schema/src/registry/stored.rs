@@ -18,9 +18,9 @@ pub struct StoredSchema {
     pub metadata: Option<Box<ContractMetadata>>,
     pub rules: Option<Box<ContractRules>>,
     pub guid: SchemaGuid,
-    /// From the first comparison on.
+    /// Computed at the first comparison.
     pub(super) forms: OnceLock<TextForms>,
-    /// The name of an Avro or JSON schema, from the first record on that needs it.
+    /// The record name of an Avro or JSON schema. It is computed when a record first needs it.
     pub(super) name: OnceLock<Option<String>>,
 }
 
@@ -28,7 +28,7 @@ pub struct StoredSchema {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct TextForms {
     pub(super) own: [SchemaGuid; 2],
-    /// As the schema comes from a generated class.
+    /// The same digests for the text that a generated class would send.
     pub(super) generated: [SchemaGuid; 2],
 }
 

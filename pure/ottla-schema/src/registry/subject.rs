@@ -91,7 +91,7 @@ impl Subject {
         } else if matches!(self.name(), "*" | "__GLOBAL" | "__EMPTY")
             || self.0.starts_with(":*:")
             || self.name().starts_with(":.")
-            // Its records would be replayed as those of another subject.
+            // Such a name would be parsed as another subject when its records are replayed.
             || Subject::new(&self.0) != *self
         {
             "this name is reserved".to_owned()

@@ -1,3 +1,5 @@
+//! Tests of the registry's state machine, with its topic as a list in memory.
+
 use std::collections::BTreeMap;
 
 use serde_json::json;

@@ -13,7 +13,7 @@ use crate::ParsedSchema;
 const RESERVED_PROPERTY: &str = "confluent:reserved";
 
 impl Registry {
-    /// A flaw that the latest version has too is allowed: the subject could not go on otherwise.
+    /// A flaw that the latest version has too is allowed: the subject could not evolve otherwise.
     pub(super) fn check_flaws(
         &self,
         new: &ParsedSchema,

@@ -161,7 +161,7 @@ fn a_wide_schema_or_payload_has_no_hold_on_time_or_memory() {
     }
     let text = format!("\"{}\"", "{".repeat(250_001));
     assert_eq!(schema(&json!({})).validate(&[], text.as_bytes()), Ok(()));
-    // As deep as JSON may be, with a meter on each level.
+    // Nested as deep as JSON may be, with work that counts against the step limit on each level.
     let deep =
         (0..25).fold(json!({}), |inner, _| json!({"items": {"allOf": [{"anyOf": [inner]}]}}));
     assert_eq!(schema(&deep).validate(&[], b"[[1]]"), Ok(()));

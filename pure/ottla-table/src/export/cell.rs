@@ -1,4 +1,4 @@
-//! Cells of CSV (RFC 4180), and the guard that keeps a spreadsheet from computing them.
+//! Cells of CSV (RFC 4180), and the escaping that keeps a spreadsheet from evaluating them as formulas.
 
 use std::borrow::Cow;
 use std::sync::atomic::AtomicU64;
@@ -6,15 +6,16 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::json;
 
-/// Spreadsheets compute a cell that begins with one of a few signs, even in quotes. An apostrophe prevents that.
-/// One that splits cells at semicolons or tabs ignores our quotes, and also begins a cell after each line break.
+/// Escapes formulas. Spreadsheets evaluate a cell that begins with one of a few characters, even in quotes; a leading apostrophe
+/// prevents that. A spreadsheet that splits cells at semicolons or tabs ignores our quotes, and also begins a cell after each line
+/// break, so those positions need it too.
 #[derive(Debug, Default)]
 pub struct FormulaGuard {
     pub is_off: bool,
     changed: AtomicU64,
 }
 
-/// JSON's escape for it, which the loader cannot take for a guard.
+/// JSON's escape for an apostrophe. The loader cannot mistake it for one that escapes a formula.
 pub(super) const APOSTROPHE: &str = r"\u0027";
 
 impl FormulaGuard {
@@ -75,7 +76,7 @@ pub(super) fn exact_cell(json: &str) -> String {
     FormulaGuard::default().document_cell(json)
 }
 
-/// The text without the apostrophes that the guard puts into it.
+/// The text without the apostrophes that were added to escape formulas.
 pub(crate) fn unguarded(cell: &str) -> Cow<'_, str> {
     if !cell.contains('\'') {
         return cell.into();
@@ -94,12 +95,12 @@ pub(crate) fn unguarded(cell: &str) -> Cow<'_, str> {
     plain.into()
 }
 
-/// Whether the loader would make another text of this one, with the guard or without it.
+/// Whether loading this text again would change it, with or without the escaping of formulas.
 pub(super) fn is_changed(text: &str) -> bool {
     text.contains('\0') || matches!(unguarded(text), Cow::Owned(plain) if plain != text)
 }
 
-/// Whether the loader would make another value of the cell for this JSON.
+/// Whether loading the cell for this JSON would give a different value.
 pub(super) fn is_misread(json: &str) -> bool {
     match json.as_bytes() {
         b"null" => true,

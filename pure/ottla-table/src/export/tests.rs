@@ -1,3 +1,5 @@
+//! Tests of the export of records as CSV.
+
 use super::*;
 
 fn exported(mut columns: ExportColumns, records: &[RecordView<'_>]) -> Vec<String> {

@@ -1,5 +1,6 @@
-//! Parses a filter, checks its names, and rewrites it: each path into the record becomes one variable, each pattern is
-//! compiled once, each read of a loop's variable pays for its size, and operators become functions that know typed values.
+//! Parses a filter, checks its names, and rewrites it: each path into the record becomes one variable, each pattern is compiled
+//! once, each read of a loop variable is charged to the step limit by its size, and operators become functions that know typed
+//! values.
 
 use std::sync::Arc;
 
@@ -24,7 +25,7 @@ const DEPTH_MAX: u16 = 20;
 const PATTERNS_MAX: usize = 16;
 const PATTERN_BYTES_MAX: usize = 2 << 20;
 
-/// None of them takes more than linear time and memory, as `replace`, `join` and `indexOf` may.
+/// The allowed functions. None needs more than linear time and memory; `replace`, `join` and `indexOf` may, so they are left out.
 const FUNCTIONS: &str = "size int uint double string bytes bool type dyn timestamp matches";
 const METHODS: &str =
     "contains startsWith endsWith matches size lowerAscii upperAscii trim split substring charAt";
@@ -161,7 +162,7 @@ impl FilterCompiler<'_> {
             return Ok(());
         }
         match &mut node.expr {
-            // The result of a loop is paid for by its rounds.
+            // A loop's accumulator is not charged: its iterations already are.
             Expr::Ident(name) if name.starts_with('@') => {}
             Expr::Ident(_) => wrap(node, SPEND),
             Expr::Literal(literal) => self.steps += cost::size_of(literal.to_val().as_ref()),
@@ -232,7 +233,7 @@ impl FilterCompiler<'_> {
             return Err(self.mistake(call.args[0].id, "", NO_TIME.to_owned()));
         }
         self.rewrite_arguments(&name, call)?;
-        // Each piece takes many times the memory of its text, so the result pays too.
+        // Each piece takes many times the memory of its text, so the result is charged too.
         if name == "split" {
             let args = vec![IdedExpr { id, expr: Expr::Call(std::mem::take(call)) }];
             *call = CallExpr { func_name: SPEND.to_owned(), target: None, args };

@@ -1,7 +1,7 @@
 //! The limit on a filter's work. A step is about one byte that the filter reads. Each read of a variable costs its size,
 //! and no function makes much more than it gets, so the steps bound the memory too.
 //!
-//! The functions of an environment get no state of their evaluation, so the count belongs to the thread.
+//! CEL's functions get no evaluation state as an argument, so the step counter is thread-local.
 
 use std::cell::Cell;
 
@@ -12,7 +12,7 @@ use crate::record::RecordView;
 
 const STEPS_PER_RECORD: usize = 50_000;
 const STEPS_PER_BYTE: usize = 200;
-/// A large record gets so many steps, and a few for each byte.
+/// The step limit for a large record is this constant plus a few steps per byte.
 const STEPS_MAX: usize = 32 << 20;
 const STEPS_PER_BYTE_OF_LARGE: usize = 8;
 /// For a value without its text, and for a node of the expression.
@@ -41,8 +41,8 @@ pub(super) fn spend(steps: usize) -> bool {
     left.is_some()
 }
 
-/// The steps of a regular expression for each byte of a text. At worst it tries all of its places at once, and a counted
-/// repetition has one for each count.
+/// The steps of a regular expression for each byte of a text. At worst all states of its automaton are active at once, and a
+/// counted repetition has one state per count.
 pub(super) fn pattern_steps(source: &str) -> usize {
     let mut places = source.len();
     for (at, _) in source.match_indices('{') {

@@ -21,7 +21,7 @@ use crate::record::{PartView, RecordView};
 /// The compiled expression calls the Nth of the `slots` `@N`.
 pub(super) struct FieldPlan {
     slots: Vec<(FieldPlace, FieldUse)>,
-    /// The members that are wanted of the key, of the value, and of the objects in them. Each comes behind its object.
+    /// The members that are wanted of the key, of the value, and of the objects in them. Each comes after its parent object.
     nodes: Vec<Vec<(String, usize)>>,
     pub(super) reads_parts: [bool; 2],
     pub(super) reads_headers: bool,
@@ -276,7 +276,7 @@ struct ValueMaker<'c, 'a> {
     /// The values that it may still make.
     left: &'c Cell<usize>,
     typed: Option<&'a TypedJson>,
-    /// The JSON behind the last string or number. The parser tells neither their places nor their digits.
+    /// The JSON after the last string or number. The parser reports neither their positions nor their digits.
     rest: &'c Cell<&'a str>,
 }
 

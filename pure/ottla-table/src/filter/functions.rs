@@ -1,7 +1,7 @@
 //! The operators and functions that a compiled filter calls in place of CEL's own.
 //!
-//! CEL says that values of different types are not equal. A filter with `zip == "50667"` on numbers would then count
-//! nothing and tell nothing. So such a comparison is an error here, and its record counts as unfit.
+//! CEL says that values of different types are not equal. A filter with `zip == "50667"` on numbers would then silently match
+//! nothing. So such a comparison is an error here, and its record is reported as one that the filter could not evaluate.
 
 use std::cmp::Ordering;
 
@@ -27,7 +27,7 @@ pub(super) const COMPARISONS: [&str; 7] =
     [EQUALS, NOT_EQUALS, LESS, LESS_EQUALS, GREATER, GREATER_EQUALS, IN];
 pub(super) const ARITHMETIC: [&str; 5] = [ADD, SUBSTRACT, MULTIPLY, DIVIDE, MODULO];
 
-/// Pays for the size of its argument.
+/// Charges the size of its argument to the step limit.
 pub(super) const SPEND: &str = "@spend";
 /// A division that keeps the fraction of two integers.
 pub(super) const RATIO: &str = "@ratio";
@@ -37,7 +37,7 @@ pub(super) const AS_NUMBER: &str = "@number";
 pub(super) const AS_INDEX: &str = "@position";
 /// Kafbat's `base64.decode` and `base64.encode`.
 pub(super) const BASE64: [&str; 2] = ["@base64.decode", "@base64.encode"];
-/// The functions of the errors about operands. Their messages are complete.
+/// The function names in errors about operands. The messages of such errors need no further explanation.
 pub(super) const UNFIT: &str = "@unfit";
 pub(super) const NULL: &str = "@null";
 

@@ -20,7 +20,7 @@ impl FilterMistake {
         FilterMistake { column, reason: reason.into(), line: text.replace(char::is_control, " ") }
     }
 
-    /// The parser lists the tokens of its grammar. A person needs the sign that is wrong, and the usual cure.
+    /// The parser lists the tokens of its grammar. A person needs the character that is wrong, and the usual fix.
     pub(super) fn of_syntax(text: &str, errors: &ParseErrors) -> FilterMistake {
         let Some(first) = errors.errors.first() else {
             return Self::new(text, 0, "this is not CEL");

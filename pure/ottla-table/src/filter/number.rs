@@ -38,7 +38,7 @@ impl FilterNumber {
         match (self, other) {
             (Self::Integer(left), Self::Integer(right)) => Some(left.cmp(&right)),
             (Self::Double(left), Self::Double(right)) => left.partial_cmp(&right),
-            // Rounding keeps the order, so only equal doubles leave a doubt.
+            // Rounding to doubles keeps the order, so an exact comparison is needed only if the doubles are equal.
             _ => Some(self.double().partial_cmp(&other.double())?.then_with(|| {
                 let aligned = self.exact().zip(other.exact()).and_then(|(a, b)| a.aligned(b));
                 aligned.map_or(Ordering::Equal, |(left, right, _)| left.cmp(&right))

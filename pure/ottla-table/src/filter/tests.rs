@@ -1,3 +1,5 @@
+//! Tests of record filters in CEL: their results, their errors and their limits.
+
 use ottla_schema::{JsonStyle, ParsedSchema, SchemaFormat, TypedJson};
 
 use super::FilterVerdict::{Lacking, Match, NoMatch, Unfit};
@@ -114,7 +116,7 @@ fn loops_and_growing_values_end_at_the_limit() {
     assert!(search(&long(500_000)).unwrap_err().contains("values"));
 }
 
-/// A network thread has twice this stack.
+/// The test's stack is half that of a network thread.
 #[test]
 fn no_filter_and_no_record_overflows_the_stack() {
     let check = || {

@@ -26,7 +26,7 @@ static LONG_TYPE: Type = Type::simple_type(Kind::Opaque, "long");
 static DECIMAL_TYPE: Type = Type::simple_type(Kind::Opaque, "decimal");
 static TIME_TYPE: Type = Type::simple_type(Kind::Opaque, "time");
 static DURATION_TYPE: Type = Type::simple_type(Kind::Opaque, "duration");
-/// The digits of nanoseconds behind those of milliseconds.
+/// The number of decimal digits from milliseconds down to nanoseconds.
 const NANOS_SCALE: u32 = 6;
 
 impl TypedScalar {

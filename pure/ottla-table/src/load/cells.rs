@@ -21,7 +21,7 @@ pub(super) struct CellRules {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CellReading {
     Number,
-    /// Text, because it is another number with each decimal mark.
+    /// Kept as text, because its value depends on whether the decimal mark is a point or a comma.
     Ambiguous,
     /// Text that looks like a date, but is none in the named order, or has a short year.
     BadDate,
@@ -34,7 +34,8 @@ pub(super) enum CellReading {
 /// JavaScript and `jq` read every number as a double, which has all integers up to here, and all decimals of 15 digits.
 const EXACT_INTEGER_MAX: u64 = (1 << 53) - 1;
 const EXACT_DIGITS_MAX: usize = 15;
-/// In 1973. A schema counts milliseconds or less, so a smaller number most likely has another unit.
+/// A time in 1973, in milliseconds. Schemas count in milliseconds or smaller units, so a smaller number most likely has another
+/// unit.
 const USUAL_MILLIS_MIN: i64 = 100_000_000_000;
 
 const NULL_ADVICE: &str = "--null-word names a word that means no value";
@@ -154,7 +155,7 @@ impl CellRules {
         Ok(())
     }
 
-    /// A column of integers with a gap is one of doubles in pandas, which writes `3.0`. R writes `1e+05`.
+    /// pandas stores an integer column with missing values as doubles, and writes `3.0`. R writes `1e+05`.
     fn write_integer(&self, out: &mut String, cell: &str) -> Result<(), String> {
         if is_digits(cell) && !cell.starts_with('0') {
             out.push_str(cell);

@@ -18,7 +18,7 @@ pub(super) struct SheetColumn {
     pub(super) null_words: Vec<String>,
     pub(super) bare_null_words: Vec<&'static str>,
     has_numbers: bool,
-    /// The row and the text of the first cell of that reading.
+    /// The row number and the text of the first cell that was read as text.
     first_text: Option<(u64, String)>,
     first_ambiguous: Option<(u64, String)>,
     first_bad_date: Option<(u64, String)>,
@@ -36,7 +36,7 @@ pub(super) enum CellType {
     Unknown,
 }
 
-/// The words of databases. Unlike the others, they are seldom ordinary text.
+/// How databases spell null. Unlike other such words, these are seldom ordinary text.
 pub(super) const DATABASE_NULLS: [&str; 2] = ["NULL", r"\N"];
 
 impl SheetColumn {
@@ -78,7 +78,8 @@ impl SheetColumn {
         let is_letter = |(_, cell): &(_, &str)| matches!(*cell, "t" | "f");
         let is_quoted_text = has_bare_numbers
             && cells.iter().all(|(row, cell)| row.quoted[self.at] && !cell.contains(','));
-        // A word such as "unknown" leaves the other cells numbers. A code such as 01067 shows that they are codes too.
+        // A word such as "unknown" does not stop the other cells from being numbers. But a code such as 01067 shows that they are
+        // codes too.
         let has_codes = cells.iter().zip(&readings).any(|((_, cell), reading)| {
             *reading != CellReading::Number && cell.contains(|one: char| one.is_ascii_digit())
         });

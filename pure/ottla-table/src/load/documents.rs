@@ -14,7 +14,7 @@ pub(super) struct JsonDocuments {
     /// The documents and the line breaks before the pending text.
     count: u64,
     lines: u64,
-    /// The bytes of the next document that have been passed, and the state behind them.
+    /// The bytes of the next document that have been scanned, and the scanner's state after them.
     scanned: usize,
     depth: usize,
     strings: StringTracker,

@@ -150,7 +150,7 @@ fn looks_like_json(text: &str) -> bool {
     matches!((signs.next(), signs.next()), (Some(b'{'), Some(b'"')) | (Some(b'['), Some(b'{')))
 }
 
-/// Up to `count` rows behind the first `skipped` ones.
+/// Up to `count` rows after the first `skipped` ones.
 pub(super) fn sample(
     text: &str,
     has_ended: bool,
@@ -243,7 +243,7 @@ fn check_header(rows: &[SampleRow], at: usize) -> Result<(), String> {
     }
 }
 
-/// The look of a cell that is seldom the name of a column. That of a time or a code is its punctuation.
+/// The pattern of a cell that looks like a value and not like a column name. For a time or a code, the pattern is its punctuation.
 fn value_look(cell: &str) -> Option<String> {
     let cell = cell.trim();
     let digits = cell.bytes().filter(u8::is_ascii_digit).count();

@@ -118,7 +118,7 @@ impl RowShape {
         Ok(shape)
     }
 
-    /// A file that has NULL among its numbers means the same by it among its texts.
+    /// If a file has NULL in a numeric column, NULL also means null in its text columns.
     fn share_null_words(&mut self, sample: &[SampleRow]) {
         for word in DATABASE_NULLS {
             let has_word = |column: &SheetColumn| {

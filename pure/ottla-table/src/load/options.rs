@@ -25,7 +25,7 @@ pub struct LoadOptions {
     pub utc_offset: Option<UtcOffset>,
     pub quoting: Option<CellQuoting>,
     pub layout: Option<FileLayout>,
-    /// These three name a column as the file does.
+    /// This field and the next two name a column as the file spells it.
     pub types: Vec<ColumnChoice<ColumnType>>,
     pub renamed: Vec<ColumnChoice<String>>,
     pub dropped: Vec<String>,

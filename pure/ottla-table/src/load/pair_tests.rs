@@ -1,4 +1,4 @@
-//! Export and load are inverses. Seeded records pass both, with the guard for spreadsheets and without it.
+//! Export and load are inverses. Random records pass through both, with and without the escaping of formulas.
 
 use ottla_random::SplitMix;
 use serde_json::{Map, Value, json};

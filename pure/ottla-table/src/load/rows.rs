@@ -3,7 +3,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct CsvDialect {
     pub(super) delimiter: u8,
-    /// Without them a quote is a sign like any other, as in the files of many databases.
+    /// If false, a quote is an ordinary character, as in the files of many databases.
     pub(super) has_quotes: bool,
     /// Whether a space follows each delimiter, as people type it. Spaces around a cell are then no part of it.
     pub(super) has_padding: bool,
@@ -14,7 +14,7 @@ pub(super) struct CsvRows {
     /// The cells of the current row without their quotes. Each has its end, and whether it had quotes.
     text: String,
     ends: Vec<(usize, bool)>,
-    /// The bytes of the input that belong to an unfinished row, and the place behind them.
+    /// The bytes of the input that belong to an unfinished row, and the parser's state after them.
     read: usize,
     place: CellPlace,
     is_quoted: bool,
@@ -30,9 +30,9 @@ enum CellPlace {
     Plain,
     InQuotes,
     /// The quote ends the cell, unless a second one follows.
-    BehindQuote,
-    /// In the padding behind a closing quote.
-    BehindCell,
+    AfterQuote,
+    /// In the padding after a closing quote.
+    AfterCell,
 }
 
 pub(super) struct CsvRow<'a> {
@@ -63,7 +63,7 @@ impl CsvRows {
         }
     }
 
-    /// The row at `start` of the text, once it is complete. `start` then moves behind it. The text may grow between calls.
+    /// The row at `start` of the text, once it is complete. `start` then moves past it. The text may grow between calls.
     pub(super) fn next<'a>(
         &'a mut self,
         text: &'a str,
@@ -117,14 +117,14 @@ impl CsvRows {
             let begin = at;
             at += 1;
             match (self.place, bytes[begin]) {
-                (CellPlace::InQuotes, b'"') => self.place = CellPlace::BehindQuote,
+                (CellPlace::InQuotes, b'"') => self.place = CellPlace::AfterQuote,
                 (CellPlace::InQuotes, _) => {
                     while at < length && bytes[at] != b'"' {
                         at += 1;
                     }
                     self.text.push_str(&input[begin..at]);
                 }
-                (CellPlace::BehindQuote, b'"') => {
+                (CellPlace::AfterQuote, b'"') => {
                     self.text.push('"');
                     self.place = CellPlace::InQuotes;
                 }
@@ -137,8 +137,8 @@ impl CsvRows {
                 }
                 (_, byte) if byte == delimiter => self.end_cell(),
                 (CellPlace::Start, b' ') if has_padding => {}
-                (CellPlace::BehindQuote | CellPlace::BehindCell, b' ') if has_padding => {
-                    self.place = CellPlace::BehindCell;
+                (CellPlace::AfterQuote | CellPlace::AfterCell, b' ') if has_padding => {
+                    self.place = CellPlace::AfterCell;
                 }
                 (CellPlace::Start, b'"') if has_quotes => {
                     self.is_quoted = true;
@@ -196,7 +196,7 @@ impl<'a> CsvRow<'a> {
         (0..self.len()).map(|at| self.cell(at))
     }
 
-    /// Some old programs end a file with the sign SUB.
+    /// Some old programs end a file with the control character SUB.
     pub(super) fn is_blank(&self) -> bool {
         self.text.trim_start().is_empty() || self.text == "\x1a"
     }

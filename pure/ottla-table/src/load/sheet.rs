@@ -46,7 +46,7 @@ enum SheetShape {
 const SAMPLE_LINES: usize = 1000;
 /// A longer quoted cell with line breaks most likely lacks its closing quote. It would take the rest of the file.
 const OPEN_CELL_BYTES_MAX: usize = 8 << 20;
-/// The plan names so many columns.
+/// The plan names this many columns.
 const PLANNED_MAX: usize = 100;
 const QUOTES_ADVICE: &str = "--quotes none reads a quote as a sign like any other";
 
@@ -288,7 +288,8 @@ impl OpenSheet {
         RowShape::new(names, &input, schemas).map(SheetShape::Table)
     }
 
-    /// Files with tabs often have no quoting, so the doubt ends their load. Other files nearly always have it.
+    /// Files with tabs often have no quoting, so quotes that may hide rows are an error there. Other files nearly always use
+    /// quoting.
     fn check_quotes(&mut self, row: &CsvRow<'_>, options: &LoadOptions) -> Result<(), String> {
         let delimiter = self.layout.dialect.delimiter;
         let is_table = matches!(self.shape, Some(SheetShape::Table(_)));

@@ -1,3 +1,5 @@
+//! Tests of loading CSV and JSON files as records.
+
 use ottla_schema::{JsonStyle, SchemaFormat};
 
 use super::*;

@@ -1,4 +1,4 @@
-//! Gives the consumer groups and the share groups of a restored topic their places, and the settings that they lack.
+//! Sets the offsets of the consumer groups and share groups of a restored topic, and the settings that they lack.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,11 +25,11 @@ use crate::committed_reader::replay;
 use crate::error::{BackupError, BackupResult};
 use crate::reader::PackAccess;
 
-/// The groups that a topic has in a point, by name and partition.
+/// The groups that a topic has in a restore point, by name and partition.
 #[derive(Default)]
 pub(super) struct StoredGroups {
     consumers: BTreeMap<Str, BTreeMap<i32, (i64, Str)>>,
-    /// Each with its first unfinished job.
+    /// The share groups, each with the offset of its first unfinished record.
     queues: BTreeMap<Str, BTreeMap<i32, (i64, QueueProgress)>>,
 }
 
@@ -167,7 +167,8 @@ impl StoredGroups {
     }
 }
 
-/// Sets the keys of the point that the group lacks. Those that it has are newer. Says so if its dead-letter topic is missing.
+/// Sets the keys of the restore point that the group lacks. Those that it has are newer. Says so if its dead-letter topic is
+/// missing.
 async fn add_settings<E: Env>(
     client: &Client<E>,
     point: &BackupPoint,

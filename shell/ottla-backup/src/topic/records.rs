@@ -70,7 +70,7 @@ impl<'a, E: Env> TopicLoader<'a, E> {
         schemas: &mut UsedSchemas,
     ) -> BackupResult {
         while let Some((index, codec, records)) = reader.next().await? {
-            // Two producers keep no order between their records.
+            // Two producers do not keep the order between their records, so wait for the previous one when the codec changes.
             let is_switch =
                 self.partitions[index].codec.replace(codec).is_some_and(|last| last != codec);
             self.confirm(if is_switch { 0 } else { SENT_MAX }).await?;
@@ -89,7 +89,7 @@ impl<'a, E: Env> TopicLoader<'a, E> {
         }
     }
 
-    /// Reads the topic, and compares it with the records of the point.
+    /// Reads the topic, and compares it with the records of the restore point.
     pub(super) async fn compare(&self, restored: &mut RestoredTopic) -> BackupResult {
         let places = Vec::from_iter(self.partitions.iter().map(|one| one.place.clone()));
         let ends =
@@ -119,7 +119,8 @@ impl<'a, E: Env> TopicLoader<'a, E> {
         let offset = self.translations[index].next(record.offset);
         let LoadedPartition { place, end, digest, .. } = &mut self.partitions[index];
         digest.add(&record);
-        // Any record of another producer before this one would have moved it.
+        // Check the last record of the earlier restore. If another producer had written to the topic, it would be at another
+        // offset.
         if offset + 1 == *end {
             let stored = RecordWalk::new(self.client, place, offset..*end).next().await?;
             if stored != Some(Record { offset, ..record }) {

@@ -16,7 +16,7 @@ use crate::committed_reader::replay;
 use crate::error::BackupResult;
 use crate::reader::PackAccess;
 
-/// The schemas of a point, and those of them that the restored records name.
+/// The schemas of a restore point, and those of them that the restored records name.
 #[derive(Default)]
 pub(super) struct UsedSchemas {
     definitions: SchemaDefinitions,

@@ -53,7 +53,7 @@ impl TopicPlan {
                 replicas < original.replicas
                     && values[*key].parse().is_ok_and(|least: usize| least > replicas)
             }
-            // Such a topic has no local retention other than its retention, which the restore pauses.
+            // For such a topic the local retention must equal the total retention, which the restore pauses.
             key if is_tier_read_only && key.starts_with("local.retention.") => true,
             key => wanted.without_tier && is_tier_key(key),
         };
@@ -102,7 +102,7 @@ impl TopicPlan {
         Ok(create_exactly(target, &self.new_topic(&settings)).await?)
     }
 
-    /// Ends the settings of the load, and compares the topic with its original.
+    /// Replaces the temporary settings of the load by the final ones, and compares the topic with its original.
     pub(super) async fn finish<E: Env>(
         self,
         target: &Client<E>,
@@ -127,7 +127,7 @@ impl TopicPlan {
             let copy = copy.unwrap_or_default();
             let faults = setting_differences(&self.original, &copy, &keys);
             looks += 1;
-            // The controller answers before all brokers know.
+            // The controller answers before all brokers know the new settings, so check a few times.
             if faults.is_empty() || looks == LOOKS_MAX {
                 break (copy, faults);
             }

@@ -138,7 +138,7 @@ fn a_schema_that_the_target_lacks_or_has_replaced_is_a_fault() {
     });
 }
 
-/// Goal: the first, a middle and the last pack cost their own offsets, in both kinds of restore.
+/// Goal: damage to the first, a middle or the last pack loses only that pack's offsets, in both kinds of restore.
 #[test]
 fn a_damaged_pack_costs_its_own_records() {
     for victim in 0..3 {

@@ -1,4 +1,4 @@
-//! A name is not an identity: topics that were created again, and clusters that have lost their disks.
+//! Backups identify topics and clusters by id, not by name: recreated topics, and clusters that have lost their disks.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use ottla_env::store::Store;
 
 use crate::site::{Site, options, run, wanted};
 
-/// Removes the fields that a point of release 0.4.0 lacks, as far as a restore looks at them.
+/// Removes the fields that a restore point of release 0.4.0 lacks, as far as a restore looks at them.
 async fn forget_deleted_topics(site: &Site<'_>) {
     for (name, bytes) in
         site.store.objects().into_iter().filter(|(name, _)| name.starts_with("points/"))

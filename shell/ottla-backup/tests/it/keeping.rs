@@ -167,7 +167,7 @@ fn a_key_whose_tombstone_came_and_went_between_two_points_stays_deleted() {
     });
 }
 
-/// Goal: a node that goes back to an earlier disk gives offsets again, in the same leader epoch.
+/// Goal: the backup notices a node that goes back to an earlier disk, and so reuses offsets in the same leader epoch.
 #[test]
 fn a_log_that_was_truncated_is_copied_again_whether_it_is_shorter_or_longer() {
     for later in [100..105, 100..150] {

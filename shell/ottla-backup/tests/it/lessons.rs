@@ -1,4 +1,4 @@
-//! Faults that other backup tools have had.
+//! Regression tests for faults that backup tools are known to have.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -103,7 +103,8 @@ fn the_holes_and_the_empty_batches_of_a_compacted_topic_are_passed() {
     });
 }
 
-/// Goal: a leader that has lost a segment sends the same as this topic, which was compacted earlier.
+/// Goal: missing offsets in a topic without compaction are reported. Method: the topic was compacted earlier, so its leader sends
+/// the same as one that has lost a segment.
 #[test]
 fn a_hole_in_a_topic_that_is_not_compacted_is_reported_once() {
     run(13, 1, async |site| {

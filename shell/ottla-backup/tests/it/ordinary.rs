@@ -1,4 +1,4 @@
-//! Ordinary clusters get their backup: with quotas, with many compacted topics, beside a regular writer, and for long.
+//! Backups work in ordinary conditions: with quotas, with many compacted topics, beside a scheduled backup, and over a long time.
 
 use std::time::Duration;
 
@@ -143,7 +143,8 @@ fn a_run_by_hand_keeps_the_longer_history() {
     });
 }
 
-/// Goal: 150 points cost a restore a few requests, each point stays whole, and replaced packs leave the store.
+/// Goal: after 150 restore points, a restore needs only a few requests, each restore point stays complete, and merged packs are
+/// deleted.
 #[test]
 fn the_requests_of_a_restore_do_not_grow_with_the_points() {
     run(6, 1, async |site| {

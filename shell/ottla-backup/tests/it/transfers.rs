@@ -20,7 +20,7 @@ use crate::site::{Site, number, options, run};
 /// The time of each commit that was acknowledged.
 type Commits = Arc<Mutex<Vec<i64>>>;
 
-/// Goal: no point has a part of a transaction, or lacks one that was committed well before it.
+/// Goal: no restore point has a part of a transaction, or lacks one that was committed well before it.
 #[test]
 fn every_point_restores_to_the_same_total_whatever_fails() {
     let number = |name, usual| std::env::var(name).map_or(usual, |text| text.parse().unwrap());
@@ -32,7 +32,7 @@ fn every_point_restores_to_the_same_total_whatever_fails() {
                 use_older_transactions(site).await;
             }
             site.create("accounts", ACCOUNTS, &[]).await;
-            // On a slow network the markers take long, and holds run out.
+            // On a slow network the markers take long, and the brokers' delays of commits expire.
             site.sim.set_network_delay(Duration::from_millis(1), Duration::from_millis(25));
             let (tellers, commits) = (site.sim.node("tellers"), Commits::default());
             for teller in 0..TELLERS {
@@ -72,7 +72,7 @@ async fn disturb(site: &Site<'_>, kind: u64) {
     match kind {
         1 => sim.kill(&machine),
         2 => sim.power_cut(&machine),
-        // The backup still reaches the node, which takes itself for the leader.
+        // The backup still reaches the node, which still believes that it is the leader.
         _ => others.iter().for_each(|other| sim.cut(&machine, other)),
     }
     sim.sleep(Duration::from_millis(sim.random_below(if kind == 3 { 15_000 } else { 3_000 })))

@@ -16,7 +16,8 @@ use ottla_protocol::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use crate::change::{ActionForm, ChangeDone, ConsoleChange};
 use crate::frame;
 
-/// The parts of a holder: Kafka's name, the page's name, and the flags for one and for each.
+/// The parts of a quota entity. Each has Kafka's name, the name on the page, the flag for a named entity and the flag for the
+/// default.
 const PARTS: [(&str, &str, &str, &str); 3] = [
     ("user", "user", "--for-user", "--each-user"),
     ("client-id", "client id", "--for-client", "--each-client"),

@@ -43,7 +43,7 @@ pub(super) async fn reset(
     ConsoleChange::new(command, work).with_preview(&preview)
 }
 
-/// The place, also as `ottla group seek` takes it.
+/// The position to reset to, and its spelling for `ottla group seek`.
 fn goal(form: &ActionForm) -> HttpResult<(OffsetGoal, String)> {
     let number = |field: &str, name: &str| -> HttpResult<i64> {
         let number = form.number::<i64>(field)?.filter(|number| *number >= 0);

@@ -53,7 +53,7 @@ pub(super) async fn part(call: HttpCall) -> HttpResult<HttpResponse> {
         "value" => record.value.take(),
         _ => None,
     };
-    // Otherwise the bytes would count twice.
+    // Drop the record now, or its bytes would be accounted for twice.
     drop(record);
     let bytes = bytes.ok_or_else(|| HttpError::new(404, format!("the record has no {part}")))?;
     let bytes = call.node()?.memory.hold(bytes.len())?.with(bytes);
@@ -87,7 +87,7 @@ pub(super) async fn list(call: HttpCall) -> HttpResult<HttpResponse> {
     Ok(frame::as_file(&name, response))
 }
 
-/// A file cannot say that it lacks records, so it fails.
+/// Fails if the scan skipped a partition, because a downloaded file has no way to say that it lacks records.
 fn check_complete(scan: &RecordScan) -> HttpResult<()> {
     if scan.faults.is_empty() {
         Ok(())
@@ -123,7 +123,7 @@ impl TableShape {
         Ok(TableShape { fields: Arc::new(fields), rows })
     }
 
-    /// Programs read these files too, so only an address with `bom=true` gets the mark that Excel needs.
+    /// Programs read these files too, so only a URL with `bom=true` gets the byte order mark that Excel needs.
     fn header(&self, call: &HttpCall) -> String {
         let has_mark = self.fields.needs_mark && call.queries("bom").any(|flag| flag == "true");
         let mark = if has_mark { export::BYTE_ORDER_MARK } else { "" };

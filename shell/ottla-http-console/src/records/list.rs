@@ -1,5 +1,5 @@
-//! The page of a topic's records, and the stream that continues its list. A stream is lines of JSON behind a POST,
-//! because a position of many partitions does not fit an address.
+//! The page of a topic's records, and the stream that continues its list. The stream is JSON lines in response to a POST, because a
+//! position in many partitions does not fit into a URL.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +49,7 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<TopicRecordsPage> {
             false => {
                 Err(HttpError::new(403, "you need the right READ on this topic to see its records"))
             }
-            // A refresh takes only the numbers in the head.
+            // An automatic refresh needs only the numbers at the top of the page, so read no records.
             true if call.header("ottla-refresh").is_some() => Ok(Default::default()),
             true => first_records(Arc::clone(&call)).await,
         }
@@ -121,7 +121,7 @@ pub(super) async fn stream(call: HttpCall, form: &ActionForm) -> HttpResult<Http
             let mut records = RecordLines::default();
             let is_done = gather(&query, &mut scan, &mut records, (count, REPORT_EVERY)).await?;
             count -= records.lines.len();
-            // A partition that does not answer keeps its place for a later try.
+            // A partition that does not answer keeps its position for a later try.
             let position = resumed.clone().into_iter().chain(scan.position()).collect();
             let step = ListStep {
                 next: query::write_position(&position),
@@ -157,8 +157,8 @@ impl ListStep {
     }
 }
 
-/// A stream that ends with the error of `write`, if it has one. The empty lines between show a client that has left,
-/// which drops `write` with all its reads.
+/// A stream that ends with the error of `write`, if it has one. Empty keep-alive lines detect a client that has disconnected, which
+/// drops `write` with all its reads.
 pub(super) fn lines<F>(
     call: Arc<HttpCall>,
     write: impl FnOnce(Arc<PieceSender>) -> F + Send + 'static,
@@ -186,7 +186,7 @@ where
         }
         Ok(())
     });
-    // nginx would collect the lines.
+    // Without this header, nginx would buffer the lines.
     response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     response
 }

@@ -1,5 +1,5 @@
-//! The stream of new records. Each step scans back from the ends to those of the last step, and stops when a screen is
-//! full. So a busy topic costs no more than a quiet one.
+//! The live stream of new records. Each step scans backwards from the current end offsets to those of the previous step, and stops
+//! when a screen is full. So a busy topic costs no more than a quiet one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,7 +54,7 @@ struct LiveTail {
     /// The browser has had all records before these offsets.
     ends: TopicPosition,
     client: Client<OsEnv>,
-    /// Each gives the id of its leader when that has new records.
+    /// Long-polling fetches, one per leader. Each completes with its leader's id when that leader has new records.
     waiting: FuturesUnordered<BoxFuture<'static, i32>>,
     watched: BTreeSet<i32>,
 }
@@ -85,7 +85,7 @@ impl LiveTail {
         }
     }
 
-    /// The newest records behind `ends`, and their number.
+    /// The newest records at or after the offsets in `ends`, and their number.
     async fn step(
         &mut self,
         leaders: TopicLeaders,
@@ -127,7 +127,7 @@ impl LiveTail {
         Ok((ListStep { next, ends, passed, ..ListStep::of(&scan, &records) }, count))
     }
 
-    /// Asks each leader to answer when it has a new record, unless an earlier question is still open.
+    /// Sends each leader a fetch that waits for a new record, unless an earlier one is still in flight.
     fn watch(&mut self, leaders: TopicLeaders, partitions: Vec<i32>) {
         let leaders = TopicLeaders { client: self.client.clone(), ..leaders };
         for (leader, led) in leaders.by_leader(partitions) {

@@ -1,4 +1,4 @@
-//! The list that an address asks for: its partitions, its beginning, its search, and the look of its rows.
+//! The query in the URL of a record list: its partitions, its starting point, its search, and how its rows are shown.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,9 +18,9 @@ use super::sought::SoughtText;
 use super::stored::{KnownSchemas, StoredRecord};
 use crate::leaders::{TopicLeaders, TopicPosition};
 
-/// Larger records are put into words in a turn.
+/// Larger records are formatted in a worker slot, off the network threads.
 const INLINE_BYTES_MAX: usize = 16 << 10;
-/// That work makes copies of a record, with escapes.
+/// Formatting needs this many times a record's size, because of copies and escapes.
 const WORDING_COPIES: usize = 16;
 const COLUMNS_MAX: usize = 12;
 
@@ -50,8 +50,8 @@ impl RecordQuery {
         RecordQuery::new(call, ListStart::Newest)
     }
 
-    /// The same records for a file. A file may be loaded again. With the newest record first, the oldest value of each
-    /// key would then win, and deleted keys would be back.
+    /// The same query in log order, for a download. The file may be loaded into a topic again. If the newest record came first, the
+    /// oldest value of each key would then win, and deleted keys would come back.
     pub(super) fn in_log_order(call: Arc<HttpCall>) -> HttpResult<Arc<RecordQuery>> {
         RecordQuery::new(call, ListStart::Offset(0))
     }
@@ -133,7 +133,7 @@ impl RecordQuery {
     pub(super) async fn scan(&self, resumed: Option<&TopicPosition>) -> HttpResult<RecordScan> {
         let (mut leaders, partitions) = self.leaders()?;
         if self.search.is_some() {
-            // Connections of its own: under a quota they stand still, and the caller's other pages must not.
+            // Use separate connections: a quota may throttle them, and that must not stall the caller's other pages.
             leaders.client = ottla_on_os::client_of(&self.call.node()?.gateway, &self.call.caller);
         }
         let at_time = match self.start {
@@ -240,7 +240,7 @@ fn columns_of(text: &str) -> HttpResult<Option<ExportColumns>> {
     columns.transpose().map_err(|problem| HttpError::new(422, problem))
 }
 
-/// Keeps the work on a record from the network threads if it is large, or may be with its schema.
+/// Runs the work on a record off the network threads if the record is large, or may become large when it is decoded.
 pub(super) async fn away_if_large<T: Send + 'static>(
     call: &HttpCall,
     record: StoredRecord,

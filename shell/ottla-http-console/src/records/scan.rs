@@ -23,7 +23,7 @@ use crate::leaders::{EARLIEST, FetchOrder, TopicLeaders, TopicPosition};
 /// Limits for one round of reads: the partitions, and the bytes of all leaders.
 const ROUND_PARTITIONS_MAX: usize = 256;
 const ROUND_BYTES: usize = USUAL_BYTES_MAX;
-/// The records that wait for their turn, in all partitions.
+/// The most bytes of buffered records, in all partitions together.
 const KEPT_BYTES_MAX: usize = 8 << 20;
 const EMPTY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -45,7 +45,7 @@ pub(super) struct RecordScan {
 pub(super) enum ScanStep {
     /// Its schemas have been looked up.
     Found(StoredRecord),
-    /// The scan has read on.
+    /// The scan has advanced without finding a record.
     Moved,
     End,
 }
@@ -106,7 +106,7 @@ impl RecordScan {
 
     /// If its future is dropped, no record is lost.
     pub(super) async fn step(&mut self) -> HttpResult<ScanStep> {
-        // Smaller is sooner.
+        // A lower rank comes earlier in the order of the scan.
         let rank = |millis: i64| if self.is_backward { !millis } else { millis };
         let usable =
             || self.partitions.iter().filter(|(index, _)| !self.faults.contains_key(index));
@@ -255,7 +255,7 @@ impl RecordScan {
             .collect()
     }
 
-    /// The offsets behind the position, in the partitions that can be read.
+    /// The number of offsets that remain to be scanned, in the partitions that can be read.
     pub(super) fn left(&self) -> i64 {
         let usable = self.partitions.iter().filter(|(index, _)| !self.faults.contains_key(index));
         usable
@@ -264,7 +264,7 @@ impl RecordScan {
             .fold(0, i64::saturating_add)
     }
 
-    /// The records before the position that the filter could not judge, and the reason for one that is unfit.
+    /// Counts the scanned records on which the filter could not be evaluated, and returns the reason for the first failure.
     pub(super) fn misses(&self) -> (FilterMisses, Option<String>) {
         let each = self.partitions.values().map(PartitionScan::passed_misses);
         let reason = self.search.as_ref().and_then(|search| search.first_unfit.get().cloned());

@@ -1,5 +1,5 @@
-//! Decides whether a record has the text that a user looks for, and passes the filter. A record with a schema is judged
-//! as its JSON.
+//! Decides whether a record has the text that a user looks for, and passes the filter. A record with a schema is matched in its
+//! decoded JSON form.
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
@@ -37,7 +37,8 @@ impl RecordSearch {
         self.text.as_ref().is_none_or(|text| text.may_be_in(batch))
     }
 
-    /// `may_be_in` is the outcome for the record's batch. Schemas that have not been looked up are added to `lacking`.
+    /// `may_be_in` is the result of the quick pre-check of the record's batch. Schemas that have not been looked up yet are added
+    /// to `lacking`.
     pub(super) fn judge(
         &self,
         (partition, record): (i32, &RecordRef<'_>),
@@ -86,7 +87,7 @@ impl RecordSearch {
             true => FilterVerdict::Unfit(format!("the record has more than {HEADERS_MAX} headers")),
             false => filter.judge(&view).map_err(|refusal| HttpError::new(422, refusal))?,
         };
-        // With a lacking schema, the batch is judged again.
+        // If a schema is still missing, the batch will be evaluated again, so this failure is not final.
         if let (FilterVerdict::Unfit(reason), true) = (&verdict, lacking.is_empty()) {
             self.first_unfit
                 .get_or_init(|| format!("offset {offset} of partition {partition}: {reason}"));

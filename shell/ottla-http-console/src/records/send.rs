@@ -25,7 +25,7 @@ use crate::leaders;
 const RECORDS_MAX: usize = 10_000;
 const DELIVERY_MAX: Duration = Duration::from_secs(25);
 
-/// The way from the text of a field to bytes.
+/// How the text of a form field is converted to bytes.
 pub(super) enum TypedFormat {
     Text,
     Hex,

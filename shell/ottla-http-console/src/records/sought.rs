@@ -1,5 +1,5 @@
-//! A text that a user looks for. It is found in the stored bytes, and in each form that the pages give them: JSON with
-//! other escapes and spaces, an integer, hex digits, and a header as `name=value`.
+//! A search text. It matches the stored bytes, and also each form in which the pages show them: JSON with other escapes and
+//! spacing, an integer, hex digits, and a header as `name=value`.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -53,12 +53,13 @@ impl SoughtText {
         self.pattern.find(bytes).map(|hit| hit.range())
     }
 
-    /// False if the bytes of no record in a batch have the text. One pass is much quicker than one for each record.
+    /// A quick pre-check: false if no record in the batch contains the text in its bytes. One pass over the batch is much faster
+    /// than one per record.
     pub(super) fn may_be_in(&self, batch: &[u8]) -> bool {
         self.is_regex || self.pattern.is_match(batch)
     }
 
-    /// `may_be_in` is the outcome for the batch. `as_number` says that the list shows all such bytes as an integer.
+    /// `may_be_in` is the result of the pre-check of the batch. `as_number` says that the list shows all such bytes as an integer.
     pub(super) fn is_in(&self, bytes: &[u8], may_be_in: bool, as_number: bool) -> bool {
         let has = |text: &str| self.pattern.is_match(text.as_bytes());
         let as_integer = || {
@@ -68,7 +69,7 @@ impl SoughtText {
                 has(&number.to_string()) || !self.is_regex && has(&format!("({number})"))
             })
         };
-        // The pattern of a plain text has these forms in itself.
+        // Only a regular expression needs this. The pattern of a plain text already covers the JSON forms.
         let as_json = || {
             let json = payload::readable(bytes).filter(|text| payload::is_json(text));
             json.is_some_and(|json| {

@@ -21,8 +21,8 @@ use ottla_schema::limits::MAX_CACHED_SCHEMA_BYTES;
 use ottla_schema::{JsonStyle, ParsedSchema, SchemaFormat, TypedJson, framing};
 use ottla_table::{PartView, RecordView};
 
-/// Binary data often looks like an id, and each unknown one costs a request. After so many of them, only ids that a
-/// registry may really have given are looked up.
+/// Binary data often looks like an id, and each unknown one costs a request. After this many of them, only ids that a registry may
+/// really have given are looked up.
 const UNKNOWN_MAX: usize = 16;
 const LIKELY_ID_MAX: i32 = 1 << 20;
 const NAMES_MAX: usize = 1024;
@@ -30,7 +30,7 @@ const NAMES_MAX: usize = 1024;
 const HEADERS_KEPT_MAX: usize = 10_000;
 const LOOK_UP_MAX: Duration = Duration::from_secs(2);
 
-/// A copy, so that it does not keep the answer that it came in.
+/// A copy of a record, so that it does not keep the whole fetch response in memory.
 #[derive(Debug, Clone)]
 pub(super) struct StoredRecord {
     pub(super) partition: i32,
@@ -40,7 +40,7 @@ pub(super) struct StoredRecord {
     pub(super) transaction: Option<TransactionMark>,
     pub(super) key: Option<Vec<u8>>,
     pub(super) value: Option<Vec<u8>>,
-    /// The first of `headers_count`.
+    /// The first headers. The record has `headers_count` in all.
     headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     pub(super) headers_count: usize,
     size: usize,
@@ -133,7 +133,7 @@ pub(super) fn size_of_parts<'a>(
 /// A key or value that seems to name a schema.
 pub(super) struct FramedPayload<'a> {
     pub(super) name: SchemaName,
-    /// The bytes behind the name.
+    /// The payload after the schema id.
     pub(super) rest: &'a [u8],
     whole: &'a [u8],
 }
@@ -162,7 +162,7 @@ impl<'a> FramedPayload<'a> {
 pub(super) struct KnownSchemas {
     found: BTreeMap<SchemaName, Option<Arc<ParsedSchema>>>,
     unknown: usize,
-    /// The topic of the records, and their reader. Without them nothing is found.
+    /// The topic of the records, and who reads them. If `None`, no schema is found.
     scope: Option<(String, SchemaAudience)>,
     /// The memory of the schemas in `found`.
     held_bytes: usize,
@@ -232,7 +232,7 @@ impl KnownSchemas {
         self.decode(framed).map(|(_, json)| json)
     }
 
-    /// Shows a record to a filter or an export. It lacks its place.
+    /// Presents a record to a filter or an export. The view lacks the record's position in the log.
     pub(super) fn view<T>(
         &self,
         record: &StoredRecord,
@@ -254,7 +254,8 @@ impl KnownSchemas {
         Some((schema, json.ok()?.ok()?))
     }
 
-    /// Whether the JSON of a part gives its bytes again. It lacks, for example, the fields that its schema does not know.
+    /// Whether encoding a part's JSON again gives the same bytes. It may not, for example if the bytes have fields that the schema
+    /// does not know.
     pub(super) fn can_rewrite(&self, record: &StoredRecord, part: RecordPart, json: &str) -> bool {
         let compare = || {
             let framed = record.framed(part)?;

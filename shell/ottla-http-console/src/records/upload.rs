@@ -46,14 +46,14 @@ const FLAGS: [(&str, &str); 11] = [
     ("--layout", "Layout"),
     ("--columns", "Names of the columns"),
 ];
-/// Those that take a list, and repeat their flag.
+/// The form fields that take a list. Their flag is repeated for each item.
 const LIST_FLAGS: [(&str, &str); 4] = [
     ("--type", "Types"),
     ("--rename", "New names"),
     ("--drop", "Columns to drop"),
     ("--null-word", "Words for null"),
 ];
-/// The words of the form for other texts of the loader.
+/// Replacements that adapt other messages of the loader to the form.
 const PHRASES: [(&str, &str); 7] = [
     ("--decimal comma or --decimal point", "a “Decimal mark”"),
     ("--utc-offset Z or --utc-offset +01:00", "a “UTC offset” such as Z or +01:00"),
@@ -142,7 +142,8 @@ async fn format_of(
     })
 }
 
-/// A text of the loader, with the labels of the form for its flags. Text in quotes comes from the file, and stays.
+/// Rewrites a message of the loader so that it names the form's labels instead of command-line flags. Quoted text comes from the
+/// file, and is not changed.
 fn in_own_words(text: &str) -> String {
     let worded = |words: &str| {
         let words =

@@ -28,13 +28,13 @@ const READ_BYTES_MIN: usize = 16 << 10;
 const READ_BYTES_MAX: usize = USUAL_BYTES_MAX / 2;
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
 
-/// The rules for all partitions of a scan.
+/// The filtering rules and limits that apply to all partitions of a scan.
 #[derive(Clone, Copy)]
 pub(super) struct SiftRules<'a> {
     pub(super) is_backward: bool,
     pub(super) search: Option<&'a RecordSearch>,
     pub(super) schemas: &'a KnownSchemas,
-    /// A larger record is not kept, but read again when its turn comes.
+    /// A larger record is not buffered, but read again when it is needed.
     pub(super) record_bytes_max: usize,
     pub(super) shows_aborted: bool,
     pub(super) memory: &'a Arc<HttpMemory>,
@@ -59,7 +59,8 @@ pub(super) struct FoundRecord {
     pub(super) offset: i64,
     pub(super) timestamp: i64,
     pub(super) whole: Option<StoredRecord>,
-    /// Those before this record: in its window by offsets, and once it is ready, in the scan of its partition.
+    /// Counts the records before this one on which the filter could not be evaluated: at first within its window, and once the
+    /// record is ready, within the whole scan of its partition.
     misses: FilterMisses,
 }
 
@@ -67,15 +68,15 @@ pub(super) struct FoundRecord {
 pub(super) struct PartitionScan {
     /// The offsets that have not been read.
     pub(super) unread: Range<i64>,
-    /// The time of the record beside them. `None` before the first one.
+    /// The timestamp of the last record that was read, next to the unread offsets. `None` before the first record.
     pub(super) reached_ms: Option<i64>,
     /// In the order of the scan.
     pub(super) ready: VecDeque<FoundRecord>,
-    /// The records in the offsets that were read which the filter could not judge.
+    /// Counts the records read so far on which the filter could not be evaluated.
     misses: FilterMisses,
     /// The window that has been read in part.
     window: Option<ScanWindow>,
-    /// The offsets of the next window.
+    /// The size of the next window, in offsets.
     span: i64,
     bytes_per_offset: f64,
 }
@@ -113,7 +114,7 @@ impl PartitionScan {
         }
     }
 
-    /// Those outside of [`Self::rest`], so that a scan which goes on from there counts none twice.
+    /// The filter misses outside [`Self::rest`], so that a scan which resumes there counts none twice.
     pub(super) fn passed_misses(&self) -> FilterMisses {
         self.ready.front().map_or(self.misses, |first| first.misses)
     }
@@ -207,7 +208,7 @@ impl PartitionScan {
             self.window = Some(read);
             return;
         }
-        // A full window may have left out records, so the scan goes on beside the last one that it has kept.
+        // A full window may have left out records, so the scan continues next to the last one that it has kept.
         let is_full = read.found.len() >= KEPT_MAX;
         for one in &mut read.found {
             one.misses =
@@ -300,7 +301,7 @@ impl ScanWindow {
     }
 }
 
-/// A batch does not tell its unpacked size, so each try gets twice the memory of the last.
+/// A batch does not state its decompressed size, so each attempt reserves twice the memory of the last.
 fn unpack(codec: Compression, packed: &[u8], memory: &Arc<HttpMemory>) -> Result<Bytes, SiftFault> {
     let mut limit = USUAL_BYTES_MAX;
     loop {

@@ -75,7 +75,7 @@ pub(super) async fn delete(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<
     Ok(change.confirmed_by(&name))
 }
 
-/// The page of a subject has it in a hidden field. The list lets the user type it.
+/// The subject of the form. A subject's page has it in a hidden field; on the list page the user types it.
 fn subject(call: &HttpCall, form: &ActionForm, operation: AclOperation) -> HttpResult<Subject> {
     let subject = match form.text("subject") {
         "" => Subject::new(form.text("name").trim()),
@@ -89,7 +89,7 @@ fn subject(call: &HttpCall, form: &ActionForm, operation: AclOperation) -> HttpR
     Ok(subject)
 }
 
-/// The schema of the form gets the references of the latest version.
+/// Checks the form's schema for compatibility. The schema gets the references of the latest version.
 async fn judge(
     call: &HttpCall,
     subject: &Subject,

@@ -1,5 +1,5 @@
-//! Reads older records for one stream, as its caller. It runs in a task of its own and for one turn only: a client that
-//! takes nothing must not keep a reader from the others.
+//! Reads older records for one event stream, with the caller's permissions. It runs in its own task and holds one of the limited
+//! reader slots for a bounded time (a "turn"), so that a client that reads nothing cannot block the others.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use super::reader::{EventSource, MEMORY_PAUSE};
 use super::tail::{self, TailRead, TopicTail, TopicTails};
 
 const TURN_MAX: Duration = Duration::from_secs(5);
-/// Short, because a stream that has reached the end should go over to the tail.
+/// Short, because a stream that has reached the end should switch to the topic's shared reader (the tail).
 const POLL_MAX: Duration = Duration::from_millis(50);
 
 pub(super) struct BacklogReader {
@@ -38,14 +38,14 @@ pub(super) struct BacklogReader {
 pub(super) enum BacklogPart {
     /// The records of a partition below this offset are deleted.
     Gap { partition: i32, to: i64 },
-    /// `reached` also passes aborted records and the markers of transactions.
+    /// `reached` also advances over aborted records and transaction markers.
     Events { events: Vec<RecordEvent>, reached: StreamOffsets, _memory: HeldMemory },
 }
 
 type PartSender = mpsc::Sender<HttpResult<BacklogPart>>;
 
 impl BacklogReader {
-    /// The parts end with the turn, or when the tail has the rest.
+    /// Starts reading. The channel closes when the turn ends, or when the shared reader has the remaining records.
     pub(super) fn start(self, tails: Arc<TopicTails>) -> mpsc::Receiver<HttpResult<BacklogPart>> {
         let ((sender, parts), env) = (mpsc::channel(1), self.node.env.clone());
         drop(env.spawn("http backlog", async move {
@@ -76,7 +76,7 @@ impl BacklogReader {
         let (ends_at, began_at) = (env.now() + TURN_MAX, self.offsets.clone());
         let mut source = EventSource::new(&node, self.owner.clone(), self.format);
         while env.now() < ends_at && self.is_behind()? {
-            // Half of the memory stays free for the pieces of streams, without which no reader would ever finish.
+            // Half of the memory stays free for sending chunks to clients; without that, no reader could ever finish.
             let Some(mut memory) = node.memory.hold_spare(tail::FETCH_BYTES) else {
                 env.sleep(MEMORY_PAUSE).await;
                 continue;
@@ -116,7 +116,7 @@ impl BacklogReader {
         Ok(matches!(self.tail.read(&mut None, 0, covers)?, TailRead::Behind))
     }
 
-    /// Returns whether there are any.
+    /// Tells the client about records that were deleted before it read them. Returns whether there are any.
     async fn report_gaps(&self, sender: &PartSender) -> HttpResult<bool> {
         let wanted: Vec<_> =
             self.partitions.iter().map(|one| (one.clone(), OffsetSpec::Earliest)).collect();
@@ -125,7 +125,7 @@ impl BacklogReader {
         starts.retain(|one, start| start.offset > self.offsets[&one.partition]);
         for (one, start) in &starts {
             let gap = BacklogPart::Gap { partition: one.partition, to: start.offset };
-            // The next turn finds the gaps that were not taken.
+            // Gaps that the client did not read in time are found again in the next turn.
             if self.node.env.timeout(TURN_MAX, sender.send(Ok(gap))).await.is_err() {
                 break;
             }

@@ -17,7 +17,7 @@ use ottla_http_records::reading::{self, PollFault};
 
 use super::event::{EventFormat, EventMaker, LARGE_EVENT_BYTES, RecordEvent};
 
-/// No further event joins a part of this size, or after this time of work.
+/// A part is complete when it reaches this size, or after this much time of work.
 const PART_BYTES: usize = 512 << 10;
 const PART_TIME: Duration = Duration::from_millis(200);
 pub(super) const MEMORY_PAUSE: Duration = Duration::from_millis(100);
@@ -31,7 +31,7 @@ pub(super) struct EventSource<'a> {
     /// The records of the last poll that have no event yet.
     records: VecDeque<ConsumedRecord>,
     maker: Option<EventMaker>,
-    /// The bytes of the next event, if it has got no memory.
+    /// The size of the next event, if memory for it could not be reserved.
     lacking_bytes: usize,
     starved_since: Option<MonoTime>,
 }

@@ -1,5 +1,5 @@
-//! The newest records of a topic, read and encoded once for all its streams. The reader has the node's own rights, so
-//! each stream has to check those of its caller.
+//! The shared reader of a topic (its "tail"): it reads and encodes the newest records once for all event streams. It has the node's
+//! own permissions, so each stream must check those of its caller.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use super::reader::EventSource;
 const KEPT_BYTES_MAX: usize = 1 << 20;
 /// Most bytes that a reader fetches from a broker at a time. A larger batch comes alone.
 pub(super) const FETCH_BYTES: usize = 256 << 10;
-/// Most streams that read for themselves at a time. The others wait for their turn.
+/// The most streams that read older records with their own consumer at a time. The others wait.
 const OWN_READERS_MAX: usize = 64;
 /// A tail without streams ends after this time. Until then, a stream that reconnects finds its records.
 const UNUSED_MAX: Duration = Duration::from_secs(10);
@@ -57,7 +57,7 @@ struct TailEvents {
     end: Option<HttpError>,
 }
 
-/// The outcome of a look at a tail.
+/// The result of reading from a tail.
 pub(super) enum TailRead {
     Events(Vec<RecordEvent>),
     /// The stream has all events.
@@ -139,7 +139,8 @@ impl TailEvents {
     fn add(&mut self, events: Vec<RecordEvent>, memory: &mut HeldMemory) {
         let added: usize = events.iter().map(RecordEvent::bytes).sum();
         let uncounted: usize = events.iter().map(RecordEvent::uncounted_bytes).sum();
-        // Without memory only the new events stay. They exist already, and streams that keep up need nothing else.
+        // If no memory is available, keep only the new events. They are already allocated, and streams that keep up need nothing
+        // else.
         let has_memory =
             memory.resize(FETCH_BYTES + self.bytes.min(KEPT_BYTES_MAX) + uncounted).is_ok();
         while self.bytes > if has_memory { KEPT_BYTES_MAX } else { 0 }
@@ -220,7 +221,8 @@ impl TailReader {
             let now = node.env.now();
             let streams = self.wake.receiver_count();
             let count = events.len();
-            // A reader that waits for memory may need that of the events which the tail keeps.
+            // Publish even without new events, because a reader that waits for memory may need the memory of the events that the
+            // tail keeps.
             if count > 0 || now >= woken_at + WAKE_EVERY || !source.is_drained() {
                 tail.0.write().add(events, &mut self.memory);
                 self.wake.send_modify(|_| {});
@@ -241,7 +243,7 @@ impl TailReader {
         }
     }
 
-    /// Under the lock, so that no stream joins a tail that ends.
+    /// Ends the tail if it is unused. This happens under the lock, so that no stream joins a tail that is ending.
     fn leave(&self) -> bool {
         let mut tails = self.tails.tails.lock();
         self.wake.receiver_count() == 0 && tails.remove(&(self.topic.id, self.format)).is_some()

@@ -65,14 +65,14 @@ impl<'a> RequestEncoder<'a> {
         Ok(Some(bytes))
     }
 
-    /// Gives an encoded key its one form, if the node is set to.
+    /// Normalizes a JSON key (no spaces, no needless escapes), if the node is configured to.
     pub(super) fn compacted(&self, format: PayloadFormat, key: Option<Bytes>) -> Option<Bytes> {
         let json = key.as_deref().filter(|_| self.compacts_keys && format == PayloadFormat::Json);
         let json = json.and_then(|json| std::str::from_utf8(json).ok());
         json.map(|json| ottla_table::normalized_json(json).into()).or(key)
     }
 
-    /// Counts bytes that the body does not show. A record has them twice: by itself, and in its batch.
+    /// Accounts for bytes that encoding adds beyond the request body. They are in memory twice: in the record, and in its batch.
     pub(super) fn count(&mut self, bytes: usize) -> HttpResult<()> {
         self.memory.resize(2 * (self.grown_bytes + bytes))?;
         self.grown_bytes += bytes;

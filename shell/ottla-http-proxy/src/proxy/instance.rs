@@ -1,5 +1,5 @@
-//! A consumer instance of version 2. It takes part in rebalances between its caller's requests too: otherwise one that
-//! is not asked would hold up the others of its group.
+//! A consumer instance of version 2. It takes part in rebalances between its caller's requests too: otherwise an idle instance
+//! would hold up the others of its group.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -49,7 +49,7 @@ pub(super) enum RecordSource {
 }
 
 impl ConsumerInstance {
-    /// Requests of one instance take turns.
+    /// Locks the instance, so that its requests run one at a time.
     pub(super) async fn turn(&self) -> HttpResult<MutexGuard<'_, InstanceState>> {
         let state = self.state.lock().await;
         if state.source == RecordSource::Closed { Err(not_found()) } else { Ok(state) }

@@ -18,7 +18,7 @@ use ottla_protocol::Str;
 const PRODUCERS_MAX: usize = 256;
 /// Time limit for a record, with all retries.
 const DELIVERY_MAX: Duration = Duration::from_secs(25);
-/// Most records that wait for their answers in one request. Each costs memory beside its bytes.
+/// Most records that wait for their acknowledgements in one request. Each costs memory beside its bytes.
 pub(super) const RECORDS_MAX: usize = 50_000;
 pub(super) const RECORD_OVERHEAD_BYTES: usize = 512;
 
@@ -96,7 +96,7 @@ impl TopicWriter {
                 outcomes.push(async { delivery?.await }.await);
             }
         };
-        // The flush also waits for the caller's other requests, so only the own records end the wait.
+        // The flush would also wait for the caller's other requests, so return as soon as this request's records are done.
         let flush = async {
             producer.flush().await;
             std::future::pending().await

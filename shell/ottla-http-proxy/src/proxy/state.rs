@@ -20,7 +20,8 @@ const INSTANCE_IDLE_MAX: Duration = Duration::from_secs(300);
 const BATCHES_IDLE_MAX: Duration = Duration::from_secs(10);
 const ATTEND_EVERY: Duration = Duration::from_millis(500);
 
-/// User, group and name. Nobody reaches the instance of another user, which has that user's rights.
+/// User, group and instance name. The user is part of the key, because an instance has its creator's permissions and nobody else
+/// may use it.
 type InstanceKey = [String; 3];
 
 pub(crate) struct ProxyState {

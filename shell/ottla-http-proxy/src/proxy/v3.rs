@@ -102,7 +102,7 @@ pub(super) fn routes(state: &Arc<ProxyState>) -> Vec<HttpRoute> {
     routes
 }
 
-/// A `-` stands for all. Its row must come before the one with a name in its place.
+/// In a path, `-` means all topics. Such a route must come before the route with a topic name in the same position.
 fn topic_routes() -> Vec<HttpRoute> {
     let creating = Each("CREATE on the topic or on the cluster");
     let listed = Each("the answer has the topics that the caller may DESCRIBE");

@@ -1,4 +1,4 @@
-//! Acknowledges jobs. The status is 200 only if their leaders have stored every answer.
+//! Acknowledges jobs (acquired records). The status is 200 only if the partition leaders have stored every acknowledgement.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ struct AcknowledgeBody {
 const IDS_MAX: usize = 4000;
 const LOCK_LOST: u32 = 40901;
 
-/// The answers to the jobs of each lease, by partition and offset.
+/// The acknowledgements for the jobs of each lease, by partition and offset.
 type LeaseAnswers = BTreeMap<ShareLease, BTreeMap<(i32, i64), (JobId, ShareAck)>>;
 type JobOutcome = (JobId, ShareAck, HttpResult<()>);
 
@@ -97,7 +97,7 @@ fn read(call: &HttpCall) -> HttpResult<Vec<(JobId, ShareAck)>> {
     }
 }
 
-/// Returns the answers for each leader, and the outcomes of those whose partition has none.
+/// Groups the acknowledgements by leader. Also returns the outcomes of those whose partition has no leader.
 fn sort(
     call: &HttpCall,
     group: &Str,
@@ -116,7 +116,7 @@ fn sort(
         if allowed.insert(id.topic_id)
             && !call.may(AclOperation::Read, AclResourceType::Topic, &topic.name)
         {
-            // An id must not reveal the name of its topic.
+            // The error does not name the topic, because a job id must not reveal it.
             return Err(HttpError::new(40301, "the caller may not READ the topic of a job"));
         }
         let group = group.clone();

@@ -1,4 +1,5 @@
-//! The things that make a call cheaper than the first: connections, and knowledge of groups and leaders. All may be lost.
+//! Caches that make later queue requests cheaper than the first: connections, and what is known about groups and leaders. Losing
+//! them is harmless.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,16 +23,17 @@ const SPARE_LINES_MAX: usize = 256;
 const SPARE_TIME_MAX: Duration = Duration::from_secs(30);
 /// Most pairs of group and topic that are known to have state.
 const STARTED_MAX: usize = 10_000;
-/// A leader that has not answered is passed over for this time.
+/// A leader that has not answered is skipped for this time.
 const AVOID_TIME: Duration = Duration::from_secs(10);
 
-/// Whether a group has state in all partitions of a topic. Its lock lets one call at a time see to that.
+/// Whether a share group has state in all partitions of a topic. The lock lets only one request at a time initialize that state.
 pub(super) type StartedMark = Arc<tokio::sync::Mutex<bool>>;
 
-/// The number of jobs that an answer has room for. A job that is locked and left out loses a delivery, so later takes lock fewer.
+/// The number of jobs that fit into a response. A job that is acquired but left out uses up a delivery attempt, so later requests
+/// acquire fewer.
 pub(super) type FittingJobs = Arc<std::sync::atomic::AtomicI32>;
 
-/// Whether the last take has met a value whose schema the registry could not give.
+/// Whether the last request for jobs met a value whose schema the registry could not provide.
 pub(super) type LacksSchema = Arc<std::sync::atomic::AtomicBool>;
 
 pub(crate) struct QueueCallers {
@@ -42,7 +44,7 @@ pub(crate) struct QueueCallers {
     /// By group and topic.
     fitting: IdleTable<(Str, Str), FittingJobs>,
     lacking: IdleTable<(Str, Str), LacksSchema>,
-    /// The time until which each silent broker is passed over.
+    /// The time until which each unresponsive broker is skipped.
     silent: Mutex<BTreeMap<i32, MonoTime>>,
 }
 
@@ -100,8 +102,8 @@ impl QueueCallers {
         self.silent.lock().get(&broker).is_some_and(|until| now < *until)
     }
 
-    /// Sees to it that the group has state in all partitions of the topic. A new group gets the settings that
-    /// `ottla queue work` gives it.
+    /// Ensures that the group has state in all partitions of the topic. A new group gets the settings that `ottla queue work` gives
+    /// it.
     pub(super) async fn start(
         &self,
         call: &HttpCall,

@@ -1,4 +1,4 @@
-//! A job as JSON.
+//! Writes a job (an acquired record of a queue) as JSON.
 
 use std::fmt::Write as _;
 use std::sync::OnceLock;
@@ -11,13 +11,13 @@ use ottla_http_records::schemas::RecordSchemas;
 use super::callers::LacksSchema;
 use super::job_id::JobId;
 
-/// The same for all jobs of a take.
+/// The output format, which is the same for all jobs of one response.
 pub(super) struct JobForm {
     pub(super) schemas: RecordSchemas,
     /// `None` takes the first that fits: a schema, JSON, text.
     pub(super) format: Option<PayloadFormat>,
     pub(super) delivery_limit: i32,
-    /// The registry's error for a key, and for a value. Each try may take seconds, so a take makes only one.
+    /// The registry's error for a key, and for a value. Each try may take seconds, so a request makes only one.
     pub(super) faults: [OnceLock<String>; 2],
     pub(super) lacks_schema: LacksSchema,
 }
@@ -26,9 +26,10 @@ pub(super) struct JobForm {
 const DECODED_BYTES_MAX: usize = 16 << 20;
 
 impl JobForm {
-    /// A job is locked before its bytes are known, and giving it back costs it a delivery. If takes failed while the
-    /// registry is away, jobs would be given up that no worker has seen. So a part whose schema cannot be found comes
-    /// undecoded, with the reason. After such a value, takes lock nothing until the registry is back.
+    /// A job is acquired before its bytes are known, and releasing it uses up a delivery attempt. If requests failed while the
+    /// registry is down, jobs would reach their delivery limit without any worker having seen them. So a key or value whose schema
+    /// cannot be found is returned undecoded, with the reason. After such a value, requests acquire nothing until the registry is
+    /// back.
     pub(super) async fn write(&self, text: &mut String, id: JobId, record: &ConsumedRecord) {
         let ConsumedRecord { topic, partition, offset, timestamp, .. } = record;
         let delivery = id.delivery;

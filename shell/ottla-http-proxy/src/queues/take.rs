@@ -1,4 +1,5 @@
-//! Takes jobs. The leaders of the topic are asked in turn, so that a take never locks more jobs than it returns.
+//! Handles a request for jobs (a "take"). The topic's leaders are asked one after the other, so that a request never acquires more
+//! records than it returns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,7 +45,7 @@ const FETCH_BYTES: i32 = 4 << 20;
 /// An answer takes no further job once it has this size, or has taken this time.
 const ANSWER_BYTES: usize = 16 << 20;
 const ANSWER_TIME: Duration = Duration::from_secs(2);
-/// The leaders share this wait. After each part of it, the node looks whether the caller is still there.
+/// The leaders divide this wait between them. After each part of it, the node checks whether the caller is still connected.
 const ROUND: Duration = Duration::from_millis(500);
 /// The time that a leader may take beyond its wait. It needs up to three seconds to load a queue.
 const PATIENCE: Duration = Duration::from_secs(4);
@@ -115,7 +116,7 @@ type TakenJobs = (ShareLease, LeasedRecords);
 /// The result of asking each leader once.
 enum TakeRound {
     Jobs(Box<TakenJobs>),
-    /// With the error of a partition or a leader. Jobs may wait there.
+    /// No jobs were found. If a partition or a leader returned this error, it may still have jobs.
     Empty(Option<Error>),
 }
 
@@ -128,7 +129,7 @@ impl JobTake<'_> {
         let mut may_restart = true;
         loop {
             call.check_login()?;
-            // A refusal after the fetch would cost the jobs a delivery.
+            // Check the memory before the fetch. A rejection afterwards would use up a delivery attempt of each job.
             drop(node.memory.hold((FETCH_BYTES as usize).min(node.memory.limit_bytes / 8))?);
             let topic = topics::find(node, topic)?;
             let mark = self.callers.start(call, &self.group, &topic).await?;
@@ -137,7 +138,7 @@ impl JobTake<'_> {
                 TakeRound::Jobs(taken) => return Ok(Some(*taken)),
                 TakeRound::Empty(trouble) => trouble,
             };
-            // A leader says so if the group has no state, as after its deletion.
+            // A leader returns this error if the group has no state, for example after the group was deleted.
             let lacks_state =
                 trouble.as_ref().and_then(Error::code) == Some(ErrorCode::UnknownServerError);
             if lacks_state && std::mem::take(&mut may_restart) {
@@ -156,7 +157,7 @@ impl JobTake<'_> {
 
     async fn round(&mut self, topic: &FoundTopic, is_first: bool) -> HttpResult<TakeRound> {
         let (env, (leaders, mut trouble)) = (&self.call.env, self.leaders(topic)?);
-        // No leader waits until all have had nothing.
+        // In the first round no leader waits, so that jobs at a later leader are found at once.
         let share = match is_first && leaders.len() > 1 {
             true => Duration::ZERO,
             false => ROUND / u32::try_from(leaders.len()).unwrap_or(u32::MAX).max(1),
@@ -194,7 +195,7 @@ impl JobTake<'_> {
                     Some(silence(broker))
                 }
             };
-            // An error that will not pass matters most.
+            // Prefer to report a permanent error over a retriable one.
             trouble = trouble.filter(|known| !known.is_retriable() || error.is_none()).or(error);
         }
         Ok(TakeRound::Empty(trouble))
@@ -213,8 +214,8 @@ impl JobTake<'_> {
         refusal.filter(|_| taken.records.is_empty()).map_or(Ok(taken), Err)
     }
 
-    /// The leaders to ask, each with its partitions, in an order that lets none starve. The error is of one that is left
-    /// out.
+    /// The leaders to ask, each with its partitions, in an order that lets none starve. The error belongs to a leader or partition
+    /// that is left out.
     fn leaders(&self, topic: &FoundTopic) -> HttpResult<(Vec<LedPartitions>, Option<Error>)> {
         let image = self.call.node()?.gateway.image();
         let env = &self.call.env;

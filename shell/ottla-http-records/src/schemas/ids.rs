@@ -40,8 +40,8 @@ impl WriterSchemas<'_> {
         Ok(self.record_names.entry(key).or_insert(name).clone())
     }
 
-    /// The readers of a subject expect its schemas. So the id of another subject is refused, unless `named` has no
-    /// schemas, or that subject has the name of the record.
+    /// Consumers of a subject expect its schemas. So an id of another subject is rejected, unless `named` has no schemas, or the
+    /// other subject is named after the record type.
     pub(super) async fn with_id(&self, id: i32, named: &Subject) -> HttpResult<WriterSchema> {
         let any = self.any_with_id(id, named).await?;
         let registry = self.call.node()?.schemas()?;

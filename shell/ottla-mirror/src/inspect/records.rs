@@ -1,4 +1,5 @@
-//! The records' part of `verify`. It works while a mirror runs: that must bring all that the source had at the start.
+//! Compares the records for `verify`. It also works while a mirror runs: the target must then get all records that the source had
+//! when `verify` began.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +31,7 @@ impl<E: Env> MirrorInspection<'_, E> {
         );
         let due = logs(&context.source, &sources).await.map_err(Source)?;
         let mut book = self.await_mirror(&routes.concat(), &due).await?;
-        // In this order, the source has the original of each copy.
+        // Read the target's offsets first, so that every copy in that range has its original within the source's range.
         let in_target = logs(&context.target, &copies).await.map_err(Target)?;
         let in_source = logs(&context.source, &sources).await.map_err(Source)?;
         let shown = routes.iter().flatten().map(|route| (Arc::clone(route), book.open(route).1));
@@ -67,7 +68,7 @@ impl<E: Env> MirrorInspection<'_, E> {
                 let unit = if is_compacted { "key" } else { "record" };
                 self.add(MirrorVerdict::Ok, thing, counted(total, unit));
             }
-            // The difference of the partitions comes first.
+            // A difference in the number of partitions is always the first in the list.
             for (at, difference) in shape_differences(&sides.0, &sides.1).into_iter().enumerate() {
                 let is_fault = moves_keys && at == 0;
                 self.add(
@@ -111,7 +112,7 @@ impl<E: Env> MirrorInspection<'_, E> {
             .and_then(|one| one.map_err(|fault| self.add(MirrorVerdict::Fault, thing, fault)).ok()))
     }
 
-    /// Waits while a running mirror gets nearer to these ends. Returns its positions.
+    /// Waits while a running mirror gets nearer to these end offsets. Returns its positions.
     async fn await_mirror(
         &self,
         routes: &[Arc<CopyRoute>],

@@ -1,4 +1,5 @@
-//! The rights that only a write would prove. A dry run asks for them without a change; its other requests prove the rest.
+//! Checks the permissions that the mirror needs for writing, without changing anything. The other requests of a dry run prove the
+//! remaining permissions.
 
 use ottla_client::admin::{AclOperation, ConfigChange, Resource};
 use ottla_client::cluster::Topic;
@@ -87,7 +88,8 @@ impl<E: Env> MirrorInspection<'_, E> {
     ) -> MirrorResult<bool> {
         let target = &self.context.target;
         group.offsets(target).await.map_err(Target)?;
-        // Brokers list the rights only on a group that exists. The heartbeat of no member needs the same right as a commit.
+        // Brokers list authorized operations only for a group that exists. So send a heartbeat for a nonexistent member, which
+        // needs the same permission as a commit.
         let group_id = group.name.clone();
         let request = HeartbeatRequest { group_id, generation_id: -1, ..Default::default() };
         let answer = target.retry(ottla_client::Target::Any, &request, |_| Ok(())).await;
@@ -131,7 +133,7 @@ async fn denied<E: Env>(
     };
     let topics = client.retry(any, &request, |_| Ok(())).await?.topics.into_iter();
     let lacking = topics.filter_map(|one| {
-        // A negative value means that the broker does not tell.
+        // A negative value means that the broker does not report authorized operations.
         let allowed = one.topic_authorized_operations;
         let right = rights.iter().find(|right| allowed >= 0 && allowed & (1 << right.code()) == 0);
         one.name.zip(right.copied())

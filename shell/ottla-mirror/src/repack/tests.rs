@@ -1,3 +1,5 @@
+//! Tests of turning fetched batches into batches for the target.
+
 use ottla_protocol::messages::fetch_response::AbortedTransaction;
 use ottla_protocol::records::{Record, control, crc32};
 

@@ -56,7 +56,7 @@ fn a_topic_that_is_created_again_is_copied_from_its_beginning() {
         until(&source.env, &running, |all| all.records == 70).await;
         assert_eq!(target.numbers("t").await, Vec::from_iter(10..40));
 
-        // A deletion takes records with it that wait for the target.
+        // Deleting the topic loses the records that the mirror has not yet written to the target.
         sim.kill("t0");
         source.write("t", 40..45).await;
         until(&source.env, &running, |all| all.lag == Some(5)).await;

@@ -1,4 +1,4 @@
-//! Kills, cuts and second instances.
+//! The mirror under faults: kills, network partitions and second instances.
 
 use std::time::Duration;
 

@@ -56,7 +56,7 @@ fn a_group_gets_an_offset_in_a_partition_without_copies() {
 
 #[test]
 fn a_group_far_behind_many_transactions_repeats_nothing() {
-    // The key and the time of each record. With equal records, only their count tells where a group stands.
+    // The key and the time of each record. With equal records, only their count tells the position of a group.
     let kinds: [fn(i64) -> (i64, i64); 3] =
         [|at| (at, 200_000 + at * 10), |_| (0, 5), |at| (at, 200_000 + at * 7919 % 100_000)];
     run(3, 1, async |_, source, target| {

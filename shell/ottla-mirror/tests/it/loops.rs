@@ -54,7 +54,7 @@ fn a_ring_of_three_stays_open_until_the_original_is_deleted() {
         assert_eq!(a.numbers("t").await, Vec::from_iter(0..10));
         a.admin().delete_topic(&"t".into()).await.unwrap();
         assert_eq!(catch_up((c, a), all_topics()).await.records, 10);
-        // After the way back, the old standby must not seem to be kept current.
+        // After failing back, the old standby must be reported as blocked, and not look up to date.
         until(&a.env, &mirror(&a.env, (a, c), all_topics()), |all| all.blocked == 1).await;
     });
 }

@@ -27,7 +27,7 @@ fn defaults_of_the_target_drop_nothing_and_later_changes_follow() {
             sim.sleep(Duration::from_secs(15)).await;
             assert_eq!(target.setting(topic("new"), "retention.ms").await, ms);
         }
-        // A person's choice stays, and the copy goes on.
+        // An operator's own value stays, and the copy goes on.
         target.set(topic("new"), "retention.ms", "600000").await;
         until(&source.env, &running, |all| all.blocked == 1).await;
         source.write("new", 5..10).await;

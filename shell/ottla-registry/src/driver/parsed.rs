@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use ottla_schema::ParsedSchema;
-use ottla_schema::registry::{
-    Registry, RegistryCode, RegistryError, SchemaGuid, Subject, SubjectVersion,
-};
+use ottla_schema::registry::{Registry, RegistryCode, RegistryError, Subject, SubjectVersion};
 
 use super::SchemaRegistry;
 
@@ -25,21 +23,6 @@ impl SchemaRegistry {
     ) -> Result<ParsedVersion, RegistryError> {
         let choose = |registry: &Registry| {
             existing(registry.with_id(id, hint).find(|one| is_visible(&one.subject)), &id)
-        };
-        Ok(self.parsed_version(choose).await?.0)
-    }
-
-    /// The schema with a guid, in the first subject that `is_visible`.
-    ///
-    /// # Errors
-    /// [`RegistryCode::NoSchema`] if there is none.
-    pub async fn schema_by_guid(
-        &self,
-        guid: SchemaGuid,
-        is_visible: impl Fn(&Subject) -> bool,
-    ) -> Result<ParsedVersion, RegistryError> {
-        let choose = |registry: &Registry| {
-            existing(registry.with_guid(guid).find(|one| is_visible(&one.subject)), &guid)
         };
         Ok(self.parsed_version(choose).await?.0)
     }

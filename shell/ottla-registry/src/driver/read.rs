@@ -1,4 +1,4 @@
-//! Reads the topic up to its end. Requests that arrive during one round share the next.
+//! Reads `_schemas` up to its end. Requests that arrive during one read (a "round") share the next one.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::aside::aside;
 /// The state between two rounds.
 #[derive(Default)]
 pub(super) struct SchemaReader {
-    /// A machine that is reading the topic from its start. The old one answers meanwhile.
+    /// A new state machine that is replaying the topic from its start. The old one serves queries meanwhile.
     loading: Option<Replayed>,
     /// The number of the last round that has ended, and its failure.
     last_round: (u64, Option<RegistryError>),
@@ -31,11 +31,11 @@ pub(super) struct FetchedSchemas {
 
 /// A round retries for this long.
 const ROUND_PATIENCE: Duration = Duration::from_secs(5);
-/// The age up to which known schemas are served without a look at the topic.
+/// The age up to which known schemas are served without checking the topic for changes.
 const TRUSTED_FOR: Duration = Duration::from_secs(1);
-/// The same after a failed look. A topic without a leader must not slow down every request.
+/// The same after a failed check. A topic without a leader must not slow down every request.
 const TRUSTED_AFTER_FAILURE: Duration = Duration::from_secs(15);
-/// Time limit for a look that the answer can do without.
+/// Time limit for an optional check for changes. After it, the cached state is used.
 const REFRESH_MAX: Duration = Duration::from_secs(1);
 const UNPACKED_BYTES_MAX: usize = 64 << 20;
 /// Most skipped records of one fetch that are logged.
@@ -62,7 +62,7 @@ impl SchemaRegistry {
         reader.last_round.1.clone().map_or(Ok(()), Err)
     }
 
-    /// Catches up if that is quick. Nothing is loaded by it.
+    /// Catches up if that is quick. It never starts the initial load.
     pub async fn refresh(&self) {
         if self.state().is_none() {
             return;
@@ -74,7 +74,7 @@ impl SchemaRegistry {
         }
     }
 
-    /// A replay copies the state if a snapshot of it lives.
+    /// Changes the state. This copies the state if a reader still holds a snapshot of it.
     fn change_state<T>(&self, change: impl FnOnce(&mut Option<Replayed>) -> T) -> T {
         aside(|| change(&mut self.replayed.write()))
     }
@@ -143,7 +143,7 @@ impl SchemaRegistry {
         Ok(true)
     }
 
-    /// `None` if no committed batch is at or behind the offset.
+    /// `None` if no committed batch is at or after the offset.
     pub(super) async fn fetch(&self, from: i64) -> Result<Option<FetchedSchemas>, Error> {
         let fetched = decode(&self.topic.fetch(from).await?, from).map_err(|error| {
             let topic = &self.options.topic;
@@ -152,7 +152,7 @@ impl SchemaRegistry {
         Ok(Some(fetched).filter(|fetched| fetched.next_offset > from))
     }
 
-    /// A retriable error: the leader does not serve records yet that it will have.
+    /// A retriable error for a leader that does not yet serve records which are known to exist.
     pub(super) fn behind(&self) -> Error {
         let code = ottla_protocol::ErrorCode::OffsetNotAvailable.code();
         Error::answer(code, format!("read topic {}", self.options.topic), None)

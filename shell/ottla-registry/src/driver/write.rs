@@ -1,4 +1,5 @@
-//! Carries out changes: decides on the end of the topic, and decides again if another node has written there first.
+//! Applies changes with optimistic concurrency: decides on the state at the end of the topic, and decides again if another node has
+//! appended first.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -20,11 +21,11 @@ const WRITE_PATIENCE: Duration = Duration::from_secs(20);
 /// A writer whose decision takes longer lets the others write while it decides again.
 const SLOW_DECISION: Duration = Duration::from_millis(250);
 
-/// The batch that the log has at the offset for which ours was made.
+/// Says whose batch is at the offset for which this writer's batch was made.
 enum OffsetHolder {
     Ours,
     Another,
-    /// Ours is in the log, but behind records that it did not know of.
+    /// This writer's batch is in the log, but after records that the writer had not seen.
     Intruder,
 }
 
@@ -65,7 +66,7 @@ impl SchemaRegistry {
             if has_waited {
                 turn = Some(self.writer.lock().await);
             }
-            // The writer before us has probably outdated this decision.
+            // The previous writer has probably made this decision stale.
             let is_outdated =
                 has_waited && self.state().is_none_or(|now| Some(now.next_offset) != end);
             if !is_outdated && self.commit(end, &records, &mut is_checked, deadline).await? {
@@ -77,7 +78,7 @@ impl SchemaRegistry {
         }
     }
 
-    /// The hosts of registries of other makers that use the topic. While there are any, this registry only reads.
+    /// The hosts of other vendors' registries that use the topic. While there are any, this registry only reads.
     ///
     /// # Errors
     /// If their group cannot be described.
@@ -159,7 +160,8 @@ impl SchemaRegistry {
             Err(error) if !is_taken(&error) => return Err(error),
             _ => {}
         }
-        // The answer does not tell: a rival's batch counts as a duplicate, and our own may be fenced by a later one.
+        // The produce response cannot be trusted, so read the log: a competing writer's batch makes ours look like a duplicate, and
+        // our own batch may be in the log although a later writer has fenced us.
         let found = self.fetch(offset).await?.ok_or_else(|| self.behind())?.records;
         let is_ours = found.len() >= records.len()
             && found.iter().zip(records).all(|(found, own)| {

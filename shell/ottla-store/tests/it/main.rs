@@ -1,4 +1,4 @@
-//! The promises of a store, and the errors of the clouds.
+//! Tests of the `Store` contract, and of the errors that cloud stores return.
 
 #![allow(clippy::unwrap_used)] // Unwrapping fails the test.
 

@@ -1,4 +1,4 @@
-//! The state of the nodes, for a command that places replicas by it.
+//! Gets the state of all nodes, for commands that place replicas.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use ottla_env::os::OsEnv;
 const PATIENCE: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// One round of questions leaves out a node that is a second late. A plan without it would move data for nothing, so this
-/// asks again. `admin` must have had an answer before.
+/// A single status query omits a node that answers a second late. A plan without that node would move data needlessly, so this
+/// repeats the query. `admin` must already have connected.
 pub(crate) async fn census(admin: &Admin<OsEnv>) -> Result<ClusterStatus, Error> {
     let env = admin.client().env();
     let deadline = env.now() + PATIENCE;

@@ -175,7 +175,8 @@ async fn change(
     wanted: Vec<(&String, Option<&String>)>,
     dry_run: bool,
 ) -> CommandResult {
-    // Brokers store any key of their own and remove any key at all, so a mistyped one would look like a success.
+    // Brokers accept any unknown key in their own configuration, and the removal of any key. So a mistyped key would look like a
+    // success.
     let doubtful = wanted.iter().filter(|(key, value)| match resource {
         Resource::Broker(_) => find_broker(key).is_none(),
         _ => value.is_none(),
@@ -200,7 +201,7 @@ async fn change(
     }
     if *resource == Resource::Broker(None) {
         let keys: BTreeSet<&str> = wanted.iter().map(|(key, _)| key.as_str()).collect();
-        // The change is made, so a broker that does not answer only costs the warning.
+        // The change is already made. If a broker does not answer, only this warning is lost.
         for (broker, ConfigEntry { name, source, .. }) in
             in_force(admin, resource).await.unwrap_or_default()
         {

@@ -175,8 +175,8 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
 
 /// The timestamps that `--from` and `--until` enclose, if the second is a time.
 ///
-/// Producers choose timestamps, so a partition may have an earlier one behind a later one. Stopping at the first late
-/// record would drop it. A group does stop there: it would otherwise commit the late records that it has passed over.
+/// Producers choose timestamps, so a partition may have an earlier one after a later one. Stopping at the first late record would
+/// drop it. A member of a group does stop there: it would otherwise commit the late records that it has passed over.
 fn time_window(flags: &Consume, now_ms: i64) -> Option<Range<i64>> {
     let time = |position| match position {
         Position::Time(ms) => Some(ms),
@@ -195,7 +195,7 @@ impl Consume {
             && !self.question.count
     }
 
-    /// A script gets the bytes of records unless it asks for more.
+    /// Whether records are printed decoded. A script gets their raw bytes unless it asks for decoding.
     fn shows_decoded(&self) -> bool {
         !self.raw && (self.decode || self.is_for_person() || self.output == RecordOutput::Csv)
     }
@@ -307,7 +307,7 @@ struct Writing<'a> {
 }
 
 impl Writing<'_> {
-    /// Reads the same offsets once for each pass that the question needs.
+    /// Reads the same offsets once for each pass that the query needs.
     async fn run_passes(
         &mut self,
         open: impl Fn() -> CommandResult<Consumer<OsEnv>>,

@@ -1,7 +1,7 @@
 //! Turns keys and values that name a schema into JSON, for `ottla consume`.
 //!
-//! A part counts as framed only if the registry knows its id and its payload decodes: a number key can begin with a zero
-//! byte too. Every other part stays as it is.
+//! A key or value ("part") counts as schema-encoded only if the registry knows its id and its payload decodes, because a numeric
+//! key can begin with a zero byte too. Every other part stays as it is.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::registry::{FetchedSchema, RegistryClient, escaped};
 use super::{CommandResult, Failure};
 use crate::output;
 
-/// The look of JSON that stands for a payload.
+/// The JSON style in which a payload is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
 pub(super) enum JsonLook {
     /// Optional values stand bare, decimals are "12.30", bytes are base64, and fields have the schema's names.
@@ -48,13 +48,13 @@ pub(super) enum SchemaMark {
 }
 
 pub(super) struct RecordDecoder {
-    /// None after a registry that nobody asked for has failed.
+    /// `None` after a failure of a registry that the user did not ask for.
     registry: Option<RegistryClient>,
     /// Knows where the registry is. It is asked before the first schema is needed.
     client: Client<OsEnv>,
     style: JsonStyle,
     is_asked_for: bool,
-    /// By the route that gives them. None stands for a mark that names no usable schema.
+    /// Cached schemas, by their path in the registry's API. `None` means that the id or guid names no usable schema.
     schemas: BTreeMap<String, Option<ParsedSchema>>,
     schema_bytes: usize,
     warnings: usize,

@@ -1,5 +1,5 @@
-//! A connection for work with two clusters. No variable and no current profile counts, so that the login of one
-//! cluster never goes to the other.
+//! Connections for commands that work with two clusters. They ignore environment variables and the current profile, so that the
+//! credentials of one cluster are never sent to the other.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

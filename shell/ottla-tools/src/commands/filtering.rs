@@ -24,7 +24,7 @@ pub(super) fn viewed<T>(
     inspect(&RecordView { topic, partition, offset, timestamp, key, value, headers: &headers })
 }
 
-/// Shows a mistake below its line, where clap would put both into one.
+/// Prints a syntax error with a marker below the expression. clap's own error would put both on one line.
 #[derive(Clone)]
 pub(super) struct FilterParser;
 

@@ -24,7 +24,7 @@ pub(super) fn settings(path: &Path) -> Result<BTreeMap<String, String>, Failure>
     // As in Java, the last of several values counts.
     let mut settings: BTreeMap<_, _> =
         settings.into_iter().map(|one| (one.key, one.value)).collect();
-    // `read` has its own advice for the keys of TLS.
+    // Unknown `ssl.*` keys get no warning here, because `read` has its own advice for them.
     settings.keys().for_each(|key| outside::check_client_key(&name, key, !key.starts_with("ssl.")));
     outside::resolve_client(&mut settings)
         .map_err(|fault| Failure::Input(format!("{name}: {fault}")))?;

@@ -167,9 +167,9 @@ impl Input {
 
 /// Most acknowledgements to collect before reading on.
 const DELIVERIES_MAX: usize = 10_000;
-/// A topic may reject a larger record. Later lines wait for its answer, so that they leave no gap.
+/// A topic may reject a larger record. So later lines wait for its acknowledgement, to avoid a gap in the middle of the input.
 const LARGE_BYTES: usize = 1_000_000;
-/// Without answers the producer cannot learn that its batches are too large. So they have the size of Java's.
+/// With acks=0 the producer cannot learn that its batches are too large. So they have the Java producer's default size.
 const UNANSWERED_BATCH_BYTES: usize = 16 << 10;
 const DRY_RUN_WAIT_MAX: Duration = Duration::from_secs(1);
 

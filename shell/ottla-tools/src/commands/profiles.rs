@@ -52,7 +52,7 @@ impl ProfileFile {
             |fault: String| Failure::Input(format!("cannot read the profiles in {name}: {fault}"));
         let bytes = match read_input(&path, FILE_BYTES_MAX) {
             Ok(bytes) => bytes,
-            // Services have homes such as /dev/null.
+            // Service accounts have home directories such as /dev/null.
             Err(error)
                 if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
             {

@@ -132,7 +132,7 @@ impl RegistryClient {
     /// Fetches all that a schema refers to, and parses it.
     pub(super) async fn parsed(&self, schema: &FetchedSchema) -> CommandResult<ParsedSchema> {
         let mut texts = Vec::new();
-        // A reference comes up twice: to be fetched, and with its text after all that it needs itself.
+        // Each reference is visited twice: first to fetch it, and again, with its text, after its own references.
         let mut pending: Vec<_> =
             schema.qualified_references().rev().map(|one| (one, None)).collect();
         let mut fetched = BTreeSet::new();

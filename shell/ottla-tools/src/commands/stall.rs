@@ -1,4 +1,4 @@
-//! Ends a reader that cannot go on, after the command's `--timeout`. The consumer itself retries without end.
+//! Ends a consumer that makes no progress for the command's `--timeout`. The consumer itself would retry for ever.
 
 use std::time::Duration;
 
@@ -22,7 +22,8 @@ pub(super) struct StallWatch {
     next_look: MonoTime,
     /// The sum of all positions, and the last time at which it changed or nothing held the reader up.
     progress: (i128, MonoTime),
-    /// The last time at which all partitions had a leader that could read them. `None` once the user knows of others.
+    /// The last time at which all partitions had a leader that could read them. `None` once the user has been warned about such a
+    /// partition.
     all_led_at: Option<MonoTime>,
 }
 

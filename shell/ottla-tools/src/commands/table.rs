@@ -4,7 +4,7 @@ use comfy_table::{Table, presets};
 
 use crate::output::shown;
 
-/// A table in which no cell can forge a row or steer a terminal.
+/// A table whose cells are escaped, so that they cannot add a row or send control sequences to a terminal.
 pub struct TextTable(Table);
 
 /// An empty table with this header.

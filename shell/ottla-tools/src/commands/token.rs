@@ -141,7 +141,7 @@ async fn list(admin: &Admin<OsEnv>, format: Format) -> CommandResult<String> {
 
 async fn find(admin: &Admin<OsEnv>, id: &str) -> CommandResult<TokenListing> {
     let found = admin.list_tokens().await?.into_iter().find(|token| token.id.as_str() == id);
-    // The text leaves out the argument: Kafka's tool takes the HMAC in its place.
+    // The error does not repeat the argument, which may be a secret: Kafka's tool takes the HMAC in this position.
     found.ok_or_else(|| {
         Failure::NotFound(
             "you have no token with this id; `ottla token list` shows the ids".to_owned(),

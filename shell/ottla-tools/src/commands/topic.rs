@@ -384,7 +384,7 @@ async fn alter_one(
     changes: &[ConfigChange],
     dry_run: bool,
 ) -> CommandResult<()> {
-    // A higher min.insync.replicas would refuse writes while the new replicas are copied, so they come first.
+    // A higher min.insync.replicas would refuse writes while the new replicas are copied, so add the replicas first.
     if let Some(count) = flags.replicas {
         replicas::raise(admin, name, count.into(), dry_run).await?;
     }

@@ -15,7 +15,7 @@ pub(crate) enum ScriptError {
     Failed(String),
     /// The cluster rejected a request, or could not be reached.
     Client(Error),
-    /// Everything was said: exit with this code.
+    /// The error was already printed: exit with this code.
     Exit(u8),
 }
 

@@ -1,4 +1,4 @@
-//! Habits of Java that show in the output of Kafka's tools.
+//! Emulates the Java formatting and ordering that show in the output of Kafka's tools.
 
 use std::fmt::{Debug, UpperExp};
 

@@ -19,7 +19,7 @@ pub(crate) struct ScriptReader<'a> {
     pub(crate) following: FollowingConsumer<'a>,
     signals: ShutdownSignals,
     unread: Pin<Box<dyn Future<Output = ()>>>,
-    /// Reading ends after so long without a record.
+    /// Reading ends after this long without a record.
     pub(crate) idle_max: Option<Duration>,
     /// Time spent waiting since the last record. A slow reader of standard output does not add to it.
     idle: Duration,
@@ -36,7 +36,7 @@ pub(crate) struct FollowingConsumer<'a> {
     call: &'a ScriptCall,
     admin: &'a OsAdmin,
     scope: ReadScope,
-    /// The topics that existed at the last look, or `None` before the first.
+    /// The topics that existed at the last metadata check, or `None` before the first.
     topics: Option<Vec<Str>>,
     next_look: MonoTime,
 }
@@ -218,6 +218,6 @@ fn consumer(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome<Consumer<OsEnv>
     Ok(consumer.with_protocol(call.properties.group_protocol()?))
 }
 
-/// Pause between two looks at the metadata, and the shorter one while there is nothing to read.
+/// Pause between two checks of the metadata, and the shorter one while there is nothing to read.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 const LOOK_SOON: Duration = Duration::from_millis(250);

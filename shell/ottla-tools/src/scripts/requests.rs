@@ -1,4 +1,4 @@
-//! Requests that several scripts send, where the admin of `ottla-client` tells less than they print.
+//! Requests that several scripts send, because the admin of `ottla-client` returns less than the scripts print.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +41,7 @@ pub(crate) async fn ask<R: Request>(
         errors(answer).into_iter().try_for_each(|(code, text)| Error::check(code, doing, text))
     };
     let answered = admin.client().retry(target, request, |answer| match check(answer) {
-        // Kafka calls this error retriable, but a mistyped name stays wrong.
+        // Kafka calls this error retriable, but a retry does not fix a mistyped name.
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(()),
         other => other,
     });

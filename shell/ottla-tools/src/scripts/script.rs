@@ -1,4 +1,4 @@
-//! A script from its command line to its exit code.
+//! Runs a script: parses its command line, does the work, and returns the exit code.
 
 use std::cell::OnceCell;
 use std::ffi::OsString;
@@ -59,7 +59,7 @@ impl ClientScript {
         let flags = ScriptFlags::parse(&help, self.syntax, line)?;
         let mut properties = ScriptProperties::of(&flags, "command-config", "command-property")?;
         crate::outside::resolve_client(&mut properties.0)?;
-        // Scripts often get an application's file, or a node's, whose other keys are no mistakes.
+        // Scripts often get the properties file of an application or a node. Keys that are meant for those are not mistakes.
         for key in properties.0.keys().filter(|key| ottla_config::keys::find_broker(key).is_none())
         {
             crate::outside::check_client_key("--command-config", key, false);

@@ -14,8 +14,8 @@ use crate::scripts::call::{OsAdmin, ScriptCall};
 use crate::scripts::error::ScriptOutcome;
 use crate::text_input;
 
-/// Calls `feed` until it returns false. With a `transactional.id` each call is one transaction. `settled` gets the fate of
-/// each record in order: the bytes of its value and its latency, or the error.
+/// Calls `feed` until it returns false. With a `transactional.id` each call is one transaction. `settled` gets the result of each
+/// record in order: the bytes of its value and its latency, or the error.
 ///
 /// After an error of `feed` or a signal, the records before it are still delivered, but a transaction is aborted.
 pub(crate) async fn send_all(
@@ -99,7 +99,7 @@ impl RecordOutlet<'_> {
     pub(crate) async fn send(&self, record: ProducerRecord) -> ScriptOutcome {
         let (bytes, at) = (record.value.as_ref().map_or(0, |value| value.len()), self.env.now());
         let delivery = match self.start(record).await {
-            // Every later record would wait as long in vain, and a transaction must not commit without this one.
+            // Stop here: every later record would time out too, and a transaction must not commit without this record.
             Err(error)
                 if error.is_retriable() || matches!(self.route, OutletRoute::Transaction(_)) =>
             {
@@ -110,7 +110,7 @@ impl RecordOutlet<'_> {
         Ok(self.queue.send(QueuedRecord { delivery, bytes, at }).await.or(Err(Error::Closed))?)
     }
 
-    /// Sends a record whose fate the caller awaits.
+    /// Sends a record whose result the caller awaits.
     pub(crate) async fn start(&self, record: ProducerRecord) -> Result<Delivery, Error> {
         match self.route {
             OutletRoute::Plain(producer) => producer.send(record).await,
@@ -130,5 +130,5 @@ pub(crate) fn split_once<'a>(bytes: &'a [u8], separator: &[u8]) -> Option<(&'a [
     Some((&bytes[..at], &bytes[at + separator.len()..]))
 }
 
-/// Most records whose fate is not known yet.
+/// Most records whose result is not known yet.
 const UNSETTLED_MAX: usize = 200_000;

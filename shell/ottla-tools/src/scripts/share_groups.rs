@@ -267,7 +267,7 @@ async fn reset_offsets(call: &ScriptCall, admin: &OsAdmin, group: &Str) -> Scrip
         Err(error) if error.code() != Some(ErrorCode::GroupIdNotFound) => return Err(error.into()),
         _ => {}
     }
-    // One request tells the leaders for the plan.
+    // One metadata request loads the leaders for the plan.
     admin.list_topics().await?;
     let before = admin.share_group_offsets(group).await?;
     let offsets = reset::plan(call, admin, group, &goal, Some(&before)).await?;

@@ -187,7 +187,7 @@ async fn reset_offsets(
     groups: &BTreeSet<Str>,
 ) -> ScriptOutcome {
     let goal = reset::goal(call)?;
-    // One request tells the leaders for all plans.
+    // One metadata request loads the leaders for all plans.
     admin.list_topics().await?;
     // All groups are planned first, so that a mistake in the flags changes none of them.
     let mut plans = Vec::new();

@@ -108,7 +108,7 @@ pub(crate) struct RestoreBackup {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RestoreTime {
     position: Position,
-    /// It is a date without a zone, and counts as UTC.
+    /// The time was given as a date without a zone, and counts as UTC.
     pub(super) lacks_zone: bool,
 }
 
@@ -167,7 +167,7 @@ impl RestoreBackup {
     }
 }
 
-/// A plain number could be meant as days, and delete all points but one.
+/// Parses a duration, which must have a unit. A plain number might be meant as days, and would delete all restore points but one.
 fn span(text: &str) -> Result<Duration, String> {
     if text.parse::<f64>().is_ok() {
         return Err(format!("name the unit, as in {text}m or {text}d"));

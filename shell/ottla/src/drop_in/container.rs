@@ -12,7 +12,7 @@ use ottla_log::kafka_dir::META_PROPERTIES;
 
 /// The image sets this variable.
 pub(crate) const VARIABLE: &str = "OTTLA_IMAGE";
-/// The data directories of the other images. Ours comes last, because the engine always mounts a volume there.
+/// The data directories of the other images. Ours comes last, because the container engine always mounts a volume there.
 const DATA_DIRS: [&str; 4] =
     ["/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs", "/var/lib/kafka/data"];
 /// Connections from the host of Docker Desktop may come from this address instead of the gateway's.
@@ -74,7 +74,7 @@ pub(crate) fn is_default(config: &BrokerConfig, key: &str) -> bool {
     config.layers.fixed(key).and_then(variable) == Some(VARIABLE)
 }
 
-/// Says what the node cannot know about its addresses, and how to tell it.
+/// Notes about addresses that the node cannot determine by itself, and how to configure them.
 pub(crate) fn address_notes(config: &BrokerConfig) -> Vec<String> {
     if config.ottla.gateway_addresses.is_empty() {
         return Vec::new();

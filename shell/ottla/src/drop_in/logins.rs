@@ -20,7 +20,7 @@ pub(crate) fn add_settings(
     variables: &[(String, String)],
     settings: &mut Vec<Setting>,
 ) -> Result<Vec<String>, String> {
-    bitnami::mend_listener_names(settings);
+    bitnami::fix_listener_names(settings);
     let (given, texts) = (settings.clone(), RefCell::default());
     let added_by = |variables: &[(String, String)]| {
         let mut all = given.clone();
@@ -97,7 +97,7 @@ impl<'a, D: Disk> ContainerLogins<'a, D> {
         all
     }
 
-    /// Sets a key that has no value yet.
+    /// Sets a key, unless it already has a value.
     fn offer(&mut self, variable: &str, key: &str, value: &str) {
         if !self.layers.is_set(key) {
             self.set(variable, key, value);

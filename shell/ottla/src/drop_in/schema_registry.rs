@@ -72,7 +72,7 @@ async fn serve(
         while registry.catch_up().await.is_err() {
             env.sleep(START_PAUSE).await;
         }
-        // Scripts wait for Confluent's words.
+        // Scripts wait for the log line of Confluent's registry, so print the same text.
         announce(
             "Ottla stands in for the schema registry. Server started, listening for requests...\n",
         );
@@ -138,7 +138,8 @@ impl LoneSettings {
 
     /// The settings of the HTTP server, as those of a node.
     fn http(&self) -> Result<BrokerConfig, String> {
-        // Without these checks, an unchanged file would open a registry that was closed.
+        // Reject security settings that Ottla does not support. Otherwise an unchanged file would leave a protected registry open
+        // to all.
         for (key, open) in [
             ("authentication.method", "NONE"),
             ("schema.registry.resource.extension.class", ""),

@@ -1,5 +1,5 @@
-//! Brokers whose settings name ZooKeeper and no other node. Ottla keeps no metadata in ZooKeeper: the brokers only meet
-//! there, to learn which of them is the controller (ADR 23).
+//! Brokers whose settings name ZooKeeper and no other node. Ottla keeps no metadata in ZooKeeper: the brokers use it only to
+//! discover which of them is the controller (ADR 23).
 
 mod wire;
 

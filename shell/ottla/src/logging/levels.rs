@@ -38,7 +38,7 @@ pub(super) fn logger_of(module: &str) -> &'static str {
 }
 
 pub(super) struct LogLevels {
-    /// The filter of the start.
+    /// The log filter that was set at startup.
     initial: String,
     changed: Mutex<ChangedLevels>,
     filter: reload::Handle<EnvFilter, Registry>,

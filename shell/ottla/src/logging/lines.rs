@@ -1,4 +1,4 @@
-//! The two formats of a line. In both, no text can end the line or steer a terminal, wherever it comes from.
+//! The text and JSON formats of a log line. Both escape line breaks and terminal control characters in all logged values.
 
 use std::fmt::{self, Write};
 

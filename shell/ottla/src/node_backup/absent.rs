@@ -1,4 +1,4 @@
-//! Stands for `node_backup` in a build without backups, where `features::check` refuses their settings.
+//! Replaces `node_backup` in a build without backups, where `features::check` refuses their settings.
 
 use ottla_broker::Broker;
 use ottla_config::BrokerConfig;

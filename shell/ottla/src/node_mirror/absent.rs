@@ -1,4 +1,4 @@
-//! Stands for `node_mirror` in a build without a mirror, where `features::check` refuses its settings.
+//! Replaces `node_mirror` in a build without a mirror, where `features::check` refuses its settings.
 
 use std::convert::Infallible;
 

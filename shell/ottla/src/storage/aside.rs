@@ -1,4 +1,4 @@
-//! `ottla storage aside`: lists, reads, restores and drops logs that are set aside.
+//! `ottla storage aside`: lists, reads, restores and deletes logs that were moved to `-stray` folders.
 
 use std::io::{BufWriter, Write};
 use std::path::Path;

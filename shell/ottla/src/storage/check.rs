@@ -56,7 +56,7 @@ pub(super) fn check(config: &BrokerConfig) -> Exit {
     exit
 }
 
-/// Shows a bar while it reads, if a person looks on.
+/// Shows a bar while it reads, if standard error is a terminal.
 fn read_checksums(root: &Path) -> Result<Vec<DamagedBytes>, String> {
     let is_watched = std::io::stderr().is_terminal();
     let mut shown = None;

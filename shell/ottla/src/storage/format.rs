@@ -96,8 +96,9 @@ pub(super) async fn run(env: &OsEnv, flags: &FormatFlags) -> Result<(), String> 
     Ok(())
 }
 
-/// Whether one of several controllers has run, and its metadata directory is empty. Start scripts format at each start.
-/// The node has forgotten votes and records, so it must not pass for a new voter, or found a second quorum.
+/// Whether this is one of several controllers, has run before, and now has an empty metadata directory. Start scripts format at
+/// every start. Such a node has lost its votes and records, so it must not be formatted as an initial voter: it could bootstrap a
+/// second quorum.
 fn has_lost_metadata(env: &OsEnv, config: &BrokerConfig, empty: &[&Path]) -> Result<bool, String> {
     if !config.is_controller()
         || !config.has_peers()
@@ -175,7 +176,7 @@ fn first_voters(
 ) -> Result<FirstVoters, String> {
     let names_voters = flags.standalone || flags.initial_controllers.is_some();
     let is_static = !config.quorum.voters.is_empty();
-    // Unlike Kafka, a node without peers needs no flag: it founds its quorum at its first start.
+    // Unlike Kafka, a node without peers needs no flag: it bootstraps its quorum at its first start.
     let needs_flag = config.is_controller() && !is_static && config.has_peers();
     let refusal = if names_voters && is_static {
         "You cannot specify controller.quorum.voters and format the node with --initial-controllers or --standalone. If \

@@ -1,4 +1,4 @@
-//! `ottla storage export` and `ottla storage stay`.
+//! Migration to and from Apache Kafka: `ottla storage export` and `ottla storage stay`.
 
 use std::path::Path;
 

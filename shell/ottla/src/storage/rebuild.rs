@@ -17,11 +17,13 @@ use ottla_tools::output;
 use super::features;
 use crate::logging;
 
-/// The snapshot ends here. One at 0 would only hold the first records for a controller.
+/// The end offset of the snapshot. A snapshot at offset 0 would be a bootstrap checkpoint, which only holds a controller's first
+/// records.
 const METADATA_START: i64 = 1;
 /// Far above all ids from ZooKeeper, which counts from 0. A repeated id could make new records look like retries.
 const NEXT_PRODUCER_ID: i64 = 1 << 48;
-/// Clients may know epochs that no record has, and ignore a leader with an older one.
+/// The leader epoch is raised by this much. Clients may know epochs that no record has, and would ignore a leader with an older
+/// one.
 const EPOCHS_SKIPPED: i32 = 1000;
 const COORDINATOR_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 /// Kafka's resource type.

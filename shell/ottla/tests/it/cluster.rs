@@ -304,7 +304,7 @@ fn a_node_joins_takes_its_share_and_leaves() {
     let _ports = JOIN_PORTS.lock();
     let folder = Folder::new();
     let cluster = Cluster::create(&folder, "3");
-    // The balancer must move nothing before its turn.
+    // Turn the periodic balancer off, so that it moves nothing until the test wants it to.
     cluster.out(&["config", "set", "ottla.balance.interval.ms=86400000"]);
     cluster.out(&["topic", "create", "t", "-p", "8"]);
     cluster.produce("t", "1\n2\n3\n");
@@ -347,7 +347,7 @@ fn a_node_joins_takes_its_share_and_leaves() {
     assert_eq!(cluster.run(&["cluster", "decommission", "4"]).code, Some(5));
     assert_eq!(cluster.run(&["cluster", "recommission", "4"]).code, Some(5));
 
-    // An empty node under that id is open, and the balancer fills it without a command.
+    // An empty node with that id is not cordoned, and the balancer moves replicas to it without a command.
     let words = ["server", "--join", member, "--data", "new", "--set", "node.id=4"];
     let _successor = Node::start(ottla(&folder).args(words));
     cluster.out(&["config", "set", "ottla.balance.interval.ms=100"]);
@@ -471,7 +471,7 @@ fn a_voter_leaves() {
     assert_eq!(cluster.stop(), Some(0));
 }
 
-/// Goal: the advice names a risk, its cure removes it, and `may-stop` and `consume` follow the replicas that are left.
+/// Goal: the advice names a risk, the advised fix removes it, and `may-stop` and `consume` follow the replicas that are left.
 #[test]
 fn the_advised_cure_lets_a_node_stop() {
     let folder = Folder::new();

@@ -62,7 +62,7 @@ fn the_order_and_the_paths_of_directories_do_not_matter() {
     assert_eq!(read(&folder, "b,a", &[]), ["paid\n"; 2]);
     shell(&folder, "mv a moved");
     assert_eq!(read(&folder, "new,b,moved", &[]), ["paid\n"; 2]);
-    // The new directory never had a log, so the node does not miss it.
+    // The new directory never had a log, so the node does not report it as missing.
     assert_eq!(read(&folder, "moved,b", &[]), ["paid\n"; 2]);
     let elsewhere = refusal(&folder, "moved,b", &["--set", "metadata.log.dir=m"]);
     assert!(elsewhere.contains("Set metadata.log.dir=moved"), "{elsewhere}");
@@ -135,8 +135,8 @@ fn a_single_node_starts_again_after_it_has_lost_its_metadata() {
     assert!(health.contains("one-0 (not_in_metadata)"), "{health}");
 }
 
-/// Goal: a new leader epoch gives a replica on a missing disk no empty log. Method: `ottla.flush=none` raises the epochs
-/// at each start, and directories of earlier releases do not list each other.
+/// Goal: a replica on a missing disk does not get a new, empty log when the leader epoch rises. Method: `ottla.flush=none` raises
+/// the epochs at each start, and directories of earlier releases do not list each other.
 #[test]
 fn a_replica_on_a_missing_disk_stays_offline_in_a_new_epoch() {
     let folder = two_disks();

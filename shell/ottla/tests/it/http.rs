@@ -54,7 +54,7 @@ impl WebNode {
             File::create(folder.path().join("log")).unwrap().into(),
         );
         let mut started = WebNode { node, addresses: Vec::new(), folder };
-        // The log may lag behind the banner. This line follows all lines of the HTTP server's start.
+        // The log may be written later than the banner. Wait for a line that comes after all startup lines of the HTTP server.
         let log = started.file_with("log", "registered this broker");
         let addresses = log.lines().filter_map(|line| Some(line.split_once("are at http://")?.1));
         started.addresses =
@@ -107,7 +107,7 @@ fn write_numbers(client: &WebClient, topic: &str, numbers: std::ops::Range<i64>,
     );
 }
 
-/// Repeats a question whose answer no event announces.
+/// Polls a condition for which there is no event to wait for.
 fn until<T>(goal: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let deadline = std::time::Instant::now() + 3 * crate::node::WAIT_MAX;
     loop {

@@ -1,4 +1,4 @@
-//! The steps of docs/guide/recovery.md for a full disk, missing files and logs that are set aside.
+//! The steps of docs/guide/recovery.md for a full disk, missing files and logs that were moved to `-stray` folders.
 
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -77,7 +77,7 @@ fn a_set_aside_log_is_listed_restored_copied_and_dropped() {
     end(node, "TERM");
     storage(&folder, "check -c node", 0);
 
-    // A copy under the name of no topic belongs to no log.
+    // A copy whose folder name matches no topic belongs to no log.
     let copied =
         finish(std::process::Command::new("cp").args(["-r", "t-0", "old-0"]).current_dir(&data));
     assert_eq!(copied.code, Some(0));

@@ -1,4 +1,4 @@
-//! The commands never guess wrong in silence: names from clients, units, lists, profiles, a forgotten login.
+//! The commands report ambiguous input instead of guessing: names from clients, units, lists, profiles, a forgotten login.
 
 use crate::scripts::{Linked, PLAINTEXT};
 use crate::shell::BashSession;

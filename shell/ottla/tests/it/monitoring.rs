@@ -31,7 +31,7 @@ fn the_pages_count_what_clients_did_and_have_every_documented_name() {
     node.run("perf produce t -n 10");
     node.run("consume t --from beginning -n 10");
     node.run("group seek g --to 3 -t t");
-    // The counters of a topic outlast its changes.
+    // A topic's counters survive changes to the topic.
     node.run("topic alter t -p 2");
     let page = node.get("/metrics") + &node.get("/metrics/cluster");
     let of_topic = |name: &str| {

@@ -80,7 +80,7 @@ pub(crate) fn within<T>(id: u32, limit: Duration, work: impl FnOnce() -> T) -> T
     output
 }
 
-/// Repeats a question whose answer no event announces.
+/// Polls a condition for which there is no event to wait for.
 #[track_caller]
 pub(crate) fn until(goal: &str, mut is_reached: impl FnMut() -> bool) {
     let deadline = Instant::now() + WAIT_MAX;

@@ -1,4 +1,4 @@
-//! A node that takes the portable way, as on macOS.
+//! A node that uses the portable I/O code instead of the Linux-specific one, as on macOS.
 
 use std::process::Command;
 

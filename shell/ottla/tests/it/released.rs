@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::node::{Folder, Node, finish, ottla, within};
 
-/// Opens, uses and opens again every directory that a release left in this way.
+/// Opens, uses and reopens every data directory that an earlier release left behind in the way that `left` names.
 fn all_open(left: &str) {
     archives(left).iter().for_each(|archive| opens_and_opens_again(archive));
 }
@@ -212,7 +212,7 @@ fn a_cleaned_segment_that_a_release_has_missed_fills_its_whole_gap() {
     }
 }
 
-/// The scrubber's next round is a week away, so only the stored mark names the damage.
+/// The next background check for corruption is a week away, so only the stored damage mark can report the damage.
 #[test]
 fn a_mark_that_a_release_has_stored_can_be_accepted() {
     for archive in archives("damaged") {

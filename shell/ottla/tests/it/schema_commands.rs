@@ -13,7 +13,7 @@ fn with_field(field: &str) -> String {
     FIRST.replace("}}]}", &format!("}}}},{field}]}}"))
 }
 
-/// A folder with schemas, and perhaps a node that the profile in use names.
+/// A folder with schema files, and optionally a node that the active profile points to.
 struct Desk {
     folder: Folder,
     node: Option<(Node, BufReader<PipeReader>)>,
@@ -204,7 +204,7 @@ fn json_goes_in_and_comes_out_in_three_formats() {
         .out
     };
     assert!(on_terminal("").starts_with("{\"n\"") && on_terminal("--raw").starts_with('\0'));
-    // The node's Kafka port stands for a registry that fails.
+    // The node's Kafka port serves as a registry that fails.
     let broken = format!("--registry {}", desk.node.as_ref().unwrap().0.address);
     assert!(on_terminal(&broken).contains("records stay as they are"));
     desk.expect(&format!("consume j --exit --decode -g g {broken}"), 1, "not as a schema registry");

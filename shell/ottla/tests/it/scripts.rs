@@ -1,4 +1,4 @@
-//! Kafka's script names, where `conformance/scripts` has no original to compare with: links, old flags, logins, signals.
+//! Tests of Kafka's script names that `conformance/scripts` cannot compare with the originals: links, old flags, logins, signals.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};

@@ -57,8 +57,7 @@ fn a_log_that_cannot_be_written_disturbs_nothing() {
     }
 }
 
-/// Goal: `timeout`, npm and compose send a signal twice, which must not kill the node. A closed terminal stops it in
-/// good order too.
+/// Goal: `timeout`, npm and compose send a signal twice, which must not kill the node. A closed terminal stops it gracefully too.
 #[test]
 fn a_signal_that_comes_twice_and_a_closed_terminal_stop_in_good_order() {
     let folder = Folder::new();

@@ -177,7 +177,7 @@ fn kafkas_partitions_without_their_metadata_log_are_refused() {
     );
 }
 
-/// Goal: a start script that formats at each start makes no founder of a controller that has lost its metadata.
+/// Goal: a start script that formats at each start does not let a controller that has lost its metadata bootstrap a new quorum.
 #[test]
 fn format_gives_a_controller_that_has_run_no_first_voters() {
     let peers = "metadata.log.dir=metadata\ncontroller.quorum.bootstrap.servers=127.0.0.1:1\n";

@@ -59,7 +59,7 @@ fn questions_stop_at_their_end_and_tell_what_they_left_out() {
     assert_eq!(err, notes);
     assert_eq!(out(&session, "ottla consume t --from 1 --until 3 -f %o"), "12");
     assert_eq!(out(&session, "ottla consume t --last-by-key -f %k%o"), "b1a3d5");
-    // The filter looks at the state, so an earlier value of a key is no hit.
+    // The filter applies to the latest value of each key, so an earlier value does not match.
     assert_eq!(out(&session, "ottla consume t --last-by-key --where 'value.n < 3' -f %k"), "b");
     let table = out(&session, "ottla consume t --last-by-key -n 2 -o csv | cut -d, -f2,4-");
     assert_eq!(table, "offset,key,value.n,value.o.x\r\n1,\"b\",2,\r\n3,\"a\",4,\"'=1\"\r\n");

@@ -1,3 +1,5 @@
+//! Tests of the parser for message schemas, and of the Rust names that it derives.
+
 use super::{MessageKind, OPEN, Type, VersionRange, parse, snake};
 
 const SAMPLE: &str = "request FooRequest key 9 versions 1-4 kafka 2-4 flexible 3+ unstable broker

@@ -1,3 +1,5 @@
+//! Tests of the scan of one partition against a model of its log.
+
 use ottla_protocol::messages::fetch_response::AbortedTransaction;
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
 
@@ -5,7 +7,7 @@ use super::*;
 
 /// A log with batches of many sizes and with gaps, as compaction leaves them. Producer 7's batches are aborted.
 struct ModelLog {
-    /// The offset behind each batch, and its bytes.
+    /// The offset after each batch, and its bytes.
     batches: Vec<(i64, Bytes)>,
     /// The committed records: offset, and whether the value has "needle".
     records: Vec<(i64, bool)>,

@@ -42,12 +42,12 @@ pub(super) fn instance_schema() -> Value {
     }})
 }
 
-/// Clients send numbers and truth values with or without quotes.
+/// Clients send numbers and booleans with or without quotes.
 type SettingText = Option<Unquoted<String>>;
 
 #[derive(Deserialize, Default)]
 struct InstanceSettings {
-    /// The older word for the name. It comes first.
+    /// The older field for the instance's name. It takes precedence.
     id: SettingText,
     name: SettingText,
     format: SettingText,
@@ -55,7 +55,7 @@ struct InstanceSettings {
     reset: SettingText,
     #[serde(rename = "auto.commit.enable")]
     commits: SettingText,
-    /// Kafka's own name for it.
+    /// The same setting under Kafka's own name.
     #[serde(rename = "enable.auto.commit")]
     commits_as_kafka: SettingText,
     #[serde(rename = "auto.commit.interval.ms")]
@@ -72,7 +72,7 @@ struct InstanceSettings {
 
 impl BodyObject for InstanceSettings {
     fn refusal(name: &str) -> Option<&'static str> {
-        // Times and sizes decide neither which records come, nor which are committed.
+        // Unknown timeouts and sizes are harmless: they affect neither which records are returned nor which are committed.
         let is_tuning =
             name.ends_with(".ms") || name.ends_with(".bytes") || name.starts_with("client.");
         (name.contains('.') && !is_tuning).then_some("an instance does not have this setting")
@@ -105,7 +105,8 @@ pub(super) async fn create(state: Arc<ProxyState>, call: HttpCall) -> HttpResult
     answer::json(V2, &json!({"instance_id": name, "base_uri": base_uri}))
 }
 
-/// Without a URL of its own, a node cannot tell whether the proxy leads the caller's next request to it.
+/// Warns about a proxy in front of a node without an advertised URL. The proxy may send the caller's next request to another node,
+/// which does not have the instance.
 fn warn_of_balancer(call: &HttpCall) -> HttpResult<()> {
     let gateway = &call.node()?.gateway;
     let signs = ["forwarded", "x-forwarded-for", "x-forwarded-host"];

@@ -74,7 +74,7 @@ struct PostedTime {
     topic: String,
     partition: Unquoted<i32>,
     timestamp: String,
-    /// Kafka's consumer takes it with a position, and has no use for it.
+    /// Accepted and ignored, as Kafka's consumer ignores it in a seek.
     #[serde(rename = "metadata")]
     _metadata: Option<Unquoted<String>>,
 }
@@ -176,17 +176,17 @@ async fn seek_to(
     let mut partitions = partitions(call)?;
     let mut turn = instance.turn().await?;
     check_assigned(&mut turn, &partitions).await?;
-    // As for Kafka's consumer, no partition stands for all.
+    // As in Kafka's consumer, an empty list means all assigned partitions.
     if partitions.is_empty() {
         partitions.extend(turn.consumer.assignment().cloned());
     }
     partitions.iter().try_for_each(|partition| turn.consumer.seek_to(partition, spec))?;
-    // The end is that of this moment, not that of the next request for records.
+    // Resolve the position now, so that "end" means this moment and not the next request for records.
     turn.attend().await.map(|()| answer::empty())
 }
 
 async fn check_assigned(turn: &mut InstanceState, partitions: &[TopicPartition]) -> HttpResult<()> {
-    // A new subscription gets its partitions here. An error may be the very lack of a position that the caller mends.
+    // A new subscription gets its partitions here. Ignore an error: it may be the missing position that the caller is about to set.
     let _mended = turn.attend().await;
     let assigned: Vec<_> = turn.consumer.assignment().collect();
     match partitions.iter().find(|wanted| assigned.binary_search(wanted).is_err()) {

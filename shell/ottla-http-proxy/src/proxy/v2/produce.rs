@@ -194,7 +194,7 @@ async fn schema_of(
     Ok(Some(schema))
 }
 
-/// Status 200 even if records have failed, unless for a missing right.
+/// Status 200 even if records have failed, unless they failed for lack of a permission.
 fn response(
     outcomes: Vec<Result<Delivered, Error>>,
     [key_id, value_id]: &[Value; 2],

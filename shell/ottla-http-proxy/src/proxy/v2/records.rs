@@ -1,4 +1,4 @@
-//! The next records of a consumer instance. Its position passes only the records that are in the answer.
+//! Returns the next records of a consumer instance. Its position advances only over the records that are in the response.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::proxy::state::ProxyState;
 /// Limits of the wait for records. A shorter one would end before the first fetch.
 const WAIT_MIN: Duration = Duration::from_millis(50);
 const WAIT_MAX: Duration = Duration::from_secs(60);
-/// No further record joins an answer of this size, or after this time of work.
+/// A response is complete when it reaches this size, or after this much time of work.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
@@ -64,7 +64,7 @@ pub(super) async fn serve(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<
     let writing = write_all((&work, &schemas), (format, bytes_max), &records, &mut memory);
     let (text, count) = work.run(writing).await?;
     if is_long {
-        // The connection looks for its client only while this task waits.
+        // Yield, because the connection can notice a disconnected client only while this task is pending.
         tokio::task::yield_now().await;
         check_receiver(&call, &records)?;
     }
@@ -121,11 +121,12 @@ async fn write_all(
 }
 
 fn check_receiver(call: &HttpCall, records: &[ConsumedRecord]) -> HttpResult<()> {
-    // A client that has given up would never see the records, and the next commit would pass them.
+    // A client that has given up would never see the records, and the next commit would skip them.
     if call.peer.has_left.load(Relaxed) {
         return Err(HttpError::new(400, "keep the connection open until the records have come"));
     }
-    // The instance has fetched them earlier, and for the address that created it.
+    // Check the permissions again, because the instance fetched these records earlier, and on behalf of the address that created
+    // it.
     call.check_login()?;
     records.chunk_by(|one, next| one.topic == next.topic).try_for_each(|same| {
         call.require(AclOperation::Read, AclResourceType::Topic, &same[0].topic)

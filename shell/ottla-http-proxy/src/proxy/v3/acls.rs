@@ -1,4 +1,4 @@
-//! ACLs.
+//! The ACL routes of the REST proxy, version 3.
 
 use std::fmt::Display;
 

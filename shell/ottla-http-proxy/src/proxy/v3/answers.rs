@@ -1,5 +1,5 @@
-//! The answers to a stream of records that its client has not taken yet. Many clients take none before they have sent
-//! all. The lines differ in little more than their offsets, so those that wait are compressed, to a few bytes each.
+//! Buffers the responses to a stream of records until the client reads them. Many clients read nothing before they have sent
+//! everything. The lines differ in little more than their offsets, so waiting lines are compressed to a few bytes each.
 
 use std::collections::VecDeque;
 
@@ -49,7 +49,7 @@ impl WaitingAnswers {
         }
     }
 
-    /// Always keeps the lines, because their records are written.
+    /// Never drops lines, because their records are already written.
     pub(super) fn add(&self, text: &str) {
         let mut lines = self.lines.lock();
         lines.plain.push_str(text);
@@ -59,7 +59,7 @@ impl WaitingAnswers {
         {
             let plain_bytes = std::mem::take(&mut lines.plain).len();
             lines.packed_bytes += packed.len();
-            // A copy, because the buffer of the packer has room for the plain size.
+            // Copy it, because the compressor's buffer has the capacity of the uncompressed size.
             lines.packed.push_back((Bytes::copy_from_slice(&packed), plain_bytes));
         }
         lines.count(self.bytes_max);

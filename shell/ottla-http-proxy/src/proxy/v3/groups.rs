@@ -257,7 +257,7 @@ async fn all_lags<'a>(
     let node = cluster.call.node()?;
     let owners: BTreeMap<_, _> =
         members.iter().flat_map(|one| one.assignment.iter().map(move |at| (at, one))).collect();
-    // The committed offsets first: read after the ends, they could be ahead of them.
+    // Read the committed offsets before the end offsets. In the other order they could be higher than the end offsets.
     let mut committed = cluster.admin.group_offsets(group).await?;
     committed.retain(|at, _| {
         topics::find(node, &at.topic).and_then(|topic| topic.partition(at.partition)).is_ok()

@@ -1,4 +1,4 @@
-//! The frame of all answers: a kind, the cluster's id, and links.
+//! The envelope of all version 3 responses: a kind, the cluster's id, and links.
 
 use ottla_client::Admin;
 use ottla_client::cluster::Topic;
@@ -9,7 +9,7 @@ use ottla_http::error::{HttpError, HttpResult};
 use ottla_http_records::topics;
 use serde_json::{Value, json};
 
-/// A list with more entries is made in a turn.
+/// A longer list is serialized in a worker slot, off the network threads.
 const SHORT_LIST_MAX: usize = 50;
 pub(super) const LIST_END: &str = "]}";
 
@@ -49,7 +49,7 @@ impl ClusterCall {
         found.ok_or_else(|| HttpError::new(404, format!("there is no broker {wanted:?}")))
     }
 
-    /// Adds the frame to `fields`, and a link to each of `related` below the resource.
+    /// Adds the envelope to `fields`, and a link to each of `related` below the resource.
     pub(super) fn resource(
         &self,
         kind: &str,

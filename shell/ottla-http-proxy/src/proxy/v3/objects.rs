@@ -11,7 +11,7 @@ pub(super) struct ObjectSplitter {
     is_escaped: bool,
 }
 
-/// Something else than an object stands between the objects.
+/// The stream has something other than a JSON object between its objects.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct NotAnObject;
 

@@ -25,7 +25,7 @@ use crate::proxy::state::ProxyState;
 
 /// Time limit for the next bytes of the request.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
-/// Time limit for a client to take answers when no more can wait. It ends before that of the connection.
+/// Time limit for a client to read responses once their buffer is full. It is shorter than the connection's own limit.
 const UNREAD_MAX: Duration = Duration::from_secs(30);
 /// Time limit for the rest of a request whose stream has ended with an error.
 const DISCARD_MAX: Duration = Duration::from_secs(30);
@@ -83,7 +83,8 @@ impl RecordStream {
         answers.complete();
     }
 
-    /// A client that is still sending would never get to the answers, which tell it how far its records have come.
+    /// Reads and discards the rest of the request. Otherwise a client that is still sending would never read the responses, which
+    /// tell it which records were written.
     async fn discard_rest(self) {
         let RecordStream { call: HttpCall { env, .. }, body: Some(mut body), splitter, .. } = self
         else {
@@ -142,7 +143,7 @@ impl RecordStream {
         }
     }
 
-    /// The whole objects that have arrived, [`RECORDS_MAX`] at most, and whether the stream goes on behind them.
+    /// The whole objects that have arrived, [`RECORDS_MAX`] at most, and whether the stream goes on after them.
     fn next_objects(&mut self) -> (Vec<Bytes>, Result<(), NotAnObject>) {
         let mut objects = Vec::new();
         while objects.len() < RECORDS_MAX {
@@ -165,7 +166,7 @@ impl RecordStream {
         for (answer, warning) in answers.into_iter().zip(warnings) {
             let line = answer.map(|mut answer| {
                 answer["error_code"] = 200.into();
-                // The headers of the response are gone.
+                // The response headers are already sent, so the warning cannot be a header.
                 if let Some(text) = warning {
                     answer["warning"] = text.as_str().into();
                     self.call.warn(text);

@@ -138,7 +138,7 @@ fn asked_counts(topic: &NewTopic) -> (usize, usize) {
     }
 }
 
-/// Beside assignments, the client does not send the two numbers.
+/// Checks that the counts agree with the explicit assignments, because the client sends only the assignments.
 fn check_counts(topic: &NewTopic) -> HttpResult<()> {
     let (partitions, replicas) = asked_counts(topic);
     let differs = |number: Option<i32>, count: usize| {

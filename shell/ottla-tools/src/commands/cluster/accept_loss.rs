@@ -1,4 +1,5 @@
-//! `ottla cluster accept-loss`: gives up the records that `health` names as damaged or missing, so that readers go on.
+//! `ottla cluster accept-loss`: accepts the loss of the records that `health` reports as damaged or missing, so that consumers can
+//! continue.
 
 use clap::Args;
 use ottla_client::admin::LossOutcome;
@@ -37,7 +38,7 @@ pub(super) async fn accept(admin: &Admin<OsEnv>, flags: &AcceptLoss) -> CommandR
                 exit = Exit::Failed;
                 continue;
             };
-            // The followers copy the gaps of their leader, so it comes first.
+            // The leader comes first, because followers replicate its gaps.
             let mut replicas = known.replicas.clone();
             let is_up = |id: &i32| cluster.brokers.contains_key(id) && !known.offline.contains(id);
             if let Some(away) = replicas.iter().find(|id| !is_up(id)).filter(|_| !flags.force) {

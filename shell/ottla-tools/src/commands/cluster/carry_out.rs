@@ -1,4 +1,4 @@
-//! Carries out plans, a few moves at a time, until a plan is empty.
+//! Executes reassignment plans, a few moves at a time, and plans again until no move is left.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,15 +19,15 @@ use super::throttle::MoveThrottle;
 use super::{CommandResult, Failure};
 use crate::output;
 
-/// Pause between two looks at the moves in progress.
+/// Pause between two checks of the moves in progress.
 const LOOK_PAUSE: Duration = Duration::from_millis(500);
 /// Limit of changes of leaders in a round. A request may have 10,000 changes.
 const REORDERS_MAX: usize = 5_000;
 
 /// Returns the number of copied replicas.
 ///
-/// An interrupted command leaves its moves running, and its limit holds until they end. The next one waits for those moves if it has a limit for
-/// them, or if they empty the leaving node.
+/// An interrupted command leaves its reassignments running, and its throttle applies until they end. The next command waits for
+/// those reassignments if it has a throttle for them, or if they drain the node that is being decommissioned.
 pub(super) async fn carry_out(
     planner: &mut MovePlanner<'_>,
     rate: Option<u64>,
@@ -168,7 +168,7 @@ async fn until_on_disks(
     for proposed in round {
         for (broker, path) in changes_disks(proposed) {
             while !is_on_disk(admin, proposed, *broker, path).await? {
-                // The controller knows nothing of these moves, and ends the throttle.
+                // The controller does not know of moves between disks, and may have removed the throttle. So set it again.
                 throttle.cover(admin, std::iter::empty()).await?;
                 admin.client().env().sleep(LOOK_PAUSE).await;
             }

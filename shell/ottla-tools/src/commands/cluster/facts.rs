@@ -1,5 +1,5 @@
-//! The state and the settings from which `advise` and `may-stop` judge a cluster. A part that cannot be read is an
-//! error, because a verdict without it would be too good.
+//! The state and the settings from which `advise` and `may-stop` judge a cluster. A part that cannot be read is an error, because a
+//! verdict without it could be too optimistic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const NAMED_MAX: usize = 10;
 /// Each topic with its `min.insync.replicas`.
 pub(super) type TopicFacts = Vec<(Topic, usize)>;
 
-/// The topics for which `is_wanted` holds. `holders` are the brokers that must have no topic which the user cannot see.
+/// The topics for which `is_wanted` is true. Fails if one of the brokers in `holders` has a topic that the user may not describe.
 pub(super) async fn topics(
     admin: &Admin<OsEnv>,
     holders: &[i32],

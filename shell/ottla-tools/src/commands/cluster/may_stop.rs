@@ -93,7 +93,7 @@ fn harm_to_quorum(status: &ClusterStatus, id: i32) -> Option<StopHarm> {
     ))
 }
 
-/// `up` has the brokers that answer. Node `id` counts as one of them, because it may run out of our reach.
+/// `up` has the brokers that answer. Node `id` counts as one of them, because it may be running although we cannot reach it.
 fn harms_to_partitions(topics: &TopicFacts, up: &BTreeSet<i32>, id: i32) -> Vec<StopHarm> {
     let mut harms = [
         "partitions have no other replica: raise it with `ottla topic alter --replicas`",

@@ -1,6 +1,6 @@
-//! `ottla cluster rebalance` and `decommission`: move replicas, a few at a time, and report progress. The cluster does
-//! the moving: ending this command stops only moves that have not begun. Decommissioning first closes the node to new
-//! replicas, and it stays closed.
+//! `ottla cluster rebalance` and `decommission`: move replicas, a few at a time, and report progress. The cluster does the moving:
+//! ending this command stops only moves that have not begun. Decommissioning first cordons the node, so that it gets no new
+//! replicas, and it stays cordoned.
 
 use clap::Args;
 use ottla_client::Admin;
@@ -110,8 +110,8 @@ pub(super) async fn decommission(admin: &Admin<OsEnv>, flags: &Decommission) -> 
     Ok(Exit::Done)
 }
 
-/// Fails if the other nodes cannot take all replicas. The node is then not closed either: a closed node that cannot be
-/// emptied would only keep topics from being created with as many replicas as before.
+/// Fails if the other nodes cannot take all replicas. The node is then not cordoned either, because a cordoned node that cannot be
+/// drained would only prevent new topics with the usual replication factor.
 async fn refuse_if_hindered(planner: &mut MovePlanner<'_>, id: i32) -> CommandResult<()> {
     let mut stuck = planner.propose().await?.hindrances;
     stuck.retain(|one| one.broker == id);

@@ -25,7 +25,7 @@ use crate::output;
 const LOOKS_MAX: usize = 20;
 /// Time between the two readings that give the traffic.
 const TRAFFIC_TIME: Duration = Duration::from_secs(1);
-/// Hindrances that are named. The rest is counted.
+/// The most obstacles to the plan that are listed. The rest are only counted.
 const NAMED_MAX: usize = 10;
 
 /// Makes the plans of one command.
@@ -38,9 +38,9 @@ pub(super) struct MovePlanner<'a> {
     traffic: TrafficByPartition,
     /// The figures of the controller's balancer, unless it is off or has not planned yet. They replace the measured ones.
     history: Option<BalanceHistory>,
-    /// The brokers that were named as silent.
+    /// The brokers that were already reported as not responding.
     named: BTreeSet<i32>,
-    /// The last plan has left out a broker or a partition, or a move is hindered.
+    /// The last plan has left out a broker or a partition, or a move is blocked.
     pub(super) is_partial: bool,
 }
 

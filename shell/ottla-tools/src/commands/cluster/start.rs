@@ -23,7 +23,7 @@ use layout::{Layout, LocalNode};
 const READY_MAX: Duration = Duration::from_secs(60);
 /// Limit for all nodes to stop.
 const STOP_MAX: Duration = Duration::from_secs(30);
-/// Pause between two looks at the nodes.
+/// Pause between two checks of the nodes.
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
 /// Lines of its log that are shown if a node does not start.
 const LOG_LINES: usize = 10;

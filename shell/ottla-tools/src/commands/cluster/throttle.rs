@@ -1,4 +1,4 @@
-//! The limit of `--throttle`. It never changes a throttle that somebody else has set for good.
+//! Applies `--throttle`. It never permanently changes a throttle that somebody else has set.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,9 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::CommandResult;
 
-/// It holds only for replicas that move, and the controller removes it when they have arrived.
+/// Ottla's own key. It applies only to replicas that are moving, and the controller removes it when they have arrived.
 const MOVE_RATE: &str = "ottla.move.throttled.rate";
-/// Kafka's keys, for a cluster in which some broker lacks that one. The command restores their values at its end.
+/// Kafka's keys, for a cluster in which some broker lacks [`MOVE_RATE`]. The command restores their values at its end.
 const KAFKA_RATES: [&str; 3] = [
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",

@@ -13,7 +13,8 @@ use super::{ClusterFlags, CommandResult, Format, table};
 use crate::exit::Exit;
 use crate::{output, units};
 
-/// Brokers time all acknowledgements for two minutes after a question, so a long watch asks again.
+/// Brokers time all acknowledgements for two minutes after each request for the counters, so a long measurement must repeat the
+/// request.
 const ASK_EVERY: Duration = Duration::from_secs(60);
 /// A shorter mean wait of a request slows no application down, whatever its share.
 const NOTABLE_MS: f64 = 1.0;
@@ -76,7 +77,7 @@ fn text(split: &WaitSplit) -> String {
     format!("{}\n\n{}", verdict(split), parts.join("\n"))
 }
 
-/// A wait without a request belongs to one that has not ended.
+/// A wait with no completed request belongs to a request that is still in progress, so it counts as notable.
 fn is_notable(wait: &WaitShare) -> bool {
     wait.request_ms.is_none_or(|millis| millis >= NOTABLE_MS)
 }

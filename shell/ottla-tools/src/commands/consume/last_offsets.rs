@@ -1,4 +1,4 @@
-//! `--last-by-key`: a first pass finds the last record of each key, so only the keys take memory.
+//! `--last-by-key`: a first pass finds the last record of each key, so that only the keys need to be kept in memory.
 //!
 //! A key lies in several partitions after partitions were added, or if two clients hash it differently. Offsets give no
 //! order between partitions, so the timestamps of the last record in each of them decide. Looking at each partition alone
@@ -17,7 +17,7 @@ pub(super) struct LastOffsets {
     by_key: BTreeMap<Str, BTreeMap<Box<[u8]>, LastRecord>>,
     place: Vec<u8>,
     bytes: usize,
-    /// Whether a tombstone may outweigh a record of another partition.
+    /// Whether a tombstone may supersede a record of another partition.
     pub(super) keeps_deleted: bool,
     pub(super) keyless: u64,
     /// The keys that lie in several partitions.
@@ -26,7 +26,7 @@ pub(super) struct LastOffsets {
 
 #[derive(Clone, Copy)]
 struct LastRecord {
-    /// [`DELETED`] for a tombstone, and for a record that another partition outweighs.
+    /// [`DELETED`] for a tombstone, and for a record that is superseded by one in another partition.
     offset: i64,
     timestamp: i64,
 }

@@ -1,5 +1,5 @@
-//! The flags that choose records and shape the answer, and their work on one record. An answer may need several passes
-//! over the same offsets, so that its memory does not grow with the topic.
+//! The query of `ottla consume`: the flags that select records and shape the output, and their effect on one record. A query may
+//! need several passes over the same offsets, so that its memory does not grow with the topic.
 
 use clap::Args;
 use ottla_client::{ConsumedRecord, TopicPartition};
@@ -33,7 +33,7 @@ pub(super) struct QuestionFlags {
     no_formula_guard: bool,
 }
 
-/// One reading of the offsets.
+/// One pass over the offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReadingPass {
     Keys,
@@ -47,11 +47,12 @@ pub(super) struct RecordQuestion<'a> {
     last: Option<LastOffsets>,
     /// `None` unless the output is CSV.
     columns: Option<ExportColumns>,
-    /// Of the current pass: the last records of their keys, and those that the filter could not judge.
+    /// Counters of the current pass: records that were the last of their key, and records on which the filter could not be
+    /// evaluated.
     last_seen: u64,
     misses: FilterMisses,
     first_unfit: Option<String>,
-    /// The records of the pass for the columns.
+    /// The number of records in the pass that determined the CSV columns.
     rows: Option<u64>,
 }
 
@@ -99,7 +100,7 @@ impl<'a> RecordQuestion<'a> {
         keys.into_iter().chain(columns).chain([ReadingPass::Answer]).collect()
     }
 
-    /// Whether the answer is about all records up to an end, so that a part of it would be wrong.
+    /// Whether the result covers all records up to an end offset, so that a partial result would be wrong.
     pub(super) fn needs_end(&self) -> bool {
         self.flags.count || self.passes().len() > 1
     }
@@ -185,7 +186,7 @@ impl<'a> RecordQuestion<'a> {
         Ok(())
     }
 
-    /// Tells about the records that were left out without being judged.
+    /// Reports the records that were left out because the filter could not be evaluated on them.
     pub(super) fn tell(&self) {
         for name in self.columns.iter().flat_map(ExportColumns::unmet) {
             output::complain(&format!(

@@ -45,7 +45,7 @@ pub(super) struct RecordEncoder([Option<PartEncoder>; 2]);
 struct PartEncoder {
     id: i32,
     subject: String,
-    /// The topic has the schema, and the user has not asked for it.
+    /// The schema was found for the topic; the user did not ask for it.
     is_found: bool,
     schema: ParsedSchema,
     path: Vec<i32>,
@@ -133,8 +133,8 @@ impl PartEncoder {
 }
 
 impl RecordEncoder {
-    /// For a table whose user has said nothing about schemas. Plain JSON in a topic with a schema would stop its consumers,
-    /// and cannot be taken back. So the topic's schemas are used, those of keys only if the table gives the keys.
+    /// Chooses schemas when a table is loaded without schema flags. Plain JSON in a topic with a schema would break its consumers,
+    /// and cannot be undone. So the topic's schemas are used; the key schema only if the table provides the keys.
     pub(super) async fn of_topic(
         env: &OsEnv,
         client: Option<&Client<OsEnv>>,
@@ -222,7 +222,7 @@ impl RecordEncoder {
                 .from_json_in(*style, path, json)
                 .map_err(|error| format!("the {part} does not fit schema {id}: {error}"))?;
             *bytes = Some(Bytes::from(framing::frame(*id, schema.format(), path, &payload)));
-            // Readers would believe a copied header more than the prefix.
+            // Remove a copied schema header, because deserializers would prefer it to the id in the payload's prefix.
             record.headers.retain(|(key, _)| &**key != header);
         }
         Ok(record)

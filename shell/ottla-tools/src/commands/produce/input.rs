@@ -32,11 +32,11 @@ pub(super) struct InputRecords<'a> {
     topic: &'a Str,
     flags: &'a Produce,
     source: InputSource,
-    /// Until the first line has shown whether the topic's schema matters.
+    /// Kept only until the first line has shown whether the topic's schema matters.
     client: Option<Client<OsEnv>>,
     partitions: usize,
     has_shown_plan: bool,
-    /// A pipe that has not given enough rows for the plan by then is slow.
+    /// If a pipe has not delivered enough rows by this time, the loader plans the table with the rows that it has.
     hurry_at: Option<MonoTime>,
     has_told_unused: bool,
     text: TextInput,
@@ -357,7 +357,7 @@ impl<'a> InputRecords<'a> {
     }
 }
 
-/// A refusal may end the reading early.
+/// An error may end the reading early, so clean up on drop too.
 impl Drop for InputRecords<'_> {
     fn drop(&mut self) {
         self.finish();

@@ -112,13 +112,13 @@ async fn fill(
     loop {
         while let Some(record) = input.next() {
             let delivery = transaction.send(record?).await?;
-            // The commit fails if a record was not delivered, so the others need not be remembered.
+            // A failed record fails the commit, so deliveries need to be tracked only for verbose output.
             if flags.verbose {
                 deliveries.push(delivery);
             }
             count += 1;
             match flags.commit_every {
-                // Messages count in lines, so an array is committed as a whole.
+                // Error messages report progress in lines, so a JSON array is always committed as a whole.
                 _ if input.is_inside_array() => {}
                 Some(CommitEvery::Records(limit)) if count >= limit => return Ok(Filled::Enough),
                 Some(CommitEvery::Time(limit)) => {

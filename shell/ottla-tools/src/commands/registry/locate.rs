@@ -62,8 +62,8 @@ impl RegistryClient {
         }
     }
 
-    /// For a command that nobody has asked to use a registry. `None` if the user has named none, and the cluster has no
-    /// schemas. Without a client only a named registry can be found.
+    /// Finds the registry for a command whose user did not ask for one. Returns `None` if the user named no registry and the
+    /// cluster has no schemas. Without a client, only a named registry can be found.
     pub(in crate::commands) async fn located_if_used(
         mut self,
         client: Option<&Client<OsEnv>>,
@@ -127,7 +127,7 @@ impl RegistryClient {
         }))
     }
 
-    /// The complaint, if the registry keeps its schemas in another cluster.
+    /// Returns an error text if the registry keeps its schemas in another cluster.
     async fn check_cluster(&self, client: &Client<OsEnv>) -> CommandResult<Option<String>> {
         let (identity, cluster): (Value, _) =
             (self.get("/v1/metadata/id").await?, client.cluster());

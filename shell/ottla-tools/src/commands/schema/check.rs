@@ -61,7 +61,7 @@ impl SchemaFileCheck {
     async fn ask(&self, registry: &RegistryClient, subject: &str) -> CommandResult<Vec<String>> {
         let schema = self.source.for_registry(&self.file, registry).await?;
         match registry.version(subject, None).await {
-            // A first version fits, but a misspelled subject must not pass in silence.
+            // A first version is always compatible, but a misspelled subject must not pass silently.
             Err(Failure::NotFound(_)) => {
                 output::complain(&format!(
                     "note: {subject} has no version yet, so the file only has to be valid"

@@ -94,7 +94,7 @@ fn read_text(path: &Path) -> CommandResult<String> {
     }
     let text =
         decode(&name, &bytes, Unmarked::Utf8).map_err(|error| Failure::Input(error.to_string()))?;
-    // With carriage returns alone as line ends, the first comment would swallow the rest of the file.
+    // With carriage returns alone as line ends, the first comment would extend over the rest of the file.
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 

@@ -1,4 +1,4 @@
-//! Asks the cluster for `ottla top`, and turns the answers into a board.
+//! Asks the cluster for `ottla top`, and turns the answers into the contents of its dashboard.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Lays a board out on a screen, and follows the keys.
+//! Lays out the dashboard of `ottla top` on the screen, and handles key presses.
 
 use ratatui_core::buffer::Buffer;
 use ratatui_core::layout::Constraint::{Fill, Length};
@@ -29,7 +29,7 @@ const NARROW_COLUMNS_MAX: usize = 5;
 const WIDTH_MAX: usize = 60;
 
 impl ScreenChoice {
-    /// Follows the typed keys. False if they end the program.
+    /// Handles the typed keys. Returns false if they end the program.
     pub(super) fn press(&mut self, mut typed: &[u8]) -> bool {
         while !typed.is_empty() {
             let length = match typed {

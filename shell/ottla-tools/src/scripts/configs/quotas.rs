@@ -32,7 +32,7 @@ pub(super) async fn describe(
                 .as_ref()
                 .map_or(format!("the default {kind}"), |name| format!("{kind} '{}'", shown(name)))
         });
-        // In Kafka the values pass through a map in the broker, and a smaller one in the client.
+        // Emulate Kafka's order: its values pass through a `HashMap` in the broker, and a smaller one in the client.
         java::hash_order(&mut entry.values, 16, |one| &one.key);
         java::hash_order(&mut entry.values, 1, |one| &one.key);
         let values =

@@ -1,4 +1,4 @@
-//! The message formatters and deserializers of Kafka that the console consumer stands in for.
+//! The message formatters and deserializers of Kafka that the console consumer emulates.
 
 use ottla_client::ConsumedRecord;
 use ottla_protocol::messages::{OffsetCommitKey, OffsetCommitValue};

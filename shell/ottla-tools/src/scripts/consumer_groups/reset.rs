@@ -35,7 +35,7 @@ pub(super) async fn run(
     if !flags.any(&["execute", "dry-run"]) {
         note("warning: nothing is changed without --execute.");
     }
-    // One request tells the leaders for all plans.
+    // One metadata request loads the leaders for all plans.
     admin.list_topics().await?;
     // All groups are planned first, so that a mistake in the flags changes none of them.
     let mut plans = Vec::new();
@@ -112,7 +112,8 @@ pub(crate) fn goal(call: &ScriptCall) -> ScriptOutcome<ResetGoal> {
         }
         _ => {
             let mut lines: BTreeMap<_, Vec<_>> = BTreeMap::new();
-            // A failure of this script ends with 0, and the caller would take the offsets for moved.
+            // This script exits with 0 after a failure, so the caller would assume that the offsets were reset. A bad file must be
+            // a usage error.
             let planned = files::text(text).and_then(|content| csv::parse(text, &content));
             for (group, partition, offset) in planned.or_else(|error| usage(error.to_string()))? {
                 lines.entry(group).or_default().push((partition, OffsetGoal::Offset(offset)));

@@ -99,7 +99,7 @@ fn factor(partition: &Partition, moving: Option<&Reassignment>) -> usize {
     partition.replicas.iter().filter(|id| moving.is_none_or(|one| !one.adding.contains(id))).count()
 }
 
-/// The last two fields of each partition's line (KIP-966). Brokers before Kafka 3.8 do not tell them.
+/// The last two fields of each partition's line (KIP-966). Brokers before Kafka 3.8 do not report them.
 async fn eligible_replicas(
     call: &ScriptCall,
     admin: &OsAdmin,

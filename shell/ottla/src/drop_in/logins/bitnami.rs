@@ -18,7 +18,7 @@ const CLIENT_AUTH: &str = "KAFKA_TLS_CLIENT_AUTH";
 const STORE_PASSWORD: &str = "KAFKA_CERTIFICATE_PASSWORD";
 
 /// In this image's variables, the listeners SASL_SSL and SASL_PLAINTEXT need no double underscore.
-pub(super) fn mend_listener_names(settings: &mut [Setting]) {
+pub(super) fn fix_listener_names(settings: &mut [Setting]) {
     let listeners = secured::protocols(&Layers::new(settings.to_vec()));
     for name in
         ["SASL_SSL", "SASL_PLAINTEXT"].into_iter().filter(|name| listeners.contains_key(*name))
@@ -174,7 +174,7 @@ impl<'a, D: Disk> ContainerLogins<'a, D> {
         Ok(())
     }
 
-    /// A controller needs them even if none of its own listeners has a login.
+    /// A controller needs the SCRAM users even if none of its own listeners has authentication.
     pub(super) fn bitnami_scram_users(&mut self) -> Result<(), String> {
         let has_scram = |key| {
             self.layers.set_value(key).map(|text| text.to_ascii_uppercase().contains("SCRAM"))

@@ -1,3 +1,5 @@
+//! Tests of the settings that the variables and files of Kafka's container images turn into.
+
 use ottla_config::parse::environment;
 use ottla_env::Env as _;
 use ottla_env::sim::Sim;

@@ -23,9 +23,9 @@ use super::session::ZooKeeperSession;
 use super::wire;
 use crate::drop_in::container;
 
-/// The controller holds this node. Its text is a list of `id@host:port`, or only the id if nobody can join.
+/// The controller holds this znode. Its text is a list of `id@host:port`, or only the id if nobody can join.
 const CONTROLLER: &str = "controller";
-/// One of the other brokers holds this node.
+/// One of the other brokers holds this znode.
 const MEMBER: &str = "member";
 /// Marks the data directory of a broker that is not the controller. Its metadata log is only a copy.
 const MEMBER_FILE: &str = "member.properties";
@@ -40,7 +40,7 @@ const GENERATED_IDS: std::ops::Range<i32> = 1001..2001;
 const TRY_EVERY: Duration = Duration::from_millis(100);
 const RENEW_EVERY: Duration = Duration::from_secs(1);
 
-/// A broker's place among those that name the same ZooKeeper.
+/// This broker's role among the brokers that use the same ZooKeeper.
 pub(crate) struct Meeting {
     env: OsEnv,
     config: BrokerConfig,
@@ -65,7 +65,7 @@ enum MeetingRole {
 }
 
 impl Meeting {
-    /// Meets the other brokers, and returns the settings with this one's role. `connect` is `zookeeper.connect`.
+    /// Discovers the other brokers in ZooKeeper, and returns the settings with this one's role. `connect` is `zookeeper.connect`.
     pub(crate) async fn attend(
         env: &OsEnv,
         config: &BrokerConfig,
@@ -100,7 +100,7 @@ impl Meeting {
         Ok((meeting, config))
     }
 
-    /// Keeps this broker's nodes in ZooKeeper, so that brokers which start later find the cluster.
+    /// Keeps this broker's znodes in ZooKeeper, so that brokers which start later find the cluster.
     pub(crate) async fn stay(&mut self) -> Infallible {
         let mut was_agreed = true;
         loop {
@@ -121,7 +121,7 @@ impl Meeting {
         }
     }
 
-    /// Gives up this broker's nodes.
+    /// Deletes this broker's znodes.
     pub(crate) async fn leave(self) {
         if let Some(session) = self.session {
             session.close().await;
@@ -168,7 +168,8 @@ impl Meeting {
         }
     }
 
-    /// One attempt. The inner error is a reason to wait: it may end with the session of a process that has died.
+    /// One attempt to find the role. The inner error is a reason to wait: it may disappear when the session of a dead process
+    /// expires.
     async fn find_role(
         &mut self,
         session: &mut ZooKeeperSession,
@@ -227,8 +228,8 @@ impl Meeting {
         Ok(None)
     }
 
-    /// The addresses of the controller listener, the most lasting first. There is none if brokers authenticate each
-    /// other: an open listener would be a way around that.
+    /// The addresses of the controller listener, the most stable first. There is none if brokers authenticate each other: an open
+    /// listener would be a way around that.
     async fn own_addresses(
         &self,
         id: i32,

@@ -1,4 +1,4 @@
-//! A session with ZooKeeper or its stand-in. It creates only ephemeral nodes, so nothing stays behind.
+//! A session with ZooKeeper or with Ottla's replacement for it. It creates only ephemeral znodes, so it leaves nothing behind.
 
 use std::io;
 

@@ -1,5 +1,5 @@
-//! `zookeeper-server-start`: waits in ZooKeeper's place. It answers health checks and lets brokers meet. It stores
-//! nothing, and rejects the requests of other programs.
+//! `zookeeper-server-start`: a minimal replacement for ZooKeeper. It answers health checks and lets brokers discover each other. It
+//! stores nothing on disk, and rejects the requests of other programs.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -23,7 +23,7 @@ const NODES_PER_SESSION_MAX: usize = 8;
 /// Size of the versions and times that follow a node's text.
 const STAT_BYTES: usize = 68;
 
-/// The nodes of all sessions, by path.
+/// The znodes of all sessions, by path.
 type Board = Arc<Mutex<BTreeMap<String, String>>>;
 
 /// Serves until a signal comes. `file` has the entries of zookeeper.properties.
@@ -39,7 +39,7 @@ pub(crate) async fn run(env: OsEnv, file: &Layers) -> Result<(), String> {
         None => wire::CLIENT_PORT,
     };
     let host = file.set_value("clientPortAddress").map(str::trim);
-    // Brokers may name different servers of an ensemble. All must see one board, so the first server keeps it.
+    // Brokers may name different servers of an ensemble. All must see the same znodes, so the first server keeps them.
     let (keeper, peers) = match first_server(file)? {
         Some((first, true)) => (None, Some(listen(&env, None, first.port).await?)),
         Some((first, false)) => (Some(first), None),
@@ -125,7 +125,7 @@ async fn accept(
     loop {
         let place = Arc::clone(&places).acquire_owned().await;
         let Ok((stream, _)) = listener.accept().await else {
-            // A lack of file descriptors passes.
+            // Running out of file descriptors is temporary, so wait and retry.
             env.sleep(Duration::from_millis(100)).await;
             continue;
         };

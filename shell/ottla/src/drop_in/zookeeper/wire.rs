@@ -1,4 +1,4 @@
-//! The part of ZooKeeper's protocol that a meeting needs: open a session, create an ephemeral node, read a node.
+//! The part of ZooKeeper's protocol that controller discovery needs: open a session, create an ephemeral node, read a node.
 
 use std::io;
 

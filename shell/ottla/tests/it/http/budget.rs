@@ -1,4 +1,4 @@
-//! Records that are far larger than their bytes, on a node with 16 MiB for HTTP.
+//! Records that are far larger after decompression or decoding, on a node with 16 MiB of memory for HTTP.
 
 use ottla_client::{Client, ClientOptions, Producer, ProducerOptions, ProducerRecord};
 use ottla_protocol::records::Compression;
@@ -95,7 +95,7 @@ fn defaults_cannot_make_a_body_larger_than_its_limit() {
     assert_eq!(client.get("/topics/t/partitions/0/offsets").expect(200)["end_offset"], 0);
 }
 
-/// The body and the answers are each larger than the buffers of the sockets, and the answers than the memory for HTTP.
+/// The request body and the responses each exceed the socket buffers, and the responses also exceed the memory for HTTP.
 #[test]
 fn a_client_may_send_its_whole_stream_before_it_reads() {
     const COUNT: usize = 40_000;

@@ -1,4 +1,4 @@
-//! As much of HTTP/1.1 as the tests need. It shares no code with the server.
+//! A minimal HTTP/1.1 client for the tests. It shares no code with the server.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! The admission of strangers, of pages of other sites, and of users.
+//! Access control of the HTTP server: anonymous callers, cross-site requests, and users.
 
 use super::client::WebResponse;
 use super::{JSON_RECORDS, WebNode, until};
@@ -52,7 +52,7 @@ fn pages_of_other_sites_get_nothing() {
         (&["Host: [::1]:9404"], [200, 200]),
     ] {
         let client = headers.iter().fold(node.client(), |client, header| client.with(header));
-        // Each answer is read to its end: a scrape whose client has left keeps its place until its turn.
+        // Read each response to its end, because an abandoned scrape would still occupy its slot in the queue.
         for (path, status) in ["/topics", "/metrics"].into_iter().zip(expected) {
             client.get(path).expect(status);
         }
@@ -125,7 +125,8 @@ fn a_scram_login_ends_with_its_password_and_failures_are_limited() {
     until("the limit on failures", || {
         (0..50).map(|_| guess.get("/topics").status).find(|status| *status == 429)
     });
-    // The answer must not tell that this remembered password is right. An open session goes on.
+    // After too many failed logins, even a cached correct password must be rejected, so that a guess learns nothing. A connection
+    // that is already logged in continues.
     until("a refusal of the right password", || {
         (guess.get("/topics").status == 429 && ann.get("/topics").status == 429).then_some(())
     });

@@ -121,7 +121,7 @@ fn a_stream_begins_where_it_is_asked_to_and_tells_of_deleted_records() {
     assert_eq!(late.resume(&client, "/topics/t/events").values(1), [0], "the topic is a new one");
 }
 
-/// The shared reader begins behind the first record, so the stream reads that one for itself.
+/// The shared reader begins after the first record, so the stream reads that one for itself.
 #[test]
 fn the_quota_that_older_records_have_used_holds_new_ones_back() {
     let node = WebNode::start(&[]);

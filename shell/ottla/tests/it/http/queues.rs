@@ -42,7 +42,8 @@ fn one_node_takes_a_job_and_another_answers_it() {
 
     let again = take(&other, 9, 0);
     assert_eq!((seen(&again), &again[0]["last_delivery"]), (json!([[0, 2], [3, 1]]), &json!(true)));
-    // The id of the first delivery must not finish the second, and must not spoil the job beside it.
+    // Acknowledging with the id of the first delivery must not finish the second delivery, and must not fail the other job in the
+    // request.
     let answer = acknowledge(&one, &json!({"accept": [a, c]}), 409);
     let failed = Vec::from_iter(answer["failed"].as_array().unwrap().iter().map(|one| &one["id"]));
     assert_eq!((failed, &answer["error_code"]), (vec![a], &json!(40901)));

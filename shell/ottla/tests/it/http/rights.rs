@@ -40,7 +40,7 @@ fn on_three_nodes_every_broker_sees_the_caller() {
         super::events::EventReader::open(&nobody, "/topics/spread/events?from=earliest").values(3);
     read.sort_unstable();
     assert_eq!(read, [0, 1, 2]);
-    // A user who sends what a broker sends stays itself.
+    // A user who sends the broker's impersonation message does not gain another identity.
     let answer = create_topic_as(&nodes[1], "nobody", b"\x05User\x06admin");
     assert_eq!(answer, Some(ErrorCode::ClusterAuthorizationFailed.code()));
     assert_eq!(create_topic_as(&nodes[1], "admin", b"\x06Ottla\x05node"), None);
@@ -118,7 +118,7 @@ fn an_instance_gives_no_records_that_the_caller_may_not_read_now() {
     let node = start(None);
     let (admin, nobody) = (user(&node, "admin"), user(&node, "nobody"));
     node.create_topic(&admin, "t", 1);
-    // More than one answer takes, so the instance keeps the rest.
+    // More records than fit into one response, so the consumer instance buffers the rest.
     write_numbers(&admin, "t", 0..10_001, 1);
     allow(&node, "nobody", "ALLOW", "READ", ("topic", "t"));
     allow(&node, "nobody", "ALLOW", "READ", ("group", "g"));

@@ -1,4 +1,4 @@
-//! The rules of `ottla cluster advise`. They ask nobody.
+//! The rules of `ottla cluster advise`. They send no requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,7 +89,7 @@ fn of_quorum(nodes: &AdvisedNodes) -> [SetupRisk; 2] {
     ]
 }
 
-/// Brokers without a rack may stand anywhere, so they raise no advice.
+/// Brokers without a rack may be anywhere, so they cause no advice.
 fn of_racks(nodes: &AdvisedNodes, topics: &TopicFacts) -> [SetupRisk; 2] {
     let rack_of = |id: &i32| nodes.get(id)?.rack.as_ref();
     let is_in_one = |partition: &Partition, _| match &partition.replicas[..] {
@@ -119,7 +119,7 @@ fn of_racks(nodes: &AdvisedNodes, topics: &TopicFacts) -> [SetupRisk; 2] {
     ]
 }
 
-/// A single broker can have no other defaults.
+/// Checks the default replication settings. A cluster with a single broker has no better choice, so it gets no advice.
 fn of_defaults(nodes: &AdvisedNodes) -> Option<SetupRisk> {
     const KEYS: [&str; 5] = [
         "default.replication.factor",
@@ -148,7 +148,7 @@ fn of_listeners(nodes: &AdvisedNodes) -> [SetupRisk; 2] {
                 open.extend(open_listeners(settings).map(|name| format!("{id}:{name}")));
                 anonymous.extend(has_open_http(settings).then(|| id.to_string()));
             }
-            // Clients cannot ask a controller. The brokers know how they reach it.
+            // Clients cannot query a controller-only node, so use the brokers' settings for reaching it.
             (None, Some(of_broker)) if !node.is_broker => {
                 let PeerListener { name, protocol, .. } = PeerListener::of_controllers(of_broker);
                 let at = node.address.as_deref().and_then(HostPort::parse);

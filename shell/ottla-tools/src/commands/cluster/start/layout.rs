@@ -18,7 +18,7 @@ const NODES: u16 = 3;
 const PORT: u16 = 9092;
 /// Distance between a node's port for clients and its controller's port.
 const CONTROLLERS_ABOVE: u16 = 100;
-/// Distance to its port for HTTP, so that the first node of a usual cluster has the usual one, 9404.
+/// The offset from a node's client port to its HTTP port, chosen so that the first node gets the default HTTP port, 9404.
 const HTTP_ABOVE: u16 = 312;
 const HTTP_KEY: &str = "ottla.http.listen";
 /// Address of all listeners.

@@ -1,5 +1,5 @@
-//! The numbers of the whole cluster that the console's pages share (ADR 41). One thread measures them when a page
-//! asks, so a page costs the same with any number of topics and viewers. The thread also keeps this node's history.
+//! Cluster-wide statistics that the console's pages share (ADR 41). One thread collects them when a page asks, so a page costs the
+//! same with any number of topics and viewers. The thread also records this node's history of samples.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -22,24 +22,26 @@ use ottla_protocol::messages::DescribeLogDirsRequest;
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use tokio::sync::{mpsc, watch};
 
-/// A pulse is used for this time, or for ten times as long as it took.
+/// Statistics count as fresh for this long, or for ten times as long as they took to collect.
 const FRESH_MIN: Duration = Duration::from_millis(1500);
 const FRESH_MAX: Duration = Duration::from_secs(10);
-/// A page waits this long for a new pulse, and then takes the last one.
+/// A page waits this long for new statistics, and then uses the previous ones.
 const WAIT_MAX: Duration = Duration::from_millis(200);
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// A survey of the groups has several rounds, and waits once for each silent broker.
+/// Time limit for collecting the lag of all groups. It takes several rounds of requests, and waits once for each unresponsive
+/// broker.
 const SURVEY_MAX: Duration = Duration::from_secs(10);
-/// While nobody looks, the lag is measured after 2000 times as long as the last measure took, within these limits.
+/// While no page is open, the pause between two measurements of the lag is 2000 times the duration of the last one, within these
+/// limits.
 const IDLE_PAUSE_MIN: Duration = Duration::from_secs(30);
 const IDLE_PAUSE_MAX: Duration = Duration::from_secs(600);
 const IDLE_PAUSE_FACTOR: u32 = 2000;
-/// Apart from the node's other calls, because a report may be large.
+/// A separate connection, because a report may be large and must not delay the node's other requests.
 const LANE: Lane = Lane(2);
 
-/// The cluster at one moment, whatever a user may see of it.
+/// The statistics of the whole cluster at one moment, not yet filtered by any user's permissions.
 #[derive(Default)]
-pub(crate) struct ClusterPulse {
+pub(crate) struct ClusterStats {
     /// 0 if nothing has been measured yet.
     pub(crate) at_ms: i64,
     fresh_until: MonoTime,
@@ -48,7 +50,7 @@ pub(crate) struct ClusterPulse {
     pub(crate) has_groups: bool,
     pub(crate) topics: BTreeMap<Str, TopicActivity>,
     /// The brokers that have answered.
-    pub(crate) nodes: BTreeMap<i32, NodePulse>,
+    pub(crate) nodes: BTreeMap<i32, NodeStats>,
     /// Unfenced brokers whose answers are missing or incomplete.
     pub(crate) silent: BTreeSet<i32>,
 }
@@ -66,7 +68,7 @@ pub(crate) struct TopicBacklog {
     pub(crate) millis: Option<i64>,
 }
 
-pub(crate) struct NodePulse {
+pub(crate) struct NodeStats {
     /// By this node's clock. Empty for a broker of Apache Kafka or of an earlier release.
     pub(crate) history: Vec<ActivitySample>,
     /// Without their topics.
@@ -74,18 +76,18 @@ pub(crate) struct NodePulse {
     pub(crate) findings: Vec<NodeFinding>,
 }
 
-/// Gives a broker its pulse.
+/// Starts the collection of statistics on a broker.
 pub(crate) fn start(node: &mut StartedNode) {
     if node.monitor().is_broker() {
         let client = ottla_on_os::client_of(&node.gateway, &HttpCaller::node());
-        let keeper = PulseKeeper::start(client, node.gateway.config().node_id, node.monitor());
+        let keeper = StatsHandle::start(client, node.gateway.config().node_id, node.monitor());
         node.parts.insert(keeper);
     }
 }
 
-/// Recent numbers of the whole cluster. They are measured as the node, so callers must check their user's rights.
-pub(crate) async fn of(node: &StartedNode) -> Arc<ClusterPulse> {
-    match node.parts.get::<PulseKeeper>() {
+/// Recent statistics of the whole cluster. They are collected with the node's own permissions, so callers must check their user's.
+pub(crate) async fn of(node: &StartedNode) -> Arc<ClusterStats> {
+    match node.parts.get::<StatsHandle>() {
         Some(keeper) => keeper.get(node.client(&HttpCaller::node())).await,
         None => Arc::default(),
     }
@@ -93,28 +95,28 @@ pub(crate) async fn of(node: &StartedNode) -> Arc<ClusterPulse> {
 
 /// Makes the next [`of`] measure again, because the cluster has changed.
 pub(crate) fn outdate(node: &StartedNode) {
-    if let Some(keeper) = node.parts.get::<PulseKeeper>() {
+    if let Some(keeper) = node.parts.get::<StatsHandle>() {
         keeper.is_outdated.store(true, Relaxed);
     }
 }
 
 /// The thread ends when the last clone is dropped.
 #[derive(Clone)]
-struct PulseKeeper {
+struct StatsHandle {
     env: OsEnv,
     orders: mpsc::Sender<Client<OsEnv>>,
-    latest: watch::Receiver<Arc<ClusterPulse>>,
+    latest: watch::Receiver<Arc<ClusterStats>>,
     is_outdated: Arc<AtomicBool>,
 }
 
-impl PulseKeeper {
+impl StatsHandle {
     /// `client` acts as this node. The thread surveys the groups with it.
-    fn start(client: Client<OsEnv>, node_id: i32, monitor: &Arc<Monitor<OsEnv>>) -> PulseKeeper {
+    fn start(client: Client<OsEnv>, node_id: i32, monitor: &Arc<Monitor<OsEnv>>) -> StatsHandle {
         let env = client.env().clone();
         let ((orders, queue), (publish, latest)) =
             (mpsc::channel(1), watch::channel(Arc::default()));
         let is_outdated = Arc::default();
-        let worker = PulseWorker {
+        let worker = StatsCollector {
             env: env.clone(),
             node_id,
             admin: Admin::new(client),
@@ -129,11 +131,11 @@ impl PulseKeeper {
                 () = worker.serve(queue) => {}
             }
         }));
-        PulseKeeper { env, orders, latest, is_outdated }
+        StatsHandle { env, orders, latest, is_outdated }
     }
 
     /// `client` acts as the node.
-    async fn get(&self, client: Client<OsEnv>) -> Arc<ClusterPulse> {
+    async fn get(&self, client: Client<OsEnv>) -> Arc<ClusterStats> {
         let mut latest = self.latest.clone();
         if latest.borrow_and_update().fresh_until <= self.env.now()
             || self.is_outdated.load(Relaxed)
@@ -145,19 +147,19 @@ impl PulseKeeper {
     }
 }
 
-struct PulseWorker {
+struct StatsCollector {
     env: OsEnv,
     node_id: i32,
     admin: Admin<OsEnv>,
     monitor: Arc<Monitor<OsEnv>>,
-    publish: watch::Sender<Arc<ClusterPulse>>,
+    publish: watch::Sender<Arc<ClusterStats>>,
     is_outdated: Arc<AtomicBool>,
 }
 
-impl PulseWorker {
+impl StatsCollector {
     async fn keep_history(&self) -> Infallible {
         loop {
-            // Half a step ahead, so that a timer that is a little early takes no second sample.
+            // Round to the nearest sampling time first, so that a timer that fires a little early does not cause a second sample.
             let now_ms = self.env.wall_ms();
             let at_ms = whole_samples(now_ms) + SAMPLE_EVERY_MS;
             self.env.sleep(Duration::from_millis(at_ms.abs_diff(now_ms))).await;
@@ -190,7 +192,7 @@ impl PulseWorker {
         }
     }
 
-    async fn measure(&self, client: &Client<OsEnv>, began: MonoTime) -> ClusterPulse {
+    async fn measure(&self, client: &Client<OsEnv>, began: MonoTime) -> ClusterStats {
         let image = self.monitor.image();
         let reports = async {
             let _brokers_are_known = self.env.timeout(ANSWER_MAX, client.metadata(Some(&[]))).await;
@@ -198,19 +200,19 @@ impl PulseWorker {
         };
         let surveying = self.survey(self.admin.survey_groups(&|_| true));
         let (reports, survey) = tokio::join!(biased; reports, surveying);
-        let mut pulse = ClusterPulse { at_ms: self.env.wall_ms(), ..Default::default() };
+        let mut stats = ClusterStats { at_ms: self.env.wall_ms(), ..Default::default() };
         if let Some(GroupSurvey { groups, failed, .. }) = survey {
             let incomplete = groups.iter().filter(|group| group.error.is_some());
-            pulse.silent.extend(incomplete.map(|group| group.listing.coordinator));
-            pulse.silent.extend(failed.into_keys());
-            (pulse.groups, pulse.has_groups) = (groups.iter().map(backlog).collect(), true);
+            stats.silent.extend(incomplete.map(|group| group.listing.coordinator));
+            stats.silent.extend(failed.into_keys());
+            (stats.groups, stats.has_groups) = (groups.iter().map(backlog).collect(), true);
         }
         for (id, node, topics) in reports.into_iter().flatten() {
-            pulse.nodes.insert(id, node);
+            stats.nodes.insert(id, node);
             for (topic, part) in
                 topics.iter().filter_map(|(name, part)| Some((image.topics.get(name)?, part)))
             {
-                let sum = pulse.topics.entry(topic.name.clone()).or_default();
+                let sum = stats.topics.entry(topic.name.clone()).or_default();
                 sum.bytes = sum.bytes.saturating_add(part.bytes);
                 sum.records = sum.records.saturating_add(part.records);
                 sum.records_in += part.records_in;
@@ -219,11 +221,11 @@ impl PulseWorker {
             }
         }
         let live = image.live_brokers().map(|broker| broker.id);
-        pulse.silent.retain(|id| image.brokers.is_active(*id));
-        pulse.silent.extend(live.filter(|id| !pulse.nodes.contains_key(id)));
+        stats.silent.retain(|id| image.brokers.is_active(*id));
+        stats.silent.extend(live.filter(|id| !stats.nodes.contains_key(id)));
         let now = self.env.now();
-        pulse.fresh_until = now + ((now - began) * 10).clamp(FRESH_MIN, FRESH_MAX);
-        pulse
+        stats.fresh_until = now + ((now - began) * 10).clamp(FRESH_MIN, FRESH_MAX);
+        stats
     }
 
     /// Runs a survey of groups. Later samples of the history have the worst lag that it finds.
@@ -231,7 +233,7 @@ impl PulseWorker {
         &self,
         surveying: impl Future<Output = ottla_client::Result<GroupSurvey>> + Send,
     ) -> Option<GroupSurvey> {
-        // Every group is stored there.
+        // Without `__consumer_offsets` there are no groups.
         if !self.monitor.image().topics.contains("__consumer_offsets") {
             return Some(GroupSurvey::default());
         }
@@ -245,7 +247,7 @@ impl PulseWorker {
         &self,
         client: &Client<OsEnv>,
         id: i32,
-    ) -> Option<(i32, NodePulse, Vec<(String, TopicActivity)>)> {
+    ) -> Option<(i32, NodeStats, Vec<(String, TopicActivity)>)> {
         let request = DescribeLogDirsRequest {
             topics: Some(Vec::new()),
             unknown_tagged_fields: [NodeFinding::field(&[]), NodeActivity::question()]
@@ -260,11 +262,11 @@ impl PulseWorker {
         let skew_ms = whole_samples(self.env.wall_ms().saturating_sub(now_ms));
         history.iter_mut().for_each(|sample| sample.at_ms = sample.at_ms.saturating_add(skew_ms));
         let findings = NodeFinding::among(fields).unwrap_or_default();
-        Some((id, NodePulse { history, dirs: answer.results, findings }, topics))
+        Some((id, NodeStats { history, dirs: answer.results, findings }, topics))
     }
 }
 
-/// With copies of the names, because each name of a survey holds a whole answer.
+/// Copies the names, because each string of a survey would keep a whole response buffer alive.
 fn backlog(group: &GroupOverview) -> (Str, GroupBacklog) {
     let read = group.topics().filter(|(_, rows)| rows.iter().any(|row| row.committed.is_some()));
     let topics = read.map(|(topic, rows)| {
@@ -290,7 +292,7 @@ fn whole_samples(millis: i64) -> i64 {
         .saturating_mul(SAMPLE_EVERY_MS)
 }
 
-impl ClusterPulse {
+impl ClusterStats {
     pub(crate) fn is_measured(&self) -> bool {
         self.at_ms != 0
     }
@@ -327,13 +329,13 @@ mod tests {
             worst_lag_ms,
             ..Default::default()
         };
-        let node = |history| NodePulse { history, dirs: Vec::new(), findings: Vec::new() };
+        let node = |history| NodeStats { history, dirs: Vec::new(), findings: Vec::new() };
         let nodes = [
             (1, node(vec![sample(5, 1.0, 7.0), sample(10, 2.0, 7.0), sample(15, 3.0, 7.0)])),
             (2, node(vec![sample(10, 20.0, 9.0)])),
             (3, node(Vec::new())),
         ];
-        let pulse = ClusterPulse { nodes: nodes.into(), ..Default::default() };
-        assert_eq!(pulse.history(), [sample(5, 1.0, 7.0), sample(10, 22.0, 9.0)]);
+        let stats = ClusterStats { nodes: nodes.into(), ..Default::default() };
+        assert_eq!(stats.history(), [sample(5, 1.0, 7.0), sample(10, 22.0, 9.0)]);
     }
 }

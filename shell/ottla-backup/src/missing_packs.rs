@@ -1,4 +1,5 @@
-//! Finds the packs that have left the store, as under a bucket's lifecycle rule. Every later point would need them.
+//! Finds packs (backup objects) that have vanished from the store, for example through a bucket's lifecycle rule. Every later
+//! restore point would need them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +12,7 @@ use ottla_protocol::Uuid;
 use crate::error::BackupResult;
 use crate::vault::{BackupVault, PAGE_OBJECTS};
 
-/// The topics of `point` that lack a pack, and the number of requests that it took to find them.
+/// The topics of `restore point` that lack a pack, and the number of requests that it took to find them.
 pub(crate) async fn incomplete_topics<E: Env>(
     vault: &BackupVault<E>,
     point: &BackupPoint,
