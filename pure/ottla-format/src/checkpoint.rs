@@ -20,7 +20,7 @@ pub use encode::{Builder, encode_name};
 /// Name of the file in the data directory.
 pub const FILE_NAME: &str = "ottla.checkpoint";
 const MAGIC: u32 = 0x4f43_4b50;
-/// Only a directory with a tiered log gets this version, so that earlier releases refuse no other.
+/// Only written if the directory has a tiered log, so that earlier releases can still open all other directories.
 const VERSION_WITH_TIER: u16 = 3;
 /// The first version that knows about the log cleaner.
 const VERSION_WITH_CLEANER: u16 = 2;
@@ -32,13 +32,13 @@ pub const BYTES_MAX: u64 = 4 << 30;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CheckpointHeader {
     pub directory: Uuid,
-    /// The session that the checkpoint belongs to.
+    /// The WAL epoch that the checkpoint belongs to. Each startup begins a new one.
     pub epoch: u64,
     /// The checkpoint covers all entries below this position.
     pub wal_start_lsn: u64,
-    /// Number for the next new partition.
+    /// The log number for the next new partition. WAL entries refer to a partition by this number.
     pub next_number: u64,
-    /// No group of this session follows: the directory was closed in order, or recovery has replayed all groups.
+    /// No WAL group of this epoch follows: the directory was closed cleanly, or recovery has replayed all groups.
     pub clean: bool,
 }
 
@@ -106,7 +106,7 @@ impl SegmentRecord {
 /// Role of a log in moves of its replica between data directories (KIP-113).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct CopyState {
-    /// The log is a copy. The replica is in another directory.
+    /// The log is a future replica: a copy of the current replica, which is in another directory.
     pub is_copy: bool,
     /// Number of moves of the replica, including the one that made this log the replica; see [`MOVES_COUNTED`]. If a
     /// crash leaves two logs, it tells which is newer.
@@ -162,7 +162,7 @@ pub struct PartitionRecord {
     pub has_folder: bool,
     /// The index files of the last segment match its log.
     pub index_saved: bool,
-    /// Followers move the high watermark.
+    /// The partition is replicated, so the high watermark depends on the followers and not only on this disk.
     pub replicated: bool,
     pub copying: CopyState,
     pub segments: Vec<SegmentRecord>,
@@ -171,12 +171,12 @@ pub struct PartitionRecord {
     pub aborted: Vec<AbortedTransaction>,
     /// The offset at which the last round of cleaning has ended. 0 before the first.
     pub cleaned_end: i64,
-    /// The records from here to `log_start` are in the tier. `None` for a log that has never been tiered, or has forgotten it.
+    /// The records from here to the local log start offset are in tiered storage. `None` if the log does not know of any.
     pub tier_start: Option<i64>,
 }
 
 impl PartitionRecord {
-    /// The first offset that is not deleted.
+    /// The log start offset: the first offset that is not deleted, including tiered records.
     pub fn earliest(&self) -> i64 {
         self.tier_start.map_or(self.log_start, |start| start.min(self.log_start))
     }

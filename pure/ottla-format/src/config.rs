@@ -50,7 +50,8 @@ pub struct TierSettings {
     pub local_retention_ms: i64,
     /// -1 means no limit.
     pub local_retention_bytes: i64,
-    /// A closed segment waits for its upload until it has this age, or so many bytes behind it. -1 leaves it to local retention.
+    /// A sealed segment is uploaded once it has this age, or once `copy_lag_bytes` were written after it. With -1, local retention
+    /// decides.
     pub copy_lag_ms: i64,
     pub copy_lag_bytes: i64,
 }
@@ -61,7 +62,7 @@ impl TierSettings {
         self.is_on && !self.is_read_only
     }
 
-    /// Whether the records in the tier are to be deleted. A topic that is merely off keeps them.
+    /// Whether the tiered records must be deleted. Turning tiered storage off without `remote.log.delete.on.disable` keeps them.
     pub fn is_given_up(&self) -> bool {
         !self.is_on && self.deletes_when_off
     }

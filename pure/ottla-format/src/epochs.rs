@@ -109,7 +109,7 @@ impl EpochCache {
         self.entries[0].start_offset = start_offset;
     }
 
-    /// Takes the epochs below `offset` from another record of the same history.
+    /// Replaces the epochs below `offset` with those of `earlier`, which must describe the same log.
     pub fn continue_from(&mut self, earlier: &EpochCache, offset: i64) {
         let mut later = std::mem::replace(self, earlier.clone());
         later.truncate_from_start(offset);
@@ -144,7 +144,8 @@ impl EpochCache {
     }
 }
 
-/// Notes in `entries` that the batch at `offset` has this `epoch`. A log forgets the epochs of missing files, which may come back.
+/// Adds to `entries` that the batch at `offset` has this `epoch`. A log drops the epochs of missing files, and relearns them this
+/// way if the files are restored.
 pub fn restore(entries: &mut Vec<EpochEntry>, epoch: i32, offset: i64) {
     let at = entries.partition_point(|entry| entry.start_offset <= offset);
     let before = entries[..at].last().copied();

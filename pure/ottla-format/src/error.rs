@@ -21,8 +21,8 @@ impl DiskError {
         move |source| DiskError { doing, path: path.to_path_buf(), source }
     }
 
-    /// Whether the error passes by itself, so that the call may be repeated (ADR 1). A failed sync is final: the kernel
-    /// may have dropped the bytes that it could not write.
+    /// Whether the error is transient, so that the call may be retried (ADR 1). A failed sync is final, because the kernel may have
+    /// dropped the bytes that it could not write.
     pub fn passes(&self) -> bool {
         if planted(Plant::PassingTakenForFinal) {
             return false;
@@ -59,7 +59,7 @@ impl DiskError {
     }
 }
 
-/// Accepts that a file to rename or remove does not exist.
+/// Ignores `NotFound`, for a rename or removal of a file that may not exist.
 pub fn if_there(done: io::Result<()>) -> io::Result<()> {
     match done {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -70,7 +70,7 @@ pub fn if_there(done: io::Result<()>) -> io::Result<()> {
 /// [`DiskError::doing`] of a sync.
 pub const SYNC: &str = "sync";
 const EIO: i32 = 5;
-/// Linux's file systems report a wrong checksum of their own with these.
+/// Linux file systems return this and `EUCLEAN` if their own checksums fail.
 const EBADMSG: i32 = 74;
 const EUCLEAN: i32 = 117;
 /// The machine has no free file descriptor.
@@ -119,8 +119,8 @@ mod tests {
     use std::io::Error;
     use std::path::Path;
 
-    /// Goal: errors that pass by themselves are told from final ones. The numbers are Linux's: EINTR, EIO, ENOMEM,
-    /// ENFILE, EMFILE, ENOSPC, EROFS, EDQUOT.
+    /// Goal: transient errors are distinguished from final ones. The numbers are Linux's: EINTR, EIO, ENOMEM, ENFILE, EMFILE,
+    /// ENOSPC, EROFS, EDQUOT.
     #[test]
     fn only_some_errors_pass_by_themselves() {
         let table = [

@@ -1,4 +1,4 @@
-//! The name of a partition.
+//! The identity of a partition: topic name, topic id and index.
 
 use ottla_protocol::{Str, Uuid};
 

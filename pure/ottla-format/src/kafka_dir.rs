@@ -15,9 +15,9 @@ pub mod partition_metadata;
 pub const METADATA_FOLDER: &str = "__cluster_metadata-0";
 /// `meta.properties`, in every log directory.
 pub const META_PROPERTIES: &str = "meta.properties";
-/// Ottla's addition to it: all that a directory remembers beside its logs.
+/// Ottla's own file in every log directory, with the state that is not in the logs.
 pub const MANIFEST: &str = "ottla.manifest";
-/// Release 0.3.0 keeps the directories of the node here.
+/// The file in which release 0.3.0 lists the node's data directories.
 pub const ROSTER: &str = "ottla.node";
 /// `partition.metadata`, in every partition's folder.
 pub const PARTITION_METADATA: &str = "partition.metadata";

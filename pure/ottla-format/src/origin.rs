@@ -1,4 +1,4 @@
-//! The sender of a batch.
+//! Where a batch comes from, like Kafka's `AppendOrigin`.
 
 use ottla_plant::{Plant, planted};
 

@@ -101,7 +101,7 @@ pub struct Producers {
     unreplicated: BTreeMap<i64, i64>,
 }
 
-/// The producers of a log that ended at an offset.
+/// The producer state of a log as of offset `at`.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct KnownProducers {
     pub at: i64,
@@ -321,8 +321,9 @@ impl ProducerState {
             true => self.batches.len().saturating_sub(1),
             false => 0,
         };
-        // A producer retries nothing of a transaction that it has ended. Such a batch comes from another producer, to
-        // which a coordinator that has lost records gave the same epoch. It must not be acknowledged and dropped.
+        // A producer never retries a batch of a transaction that it has ended. So such a batch is not a duplicate: it comes from
+        // another producer, which got the same epoch from a coordinator that lost records. Treating it as a duplicate would
+        // acknowledge it without writing it.
         let may_be_retried = |known: &BatchMemory| {
             !batch.is_transactional()
                 || self.transaction_start.is_some_and(|start| start <= known.last_offset)

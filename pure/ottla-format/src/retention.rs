@@ -1,6 +1,6 @@
-//! Decides which segments retention deletes, by Kafka's rules for time, size and log start. Pure.
+//! Decides which segments retention deletes, by Kafka's rules for time, size and log start offset. Pure.
 //!
-//! Only segments below the high watermark are deleted, so that the log start never exceeds it.
+//! Only segments below the high watermark are deleted, so that the start offset never exceeds it.
 
 use ottla_plant::{Plant, planted};
 
@@ -35,7 +35,7 @@ pub struct Bounds {
 /// Why a segment is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Breach {
-    /// All its records are below the log start.
+    /// All its records are below the local log start offset.
     LogStart,
     /// The log has at least `retention.bytes` without it.
     Size,
@@ -50,7 +50,7 @@ pub struct RetentionPlan {
     pub delete: Vec<Breach>,
     /// All segments are deleted. The log then needs a new, empty one at the log end.
     pub roll_active: bool,
-    /// The log start after the deletion.
+    /// The local log start offset after the deletion.
     pub new_log_start: i64,
 }
 
@@ -66,7 +66,7 @@ pub fn plan(
     let total = segments.iter().map(|segment| segment.size).sum::<u64>();
     extend(&mut delete, segments, at, Breach::LogStart, |_, upper| upper <= at.log_start);
     if by_age_and_size && config.retention_bytes >= 0 {
-        // Segments below the log start are already deleted and do not count.
+        // Segments below the local log start offset are already in the plan, and do not count towards the size.
         let gone = segments[..delete.len()].iter().map(|segment| segment.size).sum::<u64>();
         let mut excess = (total - gone).saturating_sub(config.retention_bytes.unsigned_abs());
         extend(&mut delete, segments, at, Breach::Size, |segment, _| {
@@ -107,7 +107,7 @@ fn extend(
         let next = segments.get(index + 1);
         let upper = next.map_or(at.log_end, |next| next.base_offset);
         let last_and_empty = next.is_none() && segment.size == 0;
-        // The log start alone never deletes the active segment, because no segment follows it.
+        // The start offset rule never deletes the active segment, because no segment follows it.
         let start_of_active = why == Breach::LogStart && next.is_none();
         if last_and_empty || start_of_active || at.high_watermark < upper {
             return;

@@ -199,7 +199,7 @@ impl Segment {
         }
     }
 
-    /// Adds the next part of a walk. The batches behind damage keep their positions.
+    /// Adds the next part from a [`CheckedWalk`]. Damaged bytes count towards the size, so that later batches keep their positions.
     pub fn pass(&mut self, part: &SegmentPart, config: &LogConfig) {
         match part {
             SegmentPart::Whole(header, _)
@@ -328,7 +328,7 @@ impl Incoming {
     }
 }
 
-/// Whether the indexes of a segment that begins at `base_offset` cannot hold `offset`. They count in 31 bits.
+/// Whether `offset` is too far from `base_offset` for the segment's indexes, which store the difference in 31 bits.
 pub fn is_out_of_reach(base_offset: i64, offset: i64) -> bool {
     offset.saturating_sub(base_offset) > i64::from(i32::MAX)
 }

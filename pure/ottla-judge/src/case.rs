@@ -1,4 +1,4 @@
-//! A history, indexed for the checkers.
+//! A recorded history of client events, indexed by partition and value for the checkers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ pub(crate) struct ValueSender {
     pub(crate) at: RecordPlace<Name>,
 }
 
-/// A value at an offset. `since` is the time of the request that returned it.
+/// A value that a client saw at offset `o`. `since` is the time at which the request that returned it was sent.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SeenValue {
     pub(crate) since: u64,
@@ -29,9 +29,9 @@ pub(crate) struct Facts {
     /// In order of time.
     pub(crate) acks: Vec<SeenValue>,
     pub(crate) reads: Vec<SeenValue>,
-    /// Records of the closing read, by offset and without duplicates.
+    /// The records that the final read of the whole log found, by offset and without duplicates.
     pub(crate) finals: Vec<(i64, Name)>,
-    /// Start and end of the closing read, if the history has them.
+    /// The start and end offset of the final read of the whole log, if the history has them.
     pub(crate) bounds: Option<(i64, i64)>,
     /// Acknowledged deletions: time and first remaining offset. Both grow.
     pub(crate) deleted: Vec<(u64, i64)>,
@@ -67,7 +67,7 @@ pub(crate) struct JudgedHistory<'a> {
     pub(crate) topics: BTreeMap<Name, TopicPromises>,
     /// Topic and id of every topic that was deleted, or may have been.
     pub(crate) deleted_topics: BTreeSet<(Name, Name)>,
-    /// Whether the history has a closing read.
+    /// Whether the history ends with a final read of all logs.
     pub(crate) is_closed: bool,
 }
 
@@ -205,7 +205,7 @@ impl<'a> JudgedHistory<'a> {
 }
 
 impl Facts {
-    /// The closing read's value at an offset.
+    /// The value that the final read of the log found at an offset.
     pub(crate) fn final_at(&self, o: i64) -> Option<Name> {
         let at = self.finals.partition_point(|(other, _)| *other < o);
         self.finals.get(at).filter(|(other, _)| *other == o).map(|(_, v)| *v)

@@ -1,4 +1,4 @@
-//! One file for each promise, with its sources.
+//! The checkers of a client history: one file for each of Kafka's guarantees (*promises*), with the KIPs and bugs behind it.
 
 mod committed;
 mod contiguous;

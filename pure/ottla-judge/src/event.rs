@@ -1,4 +1,4 @@
-//! Events that a client sees, as data. `S` is a text, or its number in a [`crate::History`].
+//! The events of a client history: requests, responses and settings. `S` is a string, or its number in a [`crate::History`].
 
 /// Topic and partition of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -44,9 +44,9 @@ pub enum What<S> {
     Read { at: RecordPlace<S>, o: i64, v: S, since: u64 },
     /// The consumer continues at another offset by its own choice. Without a topic, this covers all its partitions.
     Seek { at: RecordPlace<S> },
-    /// The closing read, which reads everything from the beginning, found this record.
+    /// The final read, which reads every log from its beginning at the end of a run, found this record.
     Final { at: RecordPlace<S>, o: i64, v: S },
-    /// The closing read of a partition started at offset `start` and reached the end at `end`.
+    /// The final read of a partition started at offset `start` and reached the end at `end`.
     End { at: RecordPlace<S>, start: i64, end: i64 },
     /// Offset `o` will be committed.
     TryCommit { group: S, at: RecordPlace<S>, o: i64 },
@@ -64,7 +64,7 @@ pub enum What<S> {
     TryDelete { at: RecordPlace<S>, o: i64 },
     /// DeleteRecords was acknowledged.
     Deleted { at: RecordPlace<S>, o: i64 },
-    /// A follower drops its log and begins it anew at `o`, without producers. No client sees this; the simulator does.
+    /// A follower deletes its log and restarts it at offset `o`, without producer state. Only the simulator can report this.
     BeganAnew { at: RecordPlace<S>, o: i64 },
     /// The topic was created.
     TopicCreated { topic: S, id: S },
@@ -76,7 +76,7 @@ pub enum What<S> {
     Retention { topic: S, keep: i64 },
     /// The topic is compacted: its offsets may have gaps.
     Compacted { topic: S },
-    /// The topic has transactions, whose markers leave gaps. The closing read gets committed records only.
+    /// The topic has transactions, whose markers leave gaps. The final read gets only committed records.
     Transactional { topic: S },
     /// The value belongs to this transaction: all of its values become visible, or none.
     Part { txn: S, v: S },

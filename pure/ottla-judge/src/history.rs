@@ -1,4 +1,4 @@
-//! The events of a run.
+//! The history of a test run: all events that its clients saw.
 
 use crate::event::{Event, What};
 use crate::names::{Name, NameTable};

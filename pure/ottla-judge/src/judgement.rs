@@ -1,4 +1,4 @@
-//! Checks a history against all promises.
+//! The entry point: runs all checkers over a client history, and collects their violations.
 
 use crate::case::JudgedHistory;
 use crate::checkers::PROMISES;

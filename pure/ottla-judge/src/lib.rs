@@ -1,7 +1,7 @@
-//! A history of client requests and responses, and checks of what Kafka promises.
+//! Checks a recorded history of client requests and responses against Kafka's guarantees (*promises*), as Jepsen does.
 //!
-//! The judge does not depend on the source of a history: the simulator adds it event by event, and tests of real
-//! processes write JSON lines into any number of files. It takes O(n log n) time.
+//! It does not matter where a history comes from: the simulator adds it event by event, and tests of real processes write JSON
+//! lines into any number of files. The check takes O(n log n) time.
 //!
 //! Lowest layer first: each module uses only those above it.
 

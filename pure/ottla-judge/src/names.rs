@@ -1,4 +1,4 @@
-//! Stores each text once. The events of a history hold numbers, because there can be millions.
+//! Interns the strings of a history. Its events hold numbers instead, because there can be millions of them.
 
 use hashbrown::HashTable;
 

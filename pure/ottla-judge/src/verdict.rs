@@ -1,4 +1,4 @@
-//! The result: all violations that were found.
+//! The result of checking a history: all violations of Kafka's guarantees that were found.
 
 use std::fmt;
 

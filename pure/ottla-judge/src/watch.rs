@@ -1,7 +1,7 @@
-//! Checks of what replicas guarantee each other, while a cluster runs. A simulation or a test reports what it sees, and
-//! gets each violation at once. No closing read is needed.
+//! Checks of the replication invariants while a cluster runs. A simulation or a test reports what it sees on the nodes, and gets
+//! each violation at once, without waiting for the end of the run.
 //!
-//! Each log has a number: a partition, or the metadata log.
+//! Each log, whether a partition or the metadata log, is identified by a number.
 
 mod copied;
 mod equal;

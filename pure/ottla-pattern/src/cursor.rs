@@ -1,4 +1,4 @@
-//! The steps that the readers of all dialects share, also that of JSON Schema.
+//! The scanning steps that all regular expression parsers share, including the one for JSON Schema.
 
 /// The part of an expression that is not read yet.
 pub trait PatternCursor {
@@ -30,7 +30,7 @@ impl PatternCursor for &str {
     }
 }
 
-/// A form that means this character in every dialect and every place.
+/// The character as a hexadecimal escape, which means the same in every dialect, inside and outside of a class.
 pub fn by_number(character: char) -> String {
     format!(r"\x{{{:x}}}", u32::from(character))
 }

@@ -1,22 +1,22 @@
-//! Regular expressions of operators, as `java.util.regex` reads them. Look-around, back-references and possessive
-//! repetition need backtracking, which has a limit. All other expressions take linear time.
+//! Regular expressions in the dialect of `java.util.regex`, which operators write in settings and for scripts. Look-around,
+//! back-references and possessive repetition need backtracking, which has a limit. All other expressions take linear time.
 
 use fancy_regex::{BytesMode, Captures, Regex, RegexBuilder};
 
 use crate::syntax::{self, Dialect};
 
-/// Most steps back in one search. They take some milliseconds.
+/// The limit of backtracking steps in one search. That many take some milliseconds.
 const BACKTRACKS_MAX: usize = 1_000_000;
 const TOO_COSTLY: &str = "the regular expression backtracks too much; simplify it";
 
-/// An expression for names.
+/// A Java regular expression for matching and rewriting names.
 #[derive(Debug, Clone)]
 pub struct JavaPattern {
     whole: Regex,
     part: Regex,
 }
 
-/// An expression for the ends of fields, in bytes that need not be text.
+/// A Java regular expression for field separators, in bytes that need not be valid text.
 #[derive(Debug, Clone)]
 pub struct SeparatorPattern(Regex);
 
@@ -37,10 +37,9 @@ impl JavaPattern {
         self.whole.is_match(name).map_err(|_| TOO_COSTLY)
     }
 
-    /// Java's `replaceAll`. Unlike Rust's, it finds an empty match right behind another match.
+    /// Java's `replaceAll`. Unlike Rust's, it finds an empty match right after another match.
     ///
-    /// # Errors
-    /// If a search reaches its limit, or the replacement is invalid.
+    /// # Errors If a search reaches its limit, or the replacement is invalid.
     pub fn replace_all(&self, name: &str, replacement: &str) -> Result<String, &'static str> {
         let mut result = String::new();
         let (mut copied, mut from) = (0, Some(0));
@@ -91,7 +90,7 @@ fn build(translated: &str, mode: BytesMode) -> Result<Regex, String> {
     let mut builder = RegexBuilder::new(translated);
     let built = builder.bytes_mode(mode).backtrack_limit(BACKTRACKS_MAX).build();
     built.map_err(|error| match error {
-        // Its position counts in the translation.
+        // Leave out the error's position, because it refers to the translated expression.
         fancy_regex::Error::ParseError(_, reason) => reason.to_string(),
         other => other.to_string(),
     })

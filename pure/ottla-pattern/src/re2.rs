@@ -1,10 +1,11 @@
-//! Regular expressions of clients. Matching takes linear time, and the size of a compiled expression is limited.
+//! Regular expressions in the dialect of RE2/J, which clients send. Matching takes linear time, and the size of a compiled
+//! expression is limited.
 
 use regex::{Regex, RegexBuilder};
 
 use crate::syntax::{self, Dialect};
 
-/// Memory limit of one compiled expression. The largest repetition of RE2 must fit with a class of Unicode.
+/// The memory limit of one compiled expression. RE2's largest repetition of a Unicode class must fit.
 const COMPILED_BYTES_MAX: usize = 2 << 20;
 
 /// An expression in the dialect of RE2/J. It must match a whole name.

@@ -10,7 +10,7 @@ use crate::cursor::{PatternCursor as _, by_number};
 
 /// Largest count of a repetition in RE2.
 const RE2_REPEATS_MAX: u32 = 1000;
-/// Most classes of Unicode in one expression. Each costs up to milliseconds before any limit of size applies.
+/// The limit of Unicode classes in one expression. Each takes up to milliseconds to compile, before any size limit applies.
 const WIDE_CLASSES_MAX: usize = 32;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,7 +41,7 @@ struct PatternReader<'a> {
 #[derive(Clone, Copy, Default)]
 struct PatternFlags {
     any_case: bool,
-    /// Without it, `any_case` holds for ASCII alone.
+    /// Without this flag, `any_case` applies only to ASCII letters.
     unicode_case: bool,
     unicode_classes: bool,
     multi_line: bool,
@@ -123,7 +123,7 @@ impl<'a> PatternReader<'a> {
         Ok(Some(format!("{text}{manner}")))
     }
 
-    /// Reads the start of a group, behind its bracket.
+    /// Reads the start of a group, after its opening bracket.
     fn group(&mut self) -> Translated {
         self.outer.push(self.flags);
         if !self.rest.eat("?") {
@@ -135,7 +135,7 @@ impl<'a> PatternReader<'a> {
         }
         if self.rest.eat("<") || !self.is_java() && self.rest.eat("P<") {
             let name = self.group_name()?;
-            // Only Java's callers read groups.
+            // The name is dropped for RE2, because only users of Java patterns read capture groups.
             return Ok(if self.is_java() { format!("(?<{name}>") } else { "(".to_owned() });
         }
         let mut is_on = true;
@@ -157,7 +157,7 @@ impl<'a> PatternReader<'a> {
                 'u' if is_java => own.unicode_case = is_on,
                 'x' if is_java => own.comments = is_on,
                 'U' if is_java => (own.unicode_classes, own.unicode_case) = (is_on, is_on),
-                // RE2 prefers short matches then, which changes nothing for a whole name.
+                // In RE2, this flag makes repetitions lazy, which changes nothing when a whole name must match.
                 'U' => {}
                 _ => return Err(UNSUPPORTED),
             }

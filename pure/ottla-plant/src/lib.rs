@@ -50,9 +50,9 @@ macro_rules! plants {
 }
 
 plants! {
-    /// An append is acknowledged before its group is written.
+    /// An append is acknowledged before it is written to the write-ahead log.
     AckBeforeDurable: "KIP-966: no fsync before the acknowledgement",
-    /// Write-ahead log files are opened without O_DSYNC: a group is acknowledged when it is in the page cache.
+    /// Write-ahead log files are opened without O_DSYNC: a write is acknowledged when it is in the page cache.
     WalNotSynced: "KIP-966: no fsync before the acknowledgement",
     /// The write-ahead log's folder is not synced, so a new file can disappear.
     WalFolderNotSynced: "KAFKA-3968: parent directory not synced",
@@ -66,11 +66,11 @@ plants! {
     SegmentSizeStale: "stale end of a segment after a restart",
     /// Write-ahead log files are reused after a flush, before a checkpoint covers the segments.
     WalRecycledEarly: "KAFKA-5413 and similar: the source removed before its copy is durable",
-    /// Recovery ignores the last group of the write-ahead log.
+    /// Recovery ignores the last write to the write-ahead log.
     RecoveryDropsLastGroup: "crashes during recovery: one record too many truncated",
-    /// Recovery accepts a torn group, because it does not verify the checksum.
+    /// Recovery accepts a torn write to the write-ahead log, because it does not verify the checksum.
     TornGroupAccepted: "KAFKA-18723: corrupted batch appended",
-    /// Recovery does not write a new epoch file, so the next one does not find the groups of this session.
+    /// Recovery does not write a new WAL epoch file, so the next recovery does not find the writes of this run.
     SessionNotBegun: "start is not idempotent under crashes",
     /// Recovery replays entries that the checkpoint already covers.
     ReplayedTwice: "KAFKA-7866: the same offset twice",
@@ -98,7 +98,7 @@ plants! {
     FetchSkipsRestOfSegment: "fetch bounded by partition_max_bytes skips the rest of a segment",
     /// The checksum of a batch from disk is not verified.
     BitFlipServed: "KAFKA-19012, KAFKA-18723: checksum not verified",
-    /// Recovery ignores changes of the log start.
+    /// Recovery ignores changes of the log start offset.
     TrimForgotten: "DeleteRecords lost by a restart",
     /// DeleteRecords may delete records above the high watermark.
     LogStartPastHighWatermark: "KAFKA-5634: log start past the high watermark",
@@ -196,7 +196,7 @@ plants! {
     ReplicaCutToHighWatermark: "KIP-101: truncation by high watermark",
     /// After a rejection the leader ignores a replica that an earlier request may still add to the ISR.
     RefusalBelieved: "found by the simulator: a delayed request took effect late",
-    /// A follower rejects a batch that starts before the leader's log start.
+    /// A follower rejects a batch that starts before the leader's log start offset.
     BatchBeforeStartRefused: "found by the simulator: a follower left behind by DeleteRecords",
     /// A follower does not update its producer state when it appends.
     FollowerForgetsProducers: "a new leader without producer state: duplicates",
@@ -214,11 +214,11 @@ plants! {
     ObserverLeftBehind: "observers never got past a metadata batch of several records",
     /// A leader accepts any fetch as a follower's, without checking the node or its broker epoch.
     StrangerFollows: "KIP-903, CVE-2018-1288: a spoofed follower moves the high watermark",
-    /// A replica's old log is deleted before the copy that replaces it is durable.
+    /// A replica's old log is deleted before the future replica that replaces it is durable.
     MovedLogGoesEarly: "KIP-113, KAFKA-5413 and similar: the source removed before its copy is durable",
-    /// A copy replaces its replica before it has the latest records.
+    /// A future replica replaces the current one before it has the latest records.
     CopyTakesOverBehind: "KIP-113: swapped before the future replica has caught up",
-    /// A copy checks only offsets, so it keeps records that were truncated in its replica.
+    /// A future replica checks only offsets, so it keeps records that were truncated in the current replica.
     CopyKeepsWhatWasCut: "KIP-113, KIP-101: the future replica truncates with the current one",
     /// Any error while a node looks for the write-ahead log counts as "there is none".
     AnyErrorIsNotThere: "one failed stat at startup lost all records since the last checkpoint, without an error",
@@ -226,13 +226,13 @@ plants! {
     PassingTakenForFinal: "a disk was full for a moment, and the broker stayed down",
     /// A failed sync is retried, and its success is trusted.
     FinalErrorRetried: "fsyncgate: PostgreSQL, 2018: the second fsync succeeds and the pages are gone",
-    /// A group that did not fit on the disk is skipped, and the next one is written after it.
+    /// A write to the write-ahead log that did not fit on the disk is skipped, and the next one is written after it.
     HalfGroupSkipped: "a full disk left a hole in the log, and the node continued to acknowledge",
     /// The log continues to acknowledge records after a task of the node has panicked.
     AcknowledgedAfterPanic: "a panic ended one connection, and the node continued with a hole in the log",
     /// A flush updates the partition's state before it has written the records.
     FlushedBeforeWritten: "state updated before its write",
-    /// The log refers to records in a segment that was not synced.
+    /// The write-ahead log refers to records in a segment that was not synced.
     StoredNotSynced: "KIP-966: no fsync before the acknowledgement",
     /// Records go straight to a segment although an earlier truncation is not in the checkpoint.
     CutForgotten: "found by crash tests: removed records returned",
@@ -246,7 +246,7 @@ plants! {
     EmptyForMissing: "KIP-858, KIP-112: a replica of a missing directory created again elsewhere",
     /// A replica that lacks files moves to another directory, and forgets that it must fetch their records.
     MoveHidesGap: "found by the simulator: a replica without its oldest segment led, and the others deleted theirs",
-    /// The last live broker does not tell the controller that it stops, so a backup of it passes for a crash.
+    /// The last live broker does not tell the controller that it stops, so a restore from a backup looks like a crash.
     LastBrokerLeavesSilently: "found by the simulator: a broker from a backup led, and intact replicas truncated",
     /// Markers are written before the decision to commit or abort is durable.
     MarkersBeforeDecision: "Redpanda 6019: a transaction lost in an election was half committed",
@@ -332,7 +332,7 @@ plants! {
     CleanedNotSynced: "Redpanda 28730: a half-cleaned file was taken for complete",
     /// A share group's start offset moves over records that a worker holds.
     ShareStartPassesHeld: "KAFKA-19859: the start offset moved wrongly",
-    /// A new leader takes offsets without a stored state for finished.
+    /// A new leader treats offsets without a stored share state as finished.
     ShareGapsFinished: "KAFKA-18494: gaps after a failover",
     /// A share group's first start offset is not stored, so the next leader picks a later one.
     ShareStartNotStored: "KAFKA-20742: a share group began at the latest offset",
@@ -348,7 +348,7 @@ plants! {
     ShareAcceptAnsweredEarly: "answered at local append",
     /// An acknowledgement counts although the share coordinator has not stored it.
     ShareWriteErrorIgnored: "KAFKA-19476: a failed write of share state",
-    /// A new leader offers the finished records behind the start offset again.
+    /// A new leader offers the finished records after the start offset again.
     ShareFinishedNotRestored: "KAFKA-19954: offsets acquired twice",
     /// A lock on records ends before its time.
     ShareLockEndsEarly: "KAFKA-19954: offsets acquired twice",

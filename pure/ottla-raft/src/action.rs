@@ -1,4 +1,4 @@
-//! Events that the machine takes and actions that it returns.
+//! The events that the Raft state machine takes, and the actions that it returns to its driver.
 
 use bytes::Bytes;
 use ottla_protocol::ErrorCode;
@@ -38,8 +38,7 @@ pub enum RaftEvent {
     /// The cluster wants to change `kraft.version` to this level. `dry` only checks whether that is
     /// possible.
     Upgrade { token: RaftToken, version: i16, dry: bool },
-    /// The machine of `leader` refuses connections, so the process that led `epoch` is gone. A hint: it may be
-    /// wrong.
+    /// The host of `leader` refuses connections, so the process that led `epoch` is probably gone. This is only a hint.
     LeaderGone { leader: NodeId, epoch: i32 },
     /// Stop leading, for instance before a shutdown.
     Resign,
@@ -83,8 +82,8 @@ pub enum RaftAction {
     ReplyFetch { token: RaftToken, reply: FetchReply },
     /// All records below the high watermark are committed. The state machine may apply them.
     Committed { high_watermark: i64 },
-    /// This voter started with an empty directory and takes part in elections. Either no voter had any
-    /// data (`is_founder`), or it has caught up with the quorum.
+    /// This voter started with an empty directory and may now take part in elections. Either no voter had any data (`is_founder`),
+    /// or it has caught up with the quorum.
     Admitted { is_founder: bool },
     /// The leader changed. Requests for the controller go to the new one.
     LeaderChanged { epoch: i32, leader: Option<NodeId>, is_me: bool },

@@ -1,4 +1,4 @@
-//! The text for a quorum that has no leader because some voters have no data.
+//! The message that tells the operator why the quorum has no leader when some voters have no data, and what to do.
 
 use std::fmt;
 

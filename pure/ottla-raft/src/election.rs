@@ -20,12 +20,12 @@ pub struct ElectionState {
 impl ElectionState {
     /// `votes_from` of a voter that started with an empty directory and has not caught up with the quorum.
     pub const BLANK: i32 = i32::MAX;
-    /// `votes_from` of a controller that has given up its log, and has not caught up with a leader. It has kept its directory
-    /// id, so the quorum cannot tell that it has forgotten anything. It founds no quorum either.
+    /// `votes_from` of a controller that has discarded its log or lost its end, and has not caught up with a leader. It has kept
+    /// its directory id, so the quorum cannot tell that it has lost records. It may not start a new quorum either.
     pub const GIVEN_UP: i32 = i32::MAX - 1;
 
-    /// Epochs in which a voter does not vote after it has lost its election state. It may have voted in some of them. Far more
-    /// than can pass while it catches up.
+    /// The number of epochs in which a voter does not vote after it has lost its election state, because it may have voted in some
+    /// of them. It is far more than can pass while the voter catches up.
     pub(crate) const FORGOTTEN_EPOCHS: i32 = 100;
 
     pub fn has_given_up(&self) -> bool {

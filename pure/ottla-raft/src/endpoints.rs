@@ -28,7 +28,7 @@ pub fn own(config: &BrokerConfig, bound: &[(String, SocketAddr)]) -> Endpoints {
     own
 }
 
-/// The controller listeners on all interfaces that no setting gives a host. They should get this machine's name in place
+/// The controller listeners that bind all interfaces and have no configured host. They should advertise this machine's name instead
 /// of `localhost`, with which other nodes would connect to themselves.
 pub fn nameless(config: &BrokerConfig) -> Vec<&str> {
     let is_nameless = |listener: &&NodeListener| {
@@ -47,8 +47,8 @@ pub fn listener_name(config: &BrokerConfig) -> String {
     names.first().cloned().unwrap_or_else(|| "CONTROLLER".to_owned())
 }
 
-/// Whether other machines can connect to this node's controller listener. A wildcard address without an advertised
-/// host says nothing to them.
+/// Whether other machines can connect to this node's controller listener. They cannot if it has a wildcard address and no
+/// advertised host.
 pub(crate) fn is_reachable(config: &BrokerConfig) -> bool {
     let name = listener_name(config);
     let listener = config.listeners.iter().find(|listener| listener.name == name);

@@ -29,7 +29,7 @@ pub enum VoterMemory {
 pub enum Outlook {
     /// No voter has records, so none can be lost. This voter takes part in elections.
     Found,
-    /// The only records left are on the voters that have some. This voter votes for one of those.
+    /// The operator has given up all voters that lost their data. This voter may vote for one that still has records.
     Restore,
     /// This voter waits for a leader and fetches the log from it.
     Wait,
@@ -65,9 +65,9 @@ pub struct VoterLogs {
 #[derive(Debug, Clone, Copy)]
 struct VoterReport {
     is_empty: bool,
-    /// Time of the first report in a row that said the same.
+    /// The time since which the voter has kept reporting the same.
     since_ms: i64,
-    /// Time at which the last answered question was sent.
+    /// The time at which the last answered probe was sent. A probe is a pre-vote that asks whether a voter's log is empty.
     asked_ms: i64,
     reported_ms: i64,
 }
@@ -78,7 +78,7 @@ pub(crate) struct VoterReports {
     given_up: BTreeSet<NodeId>,
     asked_ms: BTreeMap<NodeId, i64>,
     reports: BTreeMap<NodeId, VoterReport>,
-    /// Voters that do not support the question (before KIP-996). Their own Vote requests are used instead.
+    /// Voters that cannot be probed, because they lack pre-votes (KIP-996). Their own Vote requests are used instead.
     unsupporting: BTreeSet<NodeId>,
     /// A voter without a report for this long is silent.
     silence_ms: i64,
@@ -102,14 +102,14 @@ impl VoterReports {
         self.unsupporting.insert(id);
     }
 
-    /// Records a voter's answer to the question about its log.
+    /// Records a voter's answer to the probe of whether its log is empty.
     pub(crate) fn answered(&mut self, id: NodeId, is_empty: bool, now_ms: i64) {
         let asked_ms = self.asked_ms.get(&id).copied().unwrap_or(i64::MIN);
         self.note(id, is_empty, asked_ms, now_ms);
     }
 
-    /// Records the log length in a voter's own Vote request. The request may have been on its way for long.
-    /// So it counts as a new answer only if the voter does not support the question.
+    /// Records whether a voter's log is empty, according to its own Vote request. The request may have been delayed for long, so it
+    /// counts as a fresh answer only if the voter cannot be probed.
     pub(crate) fn vote_requested_by(&mut self, id: NodeId, is_empty: bool, now_ms: i64) {
         let known = self.reports.get(&id).map_or(i64::MIN, |report| report.asked_ms);
         let asked_ms = if self.unsupporting.contains(&id) { now_ms } else { known };

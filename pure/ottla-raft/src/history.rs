@@ -1,9 +1,9 @@
-//! Judges whether the leader continues the history that this node has (ADR 28).
+//! Checks that the leader's metadata log continues this node's own, and is not another *history* with the same offsets (ADR 28).
 //!
-//! Rule: a node takes nothing from a leader that lacks its committed records. Reason: the protocol compares logs by
-//! offsets and epochs, and a quorum that starts from a backup, or on empty disks, uses both a second time. Without the
-//! rule the node would join two histories, and delete topics that only the lost one knows. So it compares the content of
-//! one batch whenever it connects to a controller.
+//! KRaft compares logs by offsets and epochs. A quorum that restarts from a backup, or on empty disks, reuses both for other
+//! records. So whenever a node connects to a controller, they compare the fingerprint (offset, epoch and CRC) of one batch, and the
+//! node accepts nothing from a leader that lacks its committed records. Otherwise it would mix two histories, and delete topics
+//! that only the lost history knows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,10 +13,10 @@ use ottla_protocol::private_fields::BatchPrint;
 
 use crate::offset::OffsetAndEpoch;
 
-/// A leader that the majority has replaced resigns after one and a half fetch timeouts. One that leads an old epoch for
-/// twice as long, and at least for this time, has a majority that has forgotten the later ones.
+/// A leader that the majority has replaced resigns after 1.5 fetch timeouts. If a node leads an old epoch for twice as long, and at
+/// least for this time, its majority must have lost the later epochs.
 const BEHIND_MAX: Duration = Duration::from_secs(30);
-/// A longer pause between two answers starts that time anew: the leader's process may have been stopped.
+/// A longer pause between two answers restarts that timer, because the leader's process may have been suspended.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// The result of a comparison with the leader.
@@ -24,9 +24,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 pub enum HistoryVerdict {
     /// The leader provably continues this node's history.
     Same,
-    /// Nothing is proven. The node may go on.
+    /// The comparison proves nothing either way. The node may continue.
     Unproven,
-    /// The node must end, and keep its log.
+    /// The leader has another history. The node must stop, and keep its log.
     Other(OtherHistory),
 }
 
@@ -38,25 +38,25 @@ pub enum OtherHistory {
     Snapshot { end: i64, own_epoch: i32, committed: i64 },
 }
 
-/// The batch with which the leader answers.
+/// The batch whose fingerprint the leader sends to a fetching replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HistoryOffer {
     This(BatchPrint),
-    /// The one with the last record below this offset.
+    /// The batch with the last record below this offset.
     Below(i64),
 }
 
 /// The results of the checks, by the address of the controller.
 #[derive(Debug, Default)]
 pub struct HistoryChecks {
-    /// The process there had this node's last batch.
+    /// The addresses whose process has confirmed that it has this node's last batch.
     agreed: BTreeSet<String>,
-    /// The times of the first and the latest answer of a leader that is behind.
+    /// For each leader with an older epoch than this node's log, the times of its first and its latest answer.
     behind: BTreeMap<String, (Duration, Duration)>,
 }
 
 impl HistoryChecks {
-    /// Whether a fetch from `at` must ask the process at `address`.
+    /// Whether a fetch from `at` must ask the controller at `address` for a fingerprint.
     pub fn must_ask(&self, address: &str, at: OffsetAndEpoch) -> bool {
         at.offset > 0 && !self.agreed.contains(address)
     }
@@ -66,7 +66,7 @@ impl HistoryChecks {
         self.agreed.insert(address.to_owned());
     }
 
-    /// A new connection may lead to another process.
+    /// Forgets the result for `address`, because a new connection may reach another process.
     pub fn forget(&mut self, address: &str) {
         self.agreed.remove(address);
     }
@@ -84,15 +84,15 @@ impl HistoryChecks {
     }
 }
 
-/// The suspicion against a leader whose epoch is before that of this node's last batch. It is proof only once the leader
-/// [stays behind](HistoryChecks::stays_behind).
+/// The evidence against a leader whose epoch is older than that of this node's last batch. It counts as proof only once the leader
+/// [keeps leading that epoch](HistoryChecks::stays_behind).
 pub fn behind(leader_epoch: i32, at: OffsetAndEpoch) -> Option<OtherHistory> {
     (leader_epoch < at.epoch)
         .then_some(OtherHistory::EarlierEpoch { leader_epoch, own_epoch: at.epoch })
 }
 
-/// The leader's choice for a replica whose log ends at `at`: `last`, its own batch below that end, if the epoch is the
-/// same, or else the latest committed one.
+/// Chooses the fingerprint to send to a replica whose log ends at `at`. `last` is the leader's batch just below that offset. It is
+/// used if it has the same epoch; otherwise the leader sends a committed batch.
 pub fn offer(last: Option<BatchPrint>, at: OffsetAndEpoch, high_watermark: i64) -> HistoryOffer {
     match last {
         Some(print) if print.epoch == at.epoch => HistoryOffer::This(print),
@@ -100,7 +100,7 @@ pub fn offer(last: Option<BatchPrint>, at: OffsetAndEpoch, high_watermark: i64) 
     }
 }
 
-/// Judges the leader's answer to a fetch from `at`. `own` is this node's batch at the offset that the leader named. The
+/// Compares the fingerprint that the leader sent for a fetch from `at` with `own`, this node's batch at the same offset. The
 /// records below `committed` were committed before `own` was read.
 pub fn compare(
     own: BatchPrint,
@@ -113,8 +113,8 @@ pub fn compare(
         let is_last = own.offset + 1 == at.offset;
         return if is_last { HistoryVerdict::Same } else { HistoryVerdict::Unproven };
     }
-    // The batch at which the fetch began may be uncommitted. A later leader may have replaced it here before this
-    // answer arrived.
+    // If the leader sent the batch at which the fetch began, that batch may be uncommitted. A later leader may have replaced it on
+    // this node before the answer arrived. Any other batch that the leader sends is committed.
     let is_committed_there = (theirs.offset, theirs.epoch) != (at.offset - 1, at.epoch);
     match own.epoch == theirs.epoch || (is_committed_there && own.offset < committed) {
         true => HistoryVerdict::Other(OtherHistory::Record { offset: own.offset }),
@@ -123,7 +123,7 @@ pub fn compare(
 }
 
 impl OtherHistory {
-    /// Tells the operator why the node ends, and what to do.
+    /// Tells the operator why the node stops, and what to do.
     pub fn refusal(self, address: &str) -> String {
         format!(
             "the active controller at {address} lacks metadata that this node has: {self}. The controllers were \

@@ -14,13 +14,13 @@
 //! log, the first offset of each epoch, and the end of the part on stable storage. The driver holds the
 //! bytes.
 //!
-//! The driver's other judgements stand beside the machine, as functions: [`opening`], [`twin`], [`snapshots`],
+//! The driver's other decisions are plain functions beside the machine: [`opening`], [`twin`], [`snapshots`],
 //! [`history`] and [`lineage`].
 //!
 //! One rule is stricter than Apache Kafka's: a leader counts its own log towards the high watermark only up
 //! to the end of what is on its stable storage. So a committed record is on stable storage of a majority.
 
-// Lowest floor first; a module uses only those above it.
+// Modules are listed lowest first: each uses only those above it.
 pub mod settings;
 
 pub mod offset;

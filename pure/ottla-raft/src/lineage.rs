@@ -1,8 +1,10 @@
-//! Judges whether a fetched snapshot continues the history that this node has. The leader has deleted the records that
-//! `history` would compare. So the header of a snapshot names the first batch of each of its latest epochs (ADR 28).
+//! Checks that a fetched snapshot continues this node's own metadata log (ADR 28).
 //!
-//! Rule: a lineage has no gap, though it may lack its earliest epochs. Reason: an epoch that is missing between two
-//! others counts as proof of another history. Without the rule a healthy node would end when it fetches the snapshot.
+//! The leader has deleted the records that [`crate::history`] would compare. So a snapshot's header has its *lineage*: the
+//! fingerprint (offset, epoch and CRC) of the first batch of each recent epoch.
+//!
+//! A lineage may lack its earliest epochs, but never one in the middle. An epoch that is missing between two others counts as proof
+//! of another history, so a healthy node would stop when it fetched such a snapshot.
 
 use bytes::Bytes;
 use ottla_protocol::RawTaggedField;
@@ -14,11 +16,11 @@ use crate::history::{HistoryVerdict, OtherHistory};
 use crate::log_view::LogView;
 use crate::settings::BATCH_BYTES_MAX;
 
-/// A node that has missed more elections than this takes a snapshot unchecked.
+/// The limit of epochs in a lineage. A node that has missed more elections than this accepts a snapshot unchecked.
 const EPOCHS_MAX: usize = 1_000;
 
-/// The first batch of each epoch that has records, oldest first. Kafka, earlier releases and `recover-quorum` write
-/// snapshots without it.
+/// The fingerprint of the first batch of each epoch that has records, oldest first. Kafka, earlier releases and `recover-quorum`
+/// write snapshots without it.
 pub type Lineage = Vec<BatchPrint>;
 
 /// The tagged fields for the header of a snapshot.
@@ -31,7 +33,7 @@ pub fn of_fields(fields: &[RawTaggedField]) -> Lineage {
     SnapshotLineage::among(fields).unwrap_or_default()
 }
 
-/// Reads the first bytes of a snapshot. `None` if they are damaged.
+/// Reads the lineage from the first bytes of a snapshot. `None` if they are damaged.
 pub fn of_head(head: &Bytes) -> Option<Lineage> {
     let (header, batch) = batches(head).next()?.ok()?;
     verify_crc(&batch).ok()?;
@@ -42,14 +44,14 @@ pub fn of_head(head: &Bytes) -> Option<Lineage> {
     }
 }
 
-/// The first offsets of the epochs that begin below `end`, and that the log's latest snapshot cannot name.
+/// The first offsets of the epochs that begin below `end` and are newer than the log's latest snapshot.
 pub fn unnamed_starts(log: &LogView, end: i64) -> Vec<i64> {
     let known = log.latest_snapshot.map_or(0, |at| at.epoch);
     let later = log.epochs.iter().filter(|(epoch, start)| *epoch > known && *start < end);
     later.map(|(_, start)| *start).collect()
 }
 
-/// Continues the lineage of the latest snapshot. `firsts` has the batch at each of the [`unnamed_starts`].
+/// Extends the lineage of the latest snapshot. `firsts` has the fingerprint of the batch at each of the [`unnamed_starts`].
 pub fn continued(mut lineage: Lineage, log: &LogView, end: i64, firsts: &[BatchPrint]) -> Lineage {
     let offsets = firsts.iter().map(|first| first.offset);
     assert!(offsets.eq(unnamed_starts(log, end)), "a lineage has no gap");
@@ -62,7 +64,8 @@ pub fn continued(mut lineage: Lineage, log: &LogView, end: i64, firsts: &[BatchP
     lineage
 }
 
-/// Judges the lineage of the leader's snapshot, which ends at `end`. `own` is that of the records below `committed`.
+/// Compares `theirs`, the lineage of the leader's snapshot that ends at `end`, with `own`, that of this node's records below
+/// `committed`.
 pub fn compare(
     own: &[BatchPrint],
     theirs: &[BatchPrint],
@@ -78,7 +81,8 @@ pub fn compare(
     }
 }
 
-/// Whether the history `theirs` lacks committed records. These end at `committed`, in the epoch that `own` began.
+/// Whether the lineage `theirs` lacks committed records of this node. They end at `committed`, in the epoch whose first batch is
+/// `own`.
 fn lacks(theirs: &[BatchPrint], own: BatchPrint, committed: i64) -> bool {
     if theirs.first().is_none_or(|first| first.epoch > own.epoch) {
         return false;

@@ -1,4 +1,4 @@
-//! Positions in the metadata log. It holds no records.
+//! The offsets, epochs and snapshots of the metadata log, as the state machine sees it. It holds no records.
 //!
 //! start ≤ end and durable ≤ end. The epochs ascend, and so do their first offsets.
 
@@ -66,7 +66,7 @@ impl LogView {
         if at.offset == 0
             && let Some(latest) = self.latest_snapshot
         {
-            // If the log is empty, the snapshot is always shorter.
+            // The follower's log is empty, so the snapshot is the shorter way to catch up.
             return Fetchable::Snapshot(latest);
         }
         if self.start == 0 && at.offset == 0 {

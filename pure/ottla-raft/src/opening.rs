@@ -1,7 +1,7 @@
-//! Decides how a node takes up its part in the quorum, from its settings and from what its disk has.
+//! Decides at startup how a node joins the metadata quorum, from its settings and the state on its disk.
 //!
-//! Rule: a node that had other voters never becomes the only one unasked. Reason: the others may still run. Without the
-//! rule, a start without the list of voters would elect this node, and split the cluster.
+//! A node that once had other voters never becomes the only voter unless the operator says so, because the others may still run.
+//! Otherwise a start without `controller.quorum.voters` would elect this node, and split the cluster.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::replica::{Endpoints, NodeId, ReplicaKey};
 use crate::voter_sources;
 use crate::voters::VoterSet;
 
-/// The facts of one start.
+/// The settings and the disk state with which the node starts.
 #[derive(Clone, Copy)]
 pub struct QuorumOpening<'a> {
     pub config: &'a BrokerConfig,
@@ -37,7 +37,7 @@ pub struct LoggedVoters {
 }
 
 impl QuorumOpening<'_> {
-    /// Whether the disk knows nothing of a quorum.
+    /// Whether the node has neither a metadata log nor a `quorum-state` file.
     pub fn is_empty(&self) -> bool {
         self.log_end == 0 && self.file.is_none()
     }
@@ -48,21 +48,21 @@ impl QuorumOpening<'_> {
             .filter(|_| self.is_empty() && self.is_alone())
     }
 
-    /// The voters while the log names none.
+    /// The voters to use while the log has no voter set.
     pub fn static_voters(&self, logged: &LoggedVoters) -> VoterSet {
         voter_sources::configured(self.config, self.own, self.is_alone() && !self.had_peers(logged))
     }
 
     /// Whether this node had other voters, and would now go on without them. Then [`Self::lone_refusal`] decides.
     pub fn leaves_peers(&self, logged: &LoggedVoters) -> bool {
-        // The file keeps its list until the next election, also if the log has the voters by now.
+        // The file may still list voters after the log has got a voter set, because it is only rewritten at the next election.
         self.had_peers(logged)
             && logged.sets.is_empty()
             && (self.is_alone() || !self.config.has_peers())
     }
 
-    /// Why a node that leaves its peers may not start. A list with only this node is the operator's word that the others
-    /// are gone, except while the directory `is_on_trial` and may go back to Kafka.
+    /// Why a node that would lose its peers may not start, or `None` if it may. By listing only this node, the operator confirms
+    /// that the others are gone. That is not accepted while the directory may still be migrated back to Kafka (`is_on_trial`).
     pub fn lone_refusal(&self, is_on_trial: bool) -> Option<&'static str> {
         if self.config.has_peers() {
             Some(
@@ -85,8 +85,8 @@ impl QuorumOpening<'_> {
         }
     }
 
-    /// Whether the quorum has grown from this voter alone, and its settings do not say so. Only the metadata log knows
-    /// it then, and that goes with the disk.
+    /// Whether other voters have joined this one, but its settings do not mention them. Only the metadata log then knows of them,
+    /// so after the loss of its disk this node would start a second cluster.
     pub fn is_outgrown(&self, logged: &LoggedVoters) -> bool {
         let has_others =
             |(_, set): &(i64, VoterSet)| set.len() > usize::from(set.contains(&self.me));
@@ -123,7 +123,7 @@ pub fn first_election(is_formatted: bool) -> ElectionState {
     ElectionState { votes_from, ..ElectionState::default() }
 }
 
-/// The election state of a node that has given up its metadata.
+/// The election state of a node whose metadata log the operator has discarded.
 pub fn given_up(config: &BrokerConfig) -> ElectionState {
     let votes_from = if config.is_controller() { ElectionState::GIVEN_UP } else { 0 };
     ElectionState { votes_from, ..ElectionState::default() }
@@ -151,7 +151,7 @@ mod tests {
 
     const LISTENERS: (&str, &str) = ("listeners", "PLAINTEXT://:9092,CONTROLLER://k4:9093");
 
-    /// Node 4 with these settings, whose `quorum-state` lists `had`. Without any, it is empty.
+    /// Runs `ask` for node 4 with these settings. Its `quorum-state` lists the voters `had`; without any, the node has no data.
     fn with<T>(settings: &[(&str, &str)], had: &[i32], ask: impl Fn(QuorumOpening) -> T) -> T {
         let config = &config(&[&[LISTENERS][..], settings].concat());
         let had: Vec<NodeId> = had.iter().copied().map(NodeId).collect();

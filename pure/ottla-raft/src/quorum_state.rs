@@ -85,8 +85,8 @@ pub(crate) fn names_voter(text: &[u8], id: NodeId) -> bool {
     any_voter(text, |voter| voter == i64::from(id.0))
 }
 
-/// Whether the quorum had a voter besides `id`, by the file and by the voters of the log's last election. A node that
-/// has only bootstrap servers lists no voter, and may know no leader.
+/// Whether the quorum had a voter besides `id`, according to the file and to the last election in the log. The file alone is not
+/// enough: a node that has only bootstrap servers lists no voter there, and may know no leader.
 pub(crate) fn had_other_voter(
     file: Option<&[u8]>,
     elected_by: Option<&[NodeId]>,
@@ -103,7 +103,7 @@ pub(crate) fn had_other_voter(
     match elected_by {
         _ if names_voter(text, id) => false,
         Some(voters) => voters.iter().any(|voter| *voter != id),
-        // A snapshot has replaced the election. A node that was alone lists itself.
+        // The last election is no longer in the log. A node that was the only voter would have listed itself, so it had peers.
         None => has_records && listed(text).is_some(),
     }
 }

@@ -51,8 +51,8 @@ pub struct RaftStart {
     /// Voter sets of the snapshot and the log with the offsets of their records, ascending.
     pub voters: Vec<(i64, VoterSet)>,
     pub election: ElectionState,
-    /// Voters that the operator gave up: the quorum may start without them. They are new and not there yet,
-    /// or have lost their data for good.
+    /// Voters that the quorum may start without (`--begin-without`). They are new and not running yet, or have lost their data for
+    /// good.
     pub given_up: BTreeSet<NodeId>,
     pub log: LogView,
     /// All records below this offset are committed, as far as the disk says.
@@ -239,7 +239,7 @@ impl Raft {
         self.committed
     }
 
-    /// The same, or what the disk said at the start if that is more. Every legitimate leader has these records.
+    /// Like [`Raft::committed`], but at least what the disk said at startup. Every legitimate leader has these records.
     pub fn ever_committed(&self) -> i64 {
         self.committed.max(self.committed_at_start).max(self.log.start)
     }

@@ -28,7 +28,7 @@ pub(crate) enum RaftRole {
     },
     Leader(Box<LeaderRole>),
     Follower(FollowerRole),
-    /// Has led this epoch and has given up. It never leads or votes in it again.
+    /// Was the leader of this epoch and has resigned. It never leads or votes in this epoch again.
     Resigned {
         unacknowledged: Vec<NodeId>,
         successors: Vec<ReplicaKey>,

@@ -1,7 +1,7 @@
 //! Decides which snapshots a replica takes and keeps, and whether its log continues them (KIP-630).
 //!
-//! Rule: the log begins at or before the end of the latest snapshot. Reason: together they are the only copy of the
-//! metadata on this disk. Without the rule the next start would build an image that lacks the records in between.
+//! The log must begin at or before the end of the latest snapshot, because together they are the only copy of the metadata on this
+//! disk. Otherwise the next startup would build a metadata image that lacks the records in between.
 
 use crate::log_view::LogView;
 use crate::offset::OffsetAndEpoch;
@@ -37,8 +37,8 @@ pub fn is_due(log: &LogView, committed: i64, end: i64, replaces_all: bool) -> bo
     (end > known || replaces_all && end == known) && end <= committed.max(known)
 }
 
-/// The offset below which records and snapshots go once the snapshot that ends at `end` is durable: the end of the one
-/// before it, or `end` if it `replaces_all`. `on_disk` has all snapshots, the oldest first.
+/// The offset below which records and snapshots are deleted once the snapshot that ends at `end` is durable. It is the end of the
+/// previous snapshot, or `end` itself if the new one `replaces_all`. `on_disk` has all snapshots, oldest first.
 pub fn kept_from(on_disk: &[OffsetAndEpoch], end: i64, replaces_all: bool, log_start: i64) -> i64 {
     let before = on_disk.iter().rev().find(|known| known.offset < end + i64::from(replaces_all));
     let kept_from = before.map_or(log_start, |before| before.offset).max(log_start);

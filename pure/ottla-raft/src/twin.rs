@@ -1,27 +1,28 @@
-//! Judges whether this voter is a copy of one that runs (ADR 28).
+//! Detects a cloned voter: a second process with the node id of a running voter, usually on a copy of its disk (ADR 28).
 //!
-//! Rule: one process votes under a node id. Reason: a majority that counts one voter twice is none. Without the rule,
-//! two leaders could commit different records. The original is the process at the address that the quorum knows for the
-//! id. So a voter asks there at its start, and sends nothing else before.
+//! Only one process may vote under a node id. Otherwise two majorities could each count that voter, and two leaders could commit
+//! different records. The original is the process at the address that the quorum has for the id. So at startup a voter first asks
+//! which process answers at that address, and sends nothing else until it knows.
 
 use ottla_protocol::private_fields::NodeProcess;
 
 use crate::replica::{Endpoint, Endpoints, NodeId};
 use crate::voters::VoterSet;
 
-/// The address at which the node with the controller listeners `own` must ask, if at all.
+/// The address at which to look for a running original of this voter. `None` if no check is needed. `own` are this node's
+/// controller listeners.
 pub fn original<'a>(
     voters: &'a VoterSet,
     id: NodeId,
     listener: &str,
     own: &Endpoints,
 ) -> Option<&'a Endpoint> {
-    // A copy of the only voter is a cluster of its own: no other voter counts on it.
+    // A clone of the only voter forms a separate cluster, and no other voter can count its vote.
     voters.endpoint(id, listener).filter(|_| voters.len() > 1 && !own.is_empty())
 }
 
-/// Why this process must end, if `answered` at `address` is its twin. No answer proves nothing: a node may be unable to
-/// reach its own address.
+/// Why this process must stop, if the process that `answered` at `address` is another one with the same node id. No answer proves
+/// nothing, because a node may be unable to reach its own address.
 pub fn refusal(own: NodeProcess, answered: Option<NodeProcess>, address: &str) -> Option<String> {
     let node_id = answered.filter(|other| other.node_id == own.node_id && *other != own)?.node_id;
     Some(format!(

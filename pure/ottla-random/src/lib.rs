@@ -1,7 +1,7 @@
-//! Random numbers that a seed repeats. Not for secrets.
+//! A seeded random number generator, for simulations and timeouts. Not for secrets.
 //!
-//! Rule: a seed gives the same numbers in every release. Reason: the simulator's seeds and those of `.ci/run` are stored.
-//! Without the rule they would run other schedules, and miss the bugs that they were chosen for.
+//! A seed must give the same numbers in every release, because the seeds of the simulator and of `.ci/run` are stored. Otherwise
+//! they would run other schedules, and miss the bugs that they were chosen for.
 
 /// SplitMix64 (Steele, Lea, Flood 2014).
 #[derive(Debug, Clone)]
@@ -30,7 +30,7 @@ impl SplitMix {
         self.below_u64(limit as u64) as usize
     }
 
-    /// A number from 0 and below `limit`. If there is none, this returns 0 and uses no number of the sequence.
+    /// A number in `0..limit`. If that range is empty, this returns 0 and does not advance the generator.
     #[inline]
     pub fn below_i64(&mut self, limit: i64) -> i64 {
         if limit <= 0 { 0 } else { self.below_u64(limit.unsigned_abs()).cast_signed() }

@@ -1,4 +1,4 @@
-//! Decides the bounds and the gaps of a log that is made from a folder, once the folder has been read.
+//! Imports a partition folder that an operator has moved here or restored: decides the offsets and the gaps of the new log.
 
 use std::io::ErrorKind;
 use std::ops::Range;
@@ -17,21 +17,21 @@ use crate::survey::SurveyedLog;
 
 /// A folder that [`crate::plan::StartRepair::TakeIn`] has read.
 pub struct ArrivedFolder<'a> {
-    /// The log that its files describe, with the number that it is to have.
+    /// The log as its files describe it, with the log number that it will get.
     pub record: PartitionRecord,
-    /// It was set aside, and is restored.
+    /// Set if the folder had been set aside (renamed to `-stray`) and the operator has renamed it back.
     pub note: Option<AsideNote>,
-    /// The empty log with its name.
+    /// The existing empty log with the same name, which the imported log replaces.
     pub replaces: Option<SurveyedLog>,
-    /// The gaps that all directories of the node had before this start.
+    /// The gaps that were on record in any directory of the node before this startup.
     pub node_losses: &'a [Loss],
 }
 
 impl StartPlan {
-    /// Adds the log of a folder to the plan, and returns it. `None` if the folder must be set aside.
+    /// Adds the folder's log to the plan and returns it. `None` if it cannot be imported, so that the folder must be set aside.
     ///
     /// # Errors
-    /// Those of the `reader`.
+    /// If the `reader` cannot read a segment.
     pub fn take_in(
         &mut self,
         ArrivedFolder { mut record, note, replaces, node_losses }: ArrivedFolder<'_>,
@@ -45,12 +45,13 @@ impl StartPlan {
             stand_ins.extend(is_stand_in(reader, &folder, segment)?.then_some(segment.base_offset));
         }
         let mut gaps = match missing_segments(reader, &folder, &record, &stand_ins) {
-            // Readers report the damage.
+            // A corrupt segment does not stop the import. The damage is reported when the segment is read.
             Err(error) if error.source.kind() == ErrorKind::InvalidData => Vec::new(),
             gaps => gaps?,
         };
-        // An empty copy only gives way: the original in the other directory has the bounds. An empty log may have deleted other
-        // records than those of a folder that was set aside.
+        // The imported log takes over the offsets of the empty log that it replaces, unless that log is only a future replica,
+        // whose original in another directory has the offsets. A folder that was set aside is not imported if that would raise its
+        // start offset: the empty log may have deleted different records with the same offsets.
         if let Some(log) = replaces.filter(|log| !log.copying.is_copy)
             && (!self.continue_log(&mut record, &log)
                 || note.is_some() && record.log_start > found.start)
@@ -60,7 +61,7 @@ impl StartPlan {
         gaps.retain(|gap| gap.end > record.log_start);
         let known = self.findings.gaps.remove(&record.number).unwrap_or_default();
         gaps.extend(without(&merged(known), std::slice::from_ref(&found)));
-        // A stand-in has the markers only for the gap that it was written for.
+        // A gap filler segment has transaction markers only for the gap that it was written for.
         let earlier = offsets_where(node_losses, |loss| loss.id == record.id);
         let is_unseen = |gap: &&Range<i64>| {
             !stand_ins.iter().any(|base| gap.contains(base))
@@ -74,7 +75,8 @@ impl StartPlan {
         Ok(Some(record))
     }
 
-    /// Gives a folder's record the bounds of the empty log that it replaces. False if that log has deleted its records.
+    /// Extends `record` with the offsets of the empty log that it replaces. False if that log has already deleted all of its
+    /// offsets.
     fn continue_log(&self, record: &mut PartitionRecord, log: &SurveyedLog) -> bool {
         let gaps = self.findings.gaps_of(log.number).iter();
         let log_start = gaps.map(|gap| gap.start).fold(log.log_start, i64::min);
@@ -90,7 +92,7 @@ impl StartPlan {
     }
 }
 
-/// Gives the log of a restored folder the start that it had when it was set aside with `note`.
+/// Restores the local log start offset that a folder's log had when it was set aside, as written in its `note`.
 pub fn keep_start(record: &mut PartitionRecord, note: Option<&AsideNote>) {
     let start = note.map(|note| note.log.offsets.start);
     if let Some(start) = start.filter(|start| (record.log_start..record.log_end).contains(start)) {
@@ -99,8 +101,8 @@ pub fn keep_start(record: &mut PartitionRecord, note: Option<&AsideNote>) {
     }
 }
 
-/// The offsets between the segments of a folder that none of them has. Compaction leaves such holes too, so a folder with
-/// its traces within a segment has none.
+/// The offset ranges that no segment in the folder covers. Compaction also leaves such ranges, so the result is empty if any
+/// segment shows signs of compaction.
 fn missing_segments(
     reader: &dyn FolderReader,
     folder: &Path,

@@ -1,7 +1,7 @@
-//! Logs that are set aside: nobody reads them, and nothing proves that they may be removed (ADR 25).
+//! Logs that are set aside: they are no longer served, but kept on disk because nothing proves that they may be deleted (ADR 25).
 //!
-//! Each is a folder `<topic>-<partition>.<32 hexadecimal digits>-stray` with segments and a note. Apache Kafka skips such
-//! folders. The rename to this name is the one step that sets a log aside.
+//! Each is a folder `<topic>-<partition>.<32 hexadecimal digits>-stray` with segments and a note file that gives the reason. Apache
+//! Kafka skips such folders. Renaming the folder is the atomic step that sets a log aside.
 
 mod note;
 
@@ -13,7 +13,7 @@ use ottla_protocol::Uuid;
 
 pub use note::{AsideNote, KeptSegment, NOTE};
 
-/// A log that is set aside.
+/// A log that was moved to a `-stray` folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AsideLog {
     pub topic: String,
@@ -27,7 +27,7 @@ pub struct AsideLog {
     pub since_ms: i64,
     /// Size of its segments.
     pub bytes: u64,
-    /// For a folder that the node did not write, the end is the base offset of the last segment.
+    /// If the node did not set the folder aside itself, the end is the base offset of the last segment.
     pub offsets: Range<i64>,
 }
 
@@ -42,13 +42,13 @@ pub enum AsideReason {
     NameTaken,
     /// The partition exists in two directories.
     Duplicate,
-    /// A follower has cut off these committed records.
+    /// A follower has truncated these committed records.
     Truncated,
-    /// The folder belongs to no log of the directory, and taking it in is not safe.
+    /// The folder belongs to no log of the data directory, and importing it is not safe.
     UnknownFolder,
-    /// The log's folder had these records behind the log's end, or where no segment fits.
+    /// The log's folder had these records after the log end offset, or in a file that does not fit between the log's segments.
     UnknownSegments,
-    /// A copy of a damaged segment or metadata log. The node has kept its whole parts, or has other copies.
+    /// A copy of a damaged segment or metadata log. The node continues with the intact parts, or with other replicas.
     Damaged,
     /// The files of a damaged write-ahead log. Its lost writes may have had the only copy of records.
     LostWrites,

@@ -1,41 +1,40 @@
-//! The effect of the write-ahead log's entries on the segments of one log.
+//! Summarizes what the write-ahead log's entries after the checkpoint do to the segments of one log.
 
 use ottla_format::checkpoint::{CopyState, PartitionRecord, decode_name};
 use ottla_format::id::TopicIdPartition;
 use ottla_format::wal::entry::{EntryKind, OPEN_END, WalEntry};
 use ottla_protocol::records::batches;
 
-/// Records of a partition that lie in segments alone, according to entries behind the checkpoint.
+/// A partition's records that were appended directly to its segments since the checkpoint. The write-ahead log only refers to them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoredRecords {
     /// The segments have all records below this offset.
     pub end: i64,
-    /// If a truncation is the reason for `end`, the batches that it has kept reach at least this offset. Otherwise 0.
+    /// If `end` comes from a truncation, the batches that the truncation kept reach at least this offset. Otherwise 0.
     pub reached: i64,
-    /// The segments may also have later records without an entry (`flush=none`). `end` only says where they end at the
-    /// latest.
+    /// The segments may also have later records without a WAL entry (`flush=none`). `end` is then only an upper bound.
     pub is_open: bool,
-    /// A later entry deletes the partition. Its folder may belong to a new one with the same name.
+    /// A later WAL entry deletes the partition. Its folder may belong to a new partition with the same name.
     pub is_deleted: bool,
     /// Records below this offset are deleted, so their absence is no loss.
     pub start: i64,
-    /// The entries may not name all records below `end`.
+    /// The segments may have records below `end` for which the write-ahead log has no entry.
     pub has_unlogged: bool,
 }
 
 /// Changes of a partition's segments by entries after the checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SegmentChanges {
-    /// The name of a log that the checkpoint lacks.
+    /// The partition, if the log was created after the checkpoint.
     pub created: Option<TopicIdPartition>,
     /// The checkpoint covers the partition's entries up to this position.
     pub(crate) applied_lsn: u64,
-    /// The offset after the last stored record.
+    /// The offset after the last record that was appended directly to the segments.
     pub(crate) stored_end: Option<i64>,
     pub is_deleted: bool,
     /// The first offset that was removed at the end of the log.
     pub(crate) removed_from: Option<i64>,
-    /// The `extra` of the Truncate entry at that offset.
+    /// The `extra` field of the Truncate entry at `removed_from`.
     pub(crate) reached: i64,
     /// Segments with records at or after this offset may be shorter or missing.
     pub cut_from: Option<i64>,
@@ -45,12 +44,12 @@ pub struct SegmentChanges {
     pub(crate) log_end: i64,
     /// The size of the appended batches. `u64::MAX` if an entry refers to records in the segments.
     pub(crate) appended_bytes: u64,
-    /// The log is the copy of a replica in another directory.
+    /// The log is a future replica (KIP-113): the copy of a replica in another directory.
     pub(crate) is_copy: bool,
 }
 
 impl SegmentChanges {
-    /// The state before the first entry. A log that the checkpoint lacks has no `record`.
+    /// The state before the first WAL entry. `record` is `None` for a log that is not in the checkpoint.
     pub(crate) fn after(record: Option<&PartitionRecord>) -> SegmentChanges {
         record.map_or_else(SegmentChanges::default, |record| SegmentChanges {
             applied_lsn: record.applied_lsn,
@@ -60,8 +59,8 @@ impl SegmentChanges {
         })
     }
 
-    /// A partition that was cut has no stored records behind the cut, until a checkpoint covers it. So the segments have
-    /// all stored records below the lowest cut.
+    /// The directly appended records that the segments must have. After a truncation, a partition makes no direct appends until a
+    /// checkpoint covers the truncation. So the segments have all such records below the lowest truncation offset.
     pub(crate) fn stored(&self) -> Option<StoredRecords> {
         let stored_end = if self.is_deleted { i64::MIN } else { self.stored_end? };
         let end = stored_end.min(self.removed_from.unwrap_or(i64::MAX));
@@ -92,7 +91,7 @@ impl SegmentChanges {
         if entry.head.kind == EntryKind::LogStart {
             self.start = self.start.max(offset);
         }
-        // An open end also stands for records that came after the checkpoint.
+        // An entry with an open end counts even if the checkpoint covers it, because it also refers to later records.
         let is_open = entry.head.kind == EntryKind::Stored && entry.head.extra == OPEN_END;
         if entry.lsn <= self.applied_lsn && !is_open {
             return;

@@ -1,5 +1,7 @@
-//! Compares the logs of a checkpoint with their folders. It changes no file: it takes the segments that are missing out of
-//! the records, and reads those that differ. The log end stays, so no offset is given twice.
+//! Compares each log in the checkpoint with the files in its folder.
+//!
+//! This changes no file. It removes missing segments from the checkpoint's in-memory records, and reads the segments that differ.
+//! The log end offset never changes, so that no offset is assigned twice.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -31,16 +33,17 @@ mod relist;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ComparisonTerms {
-    /// The last session did not stop in order.
+    /// The node did not shut down cleanly.
     pub(crate) follows_crash: bool,
-    /// A repair follows, so a missing segment of a replicated log needs no gap.
+    /// Damaged ranges will be fetched from other replicas, so a missing segment of a replicated log can be marked as damaged
+    /// instead of becoming a gap.
     pub(crate) may_mark: bool,
 }
 
 /// Compares all logs.
 ///
 /// # Errors
-/// Those of the disk. Also if the metadata log lacks records: a voter must not forget them.
+/// On a disk error, and if the metadata log lacks records, because a voter must not forget them.
 pub(crate) fn compare(
     reader: &dyn FolderReader,
     root: &Path,
@@ -48,7 +51,8 @@ pub(crate) fn compare(
     survey: &mut Survey,
     ComparisonTerms { follows_crash, may_mark }: ComparisonTerms,
 ) -> Result<Findings, PlanFailure> {
-    // The directory has forgotten that log, so a start would take its segments for leftovers.
+    // The operator gave up the metadata log and then put its folder back. The checkpoint no longer lists that log, so startup would
+    // delete its segments as leftovers.
     if survey.is_metadata_given_up {
         let what = "this metadata was given up, and cannot come back; run `ottla storage accept --metadata` again";
         return Err(refusal(&root.join(METADATA_FOLDER), what));
@@ -61,7 +65,7 @@ pub(crate) fn compare(
     let unchanged = SegmentChanges::default();
     for record in survey.checkpoint.iter_mut().flat_map(|found| &mut found.partitions) {
         let changes = survey.changes.get(&record.number);
-        // The folder of a deleted log may belong to a newer one.
+        // The folder of a deleted log may by now belong to a newer log with the same name.
         if changes.is_some_and(|changes| changes.is_deleted) {
             continue;
         }
@@ -107,7 +111,8 @@ pub(crate) fn compare(
     Ok(findings)
 }
 
-/// Whether the folder with a log's name is the log's. `has_entries`: the write-ahead log has some of it behind the checkpoint.
+/// Whether the folder with the log's name really belongs to this log. `has_entries` says that the write-ahead log has entries for
+/// the log after the checkpoint.
 fn is_own(
     folder: &FolderListing,
     record: &PartitionRecord,
@@ -119,9 +124,9 @@ fn is_own(
     match folder.owner {
         _ if own.topic_id == Uuid::ONE => true,
         Some(found) if found == own => true,
-        // A set-aside log has replaced the folder of an empty log, and is to be taken in.
+        // The operator has replaced the folder of an empty log with a `-stray` folder, which must be imported.
         _ if is_empty && folder.has_note => false,
-        // A log that has lost its folder trusts only its own name.
+        // If the folder's owner is not exactly this log, accept the folder only if the checkpoint says that the log has one.
         found => record.has_folder && found.is_none_or(|found| found.admits(own)),
     }
 }
@@ -132,15 +137,15 @@ struct ComparedLog<'a> {
     changes: &'a SegmentChanges,
     follows_crash: bool,
     may_mark: bool,
-    /// The files of segments, sorted by base offset. None if the folder is not the log's.
+    /// The segment files, sorted by base offset. Empty if the folder belongs to another log.
     files: &'a [ListedFile],
-    /// A file is longer than its segment.
+    /// Some file is longer than the checkpoint says.
     is_longer: Cell<bool>,
-    /// The offsets that were read from each file that goes on behind them.
+    /// For each file that has more bytes after its last valid batch, the offsets that were read from it.
     read_in_part: RefCell<Vec<Range<i64>>>,
     gaps: Vec<Range<i64>>,
     absent: SegmentEnds,
-    /// The base offsets of cleaned segments whose file is from before the cleaning, though it has the listed size.
+    /// The base offsets of compacted segments whose file dates from before the compaction, although it has the expected size.
     uncleaned: Vec<i64>,
 }
 
@@ -176,7 +181,8 @@ impl ComparedLog<'_> {
         let listed = record.segments.clone();
         let earlier = self.gaps.clone();
         self.relist(record, has_folder)?;
-        // An adoption lists the files that are back, but Kafka's small files do not have their transactions.
+        // Missing files may have been restored. After a migration from Kafka they are already listed as segments, but Kafka's
+        // snapshot and index files lack their transactions, so the log counts as changed in any case.
         let returned = without(&earlier, &self.gaps).first().map(|offsets| offsets.start);
         returned.into_iter().for_each(|offset| clean_again_from(record, offset));
         let has_returned = returned.is_some();
@@ -206,7 +212,7 @@ impl ComparedLog<'_> {
         Ok(())
     }
 
-    /// Notes what is left to repair in a log that has been compared.
+    /// Adds the repairs that this log still needs to `findings`.
     fn add_to(self, findings: &mut Findings, record: &PartitionRecord) {
         let sealed = record.segments.iter().rev().skip(1);
         let fileless = sealed.filter(|one| one.size == 0 && self.file_of(one).is_none());
@@ -219,7 +225,7 @@ impl ComparedLog<'_> {
         }
     }
 
-    /// Whether an aborted transaction ends in a gap that has no markers. An earlier release has found that gap.
+    /// Whether an aborted transaction ends in a gap that has no replacement markers. Earlier releases recorded gaps without them.
     fn lacks_markers(&self, record: &PartitionRecord) -> Result<bool, DiskError> {
         let has_abort =
             |gap: &&Range<i64>| record.aborted.iter().any(|one| gap.contains(&one.last_offset));
@@ -228,7 +234,7 @@ impl ComparedLog<'_> {
             let Some([before, next]) = record.segments[at.saturating_sub(1)..].first_chunk() else {
                 continue;
             };
-            // A copy has the markers in the segment before the gap.
+            // A log that was copied from another directory has the markers in the segment before the gap.
             if at > 0
                 && (next.base_offset == gap.end || next.size == BATCH_HEADER_SIZE as u64)
                 && self.find_batch(before, |header| header.base_offset >= gap.start)?.is_none()
@@ -253,13 +259,15 @@ impl ComparedLog<'_> {
         has_later || has_more || self.is_longer.get() || !self.gaps.is_empty()
     }
 
-    /// The base offsets of the files that go on into a gap.
+    /// The base offsets of the files whose valid batches end where a gap begins, but which have more bytes.
     fn broken_files(&self) -> Vec<i64> {
         let in_gap = |read: &Range<i64>| self.gaps.iter().any(|gap| gap.start == read.end);
         self.read_in_part.take().into_iter().filter(in_gap).map(|read| read.start).collect()
     }
 
-    /// The cleaner joins segments, and the result may have the size of the first one. The others then seem to be left over.
+    /// Finds segment files that date from before a compaction. The cleaner merges segments, and the result may have the same size
+    /// as the first old one. By size alone, that old file would pass as the result, and the other old files would be removed as
+    /// leftovers.
     fn find_uncleaned(&self, record: &PartitionRecord) -> Result<Vec<i64>, DiskError> {
         let mut found = Vec::new();
         for (at, segment) in record.segments.iter().enumerate() {
@@ -292,7 +300,7 @@ impl ComparedLog<'_> {
         let end = end_of(record, at);
         let cut = self.changes.cut_from.unwrap_or(i64::MAX);
         let is_last = at + 1 == record.segments.len();
-        // A segment that the cleaner has emptied has records again in an older folder.
+        // A segment that the cleaner has emptied must be checked too: in a folder restored from a backup, it has records again.
         let is_cleaned = !is_last && segment.base_offset < record.cleaned_end;
         if segment.size == 0 && !is_cleaned || cut <= segment.base_offset {
             return Ok(true);
@@ -303,14 +311,14 @@ impl ComparedLog<'_> {
         }
         let length = file.len;
         self.is_longer.set(self.is_longer.get() || length > segment.size);
-        // After an orderly stop, a longer file is the operator's.
+        // Only a crash explains a file that is longer than listed. After a clean shutdown, the operator must have put it there.
         let may_go_on = is_last && length > segment.size && self.follows_crash;
         Ok(length == segment.size && !self.is_uncleaned(segment.base_offset)
             || may_go_on && !self.has_other_batches(record, &self.path_of(file), segment.size)?)
     }
 
-    /// Whether a file that goes on behind `size` is from before a truncation: it has a batch of an earlier leader there, or
-    /// one across that position. A torn write leaves neither.
+    /// Whether a file that is longer than `size` dates from before a truncation. It then has a batch of an earlier leader epoch at
+    /// that position, or a batch that spans the position. A torn write leaves neither.
     fn has_other_batches(
         &self,
         record: &PartitionRecord,
@@ -341,7 +349,7 @@ impl ComparedLog<'_> {
             Ok(false)
         });
         match walked {
-            // Readers report the damage.
+            // Corruption does not stop the startup. It is reported when the segment is read.
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(false),
             walked => walked.map_err(DiskError::at("read", path)),
         }
@@ -389,20 +397,20 @@ impl ComparedLog<'_> {
             Ok(None)
         });
         match walked {
-            // Readers report the damage.
+            // Corruption does not stop the startup. It is reported when the segment is read.
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
             walked => walked.map_err(DiskError::at("read", &path)),
         }
     }
 }
 
-/// A file that is back may be from before the last cleaning, so the cleaner must see its keys again. A log with 0 would count
-/// as never cleaned, and the record at that offset replaces no other.
+/// Makes the cleaner start again at `offset`, because a restored file may date from before the last compaction. The minimum is 1,
+/// since 0 means "never cleaned". That loses nothing: the record at offset 0 cannot replace an earlier one.
 fn clean_again_from(record: &mut PartitionRecord, offset: i64) {
     record.cleaned_end = record.cleaned_end.min(offset.max(1));
 }
 
-/// Whether the log has had no entry, as after an adoption.
+/// Whether the log has never had a WAL entry, as is the case right after a migration from Apache Kafka.
 fn may_be_adopted(record: &PartitionRecord) -> bool {
     record.applied_lsn == 0
 }

@@ -1,4 +1,4 @@
-//! The reasons for which a start gets no plan.
+//! The errors that prevent a data directory from being opened at startup.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -8,9 +8,9 @@ use ottla_format::error::DiskError;
 /// `ottla-log` gives each variant its text, as an `OpenError` of the same name.
 #[derive(Debug)]
 pub enum PlanFailure {
-    /// The operator must change something, and `what` says how.
+    /// The directory is not what the node expects. The operator must change something, and `what` says how.
     Foreign { path: PathBuf, what: String },
-    /// Only a loss of acknowledged records explains the files.
+    /// The state of the files can only be explained by a loss of acknowledged records.
     Corrupt { path: PathBuf, what: String },
     /// The metadata log of the directory at `path` lacks these offsets. A voter must not forget records.
     MetadataMissing { path: PathBuf, offsets: Range<i64> },

@@ -1,4 +1,4 @@
-//! The differences between a checkpoint and the files.
+//! The differences that startup has found between a checkpoint and the files on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -10,33 +10,35 @@ use crate::manifest::AbsentSegments;
 /// The result of the comparison.
 #[derive(Debug, Default)]
 pub struct Findings {
-    /// The gaps of each log that has any, by its number.
+    /// The gaps (offset ranges whose files are missing) of each log that has any, by log number.
     pub gaps: BTreeMap<u64, Vec<Range<i64>>>,
-    /// The segments that stay listed although their files lack bytes: the log's number and the segment's offsets.
+    /// The segments to mark as damaged, because their files are missing or too short: the log number and the segment's offsets.
     pub marked: Vec<(u64, Range<i64>)>,
-    /// The gaps of the last session. Files may have filled them since.
+    /// The gaps that were on record before this startup. Restored files may have filled them since.
     pub earlier: Vec<Loss>,
-    /// The logs whose folders may have records that the log does not list, by number. Each has the base offsets of its files
-    /// that go on behind the start of a gap.
+    /// The logs whose folders may have records that the log does not list, by log number. The value has the base offsets of the
+    /// files that continue past the start of a gap.
     pub with_surplus: BTreeMap<u64, Vec<i64>>,
-    /// Numbers of the logs that this start has made from folders.
+    /// Numbers of the logs that this startup has imported from folders.
     pub taken_in: Vec<u64>,
-    /// Numbers of the logs whose folders name no log.
+    /// Numbers of the logs whose `partition.metadata` lacks the line that identifies the log.
     pub nameless: Vec<u64>,
-    /// The checkpoint's file does not describe the segments.
+    /// The checkpoint on disk no longer describes the segments, so a new one must be written.
     pub differs: bool,
-    /// The logs whose segments are gone or back, by number. Each has the gaps whose batches its state has never seen.
+    /// The logs with segments that went missing or were restored, by log number. The value has the gaps whose batches were never
+    /// applied to the log's producer state.
     pub changed: BTreeMap<u64, Vec<Range<i64>>>,
     /// Numbers of the logs whose replay has skipped missing files. They lack the leader epochs that begin there, also if those
     /// records are deleted or tiered and leave no gap.
     pub skipped: Vec<u64>,
-    /// The segments in these gaps and in the earlier ones.
+    /// The missing segments, both of the current gaps and of the `earlier` ones.
     pub absent: AbsentSegments,
-    /// The manifest lacks some of them. It must get them with their gap: from then on no start notes them.
+    /// Some of the `absent` segments are not in the manifest yet. They must be written together with their gap, because the next
+    /// checkpoint no longer lists them, so no later startup could find them.
     pub has_new_absent: bool,
-    /// Segments without fitting indexes: the log's number and the base offset.
+    /// Segments whose indexes are missing or outdated: the log number and the base offset.
     pub unindexed: Vec<(u64, i64)>,
-    /// Likewise the segments that the cleaner has emptied, and whose files are missing.
+    /// Segments that the cleaner has emptied and whose files are missing: the log number and the base offset.
     pub fileless: Vec<(u64, i64)>,
     /// Numbers of the logs whose last records may have been in lost writes of the write-ahead log.
     pub unknown_ends: Vec<u64>,
@@ -54,7 +56,7 @@ impl Findings {
         self.gaps.get(&number).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the gaps among the known losses of a log, as the entries behind the checkpoint leave them.
+    /// Returns a log's recorded gaps, without the offsets that later WAL entries delete or truncate. Also adds them to `earlier`.
     pub(crate) fn take_known(
         &mut self,
         losses: &[&Loss],

@@ -1,7 +1,8 @@
-//! The second round: the folders that no replayed log has.
+//! The second round of startup recovery: decides what happens to partition folders that belong to no log after the WAL replay.
 //!
-//! Hard rule: **a folder with records is removed only if it is proven to be left over** (ADR 25). A person may have moved or restored
-//! it, and it may be the only copy. So the last row of each table keeps it.
+//! Hard rule: **a folder with records is removed only if it is proven to be a leftover** (ADR 25). An operator may have moved or
+//! restored it, and it may be the only copy. So if no row of the tables applies, the folder is imported or set aside, never
+//! removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,37 +27,37 @@ pub struct DeletedFolder {
     pub number: u64,
 }
 
-/// A directory after its replay.
+/// The state of a data directory after the WAL replay.
 #[derive(Debug, Default)]
 pub struct FolderSurvey {
     pub logs: SurveyedLogs,
     pub deleted: Vec<DeletedFolder>,
-    /// Those of [`StartPlan::unclaimed`].
+    /// The listings of the folders that [`StartPlan::unclaimed`] returns.
     pub folders: FolderListings,
     /// Numbers of the logs whose replayed records include the first batch in the folder with their name.
     pub with_first_batch: BTreeSet<u64>,
 }
 
-/// The facts about a folder that no log has. A log may have its name.
+/// The facts about a folder that no log uses. There may still be a log with the same name.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct FolderCase {
     pub is_metadata: bool,
-    /// It may be that of a deleted log, and was not set aside.
+    /// The folder may belong to a deleted log, and was not restored from a `-stray` folder.
     pub is_deleted: bool,
     pub has_records: bool,
     pub has_log: bool,
-    /// A flush after the last checkpoint may have made it.
+    /// The node crashed, so a flush after the last checkpoint may have created the folder.
     pub follows_crash: bool,
     pub lacks_owner: bool,
-    /// It names the log's topic and no log, and begins with a batch that the replay has brought.
+    /// Its `partition.metadata` has the log's topic id but no log identity, and its first batch is among the replayed records.
     pub repeats_replay: bool,
-    /// It names that log, which has no gaps.
+    /// Its `partition.metadata` identifies the log with the same name, and that log has no gaps.
     pub names_log: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FolderVerdict {
-    /// Its files go when a log needs the name.
+    /// The folder stays for now. Its files are removed when a log needs the name.
     Leftover,
     Empty,
     Unknown,
@@ -80,22 +81,22 @@ const FOLDERS: &[TableRow<FolderCase, FolderVerdict>] = {
     ]
 };
 
-/// The facts about an unknown folder.
+/// The facts about a folder whose records no log accounts for.
 #[derive(Debug, Clone, Copy)]
 struct UnknownCase {
     has_owner: bool,
-    /// Its owner is a log of this directory.
+    /// Its `partition.metadata` identifies a log of this data directory.
     is_of_directory: bool,
-    /// A log has its name. The next three facts are about that log.
+    /// There is a log with the folder's name. The next three fields describe that log.
     has_log: bool,
     has_same_topic: bool,
     has_records: bool,
     is_copy: bool,
-    /// A log has its topic id and partition.
+    /// There is a log with the folder's topic id and partition.
     is_id_taken: bool,
 }
 
-/// Whether the folder may become a log. That must hide no record and revive none.
+/// Whether the folder may be imported as a log. An import must neither hide existing records nor bring deleted ones back.
 const UNKNOWN_FOLDERS: &[TableRow<UnknownCase, bool>] = &[
     row("it does not name its topic", |it| !it.has_owner, false),
     row("another topic has its name", |it| it.has_log && !it.has_same_topic, false),
@@ -112,7 +113,7 @@ const UNKNOWN_FOLDERS: &[TableRow<UnknownCase, bool>] = &[
 ];
 
 impl DeletedFolder {
-    /// Whether the folder of a partition in `directory`, which names `found` as its owner, may be this one.
+    /// Whether a folder in `directory` may belong to this deleted log. `of` is its topic and partition, and `found` its owner.
     pub fn may_be(&self, directory: Uuid, of: (&str, i32), found: Option<FolderOwner>) -> bool {
         let own = FolderOwner::of(self.id.topic_id, directory, self.number);
         (&*self.id.topic, self.id.partition) == of && found.is_none_or(|found| found.admits(own))
@@ -143,14 +144,15 @@ impl FolderCase {
         decide(FOLDERS, self).verdict == FolderVerdict::Leftover
     }
 
-    /// After an orderly stop, even a log's own folder comes from the operator.
+    /// Only after a crash can a flush have created a folder that the checkpoint does not know. After a clean shutdown, the operator
+    /// must have put it there.
     fn may_be_flushed(&self) -> bool {
         self.has_log && self.follows_crash
     }
 }
 
 impl StartPlan {
-    /// The folders that none of the `logs` has, each with the log that has its name.
+    /// The folders that none of the `logs` uses, each with the log of the same name if there is one.
     pub fn unclaimed<'a>(
         &'a self,
         logs: &'a SurveyedLogs,
@@ -164,7 +166,7 @@ impl StartPlan {
         named.filter(|(_, log)| log.is_none_or(|log| !log.has_folder)).collect()
     }
 
-    /// The second round.
+    /// The repairs of the second round: removes, imports or sets aside the folders that no log uses.
     ///
     /// # Errors
     /// If the metadata log lacks records.
@@ -248,7 +250,8 @@ impl StartPlan {
         }
     }
 
-    /// The reason for which the node must say that it may have lost records.
+    /// Why the node must report an unclean shutdown, which tells the controller that it may have lost records. `None` if it need
+    /// not.
     fn doubt(
         &self,
         logs: &SurveyedLogs,
@@ -265,12 +268,12 @@ impl StartPlan {
             (self.case == RecoveryCase::GroupLost, "the write-ahead log is damaged"),
             (has_unknown, "a folder belongs to no log"),
             (losses.iter().any(|loss| !known.contains(&loss.key())), "a log has a new gap"),
-            // A follower with a gap is about to be cut back to it, so it must not count as in sync.
+            // A follower with a gap is about to be truncated to the gap's start, so it must not count as in sync.
             (
                 losses.iter().any(|loss| loss.is_awaited() && replicated.contains(&loss.id)),
                 "a replica has a gap",
             ),
-            // As a leader it would disown its objects in the tier, and make its followers cut their logs.
+            // As leader, a replica that lacks epochs would not recognize its tiered objects, and its followers would truncate.
             (skipped.any(|log| log.is_replicated), "a replica may lack leader epochs"),
         ];
         Ok(doubts.into_iter().find_map(|(holds, why)| holds.then_some(why)))

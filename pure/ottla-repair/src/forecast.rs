@@ -1,5 +1,7 @@
-//! The repairs of a start that does not happen, for `ottla storage check`. The rounds are those of the start. Only their facts are
-//! foreseen: the logs after the replay come from the checkpoint and from the headers of the records that only the segments have.
+//! A dry run of startup recovery, for `ottla storage check`: lists the repairs that a startup would make.
+//!
+//! It runs the same rounds as a real startup, but does not replay the write-ahead log. Instead it predicts the replayed logs from
+//! the checkpoint and from the headers of the batches that were appended directly to the segments.
 
 use std::io::ErrorKind;
 use std::ops::Range;
@@ -19,11 +21,11 @@ use crate::plan::{StartPlan, StartRepair, SurveyedLogs};
 use crate::survey::SurveyedLog;
 
 impl StartPlan {
-    /// The logs after the replay, and the repairs of all rounds. The survey must have all folders of the directory. The repairs
-    /// of a folder that is taken in are not among them, because reading it changes it.
+    /// The logs as the replay would leave them, and the repairs of all rounds. The survey must list all folders of the directory.
+    /// Repairs within a folder that would be imported are left out, because reading such a folder changes it.
     ///
     /// # Errors
-    /// If a start would refuse the directory, and those of the `reader`.
+    /// If startup would refuse the directory, or the `reader` fails.
     pub fn forecast(
         &mut self,
         reader: &dyn FolderReader,
@@ -80,7 +82,7 @@ impl StartPlan {
     }
 }
 
-/// The offsets in the `files` of a folder, from the one with `from` on.
+/// The offset ranges in the `files` of a folder, beginning with the file that contains offset `from`.
 fn offsets_in_files(
     reader: &dyn FolderReader,
     folder: &Path,

@@ -1,17 +1,18 @@
-//! The two promises of every start. `ottla-log` asserts them before the new checkpoint makes its repairs final.
+//! The two invariants of startup recovery. `ottla-log` asserts them before the new checkpoint makes the repairs final.
 //!
-//! - **No offset is given twice.** A log ends where its checkpoint did or later, unless an entry has cut it. Consumers, followers
-//!   and committed offsets name records by offset. With an earlier end, they would take new records for old ones.
-//! - **Each offset is present, set aside or a named gap.** Compaction leaves holes too, so readers cannot tell a missing segment
-//!   from one. Without the gap, they would skip its records without a word, and followers would copy the hole. A log that is set
-//!   aside as a whole has left the survey before; a part that is set aside leaves a gap.
+//! - **No offset is assigned twice.** A log ends at its checkpointed end offset or later, unless a WAL entry has truncated it.
+//!   Consumers, followers and committed offsets refer to records by offset. With an earlier end, they would mistake new records for
+//!   old ones.
+//! - **Each offset is present, set aside, or in a recorded gap.** Compaction also leaves offsets without records, so readers cannot
+//!   tell that a segment is missing. Without a recorded gap, consumers would silently skip its records, and followers would copy
+//!   the hole. A log that is set aside as a whole is not checked; a part that is set aside leaves a gap.
 
 use std::ops::Range;
 
 use crate::findings::Findings;
 use crate::survey::{Survey, SurveyedLog};
 
-/// The offsets that a checkpoint has given out, and that no later entry has removed.
+/// The offsets that a log had assigned at the checkpoint, without those that later WAL entries remove.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GivenOffsets {
     pub number: u64,
@@ -20,7 +21,7 @@ pub struct GivenOffsets {
     segments: Vec<(i64, u64)>,
 }
 
-/// A broken promise.
+/// The violated invariant, with the affected offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BrokenPromise {
     GivenTwice(Range<i64>),
@@ -28,7 +29,8 @@ pub enum BrokenPromise {
 }
 
 impl GivenOffsets {
-    /// Call this before the comparison, which changes the records. A copy promises nothing: its original does.
+    /// Call this before the comparison, which changes the checkpoint's records. Future replicas are skipped: the invariants apply
+    /// to their originals.
     pub(crate) fn of_all(survey: &Survey) -> Vec<GivenOffsets> {
         let given = survey.records().filter(|record| !record.copying.is_copy).map(|record| {
             let changes = survey.changes.get(&record.number);
@@ -43,10 +45,10 @@ impl GivenOffsets {
         given.filter(|given| given.offsets.end > 0).collect()
     }
 
-    /// Checks the log that a start has made of these offsets. `None` is a log that has vanished.
+    /// Checks the recovered log against these offsets. `log` is `None` if the log has vanished.
     ///
     /// # Errors
-    /// The first broken promise. It is a bug in the start, whatever the files were.
+    /// The first violated invariant. It is a bug in the recovery, whatever state the files were in.
     pub fn check(
         &self,
         log: Option<&SurveyedLog>,
@@ -56,7 +58,7 @@ impl GivenOffsets {
         let Some(log) = log.filter(|_| log_end >= self.offsets.end) else {
             return Err(BrokenPromise::GivenTwice(log_end..self.offsets.end));
         };
-        // The segments of a folder that was taken in are of another age than the checkpoint.
+        // An imported folder is older or newer than the checkpoint, so its segments cannot be compared with it.
         if findings.taken_in.contains(&self.number) {
             return Ok(());
         }
@@ -66,7 +68,7 @@ impl GivenOffsets {
             if *size == 0 || offsets.is_empty() || self.is_present(log, *base_offset, &offsets) {
                 continue;
             }
-            // The segment of an earlier gap is a stand-in, which goes when the files are back.
+            // Earlier gaps count too: their gap filler segment is removed when the real files are restored.
             let earlier = findings.earlier.iter().filter(|loss| loss.id == log.id);
             let mut gaps =
                 findings.gaps_of(self.number).iter().chain(earlier.map(|loss| &loss.offsets));
@@ -77,7 +79,7 @@ impl GivenOffsets {
         Ok(())
     }
 
-    /// Whether the log still has a segment, or a file in its place that the start has read.
+    /// Whether the log still has the segment at `base_offset`, or startup has found another file that covers its offsets.
     fn is_present(&self, log: &SurveyedLog, base_offset: i64, offsets: &Range<i64>) -> bool {
         let before =
             &log.segments[..log.segments.partition_point(|one| one.base_offset <= offsets.start)];

@@ -1,8 +1,8 @@
-//! `ottla.run`: the broker epoch at which the node last ran, and how far it got with its stop. Each directory has the
-//! file. The node claims to have all of its records only if all of them agree (KIP-966).
+//! `ottla.run`: the broker epoch at which the node last ran, and how far its shutdown got. Each data directory has the file. The
+//! node reports a clean shutdown to the controller only if all these files agree (KIP-966).
 //!
-//! The file is no part of the manifest, because its absence says that records may be lost. An operator says that by removing it,
-//! and a node can say it on a full disk.
+//! The file is not part of the manifest, because its absence means that records may be lost. An operator can signal that by
+//! removing it, and the node can do so even on a full disk.
 
 use ottla_protocol::Uuid;
 
@@ -10,17 +10,17 @@ use crate::note::NoteFile;
 
 pub const RUN_FILE: &str = "ottla.run";
 
-/// The progress of a run.
+/// How far the last run got.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RunStage {
     Running,
     /// The node is about to tell the controller that it stops.
     Stopping,
-    /// All directories were closed in order.
+    /// All directories were closed cleanly.
     Stopped,
 }
 
-/// The last run of a node that has lost nothing since, as far as its disks can tell.
+/// The node's last run, if the disks show that no acknowledged record has been lost since.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IntactRun {
     pub broker_epoch: i64,
@@ -34,7 +34,7 @@ pub struct LastRun {
     pub stage: RunStage,
     /// The run acknowledged only records on stable storage.
     pub is_durable: bool,
-    /// Directories without any log at an orderly stop. The next start does not miss them.
+    /// Directories that had no log at a clean shutdown. The next startup does not mind if they are missing.
     pub empty: Vec<Uuid>,
 }
 
@@ -45,7 +45,7 @@ const STAGES: [(RunStage, &str); 3] = [
 ];
 
 impl LastRun {
-    /// The text of the file. `born` is the time at which the directory's `meta.properties` was made.
+    /// The text of the file. `born` is the creation time of the directory's `meta.properties`.
     pub fn text(&self, born: Option<u128>) -> String {
         let mut note = NoteFile::default();
         note.add("broker.epoch", self.broker_epoch);
@@ -57,7 +57,7 @@ impl LastRun {
         note.text()
     }
 
-    /// The run, and its `born`. `None` if the text is damaged.
+    /// The run, and the `born` that was passed to [`LastRun::text`]. `None` if the text is damaged.
     pub fn parse(text: &str) -> Option<(LastRun, Option<u128>)> {
         let note = NoteFile::parse(text)?;
         let name = note.all("stage").next()?;
@@ -70,8 +70,8 @@ impl LastRun {
         Some((run, note.one("born")))
     }
 
-    /// The run that all directories remember, unless its end may have lost records. A crash may come between the writes
-    /// of two files, so the earliest stage counts.
+    /// The last run, if all directories agree on it and its end cannot have lost records. A crash may come between the writes of
+    /// two files, so the earliest stage counts.
     pub fn intact<'a>(all: impl Iterator<Item = Option<&'a LastRun>>) -> Option<IntactRun> {
         let all: Vec<&LastRun> = all.collect::<Option<_>>()?;
         let first = all.iter().min_by_key(|run| run.stage as u8)?;

@@ -1,14 +1,20 @@
-//! Decides the repairs of a start. It changes no file: `ottla-log` surveys the directories, and carries the repairs out (ADR 53).
+//! Plans the recovery of data directories at startup. This crate changes no file: `ottla-log` reads the directories, and carries
+//! out the repairs (ADR 53).
 //!
-//! | round | facts | decided in |
+//! Recovery runs in rounds, because each step needs the results of the one before it:
+//!
+//! | step | input | decided in |
 //! |--|--|--|
-//! | roll call | the identity and the manifest of each directory | [`roll_call`] |
-//! | replay | a [`survey::Survey`]: the checkpoint, the write-ahead log, and the folders of its logs | [`session`], [`compare`] |
-//! | folders | the replayed logs, and the folders that none of them has | [`folders`] |
-//! | logs | the logs that differ from their checkpoint | [`logs`] |
-//! | twins | the logs of one partition in several directories | [`twins`] |
+//! | directory check | the identity and the manifest of each directory | [`roll_call`] |
+//! | 1. replay | a [`survey::Survey`]: the checkpoint, the write-ahead log, and the logs' folders | [`session`], [`compare`] |
+//! | 2. folders | the replayed logs, and the folders that belong to none of them | [`folders`] |
+//! | 3. logs | the logs whose files differ from the checkpoint | [`logs`] |
+//! | 4. duplicates | the logs of one partition in several directories | [`twins`] |
 //!
-//! Each round needs the results of the one before it. Begin with [`plan`], which has the list of repairs, and [`invariants`].
+//! Three terms occur throughout. A *gap* is a range of offsets whose segment files are missing. To *set aside* is to move records
+//! to a `-stray` folder instead of deleting them. A *log number* identifies a log within its data directory.
+//!
+//! Begin with [`plan`], which has the list of repairs, and [`invariants`].
 
 pub mod failure;
 pub mod table;

@@ -1,5 +1,5 @@
-//! The folder of a partition as a survey finds it. Names and lengths are values. Batches are too many for that, so a plan asks a
-//! [`FolderReader`] for the few that it needs.
+//! The listing of a partition's folder at startup. File names and lengths are collected up front. Batches are too many for that, so
+//! the planning code reads the few that it needs through a [`FolderReader`].
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,9 +25,9 @@ pub struct FolderListing {
     pub owner: Option<FolderOwner>,
     /// The files of segments, by rising base offset.
     pub files: Vec<ListedFile>,
-    /// It has a file with the name of the note of a set-aside log.
+    /// The folder has an `ottla.aside` file, the note that is written when a log is set aside.
     pub has_note: bool,
-    /// That note is whole, so the folder was set aside and has its partition's name again.
+    /// That note is valid, so the folder was set aside and the operator has renamed it back.
     pub is_put_back: bool,
 }
 
@@ -42,7 +42,7 @@ pub struct ListedFile {
 }
 
 impl ListedFile {
-    /// After a crash, a cleaned segment may have all records under the name of a swap.
+    /// `.swap` files count too: after a crash, a compacted segment may exist only under that name.
     pub fn may_have_records(&self) -> bool {
         self.kind == SegmentFileKind::Log && matches!(self.stage, FileStage::Live | FileStage::Swap)
     }
@@ -65,10 +65,10 @@ impl FolderListing {
     }
 }
 
-/// Reads segments for a plan. It can change nothing.
+/// Read-only access to segment files for the planning code.
 pub trait FolderReader {
     /// # Errors
-    /// Those of the disk.
+    /// If the file cannot be opened.
     fn open(&self, path: &Path) -> io::Result<SegmentBytes>;
 }
 
@@ -83,7 +83,7 @@ impl SegmentBytes {
         SegmentBytes { size: file.size(), file: Box::new(file) }
     }
 
-    /// The file as a segment of `size` bytes. A read behind the end of a shorter file fails.
+    /// Treats the file as a segment of `size` bytes. If the file is shorter, a read past its end fails.
     pub(crate) fn sized(self, size: u64) -> SegmentBytes {
         SegmentBytes { size, ..self }
     }
@@ -101,7 +101,7 @@ impl ReadAt for SegmentBytes {
     }
 }
 
-/// Whether a segment has batches, and all of them only fill a gap.
+/// Whether a segment is a gap filler: it has batches, but only empty ones and replacement transaction markers.
 pub fn is_stand_in(
     reader: &dyn FolderReader,
     folder: &Path,
@@ -110,7 +110,7 @@ pub fn is_stand_in(
     Ok(segment.size > 0 && each_header(reader, folder, segment, stands_in)?)
 }
 
-/// Shows the headers and markers of a segment to `visit`, while it returns true. Returns whether it has seen all.
+/// Calls `visit` with each batch's header and transaction marker while it returns true. Returns whether the end was reached.
 pub fn each_header(
     reader: &dyn FolderReader,
     folder: &Path,

@@ -1,4 +1,4 @@
-//! The third round: the logs that differ from their checkpoint, and the new checkpoint.
+//! The third round of startup recovery: repairs the logs whose files differ from the checkpoint, then writes a new checkpoint.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -15,7 +15,8 @@ use crate::surplus::Surplus;
 use crate::survey::SurveyedLog;
 
 impl StartPlan {
-    /// The logs whose folders [`StartPlan::log_repairs`] needs. After a crash, files outside of gaps are the node's own.
+    /// The logs whose folders [`StartPlan::log_repairs`] must search for extra records. After a crash only logs with gaps are
+    /// searched, because other unlisted files are the node's own unfinished writes.
     pub fn with_surplus<'a>(
         &'a self,
         logs: &'a SurveyedLogs,
@@ -28,10 +29,10 @@ impl StartPlan {
         })
     }
 
-    /// The third round. `logs` has at least those of [`crate::findings::Findings::logs`].
+    /// The repairs of the third round. `logs` must include those of [`crate::findings::Findings::logs`].
     ///
     /// # Errors
-    /// If the metadata log lacks records, and those of the `reader`.
+    /// If the metadata log lacks records, or the `reader` fails.
     pub fn log_repairs(
         &self,
         logs: &SurveyedLogs,
@@ -77,8 +78,8 @@ impl StartPlan {
             .then(|| StartRepair::NoteLostWrites { of_metadata: in_doubt.any(is_metadata) })
     }
 
-    /// It has the new gaps, and still those that have ended: until a checkpoint lists the files that are back, only their gaps make
-    /// a start read them.
+    /// The manifest to write before the new checkpoint. It has the new gaps, and also those that restored files have filled. Until
+    /// a checkpoint lists these files, only the recorded gap makes the next startup read them.
     fn manifest_before_checkpoint(&self, losses: &[Loss]) -> DirManifest {
         let findings = &self.findings;
         let new: BTreeSet<_> = losses.iter().map(Loss::key).collect();

@@ -1,4 +1,4 @@
-//! Records that a directory should have and lacks, and arithmetic on ranges of offsets.
+//! Gaps in a log, which are offsets whose files are missing, and arithmetic on offset ranges.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,11 +15,11 @@ pub struct Loss {
     /// The data directory.
     pub path: PathBuf,
     pub offsets: Range<i64>,
-    /// The operator has accepted the gap. It is neither reported nor fetched anew, but files that come back fill it.
+    /// The operator has accepted the loss. It is no longer reported or refetched, but restored files still fill the gap.
     pub is_accepted: bool,
 }
 
-/// A gap of a log, as other replicas learn it.
+/// A range of offsets whose files are missing, as a log reports it to other replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogGap {
     pub offsets: Range<i64>,
@@ -27,7 +27,7 @@ pub struct LogGap {
 }
 
 impl LogGap {
-    /// The offset below which the records of a log were deleted. Missing files may have raised its `log_start` further.
+    /// The offset below which records were deleted on purpose. It is below `log_start` if missing files have raised that.
     pub fn deleted_to(gaps: &[LogGap], log_start: i64) -> i64 {
         gaps.iter().rev().fold(log_start, |start, gap| match gap.offsets.end >= start {
             true => start.min(gap.offsets.start),
@@ -35,15 +35,15 @@ impl LogGap {
         })
     }
 
-    /// The first gap of a log that a follower must not pass on its way from `offset`. The follower would not know that it
-    /// lacks those records. A gap below the `log_start` is only a later start.
+    /// The first unaccepted gap after `offset`. A follower must not fetch past it, because it would not know that it lacks those
+    /// records. A gap below `log_start` does not count: to the follower, the log just starts later.
     pub fn barrier(gaps: &[LogGap], log_start: i64, offset: i64) -> Option<&LogGap> {
         gaps.iter().find(|gap| !gap.is_accepted && gap.offsets.end > offset.max(log_start))
     }
 }
 
 impl Loss {
-    /// Whether the records may still come back.
+    /// Whether the node still waits for the records to be restored or refetched.
     pub fn is_awaited(&self) -> bool {
         !self.is_accepted
     }
@@ -53,7 +53,8 @@ impl Loss {
         (self.id.topic_id, self.id.partition, self.offsets.start, self.offsets.end)
     }
 
-    /// Drops the offsets below `start`, so that files which come back do not revive them. Returns whether any are left.
+    /// Drops the deleted offsets below `start`, so that restored files do not bring them back. Returns whether any offsets are
+    /// left.
     pub fn keep_from(&mut self, start: i64) -> bool {
         self.offsets.start = self.offsets.start.max(start);
         start < self.offsets.end
@@ -107,7 +108,7 @@ pub fn merged(mut ranges: Vec<Range<i64>>) -> Vec<Range<i64>> {
     ranges
 }
 
-/// The offsets of `ranges` that `others` lack. Both are sorted.
+/// The offsets that are in `ranges` but not in `others`. Both must be sorted.
 pub fn without(ranges: &[Range<i64>], others: &[Range<i64>]) -> Vec<Range<i64>> {
     let mut rest = Vec::new();
     for range in ranges {

@@ -1,13 +1,13 @@
-//! `ottla.manifest`: all that a directory remembers beside its logs, in one file that one rename replaces.
+//! `ottla.manifest`: the state of a data directory that is not in its logs, in one file that is replaced atomically.
 //!
 //! Hard rules:
 //!
-//! - **A gap is in the manifest before a checkpoint forgets its segments, and leaves it only after one lists them again.** The
-//!   checkpoint alone cannot tell a gap from a hole that compaction has left. Otherwise a crash between the two hides a loss, or
-//!   a start removes the files that are back.
-//! - **The guard exists while the manifest [needs it](DirManifest::needs_guard).** Release 0.3.0 does not read the manifest, and
-//!   refuses the guard. Without it, that release would serve a log with a gap as whole. The guard also tells whether a start may go
-//!   on without a manifest that is damaged.
+//! - **A gap (offsets whose files are missing) is written to the manifest before a checkpoint drops its segments, and is removed
+//!   only after a checkpoint lists them again.** The checkpoint alone cannot tell a gap from offsets that compaction has removed.
+//!   In the other order, a crash between the two writes would hide a loss, or make startup delete restored files.
+//! - **The downgrade blocker file exists while the manifest needs it.** Release 0.3.0 does not read the manifest, but refuses to
+//!   start if it finds that file. Without it, that release would serve a log with a gap as if it were complete. If the manifest is
+//!   damaged, the blocker also shows that startup must not continue without it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,36 +23,38 @@ use crate::roster::Roster;
 /// The content of the file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DirManifest {
-    /// The id that the directory had when it got the roster, and the roster.
+    /// This directory's id at the time of writing, and the list of all data directories of the node.
     pub roster: Option<(Uuid, Roster)>,
     /// The gaps of its logs.
     pub losses: Vec<Loss>,
-    /// The segments that were in the gaps. Compaction may have emptied the last offsets of one, so its file alone does not tell
-    /// how much of a gap it fills when it is back.
+    /// The segments that are missing in the gaps, with their end offsets. Compaction may have removed a segment's last records, so
+    /// a restored file alone does not show how much of the gap it covers.
     pub absent: AbsentSegments,
-    /// Records that other replicas may lack, as release 0.3.0 has noted them. A start sets a copy of them aside.
+    /// Records that other replicas may lack, as recorded by release 0.3.0. Startup saves a copy of them in a `-stray` folder.
     pub unshared: Vec<Loss>,
-    /// The numbers of the logs that a start has made from folders, until each is settled with the node's other directories or
-    /// with the metadata. A checkpoint lists such a log like any other.
+    /// The numbers of the logs that were imported from folders, and not yet checked against the node's other directories or the
+    /// cluster metadata. The checkpoint lists such a log like any other.
     pub arrivals: Vec<u64>,
-    /// A mark only says where to look, so one that is out of date or lost does no harm.
+    /// The ranges that are marked as damaged. A mark is only a hint to check these offsets, so an outdated or lost one does no
+    /// harm.
     pub marks: Vec<StoredMark>,
     pub scrub: ScrubPlace,
-    /// The node came from Apache Kafka. Each orderly stop exports it, until it is told to stay.
+    /// The directory was migrated from Apache Kafka. Each clean shutdown makes it readable for Kafka again, until the operator ends
+    /// that.
     pub is_adopted: bool,
-    /// An adoption or an export has not ended. Kafka's files beside a checkpoint are its leftovers.
+    /// A migration from or to Apache Kafka is unfinished. Kafka's files next to a checkpoint are leftovers of that migration.
     pub is_handing_over: bool,
     /// The directory id that Ottla has added to a `meta.properties` from before Kafka 3.7.
     pub added_id: Option<Uuid>,
 }
 
-/// The end of each absent segment of one log, by its base offset and size.
+/// The end offset of each missing segment of one log, by its base offset and size.
 pub type SegmentEnds = BTreeMap<(i64, u64), i64>;
 
 /// By topic id and partition.
 pub type AbsentSegments = BTreeMap<(Uuid, i32), SegmentEnds>;
 
-/// Damaged offsets of the log with a number.
+/// A range of damaged offsets in the log with this `number`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredMark {
     pub number: u64,
@@ -60,19 +62,19 @@ pub struct StoredMark {
     pub is_accepted: bool,
 }
 
-/// The progress of the scrubber in a directory. Times are of the wall clock.
+/// The progress of the scrubber, which slowly reads all files of a directory to find damage. Times are wall clock times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ScrubPlace {
-    /// The beginning of the last round, or the first look at the directory. `None` before that.
+    /// When the last scrub began, or when the scrubber first saw the directory. `None` before that.
     pub began_ms: Option<i64>,
-    /// The end of the last whole round.
+    /// When the last complete scrub ended.
     pub finished_ms: Option<i64>,
-    /// The number of the log and the offset at which a round goes on. `None` between rounds.
+    /// The log number and the offset at which the running scrub continues. `None` between scrubs.
     pub next: Option<(u64, i64)>,
 }
 
 impl DirManifest {
-    /// Whether a start that does not know this content would hide a loss, or bring deleted records back.
+    /// Whether a release that ignores the manifest would hide a loss or bring deleted records back.
     pub fn needs_guard(&self) -> bool {
         !self.losses.is_empty()
             || !self.unshared.is_empty()
@@ -148,7 +150,7 @@ fn loss_line(Loss { id, offsets, is_accepted, .. }: &Loss) -> String {
     format!("{topic} {partition} {topic_id} {} {} {stage}", offsets.start, offsets.end)
 }
 
-/// The topic is that of a folder's name, so it may have spaces.
+/// Splits from the right, because the topic comes from a folder name and may contain spaces.
 pub(crate) fn parse_loss(line: &str, root: &Path) -> Option<Loss> {
     let words: Vec<&str> = line.rsplitn(6, ' ').collect();
     let [stage, to, from, topic_id, partition, topic] = words[..] else { return None };
@@ -162,7 +164,7 @@ pub(crate) fn parse_loss(line: &str, root: &Path) -> Option<Loss> {
     Some(Loss { id, path: root.to_path_buf(), offsets, is_accepted: stage == "accepted" })
 }
 
-/// A line that cannot be read counts as missing: the gap then stays, which hides no loss.
+/// Lines that cannot be parsed are skipped. That is safe: at worst a gap stays on record although its file is restored.
 pub(crate) fn parse_absent<'a>(lines: impl Iterator<Item = &'a str>) -> AbsentSegments {
     let parse = |line: &str| {
         let words: Vec<&str> = line.split(' ').collect();

@@ -27,7 +27,7 @@ impl NoteFile {
         format!("{text}crc={:08x}\n", crc32c(text.as_bytes()))
     }
 
-    /// The version of a file that has a right checksum, also of a later one.
+    /// The version in a file with a valid checksum, even if it is a later version that `parse` rejects.
     pub fn version_of(text: &str) -> Option<u16> {
         let (lines, crc) = text.rsplit_once("crc=")?;
         let version = lines.lines().next()?.strip_prefix("version=")?.parse().ok()?;

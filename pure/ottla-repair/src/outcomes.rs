@@ -1,8 +1,9 @@
-//! The outcomes of transactions whose markers a gap has swallowed.
+//! Preserves the outcomes of transactions whose markers were in missing segment files (a *gap*).
 //!
-//! Hard rule: **each transaction with records before a gap keeps its outcome, or counts as aborted.** Consumers, followers, copies
-//! and Apache Kafka all learn an outcome from the marker. Without one, the producer's next marker would decide, and aborted
-//! records could be read as committed. So a *stand-in*, a small segment at the last offsets of the gap, gets the markers.
+//! Hard rule: **each transaction with records before a gap keeps its outcome, or counts as aborted.** Consumers, followers, future
+//! replicas and Apache Kafka all learn an outcome from the marker. Without it, the producer's next marker would decide, and aborted
+//! records could be read as committed. So startup writes replacement markers into a *gap filler*, a small segment at the last
+//! offsets of the gap.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -16,7 +17,7 @@ use ottla_protocol::records::BatchHeader;
 
 use crate::listing::{FolderReader, each_header, is_stand_in};
 
-/// The folder of a log whose segments are gone or back.
+/// The folder of a log with segments that went missing or were restored.
 pub struct ChangedFolder<'a> {
     pub reader: &'a dyn FolderReader,
     pub path: &'a Path,
@@ -25,10 +26,10 @@ pub struct ChangedFolder<'a> {
 }
 
 impl ChangedFolder<'_> {
-    /// The segments that are no stand-ins, and the base offsets of the others. The last segment takes appends, so it stays.
+    /// Returns the real segments, and the base offsets of the gap fillers. The active segment always counts as real.
     ///
     /// # Errors
-    /// Those of the disk, as in the other functions.
+    /// If a segment cannot be read.
     pub fn part_stand_ins(
         &self,
         listed: &[SegmentRecord],
@@ -48,7 +49,7 @@ impl ChangedFolder<'_> {
         Ok((segments, stand_ins))
     }
 
-    /// Follows the transactions through the segments. `None` if one is damaged.
+    /// Follows the transactions through the segments, to find the markers that each gap needs. `None` if a segment is damaged.
     pub fn find_holes(&self, segments: &[SegmentRecord]) -> Result<Option<HoleSearch>, DiskError> {
         let mut search = HoleSearch::default();
         for (at, segment) in segments.iter().enumerate() {
@@ -70,7 +71,7 @@ impl ChangedFolder<'_> {
         Ok(Some(search))
     }
 
-    /// Takes the aborted and the open transactions from the batches of `segments`, and the sequences of returned files.
+    /// Rebuilds the aborted and the open transactions from the batches of `segments`, and the sequence numbers from restored files.
     pub fn rebuild_producers(
         &self,
         segments: &[SegmentRecord],
@@ -104,7 +105,7 @@ impl ChangedFolder<'_> {
     }
 }
 
-/// The transactions that are open in a `moved` log, and have ended in the `old` one. That log has forgotten how.
+/// The transactions that are still open in a `moved` log but have ended in the `old` one, which no longer knows their outcome.
 pub fn ended_since(
     old: &[(i64, ProducerState)],
     moved: &[(i64, ProducerState)],
@@ -132,27 +133,27 @@ pub struct LostMarker {
     pub outcome: Outcome,
 }
 
-/// In the order in which a small gap gives its offsets to markers.
+/// The outcome of a transaction. If a gap has too few offsets for all markers, the earlier variants get theirs first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
     Aborted,
-    /// Counts as aborted until the files are back.
+    /// Counts as aborted until the missing files are restored.
     Unknown,
     Committed,
 }
 
-/// The transactions as the checkpoint and the replay have them.
+/// What the checkpoint and the WAL replay know about a log's transactions.
 pub struct KnownOutcomes<'a> {
     pub aborted: Vec<AbortedTransaction>,
     pub producers: Producers,
-    /// The gaps whose batches the log's state has never seen.
+    /// The gaps whose batches were never applied to the log's producer state.
     pub unseen: &'a [Range<i64>],
-    /// Offsets whose files are back. The log has forgotten their transactions.
+    /// Offsets whose files were restored. The log no longer knows their transactions.
     pub returned: Vec<Range<i64>>,
 }
 
 impl KnownOutcomes<'_> {
-    /// The state of a log that has seen all of its batches.
+    /// The outcomes of a log whose producer state includes all of its batches.
     pub fn of_whole_log(aborted: Vec<AbortedTransaction>, producers: Producers) -> Self {
         KnownOutcomes { aborted, producers, unseen: &[], returned: Vec::new() }
     }
@@ -197,20 +198,20 @@ pub struct GapPart {
     pub before: SegmentRecord,
     pub offsets: Range<i64>,
     pub endings: Vec<LostMarker>,
-    /// These need no marker, because their producer's next one has the same outcome.
+    /// These transactions need no marker, because their producer's next marker has the same outcome.
     pub unmarked: Vec<LostMarker>,
-    /// A transaction is open where the hole begins.
+    /// A transaction is open where this part begins.
     pub is_crossed: bool,
 }
 
-/// Finds the markers that each hole needs, from the batches in their order.
+/// Goes through a log's batches in order, and collects the markers that each [`GapPart`] needs.
 #[derive(Default)]
 pub struct HoleSearch {
     holes: Vec<GapPart>,
     /// First offset and epoch of each open transaction, by producer id.
     open: BTreeMap<i64, (i64, i16)>,
-    /// Transactions that were open at the last hole. One may go on behind it, so it needs no marker if its producer's next
-    /// one has the same outcome.
+    /// Transactions that were open at the last gap. Such a transaction may continue after the gap, so it needs no replacement
+    /// marker if its producer's next marker has the same outcome.
     waiting: BTreeMap<i64, LostMarker>,
     pub has_transactions: bool,
 }
@@ -240,7 +241,7 @@ impl HoleSearch {
         let is_unseen = known.unseen.iter().any(overlaps);
         let is_crossed = !self.open.is_empty() || !self.waiting.is_empty();
         for mut ending in std::mem::take(&mut self.waiting).into_values() {
-            // Its marker may have been in this hole.
+            // The transaction's marker may have been in this gap, and may have been an abort.
             if is_unseen && ending.outcome == Outcome::Committed {
                 ending.outcome = Outcome::Unknown;
             }

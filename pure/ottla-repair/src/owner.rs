@@ -1,7 +1,7 @@
-//! The log that a folder belongs to. A partition can have several logs in one place over time, so the topic's id is not
-//! enough. A log is named by its directory and its number there.
+//! Identifies the log that a partition folder belongs to. A partition can have several logs in one directory over time, so the
+//! topic id is not enough. A log is identified by the id of its data directory and its log number there.
 //!
-//! The name is a third line in `partition.metadata`. Apache Kafka and earlier releases read only two lines.
+//! This identity is a third line in `partition.metadata`. Apache Kafka and earlier releases read only the first two lines.
 
 use ottla_format::kafka_dir::partition_metadata;
 use ottla_protocol::Uuid;
@@ -18,7 +18,7 @@ pub struct LogIdentity {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FolderOwner {
     pub topic_id: Uuid,
-    /// `None` if Kafka, an export or an earlier release wrote the file.
+    /// `None` if Kafka, a migration to Kafka or an earlier release wrote the file.
     pub log: Option<LogIdentity>,
 }
 
@@ -27,12 +27,12 @@ impl FolderOwner {
         FolderOwner { topic_id, log: Some(LogIdentity { directory, number }) }
     }
 
-    /// `None` if the text is damaged. A crash leaves it so in a new folder.
+    /// `None` if the text is damaged, which a crash can cause in a new folder.
     pub fn parse(text: &str) -> Option<FolderOwner> {
         let line = text.split_once(KEY).map(|(_, line)| line);
         let log = line.and_then(|line| LogIdentity::parse(line.split_once(' ')?.0));
         let found = FolderOwner { topic_id: partition_metadata::parse(text).ok()?, log };
-        // Damage must not make a log's own folder look like that of another.
+        // Verify the checksum, so that damage cannot make a log's own folder look like that of another log.
         (line.is_none() || found.text() == text).then_some(found)
     }
 
@@ -43,7 +43,8 @@ impl FolderOwner {
         format!("{text} {:08x}\n", crc32c(text.as_bytes()))
     }
 
-    /// Whether the folder may be that of `other`.
+    /// Whether a folder with this owner may belong to the log `other`. An owner without a log identity matches any log of the
+    /// topic.
     pub fn admits(self, other: FolderOwner) -> bool {
         self.topic_id == other.topic_id && self.log.is_none_or(|log| Some(log) == other.log)
     }

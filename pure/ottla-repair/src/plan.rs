@@ -1,8 +1,8 @@
-//! The plan of one directory's start, and the repairs that it can have.
+//! The recovery plan for one data directory at startup, and the repairs that it can contain.
 //!
-//! Hard rule: **each repair may be repeated, and none changes what the old checkpoint needs before [`StartRepair::Checkpoint`].** A
-//! start may be interrupted anywhere, and the next one plans from the files alone. Otherwise it would take the traces of a half
-//! repair for the operator's work, or for a loss.
+//! Hard rule: **each repair is idempotent, and none changes what the old checkpoint needs before [`StartRepair::Checkpoint`].**
+//! Startup may be interrupted anywhere, and the next one plans from the files alone. Without the rule, it would mistake a half-done
+//! repair for the operator's work, or for data loss.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,17 +26,17 @@ use crate::surplus::Surplus;
 use crate::survey::{Survey, SurveyedLog};
 use crate::unlogged::find_unlogged;
 
-/// One step of a start. Its text says what happens, and why.
+/// One step of startup recovery. Its `Display` text says what happens, and why.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StartRepair {
-    /// Ends the setting aside of a log, which a crash has interrupted.
+    /// Finishes moving a log to a `-stray` folder, which a crash has interrupted.
     FinishAside(Box<AsideNote>),
-    /// Marks a segment whose file lacks bytes, for a repair from another replica.
+    /// Marks a segment as damaged because its file is missing or too short, so that it is fetched from another replica.
     Mark {
         log: NumberedLog,
         offsets: Range<i64>,
     },
-    /// Replays the first `groups` of the write-ahead log, and finishes the cleaner's swaps.
+    /// Replays the first `groups` WAL groups, and finishes renaming the cleaner's `.swap` files.
     Replay {
         groups: usize,
         lost_groups: usize,
@@ -45,12 +45,12 @@ pub enum StartRepair {
     Confess {
         why: &'static str,
     },
-    /// Begins a set-aside folder for the damaged write-ahead log, so that `health` names it. Marks the metadata log if it may lack
-    /// its last records.
+    /// Creates a `-stray` folder for the damaged write-ahead log, so that `health` reports it. If `of_metadata`, also records that
+    /// the metadata log may lack its last records.
     NoteLostWrites {
         of_metadata: bool,
     },
-    /// Makes a log of a folder, in place of the empty one with a number. Sets it aside if its batches do not fit.
+    /// Imports a folder as a log, in place of the empty log with the number `replaces`. Sets it aside if its batches do not fit.
     TakeIn {
         folder: DirName,
         replaces: Option<u64>,
@@ -63,16 +63,16 @@ pub enum StartRepair {
     RemoveEmptyFolder {
         folder: DirName,
     },
-    /// No state protects these records from a leader that lacks them, so they get a copy.
+    /// Saves a copy of these records in a `-stray` folder, because a leader that lacks them could make this replica truncate them.
     CopyUnshared(Loss),
     WriteManifest(Box<DirManifest>),
-    /// Gives a log one of its gaps.
+    /// Tells a log about one of its gaps.
     NameGap(Loss),
     SetSurplusAside {
         log: NumberedLog,
         surplus: Surplus,
     },
-    /// Readers open the file of each segment, also of one without records.
+    /// Creates the missing file of a segment that the cleaner has emptied, because readers open the file of every segment.
     MakeEmptiedFile {
         log: NumberedLog,
         base_offset: i64,
@@ -83,11 +83,12 @@ pub enum StartRepair {
     },
     /// Removes the folders of deleted logs, and the files of flushes that no checkpoint covers.
     RemoveLeftovers,
-    /// Lets a log with gaps begin at its first segment, and keep its end.
+    /// Moves the start of a log with gaps to its first existing segment, and preserves its end offset.
     CloseGaps {
         log: NumberedLog,
     },
-    /// Writes the stand-ins of a log anew. Its state has never seen the `unseen` gaps, and the files of `returned` are back.
+    /// Rewrites a log's gap fillers; see [`crate::outcomes`]. The batches of the `unseen` gaps were never applied to the producer
+    /// state, and the files of the `returned` offsets were restored.
     SettleOutcomes {
         log: NumberedLog,
         unseen: Vec<Range<i64>>,
@@ -95,8 +96,9 @@ pub enum StartRepair {
     },
     /// Writes all logs to their segments, syncs them, and replaces the checkpoint.
     Checkpoint,
-    /// Names a log in its folder. A person may move a folder, and one without a name would pass for that of a copy or of a
-    /// deleted log. Until a checkpoint has a log that `is_taken_in`, its folder must look unknown to the next start.
+    /// Writes the log's identity to its `partition.metadata`. An operator may move the folder, and without an identity it could be
+    /// mistaken for that of a future replica or a deleted log. For an imported log this comes after the checkpoint: until then, the
+    /// next startup must still see the folder as unknown.
     NameFolder {
         log: NumberedLog,
         is_taken_in: bool,
@@ -109,19 +111,19 @@ pub struct NumberedLog {
     pub id: TopicIdPartition,
 }
 
-/// The decisions of a start, as far as they have come.
+/// The recovery decisions for one data directory. Each round adds to them.
 #[derive(Debug)]
 pub struct StartPlan {
     pub root: PathBuf,
     pub directory: Uuid,
-    /// The records of its checkpoint list the segments that are there.
+    /// The segment lists in its checkpoint are already corrected to the files that exist.
     pub survey: Survey,
     pub case: RecoveryCase,
-    /// The groups of the write-ahead log that are replayed, and those behind a hole.
+    /// The number of WAL groups to replay. `lost_groups` come after a hole in the write-ahead log and are dropped.
     pub groups: usize,
     pub lost_groups: usize,
     pub session: SessionStart,
-    /// The replay adds the gaps among the records that only the segments had.
+    /// The replay adds the gaps that it finds among directly appended records.
     pub findings: Findings,
     pub given: Vec<GivenOffsets>,
 }
@@ -130,11 +132,11 @@ pub struct StartPlan {
 pub type SurveyedLogs = BTreeMap<u64, SurveyedLog>;
 
 impl StartPlan {
-    /// Plans the start of the directory at `root`, which has the id `directory`. Without `may_mark`, a missing segment of a
-    /// replicated log counts as a gap.
+    /// Plans the recovery of the directory at `root`, which has the id `directory`. Unless `may_mark` is set, a missing segment of
+    /// a replicated log becomes a gap instead of being marked as damaged.
     ///
     /// # Errors
-    /// If the start must refuse the directory, and those of the `reader`.
+    /// If startup must refuse the directory, or the `reader` fails.
     pub fn new(
         mut survey: Survey,
         root: &Path,
@@ -142,7 +144,7 @@ impl StartPlan {
         may_mark: bool,
         reader: &dyn FolderReader,
     ) -> Result<StartPlan, PlanFailure> {
-        // The groups of the write-ahead log are valid only with the id that they were written with.
+        // WAL groups are valid only for the directory id that they were written with, so a changed id would lose them.
         let written_as = survey.checkpoint.as_ref().map(|checkpoint| checkpoint.header.directory);
         let follows_crash = session::case_of(&survey) != RecoveryCase::Clean;
         if let Some(id) = written_as.filter(|id| *id != directory && follows_crash) {
@@ -177,12 +179,12 @@ impl StartPlan {
         }
     }
 
-    /// The last session did not stop in order.
+    /// Whether the node did not shut down cleanly.
     pub fn follows_crash(&self) -> bool {
         self.case != RecoveryCase::Clean
     }
 
-    /// The first round.
+    /// The repairs of the first round: marks damaged segments, replays the write-ahead log, and finishes `-stray` folders.
     pub fn replay_repairs(&self) -> Vec<StartRepair> {
         let mut marked: BTreeMap<u64, Vec<Range<i64>>> = BTreeMap::new();
         for (number, offsets) in &self.findings.marked {
@@ -229,7 +231,7 @@ impl NumberedLog {
 }
 
 impl StartRepair {
-    /// Whether a start does this to a healthy directory too, or only to keep track of its other repairs.
+    /// Whether this step also occurs in a healthy directory, or is only bookkeeping for other repairs.
     pub fn is_routine(&self) -> bool {
         match self {
             Self::Replay { groups, lost_groups } => groups + lost_groups == 0,

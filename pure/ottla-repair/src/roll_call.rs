@@ -1,13 +1,13 @@
-//! Compares the directories that a start finds with those that the node had, before any of them is opened or formatted.
+//! Checks at startup that the node still has the data directories of its last run, before any of them is opened or formatted.
 //!
-//! | found | the start |
+//! | found | startup |
 //! |--|--|
-//! | the same directories, in another order or at other paths | goes on |
-//! | a further directory | goes on |
-//! | a directory that cannot be read | goes on without it, unless it has the metadata log |
-//! | a directory is absent or empty, and had no log at the last stop, or only a broker's copy of the metadata | goes on |
-//! | a directory without the metadata log is absent or empty, and the node is no broker | goes on |
-//! | a directory is absent or empty, and `ottla.log.dirs.lost` names it | goes on |
+//! | the same directories, in another order or at other paths | continues |
+//! | a further directory | continues |
+//! | a directory that cannot be read | continues without it, unless it has the metadata log |
+//! | a directory is absent or empty, and had no log at the last stop, or only a broker's copy of the metadata | continues |
+//! | a directory without the metadata log is absent or empty, and the node is no broker | continues |
+//! | a directory is absent or empty, and `ottla.log.dirs.lost` names it | continues |
 //! | any other directory is absent or empty, even if it has kept its `meta.properties` | refuses |
 //! | `metadata.log.dir` is not the directory with the metadata log | refuses |
 //! | a directory twice, or with another `meta.properties` than it had | refuses |
@@ -22,7 +22,7 @@ use crate::failure::{PlanFailure, refusal};
 use crate::last_run::{IntactRun, LastRun};
 use crate::roster::{Roster, RosterEntry};
 
-/// The settings that decide whether a node may start without a directory.
+/// The settings that decide whether a node may start although a data directory is missing.
 #[derive(Debug, Clone, Copy)]
 pub struct RollTerms<'a> {
     pub is_controller: bool,
@@ -32,14 +32,14 @@ pub struct RollTerms<'a> {
 }
 
 impl RollTerms<'_> {
-    /// Whether the operator has given a directory up.
+    /// Whether the operator has declared the directory lost.
     pub fn is_lost(self, directory: Uuid) -> bool {
         let id = directory.to_string();
         self.lost_directories.iter().any(|lost| lost == "*" || *lost == id)
     }
 }
 
-/// The configured directories as a start finds them. The first is to have the metadata log.
+/// The configured data directories as startup finds them. The first one must hold the metadata log.
 #[derive(Debug)]
 pub struct RollCall {
     pub found: Vec<FoundDir>,
@@ -59,13 +59,13 @@ pub struct FoundDir {
     pub has_quorum_state: bool,
     /// Apache Kafka has used the directory last.
     pub has_kafka_run: bool,
-    /// It has no file in which Ottla or Kafka keeps the state of logs.
+    /// The directory has none of the files in which Ottla or Kafka keep the state of logs.
     pub is_emptied: bool,
 }
 
 impl RollCall {
     pub fn new(mut found: Vec<FoundDir>, unreadable: Vec<PathBuf>) -> RollCall {
-        // Kafka may have given the node other directories.
+        // If Kafka ran last, the operator may have changed the directories meanwhile, so the stored lists do not count.
         if found.iter().any(|dir| dir.has_kafka_run) && !found.iter().any(|dir| dir.has_checkpoint)
         {
             found.iter_mut().for_each(|dir| dir.roster = None);
@@ -73,7 +73,7 @@ impl RollCall {
         RollCall { found, unreadable }
     }
 
-    /// The newest roster.
+    /// The newest of the stored directory lists.
     pub fn roster(&self) -> Option<&Roster> {
         let rosters = self.found.iter().rev().filter_map(|dir| dir.roster.as_ref());
         rosters.map(|(_, roster)| roster).max_by_key(|roster| roster.generation)
@@ -92,7 +92,7 @@ impl RollCall {
         self.missing().filter(move |member| last.is_none_or(|run| !run.empty.contains(&member.id)))
     }
 
-    /// A directory that cannot be read, unless the operator has given it up.
+    /// An unreadable directory, unless the operator has declared all missing directories lost.
     pub fn awaited(&self, terms: RollTerms<'_>) -> Option<&Path> {
         let is_given_up = match self.roster() {
             Some(_) => self.missed().all(|member| terms.is_lost(member.id)),
@@ -106,13 +106,15 @@ impl RollCall {
         if !self.unreadable.is_empty() || self.missed().next().is_some() {
             return None;
         }
-        // An exported directory has no checkpoint, and its missing note counts too.
+        // A directory that was migrated to Kafka has no checkpoint but is in use, so a missing `ottla.run` counts there too.
         let used = self.found.iter().filter(|dir| !dir.is_emptied || dir.run.is_some());
         LastRun::intact(used.map(|dir| dir.run.as_ref()))
     }
 
+    /// Decides whether the node may start with these directories; see the module's table.
+    ///
     /// # Errors
-    /// The first reason to refuse the start.
+    /// The first reason to refuse.
     pub fn judge(&self, terms: RollTerms<'_>) -> Result<(), PlanFailure> {
         self.found.iter().try_for_each(|dir| self.check_identity(dir))?;
         if let Some(home) = self.metadata_home().filter(|home| *home > 0) {
@@ -129,7 +131,7 @@ impl RollCall {
         let is_needed = |member| if member == first { !is_copy_only } else { terms.is_broker };
         let needed = self.missed().filter(|member| !terms.is_lost(member.id));
         let needed: Vec<_> = needed.filter(|member| is_needed(*member)).collect();
-        // A directory that cannot be read is taken for one of the missing ones.
+        // Each unreadable directory is assumed to be one of the missing ones.
         let is_explained = needed.len() <= self.unreadable.len() && !needed.contains(&first);
         match needed.first() {
             Some(member) if !is_explained => Err(self.lacks(member, *member == first)),
@@ -137,7 +139,7 @@ impl RollCall {
         }
     }
 
-    /// The roster after a start. `opened` has the directories that it has opened, and gets its generation here.
+    /// The directory list to store after startup. `opened` has the directories that were opened; this sets its generation.
     pub fn next_roster(
         &self,
         mut opened: Roster,
@@ -192,7 +194,8 @@ impl RollCall {
         }
     }
 
-    /// Directories of earlier releases have no roster. Their first one was always formatted before the others.
+    /// Checks the first directory if there is no stored directory list, as with earlier releases. They always formatted the first
+    /// directory before the others, so it is suspicious if only that one is empty.
     fn check_first_of_old(&self, terms: RollTerms<'_>) -> Result<(), PlanFailure> {
         let used = self.found.iter().find(|dir| dir.has_checkpoint);
         let is_given_up = terms.lost_directories.iter().any(|lost| lost == "*");

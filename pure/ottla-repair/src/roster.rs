@@ -1,4 +1,4 @@
-//! The roster: each data directory remembers its node, the node's other directories, and the one with the metadata log.
+//! The list of a node's data directories. Each directory stores a copy, so that startup notices when one is missing.
 
 use std::path::PathBuf;
 
@@ -13,9 +13,9 @@ pub struct Roster {
     pub generation: u64,
     pub cluster_id: String,
     pub node_id: i32,
-    /// The first has the metadata log.
+    /// The first directory has the metadata log.
     pub members: Vec<RosterEntry>,
-    /// The first has no other log.
+    /// The first directory has no other log than the metadata log.
     pub is_first_apart: bool,
 }
 
@@ -42,7 +42,7 @@ impl Roster {
         }
     }
 
-    /// The roster in a file, and the id that its directory had when it was written.
+    /// The list in a file, and the id that the file's directory had when it was written.
     pub(crate) fn of(note: &NoteFile) -> Option<(Uuid, Roster)> {
         let member = |line: &str| {
             let (id, path) = line.split_once(' ')?;

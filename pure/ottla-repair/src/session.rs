@@ -1,9 +1,13 @@
-//! Decides how much of the write-ahead log a start replays.
+//! Decides how much of the write-ahead log (WAL) is replayed at startup.
 //!
-//! These are the steps of a session with epoch N. It finds a clean checkpoint of an earlier epoch, or none. It replaces
-//! `wal/epoch` by N. It writes groups of epoch N, and replaces the checkpoint by one of epoch N from time to time. An
-//! orderly stop ends with a clean checkpoint. Each row of the table is a step at which the node may have stopped, or a
-//! state that no session leaves behind.
+//! A *WAL group* is one write to the WAL, and a *WAL epoch* is one run of the node. The run with epoch N takes these steps:
+//!
+//! 1. It finds a clean checkpoint of an earlier epoch, or none.
+//! 2. It writes N to the file `wal/epoch`.
+//! 3. It writes WAL groups of epoch N, and from time to time a checkpoint of epoch N.
+//! 4. At a clean shutdown, it writes a clean checkpoint.
+//!
+//! Each row of the table in [`plan`] is either a step at which the node may have stopped, or a state that no run can leave.
 
 use ottla_plant::{Plant, planted};
 
@@ -14,42 +18,41 @@ use crate::survey::Survey;
 pub enum RecoveryCase {
     /// The directory is new.
     New,
-    /// The last session stopped in order, or before it wrote its epoch.
+    /// The node shut down cleanly, or stopped before it wrote its new WAL epoch.
     Clean,
-    /// All groups of the last session are there, without a gap.
+    /// All WAL groups of the last epoch are there, without a hole.
     Replay,
-    /// There is a gap between the groups, and no group after it was acknowledged. This happens after a power cut in
-    /// `flush=none`.
+    /// There is a hole between the WAL groups, and none after it was durable. This happens after a power cut with `flush=none`.
     ReplayToHole,
-    /// There was a session, but the checkpoint is missing.
+    /// The directory has a write-ahead log, but the checkpoint is missing.
     CheckpointLost,
     /// The epoch file is missing, or does not match the checkpoint.
     EpochContradicts,
-    /// Groups that were durable are missing or damaged. All others are replayed; see [`crate::wal_damage`].
+    /// WAL groups that were durable are missing or damaged. All others are replayed; see [`crate::wal_damage`].
     GroupLost,
 }
 
 /// Decision of recovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RecoveryPlan {
-    /// Replay the first `groups` groups. The write-ahead log continues at `end_lsn`. The groups after a gap are lost,
-    /// and had no acknowledged records.
+    /// Replay the first `groups` WAL groups. The write-ahead log continues at `end_lsn`. The `lost_groups` come after a hole and
+    /// were not durable, so they are dropped.
     Go { case: RecoveryCase, groups: usize, end_lsn: u64, lost_groups: usize },
     /// Do not open the directory.
     Refuse { case: RecoveryCase, why: String },
 }
 
-/// End of the old session and start of the new one.
+/// The end of the old WAL epoch and the start of the new one.
 #[derive(Debug, Clone, Copy)]
 pub struct SessionStart {
-    /// Epoch of the old session.
+    /// The WAL epoch of the last run.
     pub old_epoch: u64,
     pub end_lsn: u64,
     pub start_lsn: u64,
 }
 
 impl SessionStart {
-    /// The session after one whose entries end at `end_lsn`.
+    /// The start of the next WAL epoch, if the entries of the last one end at `end_lsn`.
     pub(crate) fn after(survey: &Survey, end_lsn: u64) -> SessionStart {
         let known_epoch = survey.checkpoint.as_ref().map_or(0, |found| found.header.epoch);
         let old_epoch = survey.epoch.map_or(known_epoch, |file| file.epoch.max(known_epoch));
@@ -62,7 +65,7 @@ impl SessionStart {
     }
 }
 
-/// The row of the table that a directory falls under.
+/// The state in which the directory was found, as [`plan`] classifies it.
 pub fn case_of(survey: &Survey) -> RecoveryCase {
     let (RecoveryPlan::Go { case, .. } | RecoveryPlan::Refuse { case, .. }) = plan(survey);
     case
@@ -104,7 +107,7 @@ pub fn plan(survey: &Survey) -> RecoveryPlan {
     }
 }
 
-/// Follows the groups from `start_lsn` to the first hole that a power cut has left.
+/// Follows the WAL groups from `start_lsn` to the first hole that a power cut has left.
 fn chain(survey: &Survey, start_lsn: u64) -> RecoveryPlan {
     let mut end_lsn = start_lsn;
     let mut taken = 0;

@@ -1,4 +1,5 @@
-//! Records in a log's own folder that a start cannot take in. A person has put them there, so they are set aside.
+//! Finds extra records: those in a log's folder that do not fit into the log. An operator must have put them there, so startup
+//! moves them to a `-stray` folder instead of deleting them.
 
 use std::ops::Range;
 use std::path::Path;
@@ -14,14 +15,15 @@ use crate::listing::{FolderReader, is_stand_in};
 pub struct Surplus {
     /// Base offset and length of whole files.
     pub files: Vec<(i64, u64)>,
-    /// The segments whose files go on behind them.
+    /// The segments whose files are longer than the segment.
     pub longer: Vec<SegmentRecord>,
 }
 
 impl Surplus {
-    /// Finds unlisted `files` in the `gaps` and between the segments, and the records behind a segment's end. After a crash, only
-    /// those in the gaps count, and the ends of the `broken` files, which reach into a gap. The others are the node's own, and
-    /// were replaced or never acknowledged.
+    /// Finds unlisted `files` in the `gaps` and between the segments, and bytes after the end of a listed segment.
+    ///
+    /// After a crash, only files in the gaps count, and the ends of the `broken` files, which reach into a gap. Anything else is
+    /// the node's own data, which was replaced or never acknowledged.
     pub fn find(
         mut files: Vec<(i64, u64)>,
         listed: &[SegmentRecord],
@@ -36,7 +38,7 @@ impl Surplus {
             Some(listed[at]).filter(|one| !one.is_swap && *size > one.size)
         });
         let longer = longer.collect();
-        // The files that a cleaned segment replaces are there until it has its final name.
+        // The old files that a compacted segment replaces still exist until its `.swap` file is renamed. They are not extra.
         let from =
             if listed.iter().any(|one| one.is_swap) { listed.last() } else { listed.first() };
         let from = from.map_or(log_end, |one| one.base_offset);
@@ -44,16 +46,16 @@ impl Surplus {
             let is_foreign =
                 !follows_crash && *base >= from || gaps.iter().any(|gap| gap.contains(base));
             let is_listed = listed.binary_search_by_key(base, |one| one.base_offset).is_ok();
-            // The empty batch at the end of a gap is no record.
+            // A file with only the empty batch that ends a gap has no records.
             is_foreign && !is_listed && *size > BATCH_HEADER_SIZE as u64
         });
         Surplus { files, longer }
     }
 
-    /// Leaves out the stand-ins of gaps that have been filled. They have no records, and the start removes them.
+    /// Leaves out the gap fillers of gaps whose files were restored. They have no records, and startup removes them.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If a segment cannot be read.
     pub fn without_stand_ins(
         self,
         reader: &dyn FolderReader,

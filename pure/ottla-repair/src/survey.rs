@@ -1,4 +1,5 @@
-//! The facts about a data directory, as one value. `ottla-log` fills it, and changes no file for that.
+//! Everything that startup reads from a data directory before it plans the recovery. `ottla-log` collects it without changing a
+//! file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,28 +27,29 @@ pub struct Survey {
     pub epoch: Option<EpochFile>,
     pub files: Vec<WalFile>,
     pub notes: Vec<NewestNote>,
-    /// Valid groups of the newest session, in order of position.
+    /// The valid WAL groups of the newest WAL epoch, in order of position.
     pub groups: Vec<FoundGroup>,
     pub wal_damage: WalDamage,
     /// The logs that have a folder, and whose Create entry the write-ahead log has lost.
     pub recreated: Vec<(u64, TopicIdPartition)>,
     /// The number of the metadata log and its new start, if a snapshot replaces its missing segments.
     pub metadata_start: Option<(u64, i64)>,
-    /// The entries behind the checkpoint, by the number of their log.
+    /// The effect of the WAL entries after the checkpoint, by log number.
     pub changes: BTreeMap<u64, SegmentChanges>,
-    /// By the partition's number.
+    /// The records that were appended directly to the segments, by log number.
     pub stored: BTreeMap<u64, StoredRecords>,
     /// The folders with the name of a partition.
     pub names: Vec<FolderName>,
     /// The folders that a plan has asked for; see [`Survey::folders_to_compare`].
     pub folders: FolderListings,
     pub manifest: DirManifest,
-    /// The folder of the metadata log has the note of a set-aside log.
+    /// The operator gave up the metadata log: its folder has the note file of a log that was set aside.
     pub is_metadata_given_up: bool,
     pub aside: Vec<AsideNote>,
-    /// Numbers of logs that are set aside. Their entries count for nothing, and `checkpoint` lacks them.
+    /// Numbers of the logs that were moved to `-stray` folders. Their WAL entries are ignored, and they are removed from
+    /// `checkpoint`.
     pub ended: BTreeSet<u64>,
-    /// The checkpoint's file has such a log.
+    /// The checkpoint on disk still lists one of the `ended` logs.
     pub lists_ended: bool,
 }
 
@@ -118,11 +120,11 @@ impl SurveyedLog {
 }
 
 impl Survey {
-    /// Finds the groups of the last session, unless it has stopped in order. `read` gives the bytes of a write-ahead file, and may
-    /// use the memory of the one before.
+    /// Finds the WAL groups of the last epoch, unless the node shut down cleanly. `read` returns the bytes of a WAL file, and may
+    /// reuse the buffer of the previous file.
     ///
     /// # Errors
-    /// Those of `read`.
+    /// If `read` fails.
     pub fn add_groups<F>(
         &mut self,
         directory: Uuid,
@@ -148,8 +150,8 @@ impl Survey {
         Ok(())
     }
 
-    /// Notes the entries up to the first hole that is no known damage. Later groups were not durable, so they have changed no
-    /// segment.
+    /// Collects the WAL groups, and applies their entries to `changes` up to the first hole that is not known damage. The groups
+    /// after such a hole were never durable, so they have changed no segment.
     fn read_groups<F>(
         &mut self,
         session: &WalSession,
@@ -187,7 +189,8 @@ impl Survey {
         Ok(())
     }
 
-    /// Whether the newest file may have had groups after `valid_end`. A file gets its whole length before its note.
+    /// Whether the newest WAL file may have lost groups after `valid_end`. A file is extended to its full length before the note
+    /// that names it is written, so a shorter file has been cut.
     fn is_end_damaged(&self, file: &WalBytes, valid_end: u64) -> bool {
         let (Some(epoch), Some(newest)) = (self.epoch, self.files.last()) else { return false };
         let names_it =
@@ -220,7 +223,7 @@ impl Survey {
         self.changes.entry(number).or_insert_with(|| first(number)).note(entry);
     }
 
-    /// The number and the id of the log that has the folder of this partition's name, unless an entry has deleted it.
+    /// The number and the id of the log that uses the folder with this topic name and partition, unless a WAL entry has deleted it.
     pub(crate) fn log_named(&self, name: &TopicIdPartition) -> Option<(u64, TopicIdPartition)> {
         let listed = self.records().map(|record| (record.number, &record.id));
         let created =
@@ -264,8 +267,8 @@ impl Survey {
         ended.map(|note| format!("{}-{}", note.log.topic, note.log.partition)).collect()
     }
 
-    /// The folders that a comparison needs. A log without a folder and without a gap costs nothing. After a crash, each folder may
-    /// have records that the write-ahead log lacks.
+    /// The folders that must be listed for the comparison with the checkpoint. Logs without a folder and without a gap are skipped.
+    /// After a crash all folders are listed, because each may have records that the write-ahead log lacks.
     pub fn folders_to_compare(&self) -> BTreeSet<String> {
         let is_crashed = self.checkpoint.is_some() && !self.has_stopped_in_order();
         let all = self.names.iter().filter(|name| is_crashed && !name.is_link);
@@ -285,17 +288,17 @@ impl Survey {
         })
     }
 
-    /// The note of the last session's newest write-ahead file, if that file is gone.
+    /// The note that names the newest WAL file of the last epoch, if that file is missing.
     pub fn lost_file(&self) -> Option<&NewestNote> {
         let epoch = self.epoch?.epoch;
         let notes = self.notes.iter().filter(|note| note.epoch == epoch);
         let newest = notes.max_by_key(|note| note.start_lsn)?;
-        // The session may have gone on in a later file, and have recycled this one.
+        // It is not lost if there is a later file: the node may have continued there and recycled this one.
         self.files.iter().all(|file| file.start_lsn < newest.start_lsn).then_some(newest)
     }
 
-    /// Numbers of the logs whose records in the checkpoint a later entry cuts off. Their files may be shorter or gone
-    /// already, so a replay cannot append to them on its way to that entry.
+    /// Numbers of the logs that a WAL entry truncates below their checkpointed end offset. Their files may already be shorter or
+    /// gone, so the replay cannot append to them before it reaches that entry.
     pub fn cut_logs(&self) -> BTreeSet<u64> {
         let records = self.records();
         let cut_from = |number| self.changes.get(&number).and_then(|changes| changes.cut_from);
@@ -303,14 +306,17 @@ impl Survey {
         cut.map(|record| record.number).collect()
     }
 
-    /// The log starts that entries behind the checkpoint set, by the number of their log.
+    /// The local log start offsets that WAL entries after the checkpoint set, by log number.
     pub fn log_starts(&self) -> BTreeMap<u64, i64> {
         let starts = self.changes.iter().map(|(number, changes)| (*number, changes.start));
         starts.filter(|(_, start)| *start > 0).collect()
     }
 
-    /// A note's number alone ends no log, because a backup and an adoption give numbers again. A log that can do without its
-    /// folder goes on until a Delete entry, and is set aside again if need be.
+    /// Removes the logs that were moved to `-stray` folders from the checkpoint, and adds them to `ended`.
+    ///
+    /// The log number in a folder's note is not enough, because numbers are reused after a restore from backup or a migration from
+    /// Kafka. So the partition must match too. A log that does not need its folder stays until a Delete entry, and is set aside
+    /// again if necessary.
     pub fn drop_ended(&mut self, directory: Uuid) {
         let own = self.aside.iter().filter_map(|note| Some((note, note.ended?)));
         let own: Vec<_> = own.filter(|(_, log)| log.directory == directory).collect();
@@ -332,9 +338,9 @@ impl Survey {
                 }
                 Some((id, has_records)) if !changes.is_some_and(|changes| changes.is_deleted) => {
                     let is_stored = changes.is_some_and(|changes| changes.stored_end.is_some());
-                    // The checkpoint of an orderly stop lists no log that has ended.
+                    // The checkpoint of a clean shutdown never lists a log that was set aside.
                     let may_lack_entry = !self.has_stopped_in_order();
-                    // The operator gives up the metadata log of a stopped node, so no entry follows.
+                    // The metadata log never gets a Delete entry, because the operator gives it up while the node is stopped.
                     (id.topic_id == Uuid::ONE || may_lack_entry && (*has_records || is_stored))
                         && !self.has_folder(id, log)
                 }
@@ -346,7 +352,7 @@ impl Survey {
             let count = partitions.len();
             partitions.retain(|record| !self.ended.contains(&record.number));
             self.lists_ended = partitions.len() < count;
-            // A crash may have undone the creation of such a log. No other log may get its number.
+            // A crash may have lost the creation of a log that was set aside. No other log may get its number.
             header.next_number =
                 header.next_number.max(used.map_or(0, |last| last.saturating_add(1)));
         }

@@ -20,7 +20,7 @@ pub(crate) fn decide<'a, C, V>(table: &'a [TableRow<C, V>], case: &C) -> &'a Tab
     table.iter().find(|row| (row.holds)(case)).expect("the last row of a table always holds")
 }
 
-/// Shows `check` the verdict for each combination of `N` facts. Fails if a row decides none.
+/// Calls `check` with the verdict for each combination of `N` facts. Fails if some row never applies.
 #[cfg(test)]
 pub(crate) fn walk<const N: usize, C, V>(
     table: &[TableRow<C, V>],

@@ -1,4 +1,5 @@
-//! `ottla.tier`: the claims that this node has written to the tier's bucket. It lies in the directory of the metadata log.
+//! `ottla.tier`: the node's record of the ownership claims that it has written to the tiered storage bucket (see `ottla-tier`). The
+//! file is in the data directory that has the metadata log.
 
 use ottla_protocol::Uuid;
 
@@ -12,7 +13,7 @@ pub struct StoredClaims {
     pub generations: Vec<u32>,
     /// The last sequence number of each process.
     pub sequences: Vec<(Uuid, u64)>,
-    /// The time at which the directory was made, in nanoseconds. With another time the directory is a copy.
+    /// The creation time of the directory in nanoseconds. If the directory now has another one, it is a copy.
     pub born: Option<u128>,
 }
 

@@ -1,7 +1,8 @@
-//! The last round: a partition that has logs in several directories of a node.
+//! The last round of startup recovery: resolves a partition that has logs in several data directories of a node.
 //!
-//! Hard rule: **a start leaves one replica of each partition, and deletes another log only if that replica has all its records.**
-//! With two, a role could go to either, and offsets would name other records after a restart. `ottla-log` asserts it.
+//! Hard rule: **startup leaves one replica of each partition, and deletes another log only if that replica has all its records.**
+//! With two replicas, either could become leader or follower, and the same offsets could refer to other records after a restart.
+//! `ottla-log` asserts the rule.
 
 use std::ops::Range;
 
@@ -22,22 +23,22 @@ pub struct TwinLog {
     pub copying: CopyState,
     /// Each leader epoch with its first offset, oldest first.
     pub epochs: Vec<(i32, i64)>,
-    /// Also if retention has deleted that record.
+    /// Known even if retention has deleted that record.
     pub epoch_of_last_record: Option<i32>,
-    /// From the first to the last offset that it must fetch anew.
+    /// The range from the first to the last offset that the log must refetch.
     pub missing: Option<Range<i64>>,
     /// The first offset of its first gap, accepted or not.
     pub first_gap: Option<i64>,
-    /// It lacks records that may come back, or has damaged ones.
+    /// The log has missing records whose loss is not accepted, or damaged records.
     pub awaits_records: bool,
-    /// Its gaps before this start.
+    /// The gaps that were on record before this startup.
     pub earlier: Vec<Loss>,
 }
 
-/// A step that ends the log in the directory `dir`.
+/// A step that removes the log in the directory `dir` from service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TwinRepair {
-    /// A copy has replaced it, and a crash has interrupted the move.
+    /// Deletes a log that its future replica has replaced. A crash interrupted the move before the deletion.
     DeleteMoved {
         dir: usize,
     },
@@ -45,14 +46,16 @@ pub enum TwinRepair {
         dir: usize,
         why: AsideReason,
     },
-    /// The duplicate comes from a backup, or from a lost disk that is back. The log in `kept` may lack records too.
+    /// Moves a duplicate to a `-stray` folder. It comes from a backup, or from a lost disk that is back. It is not deleted, because
+    /// the log in `kept` may lack some of its records.
     SetDuplicateAside {
         dir: usize,
         kept: usize,
     },
 }
 
-/// Finishes the moves of one partition. A copy without an original is set aside, because that may have been on a lost disk.
+/// Finishes the moves of one partition between directories. A future replica without an original is set aside instead of deleted,
+/// because the original may have been on a lost disk.
 pub fn plan_moves(logs: &[TwinLog], has_offline_dirs: bool) -> Vec<TwinRepair> {
     let mut replicas: Vec<&TwinLog> = logs.iter().filter(|log| !log.copying.is_copy).collect();
     let mut repairs = Vec::new();
@@ -65,7 +68,7 @@ pub fn plan_moves(logs: &[TwinLog], has_offline_dirs: bool) -> Vec<TwinRepair> {
     for copy in logs.iter().filter(|log| log.copying.is_copy) {
         let why = match replicas.first() {
             None if !has_offline_dirs => AsideReason::UnknownFolder,
-            // The move ends, because the copy may be from before a gap came or went.
+            // Abort the move, because the copy may date from before a gap appeared or was filled.
             Some(original)
                 if original.awaits_records
                     || copy.first_gap.is_some()
@@ -80,7 +83,7 @@ pub fn plan_moves(logs: &[TwinLog], has_offline_dirs: bool) -> Vec<TwinRepair> {
     repairs
 }
 
-/// Keeps the replica of one partition that has come furthest.
+/// Keeps the most advanced replica of one partition, and sets the others aside.
 pub fn plan_duplicates(logs: &[TwinLog]) -> Vec<TwinRepair> {
     let mut replicas: Vec<&TwinLog> = logs.iter().filter(|log| !log.copying.is_copy).collect();
     let mut repairs = Vec::new();
@@ -96,8 +99,11 @@ pub fn plan_duplicates(logs: &[TwinLog]) -> Vec<TwinRepair> {
 }
 
 impl TwinLog {
-    /// A copy replaces its original only after it has all of its records. With another epoch there, one of them is from a disk
-    /// that was given up; with an earlier start, it has records that were deleted since.
+    /// Whether this log replaced `old` in a move, so that `old` may be deleted.
+    ///
+    /// A future replica replaces its original only once it has all of its records. If the two have different leader epochs at the
+    /// end of `old`, one of them comes from a disk that was declared lost. If this log starts earlier, it has records that were
+    /// deleted since.
     fn has_replaced(&self, old: &TwinLog) -> bool {
         let epoch = old.epoch_of_last_record.filter(|_| old.log_start < old.log_end);
         let own = self.epochs.iter().rfind(|(_, start)| *start < old.log_end);
@@ -109,8 +115,9 @@ impl TwinLog {
             && self.missing.is_none()
     }
 
-    /// A whole log that ends earlier would give offsets twice. Of two equal logs, the one with the earlier start has records that
-    /// were deleted since.
+    /// The order in which duplicates are preferred. The end offset counts more than completeness, because a log that ends earlier
+    /// would assign offsets twice. With equal ends, the later start wins, because the other log has records that were deleted
+    /// since.
     fn progress(&self) -> (Option<i32>, i64, i64, bool) {
         let deleted_to = self.first_gap.map_or(self.log_start, |gap| gap.min(self.log_start));
         (
@@ -122,24 +129,25 @@ impl TwinLog {
     }
 }
 
-/// A folder that an operator has moved: one directory has taken it in as the `new` log, and another has the `old` one.
+/// A partition folder that an operator has moved by hand. One directory has imported it as the `new` log, and another still has the
+/// `old` log in its checkpoint.
 #[derive(Debug, Clone, Copy)]
 pub struct HandMove<'a> {
     pub old: &'a TwinLog,
     pub new: &'a TwinLog,
-    /// False if an earlier start has taken the folder in.
+    /// False if an earlier startup imported the folder.
     pub is_first: bool,
-    /// This start has made the old log from a folder too.
+    /// The old log was also imported during this startup.
     pub is_old_taken_in: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HandMoveVerdict {
-    /// The two are judged like other twins.
+    /// The two logs are treated like any other duplicates.
     Leave,
-    /// The new log gets the bounds and the later records of the old one, which ends.
+    /// The new log takes over the offsets and the later records of the old log, which is removed.
     Continue,
-    /// The old log has begun empty in another directory than the one that has its records. It is deleted.
+    /// The old log was created empty, while the partition's records were in another directory. It is deleted.
     ReplaceBlank,
     /// The new log is set aside.
     Duplicate,
@@ -193,10 +201,11 @@ impl HandMove<'_> {
         (row.verdict, row.label)
     }
 
-    /// The offsets that the old log has lost at its front, if the folder may have them.
+    /// The offsets that are missing at the start of the old log, if the moved folder may have them.
     pub fn lost(&self) -> Option<Range<i64>> {
         let HandMove { old, new, is_first, .. } = *self;
-        // Only the start that misses the files first knows their leader epochs.
+        // Only the first startup that finds the files missing still knows their leader epochs. A later one can only compare the
+        // epochs of the last records.
         let was_missed = old.earlier.iter().any(|gap| gap.offsets.end == old.log_start);
         let is_comparable =
             is_first || !was_missed || old.epoch_of_last_record == new.epoch_of_last_record;
@@ -204,9 +213,9 @@ impl HandMove<'_> {
         lost.filter(|lost| is_comparable && lost.end <= old.log_start && lost.start < new.log_end)
     }
 
-    /// The gaps of a continued log that keeps the records of its folder up to `kept_end`, and the losses that it inherits.
+    /// The gaps of the new log if it keeps the folder's records up to `kept_end`, and the recorded losses that it inherits.
     pub fn gaps(&self, lost: Range<i64>, kept_end: i64) -> (Vec<Range<i64>>, Vec<Loss>) {
-        // An interrupted start has recorded the absence of the whole folder.
+        // An interrupted startup may have recorded the whole moved folder as a loss. Leave that one out.
         let earlier: Vec<Loss> =
             self.old.earlier.iter().filter(|loss| loss.offsets != lost).cloned().collect();
         let mut gaps = without(&[lost], std::slice::from_ref(&(self.new.log_start..kept_end)));

@@ -1,8 +1,8 @@
-//! Finds the records that the segments have and the write-ahead log lacks.
+//! Finds the records that are in the segments but have no entry in the write-ahead log (WAL).
 //!
-//! After a crash, a segment may go on beyond the last entry of its log. Either the crash has interrupted a write that nobody has
-//! acknowledged, or the disk has damaged the last group, which looks the same. So a start keeps each whole batch that continues
-//! a log. If it cut them off, one flipped bit could cost acknowledged records that have a good copy.
+//! After a crash, a segment may continue past the last WAL entry of its log. Either the crash interrupted a write that was never
+//! acknowledged, or the disk damaged the last WAL group. The two look the same, so startup keeps each valid batch that continues a
+//! log. If it truncated them, one flipped bit could lose acknowledged records that have a good copy.
 //!
 //! A log that was truncated since the checkpoint is the exception, because its files may still have the removed batches.
 
@@ -21,10 +21,10 @@ use crate::listing::{FolderListing, FolderReader};
 use crate::owner::FolderOwner;
 use crate::survey::{Survey, SurveyedLog};
 
-/// Adds such records to [`Survey::stored`], so that the replay takes them in.
+/// Adds such records to [`Survey::stored`], so that the replay reads them from the segments.
 ///
 /// # Errors
-/// Those of the `reader`.
+/// If the `reader` fails.
 pub(crate) fn find_unlogged(
     reader: &dyn FolderReader,
     root: &Path,
@@ -72,8 +72,8 @@ pub(crate) fn find_unlogged(
     Ok(())
 }
 
-/// Finds the folders of logs that the last session has created, and whose Create entry is lost. Only such a log can have a number
-/// that the checkpoint has not given out yet.
+/// Finds the folders of logs that were created after the checkpoint, and whose Create entry is lost. Only such a log can have a
+/// number that the checkpoint has not assigned yet.
 fn recreate_logs(directory: Uuid, survey: &mut Survey) {
     let next_number = survey.checkpoint.as_ref().map_or(u64::MAX, |one| one.header.next_number);
     let mut found = Vec::new();
@@ -89,7 +89,7 @@ fn recreate_logs(directory: Uuid, survey: &mut Survey) {
         }
         let topic = Str::copy_from(&name.parsed.topic);
         let id = TopicIdPartition { topic, topic_id, partition: name.parsed.partition };
-        // A log that has begun at a later offset needs further entries, so its folder is set aside.
+        // A log that does not begin at offset 0 cannot be rebuilt without its other WAL entries, so its folder is set aside.
         let begins_at_zero =
             listing.log_files().first().is_some_and(|(base, size)| *base == 0 && *size > 0);
         let is_new = found.iter().all(|(number, _)| *number != log.number);
@@ -194,7 +194,7 @@ impl SegmentTail {
     }
 }
 
-/// Whether the whole batches of a file end here.
+/// Whether the error means that the file's valid batches end here, as opposed to a failure of the disk.
 fn is_damage(error: &DiskError) -> bool {
     error.is_bad_sector()
         || matches!(error.source.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof)

@@ -1,9 +1,9 @@
-//! Reads the manifest of a directory together with the small files in which release 0.3.0 keeps the same things. No other module
-//! knows their names or forms.
+//! Reads a directory's manifest, together with the separate small files in which release 0.3.0 keeps the same state. No other
+//! module knows their names or formats.
 //!
-//! Hard rule: **an older file wins over the manifest, and is removed before the manifest changes.** A migration writes the
-//! manifest first, so both agree after a crash. If they differ, the older release has run since. The other way round, a start after
-//! that release would forget its gaps.
+//! Hard rule: **an older file overrides the manifest, and is removed before the manifest changes.** The upgrade writes the manifest
+//! first, so both agree after a crash. If they differ, the older release has run since. If the manifest won, the gaps that the
+//! older release recorded would be forgotten.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,7 +15,8 @@ use crate::manifest::{DirManifest, parse_absent, parse_loss};
 use crate::note::NoteFile;
 use crate::roster::Roster;
 
-/// Release 0.3.0 has its list of gaps in this file, and does not start if it cannot read that.
+/// Release 0.3.0 keeps its list of gaps in this file, and does not start if it cannot parse it. So other text in it blocks a
+/// downgrade.
 pub const GUARD: &str = "ottla.losses";
 pub const GUARD_TEXT: &str = "# ottla.manifest has gaps or unfinished work. This file stops releases that would not see them.\n";
 const ABSENT: &str = "ottla.absent";
@@ -24,7 +25,7 @@ const SCRUB: &str = "ottla.scrub";
 const ADOPTED: &str = "ottla.adopted";
 const HANDOVER: &str = "ottla.handover";
 const ADDED_ID: &str = "ottla.directory.id";
-/// The files that [`read`] takes.
+/// The files that [`read`] needs.
 pub const FILES: [&str; 9] =
     [MANIFEST, GUARD, ROSTER, ABSENT, ARRIVALS, SCRUB, ADOPTED, HANDOVER, ADDED_ID];
 
@@ -83,7 +84,7 @@ pub fn read(
     Ok((manifest, sources))
 }
 
-/// Takes the content of an older file. `None` if [`GUARD`] has no list of gaps. Other damaged files count as empty.
+/// Merges an older file into the manifest. `None` if `ottla.losses` has no list of gaps. Other damaged files count as empty.
 fn take(manifest: &mut DirManifest, name: &str, text: &str, root: &Path) -> Option<()> {
     match name {
         GUARD => {
@@ -91,7 +92,7 @@ fn take(manifest: &mut DirManifest, name: &str, text: &str, root: &Path) -> Opti
             let lines = rest.strip_prefix("1\n").or(rest.strip_prefix("2\n"))?.lines();
             let mut losses = Vec::new();
             let mut unshared = Vec::new();
-            // These two stages are no gaps of the log.
+            // Lines in these two stages do not describe gaps in the log.
             for line in lines.filter(|line| !line.ends_with("fetching") && !line.ends_with("named"))
             {
                 let list = if line.ends_with("unshared") { &mut unshared } else { &mut losses };

@@ -1,8 +1,8 @@
-//! Writes that the write-ahead log has lost although they were durable.
+//! Handles holes in the write-ahead log (WAL): writes that were durable, and that the disk has lost or damaged.
 //!
-//! A start replays the groups after such a hole too, because they have acknowledged records. It takes the records of the hole from
-//! the segments. The hole may also have had a truncation or a deletion. The later entries then contradict the log, so the start
-//! infers the lost entry from the first of them. Without that, it would have to refuse the directory.
+//! Startup also replays the WAL groups after such a hole, because they have acknowledged records. It reads the records of the hole
+//! from the segments. The hole may also have held a truncation or a deletion. The later entries then contradict the log, so the
+//! lost entry is inferred from the first of them. Otherwise startup would have to refuse the directory.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub struct WalDamage {
     pub resumes_at: Vec<u64>,
     /// The newest file is gone, cut short or unreadable, so the log may have had later groups.
     pub lacks_end: bool,
-    /// The lost entry that must be replayed before the one that ends at each position.
+    /// Inferred entries. Each is replayed just before the entry that ends at its key.
     pub inferred: BTreeMap<u64, WalEntry>,
 }
 
@@ -33,8 +33,8 @@ impl WalDamage {
 
 /// The positions at which the `groups` resume after holes. Empty if a power cut explains the first hole.
 ///
-/// That is so only with `flush=none`, whose groups reach the disk in any order. With `flush=wal` each group is durable before the
-/// next one is written, and each fills whole pages.
+/// A power cut can leave a hole only with `flush=none`, where WAL groups reach the disk in any order. With `flush=wal`, each group
+/// is durable before the next is written. Such groups are recognized because they fill whole pages.
 pub(crate) fn durable_holes(groups: &[FoundGroup], start_lsn: u64) -> Vec<u64> {
     let mut end_lsn = start_lsn;
     let mut holes = Vec::new();
@@ -53,8 +53,8 @@ pub(crate) fn durable_holes(groups: &[FoundGroup], start_lsn: u64) -> Vec<u64> {
     holes.into_iter().filter(|_| was_durable).map(|hole| hole.end).collect()
 }
 
-/// The entry that a hole must have had, if `next` contradicts the `changes` so far. `namesake` finds the log that has the folder
-/// of a partition.
+/// The entry that must have been lost in a hole, if `next` contradicts the `changes` so far. `namesake` finds the log that uses the
+/// folder of a partition.
 pub(crate) fn infer(
     next: &WalEntry,
     changes: &SegmentChanges,

@@ -38,7 +38,7 @@ impl TokenHmac {
     }
 }
 
-/// Takes the same time wherever the two differ.
+/// Compares in constant time.
 impl PartialEq for TokenHmac {
     fn eq(&self, other: &TokenHmac) -> bool {
         self.0.0.ct_eq(&other.0.0).into()

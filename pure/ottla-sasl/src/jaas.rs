@@ -208,7 +208,8 @@ fn read_module(words: &mut Words<'_>) -> Result<LoginModule, String> {
     }
 }
 
-/// A word for an error. An unexpected word may be the rest of a password with a blank or a quote in it.
+/// The word to show in an error message. Unexpected words are hidden, because they may be the rest of a password with a space or a
+/// quote in it.
 fn shown(word: &str) -> &str {
     let is_name = ["username", "password"].contains(&word)
         || word.starts_with(USER)

@@ -1,7 +1,6 @@
 //! SASL mechanisms as Kafka's clients and brokers speak them, both sides. Random nonces and salts are arguments.
 //!
-//! Messages come from strangers, so every parser returns an error for any bytes, and never allocates more than it was
-//! given.
+//! Messages come from unauthenticated clients, so no parser panics on any bytes, and none allocates more than it was given.
 
 mod refusal;
 

@@ -43,7 +43,7 @@ impl<'a> PlainLogin<'a> {
     /// # Errors
     /// If they differ. It takes as long for an unknown user as for a wrong password.
     pub fn check(&self, known: Option<&str>) -> Result<(), LoginRefusal> {
-        // Hashes have one length, so the comparison does not tell that of the password.
+        // Compare hashes, which all have the same length, so that the timing does not reveal the length of the password.
         let expected = Sha256::digest(known.unwrap_or_default());
         let is_same = bool::from(Sha256::digest(self.password)[..].ct_eq(&expected[..]));
         if is_same && known.is_some() { Ok(()) } else { Err(LoginRefusal::WrongPassword) }

@@ -1,4 +1,4 @@
-//! Makes the bytes of an object from the batches of a log, and checks each batch on the way.
+//! Builds the index of a tiered storage object while its batches are uploaded, and checks each batch on the way.
 
 use std::ops::Range;
 
@@ -15,13 +15,13 @@ use crate::object::TierObject;
 pub struct TierObjectBuilder {
     object: TierObject,
     chunks: Vec<TierChunk>,
-    /// Each object continues the producers of the one before it, so no log needs a snapshot at the end of each segment.
+    /// The producer state, continued from the previous object. So the log needs no producer snapshot at the end of each segment.
     producers: Producers,
     next_offset: i64,
 }
 
 impl TierObjectBuilder {
-    /// `producers` are those at the object's first offset.
+    /// `producers` is the producer state at the object's first offset.
     pub fn new(object: TierObject, producers: Producers) -> TierObjectBuilder {
         let next_offset = object.offsets.start;
         TierObjectBuilder { object, chunks: Vec::new(), producers, next_offset }
@@ -41,7 +41,7 @@ impl TierObjectBuilder {
         let start = self.chunks.last().map_or(0, |last| last.bytes.end);
         for (number, batch) in batches(chunk).enumerate() {
             let (header, batch) = batch.map_err(|error| error.to_string())?;
-            // DeleteRecords may have left the log's start within the first batch.
+            // After DeleteRecords, the log start offset may lie within the first batch.
             let is_first = start == 0 && number == 0;
             let first = if is_first { header.last_offset() } else { header.base_offset };
             if first < self.next_offset || header.next_offset() > self.object.offsets.end {
@@ -61,11 +61,11 @@ impl TierObjectBuilder {
         Ok(())
     }
 
-    /// The bytes that follow the batches. `aborted` are the transactions that overlap the object. Producers that have
-    /// not written since `idle_before_ms` are left out.
+    /// Returns the bytes that follow the batches in the object. `aborted` are the transactions that overlap the object. Producers
+    /// that have not written since `idle_before_ms` are left out.
     ///
     /// # Errors
-    /// If the batches have another size than the name says.
+    /// If the size of the batches differs from that in the object's name.
     pub fn finish(
         mut self,
         aborted: &[AbortedTransaction],

@@ -1,4 +1,5 @@
-//! The objects of one partition, as a listing of the bucket has shown them. The bucket is the only record of them.
+//! A replica's list of one partition's objects in tiered storage, built from a listing of the bucket. The bucket is the only record
+//! of which objects exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -7,12 +8,13 @@ use crate::claim::TierTrust;
 use crate::log::TieredLog;
 use crate::object::TierObject;
 
-/// Objects may overlap, and may be of several histories. Each question therefore names the log.
+/// The objects of one partition. They may overlap, and after an unclean election some have records that this replica never had. So
+/// each query takes the log, and returns only objects that match it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TierCatalogue {
-    /// In the order of their names, which is that of their ends.
+    /// Sorted by name, which sorts them by end offset.
     pub(crate) objects: Vec<TierObject>,
-    /// The starts that leaders have written before they deleted objects.
+    /// The log start offsets that leaders have written to the bucket, as marker objects, before they deleted objects.
     pub(crate) starts: BTreeSet<i64>,
     pub trust: TierTrust,
     /// The lowest offset that each generation has uploaded.
@@ -20,8 +22,8 @@ pub struct TierCatalogue {
 }
 
 impl TierCatalogue {
-    /// Takes a listing of all names after [`TierObject::before`] of `from`, each with its object's size. Other names are
-    /// left alone. An object that is too short for its name counts as missing.
+    /// Replaces the objects that end after offset `from` with those of a listing that began at [`TierObject::before`]. `listed` has
+    /// each object's name and size. Unknown names are ignored, and so is an object that is shorter than its name says.
     pub fn replace_from<'a>(&mut self, from: i64, listed: impl Iterator<Item = (&'a str, u64)>) {
         self.objects.truncate(self.first_behind(from));
         self.starts.clear();
@@ -37,16 +39,17 @@ impl TierCatalogue {
         }
     }
 
-    /// Whether the object has the log's records.
+    /// Whether the object has this log's records.
     ///
-    /// An earlier generation has gone on after this cluster was copied from it, with the same offsets and epochs. Only those of its
-    /// objects are of the shared history whose records had left the disk by then. The next generation has uploaded all later
-    /// records again, so its first offset is the boundary.
+    /// If this cluster is a copy, the original (an earlier generation) may have continued with the same offsets and epochs but
+    /// other records. Its objects are shared with this cluster only if their records had already left the local disk when the copy
+    /// was made. The next generation has uploaded all later records again, so that generation's first offset is the boundary.
     fn counts(&self, log: &TieredLog, object: &TierObject) -> bool {
         self.is_trusted(object, log.whole_start) && log.owns(object)
     }
 
-    /// The part of [`TierCatalogue::counts`] that needs no epochs. The records below `evicted_end` are only in the tier.
+    /// The generation check of [`TierCatalogue::counts`], without the leader epochs. The records below `evicted_end` are only in
+    /// the tier.
     fn is_trusted(&self, object: &TierObject, evicted_end: i64) -> bool {
         let generations = &self.trust.generations;
         let later = generations.iter().filter(|later| **later > object.generation);
@@ -65,7 +68,7 @@ impl TierCatalogue {
         self.objects.retain(|one| one != object);
     }
 
-    /// The object with this last offset and epoch. The caller or its leader relies on an object that ends there.
+    /// The object with this last offset and leader epoch, for a caller that knows that the local records begin right after it.
     pub fn ending_with(&self, last_offset: i64, epoch: i32) -> Option<&TierObject> {
         let later = self.objects[self.first_behind(last_offset)..].iter();
         let mut ending = later.take_while(|one| one.offsets.end - 1 == last_offset);
@@ -87,18 +90,18 @@ impl TierCatalogue {
         std::iter::successors(self.holding(log, offset), |one| self.holding(log, one.offsets.end))
     }
 
-    /// The object with the last offset that is uploaded.
+    /// The log's object with the highest offsets.
     pub fn newest(&self, log: &TieredLog) -> Option<&TierObject> {
         let below = || self.only_tiered(log).filter_map(Result::ok).last();
         self.chain(log, log.whole_start).last().or_else(below)
     }
 
-    /// The first offset that waits for its upload.
+    /// The first offset that is not uploaded yet.
     pub fn end(&self, log: &TieredLog) -> i64 {
         self.chain(log, log.whole_start).last().map_or(log.whole_start, |last| last.offsets.end)
     }
 
-    /// The objects with the records that the log has given to the tier, and the holes between them.
+    /// The objects with the records that are no longer on the local disk. An `Err` is a range of offsets that no object has.
     pub fn only_tiered<'a, 'b>(
         &'a self,
         log: &'b TieredLog,
@@ -117,8 +120,8 @@ impl TierCatalogue {
         })
     }
 
-    /// For a log that does not know its start in the tier: that start, and the object that knows the epochs up to its local
-    /// records. A hole is no deletion, so only a written start hides objects.
+    /// For a log that does not know its log start offset in the tier: that offset, and the object whose index has the leader epochs
+    /// up to the local records. Objects before a hole still count: only a start marker shows that records were deleted.
     pub fn front(&self, log: &TieredLog) -> Option<(i64, &TierObject)> {
         let first_epoch = log.epochs.entries().first().map_or(i32::MAX, |first| first.epoch);
         let is_earlier =
@@ -134,14 +137,15 @@ impl TierCatalogue {
         (start < log.log_start).then_some((start, last))
     }
 
-    /// Whether the listing may tell a log its start. A wrong or unmounted store lists nothing, and a log that took this for
-    /// an empty tier would delete its objects once the store is back. A start without objects may be left from such a time.
+    /// Whether the listing can be trusted to give the log start offset. A wrong or unmounted store lists nothing. A log that took
+    /// this for an empty tier would delete its objects once the store is back. A low start marker without objects proves nothing
+    /// either, because it may have been written during such a time.
     pub fn proves_start(&self, log: &TieredLog) -> bool {
         let written = self.starts.last().copied().unwrap_or(0);
         log.was_untiered || !self.objects.is_empty() || written >= log.whole_start
     }
 
-    /// The index of the first object that ends behind `offset`.
+    /// The index of the first object that ends after `offset`.
     pub(crate) fn first_behind(&self, offset: i64) -> usize {
         self.objects.partition_point(|one| one.offsets.end <= offset)
     }

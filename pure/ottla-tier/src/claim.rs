@@ -1,18 +1,18 @@
-//! Decides whether a node has the right to the bucket (ADR 60).
+//! Decides whether a node may write to the tiered storage bucket and trust its objects (ADR 60).
 //!
-//! A cluster that is restored from files, or a copy of one, repeats the offsets and leader epochs of its original with other
-//! records. If it trusted the original's later objects, readers would get those in place of its own records. If it deleted objects,
-//! the original would lose records.
+//! A cluster that is restored from files, or cloned, reuses the offsets and leader epochs of its original for other records. If it
+//! trusted the original's later objects, consumers would get those in place of its own records. If it deleted objects, the original
+//! would lose records.
 //!
-//! So before a node uploads or deletes, it notes a new claim on its disk and then writes it to the bucket. A copy that lacks the
-//! newest claim of its node is older than the bucket, and is refused. The operator can give it the bucket with a new generation.
-//! Its objects then have that generation in their names, so they differ from all that the original has uploaded.
+//! So before a node uploads or deletes, it records a new *claim* on its disk and then writes it to the bucket. A node whose disk
+//! lacks the bucket's newest claim for its node id must be an outdated copy, and is refused. The operator can hand it the bucket by
+//! configuring a new *generation*. Its objects then have that generation in their names, so they never collide with the original's.
 
 use std::fmt;
 
 use ottla_protocol::Uuid;
 
-/// An empty object. Its name says everything.
+/// A node's claim to the bucket. It is stored as an empty object with these fields in its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TierClaim {
     pub generation: u32,
@@ -26,22 +26,23 @@ pub struct TierClaim {
 /// A node's own record of its claims.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IssuedClaims {
-    /// The generations after 0 for which it has had the right, the oldest first.
+    /// The generations after 0 in which this node has owned the bucket, oldest first.
     pub generations: Vec<u32>,
     /// The last sequence number of each process whose claim may be the newest in the bucket.
     pub sequences: Vec<(Uuid, u64)>,
 }
 
-/// The objects that a node may take for its own.
+/// Decides which objects in the bucket a node may treat as its own.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TierTrust {
     /// The generations after 0 that this cluster has gone through, the oldest first.
     pub generations: Vec<u32>,
-    /// Without the right, only the objects count whose records have already left this node's disk.
+    /// The node's claim to the bucket is valid. If it is not, the node trusts only objects whose records have already left its
+    /// disk.
     pub has_right: bool,
 }
 
-/// The facts by which the claims in the bucket are judged.
+/// This node's side of the check of the claims in the bucket.
 #[derive(Debug, Clone, Copy)]
 pub struct ClaimTerms<'a> {
     pub node_id: i32,
@@ -55,7 +56,7 @@ pub struct ClaimTerms<'a> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClaimRefusal {
-    /// The setting is no rising list of numbers, or leaves out generations of this cluster.
+    /// The setting is not an ascending list of numbers, or leaves out generations of this cluster.
     InvalidGenerations,
     /// Another cluster has claimed the bucket with this later generation.
     Superseded(u32),
@@ -100,7 +101,7 @@ impl IssuedClaims {
             .any(|(process, last)| *process == claim.process && claim.sequence <= *last)
     }
 
-    /// Notes the next claim of this process. `listed` are the claims in the bucket.
+    /// Records and returns the next claim of this process. `listed` are the claims in the bucket.
     pub fn issue(
         &mut self,
         terms: ClaimTerms<'_>,
@@ -110,7 +111,7 @@ impl IssuedClaims {
         let own = || listed.iter().filter(|claim| claim.node_id == terms.node_id);
         let known = own().map(|claim| claim.sequence).chain(self.sequences.iter().map(|one| one.1));
         let sequence = known.max().unwrap_or(0).saturating_add(1);
-        // The write of an earlier process may still take effect, unless the bucket has a later claim.
+        // Keep the claims of earlier processes unless the bucket has a later one, because their writes may still be in flight.
         let written = own().map(|claim| claim.sequence).max().unwrap_or(0);
         self.sequences.retain(|(earlier, last)| *earlier != process && *last >= written);
         self.sequences.push((process, sequence));
@@ -124,8 +125,8 @@ impl ClaimTerms<'_> {
         self.generations.last().copied().unwrap_or(0)
     }
 
-    /// Judges the claims in the bucket. A node without its own proof, as on a new disk, has the right if a broker of its cluster
-    /// has it.
+    /// Checks the claims in the bucket. A node that cannot prove that its newest claim is its own, as on a new disk, is accepted if
+    /// a running broker of its cluster has a valid claim.
     ///
     /// # Errors
     /// If this node may neither trust new objects nor change the bucket.
@@ -173,7 +174,7 @@ mod tests {
         let mut bucket = vec![original.issue(terms(&[], &none), FIRST, &[])];
         assert_eq!(TierClaim::parse(&bucket[0].to_string()), Some(bucket[0]));
         let mut copy = original.clone();
-        // A crash may come between the note and the write.
+        // A crash may come between recording a claim on disk and writing it to the bucket.
         let unwritten = original.issue(terms(&[], &none), FIRST, &bucket);
         assert_eq!(terms(&[], &original).judge(&bucket), Ok(()));
         bucket.push(unwritten);

@@ -1,5 +1,5 @@
-//! The index of an object, which follows its batches. The producers at its end come last, because only a new replica
-//! and the next upload need them.
+//! The index of a tiered storage object, which is stored after its batches. The producer state comes last, because only a new
+//! replica and the next upload need it.
 
 use std::ops::Range;
 
@@ -14,13 +14,13 @@ use crate::object::TierObject;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TierIndex {
-    /// In order, without a hole, and together all batches.
+    /// In order and contiguous. Together they cover all batches.
     pub chunks: Vec<TierChunk>,
     /// Every aborted transaction that has records here, so that no read needs a later object (KAFKA-16780).
     pub aborted: TxnIndex,
     /// The log's epochs up to the object's end.
     pub epochs: EpochCache,
-    /// The place of the producers in the object.
+    /// The byte range of the producer state in the object.
     pub producers: Range<u64>,
     pub(crate) producers_crc: u32,
 }
@@ -32,7 +32,7 @@ pub struct TierChunk {
     /// The offset after its last record.
     pub end_offset: i64,
     pub max_timestamp: i64,
-    /// Unlike those of the batches, it also covers their offsets and epochs.
+    /// The CRC of the whole chunk. Unlike the batches' own CRCs, it also covers their offsets and leader epochs.
     pub(crate) crc: u32,
 }
 
@@ -66,10 +66,10 @@ impl TierIndex {
         [head.as_flattened(), &body, &state].concat()
     }
 
-    /// The size of the index with its head, by its first bytes.
+    /// The size of the index including its header, read from its first bytes.
     ///
     /// # Errors
-    /// If they are no head of this version.
+    /// If the bytes are not a header of this version.
     pub fn size(mut head: &[u8]) -> Result<usize, Corruption> {
         let mut next = || head.try_get_u32().map_err(|_| damaged("its index is cut short"));
         if next()? != MAGIC {
@@ -126,8 +126,8 @@ impl TierChunk {
         Err(Corruption::new(self.bytes.start, "the checksum of its batches does not match"))
     }
 
-    /// The place of the batches with `offsets` in a checked chunk, and the offset after them. The first batch may be larger
-    /// than `max_bytes` if `min_one_batch` says so.
+    /// The byte range of the batches with `offsets` in a verified chunk, and the offset after them. With `min_one_batch`, the first
+    /// batch may be larger than `max_bytes`.
     pub fn select(
         bytes: &[u8],
         offsets: Range<i64>,

@@ -1,5 +1,5 @@
-//! Tiered storage as values: the objects of a partition in the bucket, their bytes, and the next step of a replica (ADR 58).
-//! `docs/storage-format.md` describes the names and the bytes.
+//! The logic of tiered storage, without I/O: the objects of a partition in the bucket, their format, and what a replica does next
+//! (ADR 58). `docs/storage-format.md` describes the names and the bytes.
 //!
 //! Modules are listed lowest first: each uses only those above it.
 

@@ -1,4 +1,4 @@
-//! One replica's log, as far as the tier must know it.
+//! The facts about one replica's log that tiered storage needs for its decisions.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -9,37 +9,38 @@ use ottla_format::retention::{Bounds, SegmentFacts, plan};
 
 use crate::object::TierObject;
 
-/// `earliest <= whole_start <= log_start <= last_stable <= high_watermark <= log_end`.
+/// A snapshot of a log's state. `earliest <= whole_start <= log_start <= last_stable <= high_watermark <= log_end`.
 #[derive(Debug, Clone)]
 pub struct TieredLog {
-    /// False until the log knows its start in the tier. `earliest` is 0 so long.
+    /// False until the log has learned its log start offset from the bucket. Until then, that offset is 0.
     pub is_attached: bool,
-    /// This process has had the log before its topic was tiered, so it expects no objects.
+    /// This process already had the log before tiering was turned on for its topic, so it expects no objects.
     pub was_untiered: bool,
-    /// The start that clients see.
+    /// The log start offset: the first offset that clients can read, also from the tier.
     pub earliest: i64,
-    /// The log has given the records below to the tier. Missing files may have raised `log_start` further.
+    /// The records below this offset were evicted from the local disk. Missing files may have raised the local log start offset
+    /// further.
     pub whole_start: i64,
-    /// The start of the local records.
+    /// The local log start offset.
     pub log_start: i64,
     pub last_stable: i64,
     pub high_watermark: i64,
     /// The end of the last segment.
     pub flushed_end: i64,
     pub log_end: i64,
-    /// From `earliest` on.
+    /// The leader epochs from the log start offset on.
     pub epochs: EpochCache,
     pub segments: Vec<SegmentFacts>,
     /// Damaged and missing records whose loss nobody has accepted, in ascending order.
     pub flaws: Vec<Range<i64>>,
     pub config: Arc<LogConfig>,
-    /// The wall clock at this look.
+    /// The wall clock time at which this snapshot was taken.
     pub now_ms: i64,
 }
 
 impl TieredLog {
-    /// Whether the object has this log's records. After an unclean election the bucket has those of two histories
-    /// (KAFKA-15241).
+    /// Whether the object has this log's records. After an unclean election, the bucket may also have objects from the diverged log
+    /// of an earlier leader (KAFKA-15241).
     pub fn owns(&self, object: &TierObject) -> bool {
         object.offsets.end <= self.log_end && self.epoch_at(object.offsets.end - 1) == object.epoch
     }
@@ -49,7 +50,7 @@ impl TieredLog {
         self.epochs.epoch_for_offset(offset).unwrap_or(0)
     }
 
-    /// The offset below which local retention wants no local records.
+    /// The local log start offset that `local.retention.ms` and `local.retention.bytes` ask for.
     pub fn wanted_start(&self) -> i64 {
         let tier = &self.config.tier;
         if !tier.uploads() {

@@ -1,4 +1,4 @@
-//! The name of an object. It says all that a replica needs to know without a read.
+//! The name of an object in tiered storage. It has all that a replica needs to know about the object without reading it.
 
 use std::fmt;
 use std::ops::Range;
@@ -12,7 +12,7 @@ pub struct TierObject {
     pub epoch: i32,
     /// No record has a later timestamp. Retention counts from here.
     pub newest_ms: i64,
-    /// The size of the batches, with which the object begins.
+    /// The size of the batches. They come first in the object, followed by the index.
     pub bytes: u64,
     /// The generation of the cluster that has uploaded it; see [`crate::TierClaim`]. Names leave out generation 0.
     pub generation: u32,
@@ -34,12 +34,13 @@ impl TierObject {
         (first <= last && object.to_string() == name).then_some(object)
     }
 
-    /// A name before those of all objects that end behind `offset`, and after all others.
+    /// The name at which to start a listing, to get exactly the objects that end after `offset`.
     pub fn before(offset: i64) -> String {
         format!("{offset:020}")
     }
 
-    /// The name of the empty object which says that the records below `offset` are deleted. It sorts after all others.
+    /// The name of a start marker: an empty object that says that the records below `offset` are deleted. It sorts after all other
+    /// objects.
     pub fn start_name(offset: i64) -> String {
         format!("start-{offset:020}")
     }

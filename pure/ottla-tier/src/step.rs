@@ -1,4 +1,5 @@
-//! Decides the next step of a replica. An idle one has none, and so sends no request.
+//! Decides what a replica does next for tiered storage: list, upload, evict, expire or delete. An idle replica has no step, and so
+//! sends no request to the bucket.
 
 use std::ops::Range;
 
@@ -8,16 +9,16 @@ use crate::catalogue::TierCatalogue;
 use crate::log::TieredLog;
 use crate::object::TierObject;
 
-/// A replica's role, and what its pauses after failures allow.
+/// A replica's role, and which steps are currently allowed by its back-offs.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TierTurn {
     /// The leader epoch, if this node leads.
     pub leads_in: Option<i32>,
-    /// The catalogue is from a listing in this leadership. Nothing expires by an older one (KAFKA-20732).
+    /// The bucket was listed during this leadership. Retention must not act on an older listing (KAFKA-20732).
     pub is_listed: bool,
-    /// A follower may look for objects that its catalogue lacks.
+    /// A follower may list the bucket to find objects that it does not know yet.
     pub may_look: bool,
-    /// A store that refuses deletions must not hold the uploads up.
+    /// False while backing off after a failed deletion, so that a store that refuses deletions does not block uploads.
     pub may_delete: bool,
     /// The last upload was not [small](is_small_upload), or is long enough ago.
     pub may_upload_small: bool,
@@ -25,17 +26,17 @@ pub struct TierTurn {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TierStep {
-    /// Learn the log's start in the tier.
+    /// Learn the log start offset from the bucket.
     Attach,
     /// List all objects.
     List,
-    /// Raise the log's start, because retention or an earlier leader has deleted the records below it.
+    /// Raise the log start offset, because retention or an earlier leader has deleted the records below it.
     Expire(i64, Breach),
-    /// Raise the log's start to its local records, because the topic has left the tier.
+    /// Raise the log start offset to the local one, because tiering was turned off with `remote.log.delete.on.disable`.
     Leave,
-    /// List the objects of the local records, and remove those records by [`TierCatalogue::evictable`].
+    /// List the objects that cover local records, and delete those records from the disk up to [`TierCatalogue::evictable`].
     Evict,
-    /// Write `start` unless the bucket has it, and then delete these names.
+    /// Write a start marker for `start`, if it is set, and then delete these objects.
     Delete {
         start: Option<i64>,
         names: Vec<String>,
@@ -43,7 +44,7 @@ pub enum TierStep {
     Upload(TierUpload),
 }
 
-/// Records of one segment that are due.
+/// Records of one segment that are due for upload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TierUpload {
     pub offsets: Range<i64>,
@@ -55,7 +56,7 @@ pub struct TierUpload {
 }
 
 impl TierCatalogue {
-    /// Steps that free the disk come first.
+    /// The replica's next step, or `None` if it is idle. Steps that free disk space come first.
     pub fn next_step(&self, log: &TieredLog, turn: TierTurn) -> Option<TierStep> {
         let tier = &log.config.tier;
         if !log.is_attached {
@@ -85,17 +86,18 @@ impl TierCatalogue {
             })
     }
 
-    /// The object up to whose end the local records may go.
+    /// The object up to whose end the local records may be deleted.
     ///
-    /// The local start is always the end of an object. A truncation above it then leaves all objects below it valid.
+    /// The local log start offset is always the end of an object. So a truncation above it leaves all objects below it valid.
     pub fn evictable(&self, log: &TieredLog) -> Option<&TierObject> {
-        // A segment that a later flush fills up to the local start would never go.
+        // Do not evict beyond the flushed records. A later flush would write a segment below the local log start offset, which
+        // nothing would ever delete.
         let bound = log.high_watermark.min(log.flushed_end);
         let committed = |one: &&TierObject| one.offsets.end <= bound;
         let chain: Vec<_> = self.chain(log, log.whole_start).take_while(committed).collect();
         let may_evict = self.trust.has_right && !log.config.tier.is_given_up();
         let last = chain.last().filter(|_| may_evict && !self.is_elsewhere(log))?;
-        // The bucket has the records that the disk has lost.
+        // Damaged local records that the bucket has are evicted early, so that they are read from the bucket.
         let mended = log.flaws.iter().map(|flaw| flaw.end).filter(|end| *end <= last.offsets.end);
         let due = Some(log.wanted_start()).filter(|wanted| *wanted > log.log_start);
         let wanted = mended.chain(due).max()?;
@@ -110,7 +112,8 @@ impl TierCatalogue {
             return None;
         }
         if from < log.log_start {
-            // Missing files have raised the start. An object without batches tells readers to go on behind them.
+            // Missing files have raised the local log start offset. Upload an object without batches, so that readers skip these
+            // offsets.
             let next_ms = log.segments.first().map_or(log.now_ms, |next| next.largest_timestamp());
             let (offsets, newest_ms) = (from..log.log_start, next_ms.max(0));
             return Some(TierUpload {
@@ -136,8 +139,8 @@ impl TierCatalogue {
         })
     }
 
-    /// Whether the store has none of the log's tiered records, as with a mistyped URL or a folder that is not mounted. Further
-    /// records would be stranded there once that is mended.
+    /// Whether the store has none of the log's tiered records, as with a mistyped URL or a folder that is not mounted. Records that
+    /// were uploaded now would be stranded in the wrong store once the mistake is fixed.
     pub fn is_elsewhere(&self, log: &TieredLog) -> bool {
         log.earliest < log.whole_start && self.only_tiered(log).all(|part| part.is_err())
     }
@@ -147,7 +150,7 @@ impl TierCatalogue {
         self.only_tiered(log).any(|part| part.is_err())
     }
 
-    /// The size of the log's records in the tier, also of those that it has on its disk too.
+    /// The size of the log's records in the tier, including those that are still on the local disk.
     pub fn bytes(&self, log: &TieredLog) -> u64 {
         let objects = self.only_tiered(log).filter_map(Result::ok);
         let local = self.chain(log, log.whole_start);
@@ -158,8 +161,8 @@ impl TierCatalogue {
             .sum()
     }
 
-    /// The end of the last hole that a written start explains: an earlier leader has deleted objects, and this replica
-    /// had not heard of it. A start alone removes nothing, because it may be of another history.
+    /// The end of the last hole that a start marker explains: an earlier leader has deleted objects, and this replica has not
+    /// learned of it. A marker alone expires nothing, because it may come from a diverged log.
     fn deleted_before(&self, log: &TieredLog) -> Option<(i64, Breach)> {
         let written = *self.starts.last().filter(|start| **start > log.earliest)?;
         let holes = self.only_tiered(log).filter_map(Result::err);
@@ -167,8 +170,9 @@ impl TierCatalogue {
         Some((last.end.min(written), Breach::LogStart))
     }
 
-    /// The log's start by the topic's retention, as far as it lies in the tier. The log's own retention goes on from there.
-    /// Bytes that may be in two places count as none, so that too few records go rather than too many.
+    /// The new log start offset under the topic's retention, as far as it lies in the tier. The log's own retention handles the
+    /// local records. Objects that overlap other objects or local records count as 0 bytes, so that too few records are deleted
+    /// rather than too many.
     fn expired(&self, log: &TieredLog) -> Option<(i64, Breach)> {
         let config = Some(&log.config).filter(|config| config.cleanup_policy.delete)?;
         let sized = || {
@@ -200,7 +204,8 @@ impl TierCatalogue {
         start
     }
 
-    /// The objects below the log's start, whatever their history. A deposed leader leaves those of later epochs alone.
+    /// Deletes the objects below the log start offset, including those of diverged logs. Objects of later leader epochs are spared,
+    /// because this leader may have been replaced.
     fn deletion(&self, log: &TieredLog, epoch: i32) -> Option<TierStep> {
         let below = if log.config.tier.is_given_up() { i64::MAX } else { log.earliest };
         let objects = self.objects[..self.first_behind(below)].iter();
@@ -208,7 +213,7 @@ impl TierCatalogue {
         let mut names: Vec<String> = objects.map(TierObject::to_string).collect();
         let is_passed = self.objects.first().is_some_and(|one| one.offsets.start < log.earliest);
         let is_written = self.starts.last().is_some_and(|start| *start >= log.earliest);
-        // A replica that must ask for its start needs a name in the listing, also if no record was ever uploaded.
+        // A replica that learns its log start offset from the bucket needs a start marker, even if no record was ever uploaded.
         let is_unmarked = self.objects.is_empty()
             && log.config.tier.is_on
             && log.earliest > 0
@@ -228,13 +233,14 @@ impl TierCatalogue {
     }
 }
 
-/// One upload replaces three copies, so it waits until the log has all of its records, or their loss is accepted.
+/// Whether the log has all records of the upload intact, or their loss is accepted. The upload must wait for that, because the
+/// object will replace the copies on all replicas.
 fn is_whole(log: &TieredLog, due: &TierUpload) -> bool {
     !log.flaws.iter().any(|flaw| flaw.start < due.offsets.end && due.offsets.start < flaw.end)
 }
 
-/// Whether an upload takes only a few records from the active segment. Each object costs several requests, which clouds bill.
-/// With late timestamps or a short local retention, each look would find such records due.
+/// Whether an upload takes only a few records from the active segment. Such uploads are rate-limited, because each object costs
+/// several billed requests. With old timestamps or a short local retention, every check would find such records due.
 pub fn is_small_upload(log: &TieredLog, due: &TierUpload) -> bool {
     log.segments.last().is_some_and(|active| {
         active.base_offset < due.offsets.end && active.size < SMALL_OBJECT_BYTES

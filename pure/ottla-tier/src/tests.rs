@@ -21,7 +21,7 @@ const LEADER: TierTurn = TierTurn {
     may_upload_small: true,
 };
 
-/// Each offset takes a byte, and is written at the time of its number.
+/// An object in which each offset takes one byte, and has its own number as timestamp.
 fn object(offsets: Range<i64>, epoch: i32) -> TierObject {
     let bytes = (offsets.end - offsets.start).unsigned_abs();
     TierObject { newest_ms: offsets.end, offsets, epoch, bytes, generation: 0 }

@@ -109,9 +109,9 @@ pub struct RaftDriver<E: Env> {
     drained: Notify,
     /// Wakes [`RaftDriver::resign`] when all voters know that this leader resigned.
     resignation_known: Notify,
-    /// For warnings that a follower causes with each fetch.
+    /// Rate-limits the warnings that a follower would otherwise cause with each fetch.
     read_warning: WarningPause,
-    /// `None` until a snapshot is fetched.
+    /// Whether all fetched snapshots provably continued this node's own metadata. `None` until a snapshot is fetched.
     is_history_unbroken: parking_lot::Mutex<Option<bool>>,
     /// For tasks that send requests to peers.
     this: Weak<Self>,
@@ -131,8 +131,7 @@ impl<E: Env> RaftDriver<E> {
         open::open(env, config, data_dir, host, bound, founds).await
     }
 
-    /// Starts the loop, which idles after [`RaftDriver::resign`], the task that reports missing voters, and the
-    /// check that this voter is no copy.
+    /// Starts the driver's loop, the task that reports missing voters, and the check that this voter is not a clone.
     pub fn start(self: &Arc<Self>) -> Vec<Task> {
         let run = self.env.spawn_lasting("raft", run::run(Arc::clone(self)));
         let voter_logs = self.env.spawn_lasting("voter logs", voter_logs::run(Arc::clone(self)));
@@ -176,10 +175,9 @@ impl<E: Env> RaftDriver<E> {
         self.core.lock().raft.log().end
     }
 
-    /// Appends records as one batch at offset `place`, as the leader of `epoch`, and returns the offset of the last
-    /// one. If `place` is taken, nothing is appended: records may depend on their offset, as a broker epoch is the
-    /// offset of the registration. The records' versions are those that every node can read at this
-    /// `metadata_version`.
+    /// Appends records as one batch at offset `place`, as the leader of `epoch`, and returns the offset of the last one. If the log
+    /// no longer ends at `place`, nothing is appended, because records may depend on their offset: a broker epoch is the offset of
+    /// the registration. The records are encoded so that every node at this `metadata_version` can read them.
     pub async fn append(
         &self,
         epoch: i32,

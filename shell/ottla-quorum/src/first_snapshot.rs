@@ -1,4 +1,4 @@
-//! The voters in the snapshot that `ottla storage format` writes.
+//! Builds the voter set for the bootstrap snapshot that `ottla storage format` writes.
 
 use std::net::{Ipv4Addr, SocketAddr};
 

@@ -1,4 +1,4 @@
-//! All that the driver needs from the node around it.
+//! The interface through which the quorum's driver uses its node: connections to other controllers, and metrics.
 
 use std::ops::Range;
 use std::pin::Pin;

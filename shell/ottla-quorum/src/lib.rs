@@ -1,7 +1,7 @@
 //! A node's replica of the metadata log, and its part in the quorum (KRaft). `ottla-raft` decides; this crate reads and
 //! writes the files, talks to the other replicas, and waits. It knows nothing of brokers.
 //!
-//! - A running node opens a [`RaftDriver`], and lends it a [`QuorumHost`].
+//! - A running node opens a [`RaftDriver`], and gives it a [`QuorumHost`].
 //! - [`first_snapshot`] and [`recovery`] work on the files of a node that does not run.
 //!
 //! Modules are listed lowest first: each uses only those above it.

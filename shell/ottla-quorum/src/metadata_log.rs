@@ -64,10 +64,10 @@ impl<E: Env> MetadataLog<E> {
         }
     }
 
-    /// Stores the high watermark with the next append. After a crash it keeps a leader from a backup from truncating
-    /// committed records.
+    /// Stores the high watermark with the next append. After a crash, this keeps a leader that was restored from a backup from
+    /// making this node truncate committed records.
     pub(crate) fn store_committed(&self) {
-        // The append meets the same error, and handles it.
+        // An error can be ignored here: the append that follows fails in the same way, and handles it.
         let _ = self.partition.note_high_watermark();
     }
 

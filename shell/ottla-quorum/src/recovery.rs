@@ -1,5 +1,5 @@
-//! Makes the metadata of any stopped node the base of a new quorum (ADR 28). The base is a snapshot far ahead of every
-//! old copy of the log, in offset and epoch. So each other node takes it like any snapshot that it has missed.
+//! Recovers a lost quorum from the metadata of any stopped node (ADR 28). The new quorum starts from a snapshot that is far ahead
+//! of every old copy of the log, in offset and epoch. So each other node fetches it like any snapshot that it has missed.
 
 use std::path::Path;
 
@@ -19,8 +19,8 @@ use crate::metadata_log::{METADATA_FOLDER, MetadataLog};
 
 /// The first words of the file, with the version of its format.
 const HEADING: &str = "ottla-metadata 1";
-/// Lost voters may have had more than the saved copy. Each gap is far more than that: a quorum without work writes 63
-/// million records a year. Broker epochs are offsets, so they rise too.
+/// How far the new quorum jumps ahead, because the lost voters may have had more records than the saved copy. The jump is far
+/// larger than that: an idle quorum writes 63 million records a year. Broker epochs are offsets, so they rise too.
 const OFFSETS_SKIPPED: i64 = 1_000_000_000;
 const QUORUM_EPOCHS_SKIPPED: i32 = 100_000;
 /// Bytes to read at a time.
@@ -112,8 +112,8 @@ impl SavedMetadata {
         Ok(Self { cluster_id, end, records })
     }
 
-    /// Writes the base of the new quorum into the data directory of a stopped controller. Returns its end. The same
-    /// copy gives the same base on every voter. `voters` is `None` if the configuration names them, as `listed`.
+    /// Writes the new quorum's first snapshot into the data directory of a stopped controller, and returns its end. The same saved
+    /// copy gives the same snapshot on every voter. `voters` is `None` if the configuration names them, as `listed`.
     pub fn install<E: Env>(
         &self,
         env: &E,
@@ -130,7 +130,8 @@ impl SavedMetadata {
             |error: std::io::Error| format!("cannot write to {}: {error}", folder.display());
         let disk = env.disk();
         disk.create_dir_all(&folder).and_then(|()| disk.sync_dir(root)).map_err(failed)?;
-        // Two histories would share offsets and epochs. A recovery of this node has left a snapshot in the gap or above.
+        // Refuse to recover twice from the same copy, because two different logs would then share offsets and epochs. An earlier
+        // recovery has left a snapshot at or above the skipped offsets.
         let latest = snapshot::latest(env, &folder).map_err(|error| error.to_string())?;
         if latest.is_some_and(|latest| latest.offset >= self.end.offset + OFFSETS_SKIPPED / 2) {
             return Err(format!(
@@ -144,14 +145,15 @@ impl SavedMetadata {
         let election = quorum_state::format(&ElectionState { epoch, ..Default::default() }, listed);
         disk.replace_file(&folder.join(quorum_state::FILE), election.as_bytes()).map_err(failed)?;
         damage::remove_mark(disk, &folder).map_err(failed)?;
-        // Last, so that an interrupted run can be repeated. The next start restarts the log at the snapshot.
+        // The snapshot is written last, so that an interrupted run can be repeated. The next startup restarts the log at it.
         snapshot::write_at(env, &folder, at, voters, &recovered::raised(&self.records))
             .map_err(failed)?;
         Ok(at)
     }
 }
 
-/// Sets the metadata of a stopped node aside. A controller forgets its votes with it, so it gives none until it has caught up.
+/// Moves the metadata log of a stopped node to a `-stray` folder. A controller loses its record of past votes with it, so it does
+/// not vote until it has caught up.
 pub fn give_up<E: Env>(
     env: &E,
     config: &BrokerConfig,

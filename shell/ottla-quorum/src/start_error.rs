@@ -1,4 +1,4 @@
-//! The errors of a start.
+//! The errors that keep a node from opening its metadata log at startup.
 
 use std::path::{Path, PathBuf};
 use std::{fmt, io};

@@ -1,4 +1,4 @@
-//! Explains the errors of rustls, each with its cure.
+//! Turns the errors of rustls into messages that say how to fix the problem.
 
 use std::io;
 

@@ -19,7 +19,7 @@ use crate::der;
 
 type SignatureCheck = &'static dyn SignatureVerificationAlgorithm;
 
-/// The algorithms of ring, and behind them the added ones.
+/// The signature algorithms of ring, followed by those that this module adds.
 pub(crate) fn algorithms() -> WebPkiSupportedAlgorithms {
     /// In TLS 1.3 a scheme means its first algorithm. In TLS 1.2 it names only the digest.
     static SCHEMES: LazyLock<Vec<(SignatureScheme, Vec<SignatureCheck>)>> = LazyLock::new(|| {
@@ -60,7 +60,7 @@ pub(crate) fn signing_key(key: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>
             return Some(Arc::new(P521Key(p521::ecdsa::SigningKey::from_slice(secret).ok()?)));
         }
     };
-    // ring signs, because it is faster. It wants the public key in field [1], as a bit string (RFC 5915).
+    // Convert the key so that ring can sign, which is faster. ring needs the public key in field [1], as a bit string (RFC 5915).
     let public = der::encode(0xa1, &[&der::encode(0x03, &[&[0], &public])]);
     let parts = [&[der::INTEGER, 1, 1][..], &der::encode(der::OCTETS, &[&secret]), &public];
     any_supported_type(&PrivateKeyDer::Sec1(der::encode(der::SEQUENCE, &parts).into())).ok()
@@ -76,7 +76,7 @@ fn secret_number<'a>(key: &'a PrivateKeyDer<'_>) -> Option<(NamedCurve, &'a [u8]
     let curves = [NamedCurve::P256, NamedCurve::P384, NamedCurve::P521];
     let curve = curves.into_iter().find(|curve| curve.id().ends_with(name.whole))?;
     let secret = inner.get(1)?.content;
-    // Some writers add the sign byte of Java's numbers.
+    // Some tools add the sign byte of Java's `BigInteger`.
     Some((curve, secret.strip_prefix(&[0]).unwrap_or(secret)))
 }
 

@@ -1,4 +1,4 @@
-//! The keys of a keystore, and the choice among them for one handshake.
+//! The keys of a keystore, and the choice of one of them for a handshake.
 
 use std::cmp::Reverse;
 use std::sync::Arc;

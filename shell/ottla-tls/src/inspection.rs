@@ -26,7 +26,7 @@ pub struct CertificateReport {
     pub hosts: Vec<String>,
     pub expires: String,
     pub has_key: bool,
-    /// Each with its cure.
+    /// Each text also says how to fix the problem.
     pub problems: Vec<String>,
 }
 

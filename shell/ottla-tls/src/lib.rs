@@ -1,5 +1,5 @@
-//! TLS from Kafka's `ssl.*` settings, on rustls. This crate opens no file and no socket: callers pass in a function that
-//! reads files, and the streams. Errors are texts for people. They name the cure, and never a password or a key.
+//! TLS from Kafka's `ssl.*` settings, on rustls. This crate opens no file and no socket: callers pass in a function that reads
+//! files, and the streams. Errors are texts for people. They say how to fix the problem, and never contain a password or a key.
 //!
 //! A module uses only those listed above it.
 

@@ -40,7 +40,7 @@ impl MappingRules {
     }
 }
 
-/// The first rule, and the text behind it.
+/// Parses the first rule. Returns it with the text after it.
 fn rule(text: &str) -> Result<(MappingRule, &str), String> {
     const FORM: &str = "write DEFAULT or RULE:pattern/replacement/, which may end in L or U";
     let (word, rest) = text.split_once(',').unwrap_or((text, ""));

@@ -1,4 +1,4 @@
-//! TLS of a listener.
+//! The server side of TLS for a listener: its certificate, its handshakes, and the user names of client certificates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -60,11 +60,11 @@ impl ServerTls {
         Ok(ServerTls { acceptor, rules, subjects, hosts, warnings: policy.warnings })
     }
 
-    /// The successor of this one on a running listener.
+    /// The new configuration for a running listener whose settings or certificates have changed.
     ///
     /// # Errors
-    /// Those of [`ServerTls::new`]. Also if the certificate has another subject or fewer hosts, unless the settings
-    /// allow that (KIP-978).
+    /// Those of [`ServerTls::new`]. Also if the certificate has another subject or fewer hosts, unless the settings allow that
+    /// (KIP-978).
     pub fn renewed(&self, settings: &TlsSettings) -> Result<ServerTls, String> {
         let next = ServerTls::new(settings)?;
         let allows =
@@ -131,7 +131,7 @@ impl ServerTls {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AcceptedTls<S> {
-    /// For a caller that has lent its stream, and drives it itself.
+    /// The TLS state without the stream, for a caller that reads and writes the socket itself.
     pub fn into_session(self) -> TlsSession {
         TlsSession::new(self.0.into_inner().1)
     }

@@ -1,4 +1,4 @@
-//! A listener's side of a connection after its handshake. It never waits: the caller owns the socket.
+//! Encrypts and decrypts a server-side connection after its handshake. It never waits, because the caller owns the socket.
 
 use std::cell::RefCell;
 use std::io::{self, BufRead as _, ErrorKind, IoSlice, Write};
@@ -7,8 +7,8 @@ use rustls::ServerConnection;
 
 /// Most bytes that one call encrypts or decrypts. A client that does not read holds this much memory.
 const STEP_BYTES: usize = 128 << 10;
-/// rustls copies plain text to five bytes behind the start of a page. On AMD's processors such a copy is several times slower if its
-/// source begins at the start of a page too.
+/// The offset at which the scratch buffer is used for sending. rustls copies plain text to five bytes after the start of a page. On
+/// AMD processors, such a copy is several times slower if its source begins at the start of a page.
 const SKEW_BYTES: usize = 2 << 10;
 
 thread_local! {
@@ -64,8 +64,8 @@ impl TlsSession {
         })
     }
 
-    /// Sends the first bytes of `slices`. They count as sent when the socket has all of their records, so nothing stays
-    /// behind here when the caller's queue is empty.
+    /// Sends the first bytes of `slices`. They count as sent only when the socket has taken all of their TLS records, so nothing
+    /// remains buffered here once the caller's queue is empty.
     ///
     /// # Errors
     /// Those of `socket`. After `WouldBlock`, the next call must begin with the same bytes.

@@ -58,7 +58,7 @@ impl TlsSettings {
         self
     }
 
-    /// The same settings for a server that must not learn who we are.
+    /// The same settings without a client certificate, for a server that must not learn our identity.
     #[must_use]
     pub fn without_keystore(self) -> TlsSettings {
         TlsSettings { keystore: None, ..self }

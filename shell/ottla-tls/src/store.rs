@@ -50,7 +50,7 @@ impl CertificateStore {
                 }
                 None => pkcs12(bytes, password.unwrap_or_default()),
             },
-            // PEM is ASCII, so UTF-16 only adds zeros, and a mark outside the blocks.
+            // This also reads UTF-16: for ASCII text it only adds zero bytes, and a byte order mark outside the PEM blocks.
             _ => pem::read(&String::from_utf8_lossy(bytes).replace('\0', ""), purpose),
         }
     }

@@ -1,4 +1,4 @@
-//! Decides whether a peer's certificate counts. The rules are Java's, or stricter. webpki builds and checks the chains.
+//! Decides whether a peer's certificate is trusted. The rules are Java's, or stricter. webpki builds and checks the chains.
 
 use std::sync::Arc;
 
@@ -65,7 +65,7 @@ impl TrustedCertificates {
         now: UnixTime,
     ) -> Result<(), Error> {
         let leaf = leaf_copy(own)?;
-        // Java lets a pinned certificate live for ever.
+        // This is stricter than Java, which never checks the dates of a certificate that is in the truststore itself.
         check_dates(&leaf.original, now)?;
         if self.pinned.contains(own) {
             return Ok(());
@@ -88,7 +88,8 @@ impl TrustedCertificates {
             copy.verify_for_usage(&checks, authorities, &issuers, now, usage, None, None).map(drop)
         };
         match verify(&leaf, &self.authorities) {
-            // A CN such as `ann` names no host here. As in Java, only the constraints of intermediates hold for it.
+            // The CN is not used as a host name here, and may be a user such as `ann`. As in Java, it is then checked only against
+            // the name constraints of intermediate CAs.
             Err(webpki::Error::NameConstraintViolation) if !names_host => {
                 let plain = LeafCopy::new(own, false).ok_or(CertificateError::BadEncoding)?;
                 let mut unlimited = self.authorities.clone();

@@ -1,7 +1,7 @@
 //! Cleans one batch, exactly as Kafka does. Pure.
 //!
-//! A batch keeps its offsets, its producer's sequence and its codec. A tombstone or marker that could go gets a delete
-//! horizon first (KIP-534): only a round after that time removes it, so that readers in between see it.
+//! A batch keeps its offsets, its producer's sequence and its codec. A tombstone or marker that could go gets a delete horizon
+//! first (KIP-534): only a cleaning pass after that time removes it, so that readers in between see it.
 
 use std::collections::BTreeMap;
 
@@ -31,8 +31,8 @@ pub struct CleaningRules {
     pub keys: KeyMap,
     /// Records from this offset on are newer than the map and stay.
     pub mapped_end: i64,
-    /// The offset after the last record that this round may change. Its last batch stays, so that the log has no
-    /// unexplained gap there.
+    /// The offset after the last record that this round may change. The batch that ends there is kept, even if empty, so that its
+    /// offsets do not look like missing files.
     pub round_end: i64,
     pub now_ms: i64,
     pub delete_retention_ms: i64,
@@ -115,7 +115,7 @@ impl CleaningRules {
         if kept.is_empty() {
             return Ok(self.without_records(header));
         }
-        // Unlike in Kafka, the time of a tombstone begins only in the round that removes its value.
+        // Unlike in Kafka, a tombstone gets its delete horizon only in the round that also removes the key's older values.
         let is_mapped = header.last_offset() < self.mapped_end;
         let needs_horizon = has_tombstone && horizon_ms.is_none() && is_mapped;
         if kept.len() == header.records_count.max(0) as usize && !needs_horizon {
@@ -133,7 +133,7 @@ impl CleaningRules {
         !self.keys.is_replaced(key, record.offset) && (record.value.is_some() || keeps_tombstones)
     }
 
-    /// A batch whose records are all gone.
+    /// Removes a batch that has no records left, or keeps only its header if that is still needed.
     fn without_records(&self, header: &BatchHeader) -> CleanedBatch {
         let last = self.last_batches.get(&header.producer_id);
         let is_last = header.has_producer_id()
@@ -155,7 +155,7 @@ impl CleaningRules {
     }
 }
 
-/// The batch with only `records`. All other facts stay.
+/// Rebuilds the batch with only `records`. Offsets, producer fields and codec stay the same.
 fn rebuild(header: &BatchHeader, records: &[RecordRef<'_>], horizon_ms: Option<i64>) -> Bytes {
     let mut builder = BatchBuilder::new(BatchOptions {
         base_offset: header.base_offset,

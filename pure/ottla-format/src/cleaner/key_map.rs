@@ -1,5 +1,5 @@
-//! The last offset of each key in the dirty part of a log. The memory is bounded: a slot has 24 bytes, however long its
-//! key is, and one more byte tells for eight records whether they are replaced.
+//! The last offset of each key in the dirty part of a log. The memory is bounded: a slot has 24 bytes, however long its key is, and
+//! a bitmap marks the records that a later one replaces.
 //!
 //! The table is much larger than the processor's caches, so most of the time goes into waiting for memory.
 
@@ -39,12 +39,13 @@ impl KeyMap {
         }
     }
 
-    /// Promises that the map gets every record from `first_offset` on. It then needs no second look-up for them.
+    /// Declares that every record from `first_offset` on will be put into the map. `is_replaced` can then use the bitmap for them
+    /// instead of a second lookup.
     pub fn complete_from(self, first_offset: i64) -> KeyMap {
         KeyMap { replaced: vec![0; self.slots.len()], first_offset, ..self }
     }
 
-    /// Sets the last offsets of keys, in order. Returns how many it took: a full map ends at a key that it does not have.
+    /// Sets the last offsets of keys, in order. Returns how many were stored: a full map stops at the first new key.
     pub fn put(&mut self, records: &[(&[u8], i64)]) -> usize {
         let mut taken = 0;
         for records in records.chunks(KEYS_AHEAD) {
@@ -139,7 +140,7 @@ mod tests {
 
     use super::KeyMap;
 
-    /// Goal: the map answers like a simple one, until it is full. Then it still takes keys that it has.
+    /// Goal: the map behaves like a `BTreeMap` until it is full. After that, it still updates the keys that it has.
     #[test]
     fn a_full_map_takes_only_known_keys() {
         let mut map = KeyMap::new(1000, 0.9, [3, 4]);

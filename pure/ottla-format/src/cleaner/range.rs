@@ -115,7 +115,7 @@ fn oldest_ms(segment: &SegmentRecord) -> i64 {
     if segment.first_timestamp > 0 { segment.first_timestamp } else { segment.created_ms }
 }
 
-/// Pause between two looks at a log whose dirty part an open transaction holds.
+/// The interval between checks of a log that cannot be cleaned because of an open transaction.
 const HELD_LOOK_MS: i64 = 15_000;
 
 /// Divides the segments of a round into groups. Each becomes one segment, with at most `segment.bytes` and offsets that

@@ -10,7 +10,7 @@ use ottla_protocol::records::BatchHeader;
 use crate::index::AbortedTransaction;
 use crate::producers::EndMarker;
 
-/// An aborted transaction that the reader is inside of.
+/// An aborted transaction that spans the cleaner's current position.
 struct OpenAborted {
     transaction: AbortedTransaction,
     has_records: bool,
@@ -46,7 +46,7 @@ impl TransactionTrack {
         TransactionTrack { aborted, next: 0, open_aborted, committed }
     }
 
-    /// Passes a batch of data. Returns whether its transaction was aborted.
+    /// Processes a data batch. Returns whether its transaction was aborted.
     pub fn pass_data(&mut self, header: &BatchHeader) -> bool {
         self.advance(header);
         if !header.is_transactional() {
@@ -60,7 +60,7 @@ impl TransactionTrack {
         false
     }
 
-    /// Passes a control batch. `marker` is the content of a transaction marker.
+    /// Processes a control batch. `marker` is its content if it is a transaction marker.
     pub fn pass_marker(&mut self, header: &BatchHeader, marker: Option<EndMarker>) -> MarkerFate {
         self.advance(header);
         let kept = |indexed| MarkerFate { is_obsolete: false, indexed };
@@ -72,7 +72,8 @@ impl TransactionTrack {
                 MarkerFate { is_obsolete: !has_records, indexed: None }
             }
             Some(EndMarker { commit: false, .. }) => {
-                // The index forgets a transaction below the log start. Without the marker, its records would look open.
+                // The aborted-transaction index may have dropped a transaction below the log start offset, so its records were kept
+                // as if committed. Keep the marker too, or the transaction would look open.
                 let is_forgotten = self.committed.remove(&header.producer_id);
                 match self.open_aborted.remove(&header.producer_id) {
                     Some(open) if open.has_records => kept(Some(open.transaction)),
@@ -83,8 +84,7 @@ impl TransactionTrack {
         }
     }
 
-    /// Enters the aborted transactions that begin before the end of a batch. The reader may have begun behind some of
-    /// them.
+    /// Opens the aborted transactions that begin before the end of this batch. Those that ended before the batch are skipped.
     fn advance(&mut self, header: &BatchHeader) {
         // The marker may have been in a segment that is missing.
         let has_ended = |open: &OpenAborted| open.transaction.last_offset < header.base_offset;

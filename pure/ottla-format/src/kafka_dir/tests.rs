@@ -1,4 +1,4 @@
-//! Files that Kafka 4.3 has written, and invalid ones.
+//! Tests the parsers with files that Kafka 4.3 has written, and with invalid ones.
 
 use ottla_protocol::Uuid;
 use proptest::prelude::*;

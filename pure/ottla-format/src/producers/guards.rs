@@ -1,8 +1,8 @@
-//! Checks that a transaction is open before its first records are appended (KIP-890). Without this, late records of an
-//! ended transaction would open one that nobody ends, and `read_committed` consumers could not read past it.
+//! Checks that a transaction is open before its first records are appended (KIP-890). Without this, late records of an ended
+//! transaction would open one that nobody ends, and `read_committed` consumers could not read past it.
 //!
-//! Only the transaction coordinator knows which transactions are open, so the broker has to ask it. A guard proves that
-//! nothing has happened to the producer in this partition since the question.
+//! Only the transaction coordinator knows which transactions are open, so the broker has to ask it. A verification guard, as in
+//! Kafka, proves that nothing was appended for the producer in this partition since the broker asked.
 
 use std::collections::BTreeMap;
 
@@ -23,13 +23,13 @@ pub struct TransactionGuard(u64);
 /// Rule for batches of transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TransactionRule {
-    /// The caller has no rule.
+    /// No verification.
     #[default]
     Any,
     /// Records must belong to the transaction that is open in this partition, or come with the producer's guard.
     Open(Option<TransactionGuard>),
-    /// The same with the newer protocol, where each transaction begins with sequence 0. A partition that does not know
-    /// the producer can thus tell that earlier records are missing.
+    /// Like `Open`, for transaction version 2, where each transaction begins with sequence 0. A partition that does not know the
+    /// producer can thus detect that earlier records are missing.
     OpenFromZero(Option<TransactionGuard>),
     /// A marker must have a newer epoch than the producer, or the same one while no transaction is open. Otherwise it
     /// is a late one, and would end the producer's next transaction.

@@ -13,10 +13,11 @@ pub struct EndMarker {
     pub coordinator_epoch: i32,
 }
 
-/// Tells a stand-in's markers from real ones. No coordinator has this epoch, so it fences none.
+/// The coordinator epoch of the replacement markers that recovery writes for missing segments. It is lower than any real epoch, so
+/// it fences no coordinator.
 pub const NO_COORDINATOR: i32 = -1;
 
-/// Whether a batch only fills a gap.
+/// Whether recovery wrote this batch in place of missing segments: an empty batch without a timestamp, or a replacement marker.
 pub fn stands_in(header: &BatchHeader, marker: Option<EndMarker>) -> bool {
     let is_empty = header.records_count == 0 && !header.has_producer_id();
     is_empty && header.max_timestamp < 0

@@ -1,7 +1,7 @@
-//! Completes the producers that a truncation has rebuilt from a log.
+//! Completes the producer state that is rebuilt from the log after a truncation.
 //!
-//! The log may lack batches: retention, DeleteRecords and the cleaner remove some, and others may be damaged. The state
-//! from before the truncation has seen all of them, so it decides wherever it says something about the remaining part.
+//! The log may lack batches: retention, DeleteRecords and the cleaner remove some, and others may be damaged. The state from before
+//! the truncation includes all of them, so it takes precedence for everything below the new end offset.
 
 use super::{BATCHES_REMEMBERED, ProducerState, Producers};
 
@@ -18,11 +18,11 @@ pub struct RollbackFacts<'a> {
 }
 
 impl Producers {
-    /// Adds to a rebuilt state what the log cannot tell.
+    /// Adds to a rebuilt state what cannot be learned from the remaining batches.
     pub fn complete_rollback(&mut self, facts: &RollbackFacts<'_>) {
         let before = facts.before;
         let end = facts.end;
-        // The others have expired.
+        // Producers that are not in `before` had already expired.
         self.states.retain(|id, state| {
             before.states.contains_key(id) || state.transaction_start.is_some()
         });
@@ -45,7 +45,7 @@ impl Producers {
         }
     }
 
-    /// Passes batches that cannot be read. They may have ended any transaction, so only those stay open that are still
+    /// Skips batches that cannot be read. They may have ended any transaction, so a transaction stays open only if it is still
     /// undecided in `before`.
     pub fn pass_hole(&mut self, before: &Producers) {
         let is_undecided = |first: &i64| {
@@ -73,7 +73,8 @@ impl Producers {
         }
     }
 
-    /// Takes over the later batches that `read` has at offsets that `is_unseen` names, so that their retries are recognized.
+    /// Copies newer batches from `read` if `is_unseen` is true for their offset, so that their retries are recognized as
+    /// duplicates.
     pub fn catch_up(&mut self, read: &Producers, is_unseen: impl Fn(i64) -> bool) {
         for (id, found) in &read.states {
             for batch in found.batches.iter().filter(|batch| is_unseen(batch.last_offset)) {
@@ -108,8 +109,8 @@ impl Producers {
         }
     }
 
-    /// Copies the epochs that markers have set, if the log has no marker to tell them. The marker may be one that the
-    /// truncation removes. That does no harm: its coordinator has fenced the older epochs in any case.
+    /// Copies the epochs that markers have set, if no marker for them is left in the log. The marker may be one that the truncation
+    /// removes. That does no harm, because its coordinator has fenced the older epochs in any case.
     fn keep_fences(&mut self, before: &Producers) {
         for (id, known) in before.states.iter().filter(|(_, known)| known.coordinator_epoch >= 0) {
             match self.states.get_mut(id) {
@@ -118,7 +119,7 @@ impl Producers {
                 }
                 Some(_) => {}
                 None if known.batches.is_empty() => drop(self.states.insert(*id, known.clone())),
-                // A producer without an entry may go on with any sequence number, and this one's is not known.
+                // Its sequence number at the new end is unknown. Without an entry, the producer may continue with any number.
                 None => {}
             }
         }

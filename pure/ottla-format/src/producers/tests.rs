@@ -346,7 +346,8 @@ fn retries_of_deleted_batches_are_recognized_after_a_truncation() {
     assert!(rebuilt.check(&at(6), BatchOrigin::Client).is_err());
 }
 
-/// Goal: a truncation begins with the producers of a checkpoint. Batches between that and the log start count too.
+/// Goal: after a truncation, the state is rebuilt starting from a checkpoint. Deleted batches between that checkpoint and the log
+/// start offset must still be recognized as duplicates.
 #[test]
 fn deleted_batches_behind_a_checkpoint_are_recognized_after_a_truncation() {
     for (epoch, surviving) in [(0, 4..5), (0, 5..5), (1, 5..5)] {

@@ -1,4 +1,4 @@
-//! Properties of the plan, and an example for each rule.
+//! Tests of retention: properties of the plan, and an example for each rule.
 
 use proptest::prelude::*;
 

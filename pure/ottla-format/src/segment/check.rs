@@ -1,6 +1,7 @@
-//! Walks through a segment, checks each batch, and goes on behind damage. Pure.
+//! Iterates over a segment, checks each batch, and continues after damaged bytes. Pure.
 //!
-//! A batch's CRC omits its offset, length, leader epoch and magic. Its neighbours and the log's epochs vouch for these.
+//! A batch's CRC does not cover its offset, length, leader epoch and magic byte. These fields are checked against the neighbouring
+//! batches and the log's leader epochs.
 
 use std::io;
 use std::ops::Range;
@@ -20,23 +21,23 @@ pub enum SegmentPart {
     Damaged(DamagedPart),
 }
 
-/// The bytes between two whole batches.
+/// Damaged bytes between two valid batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DamagedPart {
     pub bytes: Range<u64>,
     /// The offsets between these batches. A compacted log may have had only some of them.
     pub offsets: Range<i64>,
-    /// The right bytes, if they are one batch that is damaged only in the fields outside its CRC.
+    /// The repaired batch, if the bytes are a single batch that is damaged only in fields that its CRC does not cover.
     pub mended: Option<(BatchHeader, Bytes)>,
 }
 
-/// A walk whose memory is one read, or one whole batch.
+/// An iterator over a segment's parts. It holds one read buffer or one valid batch in memory, whichever is larger.
 #[derive(Debug)]
 pub struct CheckedWalk {
     position: u64,
     /// The offsets that the remaining batches may have.
     offsets: Range<i64>,
-    /// The log's leader epochs. They say nothing of batches before the first.
+    /// The log's leader epochs. Batches before the first entry are not checked against them.
     epochs: Vec<EpochEntry>,
     previous_epoch: Option<i32>,
     window: Bytes,
@@ -118,7 +119,7 @@ impl CheckedWalk {
         if header.base_offset == self.offsets.start {
             return Ok(Some(header));
         }
-        // Compaction leaves such holes too, so the next batch is the witness.
+        // The offset jumps ahead. Compaction causes that too, so accept the batch unless it overlaps the next one.
         let next = self.header_at(source, after)?.filter(|next| self.is_within(next));
         Ok(next.is_none_or(|next| next.base_offset >= header.next_offset()).then_some(header))
     }
@@ -127,7 +128,8 @@ impl CheckedWalk {
         self.offsets.start <= header.base_offset && header.last_offset() < self.offsets.end
     }
 
-    /// Damage does not give two neighbours the same wrong epoch. The log may have forgotten theirs.
+    /// Whether the batch's leader epoch is plausible. One that contradicts the epoch cache is accepted if a neighbouring batch has
+    /// it too: damage does not give two batches the same wrong epoch, but the cache may have lost it.
     fn has_right_epoch(
         &mut self,
         source: &impl ReadAt,
@@ -142,12 +144,12 @@ impl CheckedWalk {
         Ok(next.is_some_and(|next| next.partition_leader_epoch == epoch))
     }
 
-    /// The epoch that the log has for a batch, if the batch has another one.
+    /// The epoch that the epoch cache has for this batch, if it differs from the batch's own.
     fn other_epoch(&self, header: &BatchHeader) -> Option<i32> {
         contradicted_epoch(&self.epochs, header)
     }
 
-    /// The position and first offset of the next whole batch behind the damage, or the ends of the segment.
+    /// The position and base offset of the next valid batch after the damage. Without one, the segment's size and end offset.
     fn find_whole(&mut self, source: &impl ReadAt) -> io::Result<(u64, i64)> {
         let declared = self
             .header_at(source, self.position)?
@@ -174,7 +176,7 @@ impl CheckedWalk {
         }
     }
 
-    /// The first offset of a whole batch at `at` that leaves an offset to the damage before it.
+    /// The base offset of the batch at `at`, if it is valid and leaves at least one offset for the damaged bytes before it.
     fn whole_at(&mut self, source: &impl ReadAt, at: u64) -> io::Result<Option<i64>> {
         let header =
             self.ordered_header(source, at)?.filter(|one| one.base_offset > self.offsets.start);
@@ -183,7 +185,8 @@ impl CheckedWalk {
         Ok(is_whole.then_some(header.base_offset))
     }
 
-    /// The CRC proves that these bytes are one batch. Its place then gives the other fields.
+    /// Repairs the header fields that the CRC does not cover. If the CRC shows that `bytes` are exactly one batch, its length,
+    /// offset and leader epoch follow from its place in the log.
     fn mend(
         &mut self,
         source: &impl ReadAt,
@@ -216,7 +219,8 @@ impl CheckedWalk {
         let old = self.bytes_at(source, bytes.start, size)?;
         let Some(records) = old.get(BATCH_HEADER_SIZE..size) else { return Ok(None) };
         let new = [&header.to_bytes(), records].concat();
-        // Unchanged bytes would be found again. Only the offsets of two neighbours contradict each other then.
+        // If nothing changed, the fault is that two neighbours have conflicting offsets. That is no repair: the next check would
+        // report the same damage.
         Ok((new != old[..size] && header.verify_crc(&new).is_ok()).then(|| (header, new.into())))
     }
 
@@ -264,7 +268,8 @@ impl CheckedWalk {
     }
 }
 
-/// The epoch that `epochs` have for a batch, if the batch has another one. Old formats and fillers of gaps have none.
+/// The epoch that `epochs` have for a batch, if it differs from the batch's own. Batches without an epoch or without records are
+/// never contradicted.
 pub fn contradicted_epoch(epochs: &[EpochEntry], header: &BatchHeader) -> Option<i32> {
     let own = header.partition_leader_epoch;
     let begun = epochs.partition_point(|entry| entry.start_offset <= header.base_offset);

@@ -20,7 +20,7 @@ pub struct BatchRun {
     pub range: Range<u64>,
     /// The offset after the last batch. Without batches, the requested offset.
     pub next_offset: i64,
-    /// Offsets are missing from the requested one on.
+    /// The batches skip some offsets at or after the requested one.
     pub has_gap: bool,
     /// The first batch, the last one, and each with another leader epoch than the one before it.
     pub edges: Vec<BatchHeader>,

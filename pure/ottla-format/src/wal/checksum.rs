@@ -1,8 +1,8 @@
-//! The checksum of a group: CRC-32C, built entry by entry.
+//! The checksum of a WAL group (one write to the write-ahead log): CRC-32C, built entry by entry.
 //!
-//! A batch brings the CRC of nearly all its bytes, and the broker has just checked it. The CRC of two pieces follows from
-//! theirs: that of the first is multiplied by x^(8 * length of the second), modulo the polynomial. So the records are
-//! not read a second time.
+//! A batch already has a CRC of nearly all its bytes, which the broker has just checked. The CRC of two concatenated pieces can be
+//! computed from their CRCs: that of the first is multiplied by x^(8 * length of the second), modulo the polynomial. So the records
+//! are not read a second time.
 
 use ottla_protocol::records::{BatchHeader, crc32c};
 
@@ -15,7 +15,7 @@ impl Checksum {
         if !(4..=COPIED_BYTES_MAX).contains(&bytes.len()) {
             return self.join(crc32c(bytes), bytes.len());
         }
-        // A CRC goes on from an earlier one if that is added to its first four bytes.
+        // XORing the previous CRC into the first four bytes continues that CRC over these bytes.
         let mut copy = [0; COPIED_BYTES_MAX];
         copy[..bytes.len()].copy_from_slice(bytes);
         for (byte, earlier) in copy.iter_mut().zip(self.0.to_le_bytes()) {
@@ -64,9 +64,10 @@ impl Checksum {
 
 /// The CRC of a batch covers its bytes from here on.
 const COVERED_FROM: usize = 21;
-/// Fewer bytes are read more quickly than joined.
+/// For smaller batches, checksumming the bytes again is faster than combining CRCs.
 const JOINED_BYTES_MIN: usize = 256;
-/// The header of a group, and the bytes of an entry before those of its batch's CRC, are copied more quickly than joined.
+/// Up to this size, copying the bytes is faster than combining CRCs. It covers a group header, and the part of an entry before the
+/// bytes under its batch's CRC.
 const COPIED_BYTES_MAX: usize = 64;
 
 /// The polynomial of CRC-32C. As in the CRC, the highest bit stands for x^0.
@@ -140,7 +141,7 @@ mod tests {
 
     use super::Checksum;
 
-    /// Goal: every byte of a length is used.
+    /// Goal: combining CRCs is right for lengths that use each of the four length bytes.
     #[test]
     fn two_pieces_have_the_checksum_of_the_whole() {
         let bytes: Vec<u8> = (0..0x0102_0400_u32).map(|at| (at ^ at >> 9) as u8).collect();

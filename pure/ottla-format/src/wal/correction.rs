@@ -1,4 +1,4 @@
-//! Corrects a single flipped bit in a group, which is often the only copy of its records.
+//! Corrects a single flipped bit in a WAL group (one write to the write-ahead log), which is often the only copy of its records.
 //!
 //! Two valid groups of one length differ in at least four bits under CRC-32C. So one flipped bit has exactly one correction, and
 //! two flipped bits have none. A torn write may look like a flipped bit by chance, so the batches of a corrected group must also

@@ -1,6 +1,6 @@
 //! One entry of the write-ahead log: a head of 32 bytes, then the payload. See docs/storage-format.md.
 //!
-//! An entry has no checksum of its own: its group has one.
+//! An entry has no checksum of its own: the WAL group that contains it has one.
 
 use bytes::Bytes;
 
@@ -26,22 +26,22 @@ pub enum EntryKind {
     LogStart = 5,
     /// Leader epoch `extra` begins at `offset`.
     Epoch = 6,
-    /// Removes all records. The next one gets `offset`. If `extra` is [`TIERED`], the payload has the log's start in the tier,
-    /// and its epochs and producers up to `offset`.
+    /// Removes all records. The next record gets `offset`. If `extra` is [`TIERED`], the payload has the log start offset in tiered
+    /// storage, and the leader epochs and producers up to `offset`.
     Restart = 7,
-    /// Records below `offset` are committed. From here on, followers move the high watermark (`extra` 1) or this disk
-    /// alone (0).
+    /// Records below `offset` are committed. From here on, the high watermark depends on the followers (`extra` 1), or only on this
+    /// disk (0).
     Commit = 8,
     /// From here on, the log is a copy of the replica in another directory (`extra` 1) or the replica itself (0).
     /// `offset` counts the replica's moves; see `checkpoint::CopyState`.
     Move = 9,
-    /// The records below `extra` lie in the partition's segments, and so do later ones without an entry if `extra` is
-    /// [`OPEN_END`]. `offset` is the first of them. Takes the place of appends: the payload says how many bytes more
-    /// they had.
+    /// A direct append: the records from `offset` to `extra` were written to the partition's segments instead of the write-ahead
+    /// log. If `extra` is [`OPEN_END`], so are later records, without further entries. The payload says how many more bytes the
+    /// equivalent `Append` entries would have taken, so that positions advance by the same amount.
     ///
-    /// With number 0, it takes the place of appends to partitions that have such an entry with an open end.
+    /// With log number 0, the entry only advances the position, for direct appends to partitions that have an open end.
     Stored = 10,
-    /// The log's records from `offset` to its local start are in the tier. The payload has their leader epochs.
+    /// The records from `offset` to the local log start offset are in tiered storage. The payload has their leader epochs.
     Tier = 11,
 }
 
@@ -130,7 +130,7 @@ pub fn entries(payload: &Bytes, start_lsn: u64) -> Result<Vec<WalEntry>, String>
     Ok(found)
 }
 
-/// The payload of a [`EntryKind::Stored`] entry: how many bytes the entries in its place had more than it has.
+/// Decodes the payload of an [`EntryKind::Stored`] entry: how many more bytes the equivalent `Append` entries would have taken.
 fn elsewhere_bytes(payload: &[u8]) -> Result<u64, String> {
     let bytes = payload.try_into().map_err(|_| "a stored entry has a payload of another size")?;
     Ok(u64::from_be_bytes(bytes))

@@ -1,4 +1,4 @@
-//! The content of `wal/epoch`, which names the newest session.
+//! The file `wal/epoch`, which has the newest WAL epoch. Each startup of a data directory begins a new epoch.
 
 use ottla_protocol::records::crc32c;
 

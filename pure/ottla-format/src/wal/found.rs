@@ -1,4 +1,4 @@
-//! The files and the valid groups of a write-ahead log, as a start finds them.
+//! Finds the valid WAL groups in the files of a write-ahead log at startup. A WAL group is the entries of one write.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::correction::{CorrectedBit, correct};
 use super::group::{GROUP_ALIGNMENT, GroupHeader, HEADER_BYTES, WalSession};
 
-/// A small file that names the newest file of a session.
+/// A small file that names the newest WAL file of an epoch, so that startup notices if that file is lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewestNote {
     pub epoch: u64,
@@ -82,7 +82,7 @@ pub fn groups(session: &WalSession, bytes: &[u8], file: usize, from_lsn: u64) ->
                 position += header.padded_bytes as usize;
                 expected_at = position;
             }
-            // This group is torn, or from an earlier session, or was never written. A valid one may follow.
+            // This group is torn, or from an earlier WAL epoch, or was never written. A valid one may follow.
             _ => position += GROUP_ALIGNMENT,
         }
     }

@@ -1,8 +1,8 @@
-//! A group: the unit of one write to the write-ahead log. It has a header of 64 bytes with the checksum, the entries,
-//! and zeroes up to the next boundary. See docs/storage-format.md.
+//! A WAL group: the unit of one write to the write-ahead log. It has a header of 64 bytes with the checksum, the entries, and
+//! zeroes up to the next boundary. See docs/storage-format.md.
 //!
-//! A group is valid only if its directory, epoch, position and checksum match. Old groups in a recycled file are
-//! therefore never read as new ones.
+//! A group is valid only if its directory, epoch, position and checksum match. Old groups in a recycled file are therefore never
+//! read as new ones.
 
 use ottla_plant::{Plant, planted};
 use ottla_protocol::Uuid;
@@ -23,7 +23,7 @@ const VERSIONS: [u16; 2] = [2, VERSION];
 /// The checksum covers the header from here on, after the payload.
 pub(super) const CHECKED_FROM: usize = 12;
 
-/// One session of a data directory: the time from one start to the next.
+/// Identifies a WAL epoch: the writes to one data directory from one startup to the next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WalSession {
     pub directory: Uuid,
@@ -36,12 +36,12 @@ pub struct WalSession {
 pub struct GroupHeader {
     /// The position of the first payload byte in the stream of entries.
     pub start_lsn: u64,
-    /// The durable position when the group was written: `durable_lsn <= start_lsn`.
+    /// The position up to which the write-ahead log was durable when this group was written: `durable_lsn <= start_lsn`.
     pub durable_lsn: u64,
     pub payload_bytes: u32,
     /// Distance from this group's first byte to that of the next one.
     pub padded_bytes: u32,
-    /// Bytes of the stream that lie in segments instead; see [`super::entry::EntryKind::Stored`].
+    /// Bytes that count towards the position but were appended directly to segments; see [`super::entry::EntryKind::Stored`].
     pub elsewhere_bytes: u32,
 }
 
@@ -69,7 +69,7 @@ impl GroupHeader {
         head
     }
 
-    /// Parses the group at the beginning of `bytes`. `None` if it is not a valid group of this session.
+    /// Parses the group at the beginning of `bytes`. `None` if it is not a valid group of this WAL epoch.
     pub fn parse(session: &WalSession, bytes: &[u8]) -> Option<GroupHeader> {
         let (head, rest) = bytes.split_first_chunk()?;
         let header = GroupHeader::parse_unchecked(session, head)?;
@@ -77,7 +77,7 @@ impl GroupHeader {
         (syndrome(head, payload) == 0 || planted(Plant::TornGroupAccepted)).then_some(header)
     }
 
-    /// Parses a header of this session, without a look at its checksum.
+    /// Parses a header of this WAL epoch, without verifying the checksum.
     pub(super) fn parse_unchecked(
         session: &WalSession,
         head: &[u8; HEADER_BYTES],
@@ -103,7 +103,7 @@ impl GroupHeader {
     }
 }
 
-/// The bits in which the stored checksum differs from that of the group's bytes. Zero for a whole group.
+/// The bits in which the stored checksum differs from the computed one. Zero for an intact group.
 pub(super) fn syndrome(head: &[u8; HEADER_BYTES], payload: &[u8]) -> u32 {
     let mut checksum = Checksum::default();
     checksum.update(payload);

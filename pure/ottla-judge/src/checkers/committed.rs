@@ -10,7 +10,7 @@ use crate::event::{Event, RecordPlace, UNKNOWN, What};
 use crate::names::Name;
 use crate::verdict::FoundViolations;
 
-/// Number of replaced commits that are kept for responses that took long to arrive.
+/// The number of superseded commits to remember, because a delayed offset fetch may still return one of them.
 const REPLACED_MAX: usize = 1000;
 /// Response if no offset is committed.
 const NOTHING: i64 = -1;

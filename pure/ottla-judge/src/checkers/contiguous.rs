@@ -1,6 +1,6 @@
-//! Offsets have no gaps between the start and the end of the closing read.
+//! Checks that the offsets have no gaps when the whole log is read at the end of a run.
 //!
-//! Source: in Kafka only compaction and transactions leave gaps. A size-limited fetch once jumped to the next segment.
+//! In Kafka, only compaction and transactions leave gaps. This catches a size-limited fetch that skips to the next segment.
 
 use crate::case::JudgedHistory;
 use crate::verdict::FoundViolations;

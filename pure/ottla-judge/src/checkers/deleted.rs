@@ -1,7 +1,5 @@
-//! Deleted records stay deleted.
-//!
-//! Source: a restart that lost the new log start of DeleteRecords (KIP-107's low watermark). Only requests that were
-//! sent after the acknowledged deletion count.
+//! Checks that deleted records stay deleted, for example that a restart keeps the log start offset that DeleteRecords set
+//! (KIP-107). Only fetches that were sent after the deletion was acknowledged count.
 
 use crate::case::JudgedHistory;
 use crate::event::UNKNOWN;

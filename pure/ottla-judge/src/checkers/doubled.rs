@@ -1,8 +1,9 @@
-//! A value of an idempotent producer is in the log only once, however often it was sent.
+//! Checks that a value of an idempotent producer is in the log only once, however often it was sent.
 //!
 //! Sources: KIP-98, KAFKA-6683, KAFKA-9144; a broker that remembered only one of five batches in flight.
 //!
-//! `docs/known-limits.md` has the one exception: the first copy was deleted, and a replica has begun its log anew behind it.
+//! There is one known exception: the first copy was deleted, and a replica then restarted its log after that offset, so that it has
+//! no state for the producer.
 
 use crate::case::JudgedHistory;
 use crate::event::{RecordPlace, What};
@@ -32,7 +33,8 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
     }
 }
 
-/// Whether the record at `first` was deleted, and a replica began its log between the two offsets before anybody saw `second`.
+/// Whether the exception applies: the record at `first` was deleted, and a replica restarted its log between the two offsets before
+/// any client saw `second`.
 fn is_forgotten(
     case: &JudgedHistory<'_>,
     place: RecordPlace<Name>,

@@ -1,7 +1,6 @@
-//! An offset never has two records.
+//! Checks that an offset never has two different records, in acknowledgements, in fetches or in the final read of the log.
 //!
-//! Sources: KIP-101, KIP-279, KAFKA-6361, KAFKA-7866; Jepsen's "inconsistent offsets". This covers
-//! acknowledgements, consumers and the closing read.
+//! Sources: KIP-101, KIP-279, KAFKA-6361, KAFKA-7866; Jepsen's "inconsistent offsets".
 
 use crate::case::JudgedHistory;
 use crate::verdict::FoundViolations;

@@ -1,7 +1,6 @@
 //! A partition has one owner in each generation of a group.
 //!
-//! Sources: the classic group protocol, in which one leader assigns all partitions of a generation; KAFKA-14422 (row
-//! 25).
+//! Sources: the classic group protocol, in which one leader assigns all partitions of a generation; KAFKA-14422.
 
 use std::collections::BTreeMap;
 

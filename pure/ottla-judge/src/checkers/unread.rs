@@ -15,7 +15,7 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
         reads.sort_unstable();
         reads.dedup();
         for (o, v) in reads {
-            // `one_value` reports another value at this offset.
+            // If the offset has another value instead, the checker `one_value` reports that.
             if facts.final_at(o).is_none() && !case.may_be_deleted(at, facts, o) {
                 let (at, v) = (case.place(at), case.text(v));
                 found.add(|| format!("{at}: a consumer got {v} at {o}, but the record is lost"));

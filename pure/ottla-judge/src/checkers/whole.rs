@@ -1,7 +1,7 @@
-//! Consumers get all records of a transaction, or none.
+//! Checks that consumers get all records of a transaction, or none.
 //!
-//! Sources: KIP-98; a transaction that was half committed after an election, and one that a late marker cut in two
-//! (Redpanda 6019 and 1384).
+//! Sources: KIP-98; a transaction that was half committed after an election, and one that a late marker cut in two (Redpanda 6019
+//! and 1384).
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::event::{RecordPlace, What};
 use crate::names::Name;
 use crate::verdict::FoundViolations;
 
-/// A value that the closing read has found, and one that it has not although nothing was deleted there.
+/// Of one transaction: a value that the final read found, and a value that it did not find although nothing was deleted.
 #[derive(Default)]
 struct Halves {
     there: Option<Name>,
@@ -44,7 +44,7 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
     }
 }
 
-/// Whether the closing read covers the partition, and nothing was deleted from it.
+/// Whether the final read covers the partition, and nothing was deleted from it.
 fn is_complete(case: &JudgedHistory<'_>, at: RecordPlace<Name>) -> bool {
     let is_kept = |at: &RecordPlace<Name>| {
         !case.deleted_topics.contains(&(at.topic, at.id)) && case.topic(at.topic).keep.is_none()

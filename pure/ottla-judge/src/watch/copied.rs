@@ -1,12 +1,12 @@
-//! A copy that is made with transactions has each committed original once, in the same order, up to the offset that was
-//! committed with the copies.
+//! Checks a transactional read-process-write loop: its output has each committed input record exactly once and in order, up to the
+//! input offset that was committed with the output.
 //!
 //! Sources: KIP-447; Jepsen's "aborted read" and duplicates in Redpanda 21.10; KAFKA-17507.
 
 use super::violation;
 use crate::verdict::Violation;
 
-/// Stands between a copy's own name and the value of its original.
+/// Separates a copied record's own name from the value of its original.
 pub const COPY_SIGN: char = '>';
 
 /// Compares a partition with its copy.

@@ -1,7 +1,7 @@
-//! After all faults have ended, replicas have the same bytes and nodes the same metadata.
+//! Checks that after all faults have ended, replicas have the same bytes and nodes the same metadata.
 //!
-//! Sources: KIP-279 (two fast failovers), KIP-595; an observer that never got past a batch of many records, and an ISR
-//! change that never reached a dedicated controller (late bugs of another broker).
+//! Sources: KIP-279 (two fast failovers), KIP-595. This also catches an observer that never gets past a batch of many records, and
+//! an ISR change that never reaches a dedicated controller.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

@@ -1,7 +1,7 @@
-//! A high watermark never falls: neither at a leader within its epoch, nor in the responses of one process.
+//! Checks that a high watermark never falls: neither at a leader within its epoch, nor in the responses of one process.
 //!
-//! Sources: KIP-101, KIP-207 (monotonic reads after failover), KAFKA-2334; a new leader of another broker that started
-//! with high watermark 0.
+//! Sources: KIP-101, KIP-207 (monotonic reads after failover), KAFKA-2334. This catches a new leader that starts with a high
+//! watermark of 0.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! An acknowledged record that nobody destroyed is served or set aside, also after an operator's mistake.
+//! Checks that an operator's mistake loses no acknowledged record: unless the operator removed its last copy, each is still served
+//! or is kept in a `-stray` folder (*set aside*).
 //!
 //! Sources: KIP-966 (the last replica standing), KAFKA-1211 (a truncation removes committed records).
 
@@ -13,7 +14,7 @@ use crate::verdict::Violation;
 pub struct Kept {
     /// Values whose last copy the operator has removed.
     pub destroyed: BTreeSet<String>,
-    /// Records that were acknowledged in this time may be set aside. All others must be served.
+    /// Records that were acknowledged in this time range may be in a `-stray` folder instead. All others must be served.
     pub at_risk: Range<u64>,
 }
 

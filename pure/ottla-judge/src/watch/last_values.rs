@@ -1,7 +1,7 @@
-//! A compacted log keeps the last committed value of every key at its offset, and shows nothing that was aborted.
+//! Checks that a compacted log keeps the last committed value of every key at its offset, and shows nothing that was aborted.
 //!
-//! Sources: Redpanda 6664 (an aborted record replaced a committed one), 16295 (aborted records became visible) and 3617
-//! (offsets moved).
+//! Sources: Redpanda 6664 (an aborted record replaced a committed one), 16295 (aborted records became visible) and 3617 (offsets
+//! moved).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -55,9 +55,8 @@ impl Files {
 pub struct SameFiles;
 
 impl SameFiles {
-    /// Compares the replicas of one partition, in the part of `promised` that all of them have. Below the log start
-    /// replicas may differ, because one may keep records that it never had to truncate. Replicas without batches are
-    /// ignored.
+    /// Compares the replicas of one partition, in the part of `promised` that all of them have. Below the log start offset,
+    /// replicas may differ, because one may keep records that it never had to truncate. Replicas without batches are ignored.
     pub fn all(
         what: &str,
         by_node: &BTreeMap<NodeNumber, Files>,

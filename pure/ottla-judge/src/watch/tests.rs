@@ -1,4 +1,4 @@
-//! Each check accepts correct states and reports wrong ones.
+//! Tests of the replication invariant checks: each accepts correct states and reports wrong ones.
 
 use std::collections::BTreeMap;
 

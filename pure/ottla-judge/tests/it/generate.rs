@@ -1,4 +1,4 @@
-//! Correct histories: a model of one broker, and clients that get its correct responses.
+//! Generates random client histories without violations, from a model of one correct broker and its clients.
 
 use ottla_judge::{Event, History, RecordPlace, What};
 use ottla_random::SplitMix;

@@ -1,4 +1,4 @@
-//! Histories as JSON lines.
+//! Tests of reading and writing client histories as JSON lines.
 
 use ottla_judge::lines::line;
 use ottla_judge::{History, judge};

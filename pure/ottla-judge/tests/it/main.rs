@@ -1,4 +1,4 @@
-//! Tests of the judge: correct histories, and the same with planted anomalies.
+//! Tests of the history checker, with correct histories and with anomalies injected into them.
 
 mod generate;
 mod lines;

@@ -1,4 +1,4 @@
-//! The judge finds every planted anomaly, and none in correct histories.
+//! Tests that the history checker finds every injected anomaly, and none in correct histories.
 
 use ottla_judge::{Event, What, judge, promises};
 use ottla_random::SplitMix;
@@ -78,12 +78,12 @@ fn insert(events: &mut Vec<Owned>, dice: &mut SplitMix, what: What<String>) -> b
     true
 }
 
-/// Whether the closing read has found a record of the topic without transactions.
+/// Whether the event is a record that the final read found in the topic without transactions.
 fn is_final(event: &Owned) -> bool {
     matches!(&event.what, What::Final { at, .. } if at.topic == "t")
 }
 
-/// Whether `is` holds for any event and the value at `at` of the closing read.
+/// Whether `is` holds for any event, together with the value that the final read found in event number `at`.
 fn any_event(events: &[Owned], at: usize, is: impl Fn(&Owned, &str) -> bool) -> bool {
     match &events[at].what {
         What::Final { v, .. } => events.iter().any(|event| is(event, v)),
@@ -91,7 +91,7 @@ fn any_event(events: &[Owned], at: usize, is: impl Fn(&Owned, &str) -> bool) -> 
     }
 }
 
-/// Removes the last record of a partition from the closing read, if `is` holds for its value.
+/// Removes the last record of a partition from the final read, if `is` holds for its value.
 fn remove_last(events: &mut Vec<Owned>, is: impl Fn(&Owned, &str) -> bool) -> bool {
     for end in (1..events.len()).rev() {
         if matches!(events[end].what, What::End { .. }) && any_event(events, end - 1, &is) {
@@ -106,7 +106,8 @@ fn remove_last(events: &mut Vec<Owned>, is: impl Fn(&Owned, &str) -> bool) -> bo
 }
 
 fn lose(events: &mut Vec<Owned>, _dice: &mut SplitMix) -> bool {
-    // A value with a duplicate is not lost if one copy is. A value without a known offset may have been deleted.
+    // Skip the producer that may write duplicates, because another copy could survive. Also skip values without a known offset,
+    // because they may have been deleted.
     remove_last(events, |event, v| {
         matches!(&event.what, What::Ack { v: acked, o, .. } if acked == v && *o >= 0)
             && event.who != "p3"
@@ -143,7 +144,7 @@ fn give_another_value(events: &mut [Owned], dice: &mut SplitMix) -> bool {
     true
 }
 
-/// The closing read finds a record again, after another record of the same producer.
+/// Makes the final read find a record a second time, after another record of the same producer.
 fn append_again(events: &mut Vec<Owned>, dice: &mut SplitMix, is: impl Fn(&str) -> bool) -> bool {
     let by = |v: &str| v.split(':').next().is_some_and(&is);
     let Some(at) =
@@ -163,7 +164,7 @@ fn append_again(events: &mut Vec<Owned>, dice: &mut SplitMix, is: impl Fn(&str) 
     append(events, &place.topic, &place.id, place.p, &v)
 }
 
-/// The closing read finds one more record.
+/// Makes the final read find one more record.
 fn append(events: &mut Vec<Owned>, topic: &str, id: &str, p: i32, v: &str) -> bool {
     for event in events.iter_mut() {
         if let What::End { at, end, .. } = &mut event.what
@@ -247,7 +248,7 @@ fn own_twice(events: &mut Vec<Owned>, dice: &mut SplitMix) -> bool {
     insert(events, dice, what)
 }
 
-/// The closing read lacks one of the two records of a transaction.
+/// Removes one of the two records of a transaction from the final read.
 fn halve(events: &mut Vec<Owned>, dice: &mut SplitMix) -> bool {
     let is_half =
         |event: &Owned| matches!(&event.what, What::Final { at, .. } if at.topic == "ledger");

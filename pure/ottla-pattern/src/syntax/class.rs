@@ -1,5 +1,5 @@
-//! Classes in square brackets, and the other case of letters. Rust's `(?i)` would also take the Kelvin sign for a `k`,
-//! so it is kept for classes that reach beyond ASCII.
+//! Translates character classes in square brackets, and case-insensitive matching. Rust's `(?i)` would also match the Kelvin sign
+//! for a `k`, so it is used only for classes that reach beyond ASCII.
 
 use std::fmt::Write as _;
 
@@ -7,12 +7,12 @@ use super::escape::EscapeMeaning;
 use super::{PatternReader, Translated};
 use crate::cursor::{PatternCursor as _, by_number};
 
-/// Most classes inside each other.
+/// The limit for the nesting of classes.
 const DEPTH_MAX: usize = 32;
 const UNCLOSED: &str = "missing closing ]";
 
 impl PatternReader<'_> {
-    /// Reads a class, behind its bracket.
+    /// Reads a class, after its opening bracket.
     pub(super) fn class(&mut self) -> Translated {
         let mut is_wide = false;
         let class = self.nested_class(0, &mut is_wide)?;
@@ -71,7 +71,8 @@ impl PatternReader<'_> {
         self.posix_class(name, is_negated).map(Some).ok_or(BAD_RANGE)
     }
 
-    /// A hyphen behind a class such as `\w` begins no range, so the next call reads it as itself.
+    /// Reads one member of a class, or a range. A hyphen after a class such as `\w` begins no range, so the next call reads it as a
+    /// literal.
     fn member_or_range(&mut self, is_wide: &mut bool) -> Translated {
         let first = match self.member()? {
             EscapeMeaning::Character(first) => first,

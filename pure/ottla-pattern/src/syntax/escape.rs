@@ -15,7 +15,7 @@ const POSIX_NAMES: &str =
     "alnum alpha ascii blank cntrl digit graph lower print punct space upper word xdigit";
 
 impl PatternReader<'_> {
-    /// Reads an escape, behind its backslash.
+    /// Reads an escape, after its backslash.
     pub(super) fn escape(&mut self) -> Translated<EscapeMeaning> {
         let is_java = self.is_java();
         let before = self.rest;

@@ -1,4 +1,4 @@
-//! Both dialects against the recorded answers of Java and RE2/J (`facts/Facts.java`), and their limits.
+//! Tests both dialects against the recorded answers of Java and RE2/J (`facts/Facts.java`), and tests their limits.
 
 #![allow(clippy::unwrap_used)]
 

@@ -22,8 +22,8 @@ fn founder(config: &BrokerConfig) -> Option<String> {
     set.endpoint(NodeId(4), "CONTROLLER").map(host_and_port)
 }
 
-/// Goal: an address that is valid on this machine only never gets into the set of voters. (A wildcard listener once
-/// put 127.0.0.1 there.) Without a usable address the quorum has this node as its only voter, and others cannot join.
+/// Goal: an address that is valid only on this machine, such as 127.0.0.1, never gets into the voter set. Without a usable address,
+/// the quorum has this node as its only voter, and others cannot join.
 #[test]
 fn a_wildcard_address_is_never_a_voters_address() {
     let listeners = ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093");

@@ -68,8 +68,7 @@ fn all_logs_must_be_empty_at_one_moment() {
     assert_eq!(of_first(&reports, 1_600), Wait, "no report for a second");
 }
 
-/// Goal: a voter that does not support the question is judged by its own Vote requests. For other voters
-/// these prove nothing.
+/// Goal: a voter that lacks pre-votes is judged by its own Vote requests. For other voters, these requests prove nothing.
 #[test]
 fn vote_requests_count_if_the_question_is_not_supported() {
     let mut reports = reports();

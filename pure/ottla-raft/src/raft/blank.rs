@@ -1,6 +1,6 @@
-//! A blank voter has an empty metadata directory and may have voted before it lost its disk. It asks the
-//! other voters about their logs. It takes part in elections only after it has founded the quorum with them
-//! or caught up with a leader. See [`crate::founding`].
+//! The rules for a *blank* voter: one with an empty metadata directory, which may have voted before it lost its disk. It asks the
+//! other voters about their logs. It takes part in elections only after all voters turned out to be empty, so that they start a new
+//! quorum, or after it has caught up with a leader. See [`crate::founding`].
 
 use crate::action::RaftAction;
 use crate::election::ElectionState;
@@ -11,13 +11,12 @@ use crate::raft::Raft;
 use crate::replica::NodeId;
 use crate::role::RaftRole;
 
-/// Time between the founding and the first election. Until then the other voters learn that they may vote,
-/// too.
+/// The delay before the first election of a new quorum, so that the other voters also learn that they may vote.
 const FIRST_STANDS_MS: i64 = 50;
 
 impl Raft {
-    /// Whether this is a blank voter. There is none if the log names the voters by directory id (KIP-853):
-    /// a node that has lost its disk is then another replica.
+    /// Whether this is a blank voter. That cannot happen if the log names the voters by directory id (KIP-853), because a node that
+    /// has lost its disk is then another replica.
     pub(super) fn is_blank(&self) -> bool {
         self.election.is_blank() && self.kraft_version() == 0 && self.is_voter()
     }
@@ -32,15 +31,16 @@ impl Raft {
         self.is_blank() || epoch < self.votes_from()
     }
 
-    /// Called at the start. An observer has never voted, and a single voter has nobody to ask.
+    /// Ends the blank state at startup if there is nothing to check: an observer has never voted, and a single voter has nobody to
+    /// ask.
     pub(super) fn skip_log_question(&mut self) {
         if self.election.is_blank() && (!self.is_blank() || self.voters.latest().len() == 1) {
             self.election.votes_from = 0;
         }
     }
 
-    /// Sends each voter a pre-vote for an empty log. A voter grants it if its own log is empty and it
-    /// follows no leader. Every implementation of KIP-996 understands that question.
+    /// Asks each voter whether its log is empty, by a pre-vote for an empty log. A voter grants that only if its own log is empty
+    /// and it follows no leader, so this works with every implementation of KIP-996.
     pub(super) fn ask_for_log_state(&mut self, now_ms: i64, out: &mut Vec<RaftAction>) {
         for id in self.other_voters() {
             let vote = Vote {
@@ -56,7 +56,7 @@ impl Raft {
         }
     }
 
-    /// A voter answered the question about its log.
+    /// Handles a voter's answer to [`Raft::ask_for_log_state`].
     pub(super) fn log_state_answered(
         &mut self,
         now_ms: i64,
@@ -68,7 +68,7 @@ impl Raft {
         self.found_quorum(now_ms, out);
     }
 
-    /// Records the length of the candidate's log, which is in its request.
+    /// Records whether the candidate's log is empty, which its Vote request shows.
     pub(super) fn note_candidate(&mut self, now_ms: i64, vote: &Vote, out: &mut Vec<RaftAction>) {
         let id = vote.candidate.id;
         if id != self.me.id && self.voters.latest().contains(&vote.candidate) {
@@ -81,7 +81,7 @@ impl Raft {
         self.reports.outlook(self.me.id, &self.voters.latest().ids(), now_ms)
     }
 
-    /// Founds the quorum if no voter has any records: this voter takes part in elections from then on.
+    /// Starts a new quorum if no voter has any records. This voter takes part in elections from then on.
     fn found_quorum(&mut self, now_ms: i64, out: &mut Vec<RaftAction>) {
         let is_waiting = self.is_blank() && matches!(self.role, RaftRole::Unattached { .. });
         if !is_waiting || self.outlook(now_ms) != Outlook::Found {

@@ -10,7 +10,8 @@ use crate::raft::Raft;
 use crate::role::RaftRole;
 use crate::role::leader::DelayedFetch;
 
-/// Delayed fetches of one replica. With only one, a node and its copy would end each other's wait without a pause.
+/// The limit of delayed fetches per replica. With a limit of one, a node and a clone of it would keep ending each other's wait, in
+/// a busy loop.
 const DELAYED_MAX: usize = 8;
 
 impl Raft {

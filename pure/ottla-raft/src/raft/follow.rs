@@ -35,8 +35,8 @@ impl Raft {
         } else {
             let before = (self.log.end, self.committed);
             self.append_fetched(fetch.batches, out);
-            // Not with an answer that asked for a truncation (KAFKA-14704): this log may still differ from
-            // the leader's.
+            // The high watermark is not taken from a response that asks for a truncation (KAFKA-14704), because this log may still
+            // differ from the leader's.
             self.commit(fetch.high_watermark.min(self.log.end), out);
             if before == (self.log.end, self.committed) && self.applied < self.committed {
                 self.pause_fetches(now_ms);
@@ -78,7 +78,8 @@ impl Raft {
     /// Truncates the records that the leader does not have. Committed ones are never among them.
     fn truncate_to_leader(&mut self, diverging: OffsetAndEpoch, out: &mut Vec<RaftAction>) {
         let to = self.log.truncation(diverging);
-        // A log that begins after the leader's offset has nothing to cut there, and would ask again without end.
+        // If this log begins after the leader's diverging offset, it cannot truncate there and would repeat the fetch forever. So
+        // the lower of the two offsets is checked.
         let agreed = to.min(diverging.offset);
         if agreed < self.ever_committed() {
             return self.report_lost_records(agreed, out);
@@ -88,7 +89,8 @@ impl Raft {
         out.push(RaftAction::Truncate(to));
     }
 
-    /// The leader lacks committed records. This log is better than the leader's and is not truncated.
+    /// Stops the node because the leader lacks committed records. This log is more complete than the leader's, and is not
+    /// truncated.
     fn report_lost_records(&self, to: i64, out: &mut Vec<RaftAction>) {
         let leader = self.election.leader.map_or(-1, |id| id.0);
         let what = format!(
@@ -168,7 +170,7 @@ impl Raft {
             && received > 0
             && copying.position + received <= piece.size;
         if !fits {
-            // The leader has a newer snapshot, or cannot read this one. The next fetch tells.
+            // The leader has a newer snapshot, or cannot read this one. The next Fetch response says what to fetch instead.
             follower.copying = None;
             self.fetched(now_ms);
             return error == ErrorCode::None || error == ErrorCode::SnapshotNotFound;

@@ -1,8 +1,8 @@
-//! The leader's process is gone, as its machine refuses connections. The voters elect a successor at once
-//! instead of after the fetch timeout. That changes when they ask for votes, and nothing about the votes.
+//! Fast failover when the leader's host refuses connections, which means that its process is gone. The voters elect a successor at
+//! once instead of after the fetch timeout. This changes only when they ask for votes, not the rules for voting.
 //!
-//! The report may be wrong, for example if a proxy before the leader restarts. So the election begins with a
-//! pre-vote, which the voters reject that still fetch from the leader.
+//! The report may be wrong, for example if a proxy in front of the leader restarts. So the election begins with a pre-vote, which
+//! is rejected by voters that can still fetch from the leader.
 
 use crate::action::RaftAction;
 use crate::message::Vote;
@@ -10,9 +10,8 @@ use crate::raft::Raft;
 use crate::replica::NodeId;
 use crate::role::RaftRole;
 
-/// Time between the first elections of two voters. All voters learn of the end of a process at the same
-/// moment. If they asked for votes at the same time, each would vote for itself. Far longer than a pre-vote
-/// takes, which needs no disk.
+/// The stagger between the early elections of two voters. All voters learn of the leader's death at the same moment, and if they
+/// asked for votes at once, each would vote for itself. It is far longer than a pre-vote takes, which needs no disk.
 const TURN_MS: i64 = 50;
 
 impl Raft {
@@ -25,7 +24,7 @@ impl Raft {
         }
         let due_ms = now_ms + self.turn_ms(leader);
         if let RaftRole::Follower(follower) = &mut self.role {
-            // From here on it grants pre-votes.
+            // From now on, this replica grants pre-votes.
             follower.has_fetched = false;
             follower.fetch_due_ms = follower.fetch_due_ms.min(due_ms);
             self.missed_in = Some(epoch);
@@ -53,8 +52,8 @@ impl Raft {
         is_leader
     }
 
-    /// Whether this replica asks for votes itself, with as good a log and a lower id than the candidate. If both granted
-    /// each other's pre-vote, they would split the votes.
+    /// Whether this replica has priority over the candidate: it also knows that the leader is gone, and has an equal log and a
+    /// lower id. If both granted each other's pre-vote, they would split the votes.
     pub(super) fn goes_first(&self, vote: &Vote) -> bool {
         self.misses_leader() && self.end() == vote.last && self.me.id < vote.candidate.id
     }

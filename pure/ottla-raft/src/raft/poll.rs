@@ -42,7 +42,7 @@ impl Raft {
             }
             RaftRole::Prospective { .. } => self.give_up_prospect(now_ms, out),
             RaftRole::Leader(_) => self.resign(now_ms, out),
-            // In its old epoch other replicas could take it for the leader that it was.
+            // Move to a new epoch, because in the old one other replicas could still take this replica for the leader.
             RaftRole::Resigned { .. } => {
                 self.become_unattached(now_ms, self.election.epoch + 1, None, out);
             }
@@ -50,7 +50,7 @@ impl Raft {
         true
     }
 
-    /// When the role ends by itself. A leader's ends if no majority fetches from it.
+    /// The time at which the role times out. A leader's role times out if no majority fetches from it.
     fn role_due_ms(&self) -> i64 {
         match &self.role {
             RaftRole::Leader(leader) if leader.is_alone() => i64::MAX,
@@ -145,7 +145,8 @@ impl Raft {
         self.send_to(now_ms, leader, endpoint, request, out);
     }
 
-    /// Any response names the current leader. A blank voter also asks about the logs of the others.
+    /// Looks for the leader. Any request will do, because every response names the current leader. A blank voter asks about the
+    /// other voters' logs, and any other replica fetches.
     fn look_for_leader(&mut self, now_ms: i64, out: &mut Vec<RaftAction>) {
         if self.is_blank() {
             self.ask_for_log_state(now_ms, out);

@@ -159,8 +159,8 @@ impl Raft {
             return None;
         }
         if epoch < self.election.epoch || error == ErrorCode::UnknownLeaderEpoch {
-            // A replica that fetches asks others first, and this one again after a pause. Its leader may have
-            // lost its disk, and would answer the same at once.
+            // A fetching replica backs off from this peer and asks others first. The peer may be its leader that has lost its disk,
+            // and would give the same answer at once.
             return Some(!matches!(self.role, RaftRole::Unattached { .. } | RaftRole::Follower(_)));
         }
         let endpoints = match leader {
@@ -175,8 +175,7 @@ impl Raft {
             let possible = self.learn_leader(now_ms, leader, epoch, endpoints, out);
             return Some(possible && before != (self.election.epoch, self.election.leader));
         }
-        // This replica may know the leader's id without its address. The response shows that the peer it
-        // asked is the leader.
+        // This replica may know the leader's id but not its address, which the response can supply.
         let lacks_leader =
             self.election.leader.is_none() || matches!(self.role, RaftRole::Unattached { .. });
         if leader.is_some() && lacks_leader {
@@ -194,7 +193,7 @@ impl Raft {
         }
     }
 
-    /// The voter knows the leader. Its fetches will show whether it follows.
+    /// Handles a response to BeginQuorumEpoch. There is nothing to record: the voter's fetches will show whether it follows.
     pub(super) fn begin_answered(
         &mut self,
         now_ms: i64,

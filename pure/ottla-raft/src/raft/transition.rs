@@ -246,9 +246,8 @@ impl Raft {
         now_ms + timeout_ms + self.random.below_i64(timeout_ms)
     }
 
-    /// Followers miss their leader at the same moment. The random part keeps them from starting elections
-    /// in the same epoch, which neither would win. It only shortens the timeout, so that it is never longer
-    /// than configured.
+    /// All followers time out at the same moment when the leader dies. The random part keeps them from starting elections in the
+    /// same epoch, which none would win. It only shortens the timeout, so that it is never longer than configured.
     pub(super) fn fetch_due(&mut self, now_ms: i64) -> i64 {
         let timeout_ms = self.settings.fetch_timeout_ms;
         now_ms + timeout_ms - self.random.below_i64((timeout_ms / 4).max(1))

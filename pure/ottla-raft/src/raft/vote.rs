@@ -67,16 +67,14 @@ impl Raft {
         let granted = self.can_grant(now_ms, vote);
         let election_epoch = vote.epoch + i32::from(vote.pre_vote);
         if granted && !self.is_blank() && election_epoch < self.votes_from() {
-            // This voter may not vote before a later epoch. The error tells the candidate of it, and it
-            // tries again there.
+            // This voter may not vote until a later epoch. The error tells the candidate that epoch, so that it tries again there.
             self.become_unattached(now_ms, self.votes_from() - 1, None, out);
             return (ErrorCode::FencedLeaderEpoch, false);
         }
         if granted && !vote.pre_vote && self.election.voted.is_none() {
             let voted = Some(vote.candidate);
             self.set_election(ElectionState { voted, ..self.election.clone() }, out);
-            // The candidate's log is at least as complete as this one. It gets the time of a whole
-            // election.
+            // Restart the election timer, to give the candidate the time of a whole election.
             let due = self.election_due(now_ms);
             if let RaftRole::Unattached { election_due_ms }
             | RaftRole::Prospective { election_due_ms, .. } = &mut self.role
@@ -91,7 +89,8 @@ impl Raft {
         if self.election.has_given_up() || self.is_blank() && !self.may_grant_blank(now_ms, vote) {
             return false;
         }
-        // A voter that has lost its log may not even know that it is one. A new voter catches up before it is added.
+        // A replica with an empty log may be a voter that has lost its disk and does not know it, so it must not vote. This never
+        // blocks a new voter, which catches up before it is added.
         if self.log.end == 0 && !self.is_voter() && vote.last.offset > 0 {
             return false;
         }
@@ -128,7 +127,7 @@ impl Raft {
         }
         if self.is_blank() {
             self.log_state_answered(now_ms, from, granted, out);
-            // Asks it again after a pause.
+            // Back off, and then ask this voter again.
             return false;
         }
         if !granted && matches!(self.role, RaftRole::Prospective { .. }) && self.misses_leader() {

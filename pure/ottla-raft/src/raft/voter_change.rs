@@ -210,8 +210,8 @@ impl Raft {
         self.joins_once = !self.is_voter();
     }
 
-    /// Sends the leader this replica's own request: to join the voters (`auto_join`), or to update itself
-    /// in their set. It does not delay the fetches, because the change is only committed with them.
+    /// Sends the leader this replica's own request: to join the voters (`auto_join`), or to update itself in their set. Fetches
+    /// continue meanwhile, because the change cannot be committed without them.
     pub(super) fn send_own_request(&mut self, now_ms: i64, out: &mut Vec<RaftAction>) {
         self.joins_once &= !self.is_voter();
         if now_ms < self.own_request_due_ms() {
@@ -274,7 +274,7 @@ impl Raft {
         }
     }
 
-    /// The leader answered. If the voter set changed, the log shows it.
+    /// Handles the leader's response to this replica's own request. Any change of the voter set arrives through the log.
     pub(super) fn own_request_answered(
         &mut self,
         now_ms: i64,

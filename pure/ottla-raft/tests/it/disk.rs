@@ -5,7 +5,7 @@ use bytes::Bytes;
 use ottla_raft::message::MetadataBatch;
 use ottla_raft::{ElectionState, LogView, OffsetAndEpoch};
 
-/// Values from here on refer to a voter set in the world.
+/// A record value of `SETS + i` stands for the voter set with index `i` in the simulated world.
 pub(crate) const SETS: u64 = 1 << 62;
 /// Value of the other control records.
 pub(crate) const MARK: u64 = SETS - 1;

@@ -1,5 +1,7 @@
-//! Old voters that return after a recovery may elect a leader in a later epoch. Its log is far shorter. A voter that has lost its
-//! log has forgotten what it acknowledged.
+//! Tests of replicas that meet a leader or candidate with lost records.
+//!
+//! After `recover-quorum`, old voters that return may elect a leader with a later epoch and a far shorter log. And a voter that has
+//! lost its log no longer has the records that it acknowledged.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +39,7 @@ fn observer(log: LogView) -> RaftStart {
     }
 }
 
-/// Whether an observer that has only the recovered snapshot ends after this answer to its fetch.
+/// Whether an observer that has only the snapshot from `recover-quorum` stops after this response to its fetch.
 fn ends(diverging: Option<OffsetAndEpoch>, snapshot: Option<OffsetAndEpoch>) -> bool {
     let mut log = LogView::default();
     log.restart_at(BASE);
@@ -60,7 +62,8 @@ fn a_replica_ends_if_the_leader_is_behind_its_snapshot() {
     assert!(!ends(None, Some(OffsetAndEpoch::new(BASE.offset + 1, EPOCH))));
 }
 
-/// A voter that has lost its disk takes itself for an observer if only the log, or the settings of the others, name the voters.
+/// Goal: a voter that has lost its disk does not vote. It thinks that it is an observer if only the log, or the settings of the
+/// other nodes, name the voters.
 #[test]
 fn a_replica_without_a_log_elects_nobody_who_has_one() {
     for has_log in [false, true] {

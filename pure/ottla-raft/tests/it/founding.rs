@@ -1,5 +1,5 @@
-//! Voters with an empty metadata directory. New ones found a quorum. Those that lost their disks do not
-//! endanger committed records.
+//! Tests of voters with an empty metadata directory: new ones start a quorum, and those that lost their disks do not endanger
+//! committed records.
 
 use ottla_raft::{NodeId, RoleName};
 

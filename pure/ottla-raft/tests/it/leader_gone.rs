@@ -1,4 +1,5 @@
-//! A leader whose process is gone is replaced without a timeout, and a wrong report of that costs no leader.
+//! Tests of fast failover: a leader whose process is gone is replaced without a timeout, and a false report does not depose a
+//! leader.
 
 use ottla_raft::{NodeId, RoleName};
 
@@ -7,7 +8,7 @@ use crate::world::{QUIET, World};
 /// Far below the fetch timeout of 2 s.
 const REPLACED_MS: i64 = 200;
 
-/// The quorum's leader and epoch, and the other voters.
+/// Starts a quorum. Returns it with its leader, the leader's epoch and the other voters.
 fn led(voters: i32, seed: u64) -> (World, NodeId, i32, Vec<NodeId>) {
     let mut world = World::new(seed, voters, 0, QUIET);
     world.run(10_000);
@@ -32,7 +33,7 @@ fn the_voters_replace_a_leader_that_is_gone_at_once_and_without_a_split_vote() {
         if seed % 4 < 2 {
             others.reverse();
         }
-        // Some have the last records, and others do not.
+        // Crash the leader while only some voters have its last records.
         world.propose(leader, 3);
         let for_ms = world.dice.below_i64(6);
         world.run(for_ms);
@@ -41,7 +42,7 @@ fn the_voters_replace_a_leader_that_is_gone_at_once_and_without_a_split_vote() {
         world.run(QUIET.delay_ms);
         for id in &others {
             world.miss_leader(*id);
-            // They do not learn of it at the same time, least of all on busy machines.
+            // The voters do not learn of the crash at the same time, especially on busy machines.
             let later_ms = world.dice.below_i64(if seed % 3 == 0 { 60 } else { 4 });
             world.run(later_ms);
         }

@@ -183,7 +183,7 @@ impl Model for Quorum {
     fn init_states(&self) -> Vec<State> {
         let replica = |id| {
             let disk = Disk::default();
-            // Requests of the start are lost.
+            // The requests that a replica sends at startup are dropped.
             let raft = start(NodeId(id), self.voters, &disk, 0, &mut Vec::new());
             (NodeId(id), Replica { raft, disk, now_ms: 0, open: BTreeMap::new() })
         };

@@ -1,4 +1,4 @@
-//! One rule of KRaft per test.
+//! Tests of basic KRaft rules in a simulated quorum, one rule per test.
 
 use ottla_raft::{NodeId, RaftEvent, RoleName};
 

@@ -65,7 +65,7 @@ fn every_voter_must_have_reported_its_directory() {
     world.run(5_000);
     world.crash(NodeId(3));
     world.run(5_000);
-    // Voter 3 has not reported to the next leader.
+    // Force a new leader, to which the crashed voter 3 has not reported.
     let leader = world.leader().unwrap();
     world.event(leader, RaftEvent::Resign);
     world.run(5_000);

@@ -60,7 +60,7 @@ fn a_replica_that_is_caught_up_becomes_a_voter() {
     assert_eq!(change(&mut world, add(3)), Some(ErrorCode::None));
     assert_eq!(ids(&world), [1, 2, 3]);
     assert_eq!(change(&mut world, add(3)), Some(ErrorCode::DuplicateVoter));
-    // The quorum works without the first one.
+    // The quorum works without its original voter.
     world.crash(NodeId(1));
     world.run(10_000);
     assert!(world.leader().is_some_and(|leader| leader != NodeId(1)));
@@ -309,7 +309,8 @@ fn heal(world: &mut World, seed: u64) {
     }
 }
 
-/// The first records of a quorum name only its founder, which may have copied no more than these.
+/// Goal: the first voter of a quorum does not elect itself after it has discarded its log. The first records name it as the only
+/// voter, and it may have fetched only these so far.
 #[test]
 fn a_founder_that_gave_up_its_log_does_not_elect_itself() {
     let election = ElectionState { votes_from: ElectionState::GIVEN_UP, ..Default::default() };

@@ -57,7 +57,7 @@ pub(crate) struct Node {
     generation: u64,
     /// Requests without an answer yet: the sender, its correlation id, and whether they are for a snapshot.
     open: BTreeMap<RaftToken, (NodeId, u64, bool)>,
-    /// The leader that this node was last known_leader of, and its endpoints.
+    /// The leader that was last reported to this node, and its endpoints.
     pub(crate) known_leader: Option<(NodeId, Endpoints)>,
 }
 
@@ -74,7 +74,7 @@ pub(crate) struct World {
     pub(crate) dice: SplitMix,
     pub(crate) now_ms: i64,
     pub(crate) nodes: BTreeMap<NodeId, Node>,
-    /// Voters of the configuration, or of the format if `is_dynamic`.
+    /// The voters in the configuration, or those that the nodes were formatted with if `is_dynamic`.
     voters: VoterSet,
     /// `kraft.version` is 1: the log holds the voters.
     pub(crate) is_dynamic: bool,
@@ -82,7 +82,7 @@ pub(crate) struct World {
     pub(crate) by_servers: bool,
     /// A majority may have lost committed records.
     pub(crate) may_lose_disks: bool,
-    /// Voters that the operator gave up.
+    /// Voters that the quorum may start without (`--begin-without`).
     pub(crate) given_up: BTreeSet<NodeId>,
     /// Nodes that ask to become voters by themselves.
     pub(crate) joiners: BTreeSet<NodeId>,
@@ -196,7 +196,7 @@ impl World {
         self.carry_out(id, actions);
     }
 
-    /// The voter sets in a node's log. The first voters also have the set of their format.
+    /// The voter sets in a node's log. The initial voters also have the set that they were formatted with.
     fn voters_on(&self, disk: &Disk, id: NodeId) -> Vec<(i64, VoterSet)> {
         let is_formatted = self.is_dynamic && self.voters.contains(&key(id));
         let format = is_formatted.then(|| (-1, self.voters.clone()));

@@ -1,4 +1,4 @@
-//! The note in the folder of a set-aside log: lines of `key=value`, for people and for the next start.
+//! The note file in a `-stray` folder. Its `key=value` lines tell the operator and the next startup why the log was set aside.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -18,9 +18,9 @@ const CRC_KEY: &str = "crc32c=";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AsideNote {
     pub log: AsideLog,
-    /// The log that has ended with this folder. A checkpoint or the write-ahead log may still have it.
+    /// The log that ceased to exist when this folder was set aside. The checkpoint or the write-ahead log may still mention it.
     pub ended: Option<LogIdentity>,
-    /// Set until the folder has only these segments, under their final names.
+    /// Set while the folder still has to be tidied: it must end up with only these segments, under their final names.
     pub unfinished: Option<Vec<KeptSegment>>,
 }
 
@@ -57,7 +57,7 @@ impl AsideNote {
         format!("{text}{CRC_KEY}{crc:08x}\n")
     }
 
-    /// `None` if the text is not a whole note, or was changed. Notes of earlier releases have no checksum.
+    /// `None` if the note is incomplete or its checksum is wrong. Notes of earlier releases have no checksum.
     pub fn parse(text: &str, folder: &Path) -> Option<AsideNote> {
         if let Some((before, crc)) = text.rsplit_once(CRC_KEY)
             && crc.trim_end() != format!("{:08x}", crc32c(before.as_bytes()))

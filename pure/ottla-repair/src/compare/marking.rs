@@ -1,7 +1,7 @@
-//! Finds the segments of a replicated log whose files are gone or cut short, and that a repair can fill in place.
+//! Finds the segments of a replicated log whose files are missing or too short, and that can be refetched from another replica.
 //!
-//! The checkpoint has the size of each and the state after it, so it stays in the log like a file that vanishes while the node
-//! runs. The replica then keeps its other records, and fetches only this segment.
+//! The checkpoint has the size of each such segment and the log's state after it. So the segment stays in the log and is marked as
+//! damaged, like a file that vanishes while the node runs. The replica keeps its other records, and fetches only this segment.
 
 use std::ops::Range;
 
@@ -13,7 +13,8 @@ use ottla_format::error::DiskError;
 use ottla_format::segment::names::SegmentFileKind;
 
 impl ComparedLog<'_> {
-    /// The offsets of the segments to mark: none if all files fit. `None` if the log must be listed anew.
+    /// The offsets of the segments to mark as damaged, which is empty if all files match the checkpoint. `None` if marking is not
+    /// enough, so that the segment list must be rebuilt.
     pub(super) fn find_marked(
         &self,
         record: &PartitionRecord,
@@ -33,7 +34,8 @@ impl ComparedLog<'_> {
         Ok(Some(marked))
     }
 
-    /// A truncation in the replay reads the segments. A file that the log does not list shows a folder of another age.
+    /// Whether segments of this log may be marked. That is not so if the replay will truncate the log, which reads the segments, or
+    /// if the folder has an unlisted segment file, which shows that it is older or newer than the checkpoint.
     fn is_repairable(&self, record: &PartitionRecord) -> bool {
         let is_listed =
             |base| record.segments.binary_search_by_key(&base, |one| one.base_offset).is_ok();
@@ -52,11 +54,12 @@ impl ComparedLog<'_> {
     fn lacks_only_bytes(&self, record: &PartitionRecord, at: usize) -> bool {
         let segment = &record.segments[at];
         let start = record.log_start.max(self.changes.start);
-        // A replay goes on in the last segment.
+        // After a crash, the replay appends to the last segment, so that segment must be complete.
         if self.follows_crash && at + 1 == record.segments.len() {
             return false;
         }
-        // People remove the oldest files on all nodes of a full cluster. The log then starts later, and readers go on.
+        // Missing files at the start of the log are not marked: operators delete the oldest files on all nodes when the disks are
+        // full. The log then starts at a later offset, and consumers continue there.
         let Some(file) = self.file_of(segment) else {
             let is_there = |before: usize| {
                 let one = &record.segments[before];
@@ -64,7 +67,7 @@ impl ComparedLog<'_> {
             };
             return (0..at).any(is_there);
         };
-        // A file from before a cleaning may be shorter too.
+        // In the compacted part, a shorter file may be another version of the segment, and not a truncated one.
         file.len < segment.size && segment.base_offset >= record.cleaned_end
     }
 }

@@ -1,4 +1,7 @@
-//! Makes a new list of segments for a log whose folder does not fit the checkpoint: files are missing, or back.
+//! Rebuilds the segment list of a log whose folder does not match the checkpoint, because files are missing or have been restored.
+//!
+//! A *gap* is a range of offsets whose files are missing. A *gap filler* is a small segment at the end of a gap that has only
+//! replacement transaction markers or an empty batch; see [`crate::outcomes`].
 
 use std::ops::Range;
 
@@ -17,7 +20,7 @@ use ottla_format::segment::names::{FileStage, SegmentFileKind};
 use ottla_format::segment::scan;
 
 impl ComparedLog<'_> {
-    /// Lists the segments that are there, and notes the offsets that none of them has.
+    /// Replaces the segments in `record` with those whose files exist, and records the offsets that none of them has as gaps.
     pub(super) fn relist(
         &mut self,
         record: &mut PartitionRecord,
@@ -28,7 +31,7 @@ impl ComparedLog<'_> {
         let cut = self.changes.cut_from.unwrap_or(i64::MAX);
         let start = record.log_start.max(self.changes.start);
         for (at, segment) in record.segments.iter().enumerate() {
-            // A stand-in is read again, because the missing file may be back.
+            // A gap filler is not kept as listed. Its file is read again, because the operator may have restored the real one.
             let is_in_gap = self.gaps.iter().any(|gap| {
                 let is_inside = gap.contains(&segment.base_offset) && end_of(record, at) <= gap.end;
                 is_inside && segment.size > 0 && !segment.is_swap
@@ -38,10 +41,11 @@ impl ComparedLog<'_> {
             let is_useful = segment.size > 0 || at + 1 < record.segments.len();
             if has_folder && !is_in_gap && self.fits(record, at)? && !self.has_grown(record, at)? {
                 segments.push(*segment);
-                // A cleaned segment may go on behind a gap.
+                // A compacted segment may span a gap, so the gaps that begin inside it are subtracted from its offsets.
                 let later = self.gaps.partition_point(|gap| gap.start <= segment.base_offset);
                 let mut from = segment.base_offset;
-                // A move begins a segment where the one before it ends, also in a gap.
+                // A move between directories starts each segment where the previous one ends, even inside a gap. Such a segment
+                // only covers the offsets from its first real batch on.
                 if let Some(gap) = self.gaps[..later].last().filter(|gap| gap.contains(&from)) {
                     let is_real = |header: &BatchHeader| {
                         header.base_offset >= gap.end
@@ -50,7 +54,8 @@ impl ComparedLog<'_> {
                     let first = self.find_batch(segment, is_real)?.map(|first| first.base_offset);
                     from = first.unwrap_or(if segment.size > 0 { gap.end } else { from });
                 }
-                // A deletion has shortened this gap, so its file may begin earlier.
+                // Records were deleted up to the middle of this gap. A file that fills it may begin below the start offset, so do
+                // not count the offsets below the start as present.
                 if self.gaps.get(later).is_some_and(|gap| gap.start == start) {
                     from = start;
                 }
@@ -75,7 +80,7 @@ impl ComparedLog<'_> {
             self.widen(&mut gaps, &mut segments, record.log_end.min(cut));
         }
         lower_start(record, &wanted, &segments);
-        // A segment that was read may begin with deleted records.
+        // A restored segment may begin with records that were deleted. Drop their leader epochs.
         if let Some(mut cache) = EpochCache::from_entries(record.epochs.clone()) {
             cache.truncate_from_start(record.earliest());
             record.epochs = cache.entries().to_vec();
@@ -85,7 +90,8 @@ impl ComparedLog<'_> {
         Ok(())
     }
 
-    /// The gaps that have only the offsets of segments which the cleaner had emptied. The log's `start` needs a segment.
+    /// The gaps that lose no records, because the cleaner had emptied all segments in them. A gap before the first segment stays a
+    /// gap if it ends after `start`, because the local log start offset must lie in a segment.
     fn emptied(
         &self,
         gaps: &[Range<i64>],
@@ -95,7 +101,7 @@ impl ComparedLog<'_> {
         let emptied = self.absent.iter().filter(|((_, size), _)| *size == 0);
         let emptied = merged(emptied.map(|((base_offset, _), end)| *base_offset..*end).collect());
         let first = segments.first().map_or(i64::MAX, |first| first.base_offset);
-        // A truncation may have given the offsets to other records since.
+        // A non-empty segment may have been missed at the same offsets too, if a truncation has reused them.
         let has_filled = |gap: &Range<i64>| {
             self.absent.range((gap.start, 0)..(gap.end, 0)).any(|((_, size), _)| *size > 0)
         };
@@ -107,8 +113,10 @@ impl ComparedLog<'_> {
         gaps.iter().filter(is_emptied).cloned().collect()
     }
 
-    /// Lets each gap cover the emptied segments behind it. The log start or a stand-in may take their place, and files that
-    /// come back must meet the rest of the log.
+    /// Extends each gap over the segments directly after it that the cleaner has emptied, and drops those segments.
+    ///
+    /// A later step may replace such a segment with a gap filler, or move the local log start offset past it. If its offsets were
+    /// not part of the gap, files that are restored later would no longer connect to the rest of the log.
     fn widen(&mut self, gaps: &mut Vec<Range<i64>>, segments: &mut Vec<SegmentRecord>, end: i64) {
         let ends: Vec<i64> = segments.iter().skip(1).map(|next| next.base_offset).collect();
         let mut ends = ends.into_iter();
@@ -124,7 +132,8 @@ impl ComparedLog<'_> {
         *gaps = merged(std::mem::take(gaps));
     }
 
-    /// The offsets of a gap before the next segment belong to other files.
+    /// Records a missing segment with its end offset. If a known gap begins before the `next` segment, the missing segment ends
+    /// there, because the gap's offsets were in other files.
     fn note_absent(&mut self, segment: &SegmentRecord, next: i64) {
         let gap = self.gaps.iter().find(|gap| gap.end > segment.base_offset);
         let end = gap.map_or(next, |gap| gap.start.min(next));
@@ -133,7 +142,8 @@ impl ComparedLog<'_> {
         }
     }
 
-    /// Whether a segment has records of the gap behind it. Its whole file is back, and an adoption has listed that.
+    /// Whether a segment now has records of a gap that begins inside it. This happens if the operator restored its complete file
+    /// while Apache Kafka had the directory, and the migration back to Ottla then listed that file.
     fn has_grown(&self, record: &PartitionRecord, at: usize) -> Result<bool, DiskError> {
         let segment = &record.segments[at];
         let end = end_of(record, at);
@@ -143,15 +153,16 @@ impl ComparedLog<'_> {
         };
         let is_back = |header: &BatchHeader| {
             let overlaps = header.base_offset < gap.end && gap.start <= header.last_offset();
-            // A copy has the markers of a stand-in here, but at the end of the gap.
+            // A log that was moved between directories has the gap filler's markers in this segment, at the end of the gap. They do
+            // not count as restored records.
             let is_real = !header.is_control() || header.base_offset == gap.start;
             overlaps && is_real && header.records_count > 0
         };
         Ok(self.find_batch(segment, is_back)?.is_some())
     }
 
-    /// Reads the files that lie between the `segments`, and adds those with wanted offsets. Returns the base offsets of
-    /// the stand-ins among them.
+    /// Reads the files that lie between the `segments`, and adds those that have `wanted` offsets. Returns the base offsets of the
+    /// gap fillers among them.
     fn read_others(
         &self,
         record: &mut PartitionRecord,
@@ -184,7 +195,8 @@ impl ComparedLog<'_> {
             let listed = record.segments.binary_search_by_key(&base_offset, |one| one.base_offset);
             let before = segments[..at].last();
             let before = before.filter(|one| listed.is_err() && Some(one.base_offset) != last_read);
-            // The cleaner joins the segments on both sides of a gap.
+            // Skip the file if the previous segment already reaches its offsets: the cleaner merges the segments on both sides of a
+            // gap.
             let reaches = |header: &BatchHeader| header.last_offset() >= base_offset;
             if before.map_or(Ok(None), |before| self.find_batch(before, reaches))?.is_some() {
                 continue;
@@ -201,7 +213,9 @@ impl ComparedLog<'_> {
                 }
                 let known = record.segments.iter().find(is_same).copied().unwrap_or(found);
                 segments.insert(at, SegmentRecord { is_swap, ..known });
-                // A stand-in may have the same name and size. It hides nothing if that is the size of a batch without records.
+                // If this file is a segment that was recorded as missing, it covers the offsets up to the recorded end, even if
+                // compaction removed its last records. But a gap filler may have the same name and size by chance. So a file
+                // without real records gets the recorded end only if it is too small to have had any.
                 let listed_end = self.absent.get(&(base_offset, found.size));
                 let listed_end = listed_end
                     .filter(|_| end > base_offset || found.size <= BATCH_HEADER_SIZE as u64);
@@ -213,12 +227,14 @@ impl ComparedLog<'_> {
         Ok(stand_ins)
     }
 
-    /// The base offsets of the swaps that a checkpoint has listed and an earlier start has missed.
+    /// The base offsets of the `.swap` files that a checkpoint once listed, that an earlier startup found missing, and that exist
+    /// again.
     fn returned_swaps(&self) -> Vec<i64> {
         let logs = || self.files.iter().filter(|file| file.kind == SegmentFileKind::Log);
         let has_returned = |swap: &&ListedFile| {
             let Some(end) = self.absent.get(&(swap.base_offset, swap.len)) else { return false };
-            // The first old segment may have the same size. It was the listed one, unless another begins before that end.
+            // The first of the segments that the swap replaces may have the same size as the swap. Then that old segment is taken
+            // to be the missing one, unless another file begins before the recorded end offset.
             let old = self.file(swap.base_offset, SegmentFileKind::Log, FileStage::Live);
             old.is_none_or(|old| old.len != swap.len)
                 || logs().any(|file| (swap.base_offset + 1..*end).contains(&file.base_offset))
@@ -254,7 +270,7 @@ impl ComparedLog<'_> {
                     ));
                 }
                 let marker = end_marker(header, batch)?;
-                // The log start and the cleaner may have dropped these transactions from the checkpoint.
+                // Deletion or compaction may have dropped this aborted transaction from the checkpoint, so add it again.
                 if let Some(ended) = producers.apply(header, marker).filter(|ended| ended.aborted)
                     && let Err(at) =
                         aborted.binary_search_by_key(&ended.last_offset, |one| one.last_offset)
@@ -283,8 +299,10 @@ impl ComparedLog<'_> {
     }
 }
 
-/// Files that are back may begin below the log start, which a loss had raised. Only a deletion leaves it within a segment. After
-/// an adoption, the list has the files below it too.
+/// Lowers the local log start offset if missing files had raised it and they have been restored.
+///
+/// If the start offset lies inside a listed segment, records were deleted on purpose, and it stays. After a migration from Kafka,
+/// the list also has the files below the start offset, so their presence alone proves nothing.
 fn lower_start(record: &mut PartitionRecord, wanted: &[Range<i64>], segments: &[SegmentRecord]) {
     let below = record.segments.partition_point(|one| one.base_offset < record.log_start);
     let was_deleted = below

@@ -1,5 +1,5 @@
-//! Goal: all combinations of facts get the right case. Method: the test derives the expected case from the steps of a
-//! session, without the table.
+//! Tests that every combination of checkpoint, epoch file and WAL groups gets the right [`RecoveryCase`]. The expected case is
+//! derived from the steps of a run, independently of the table in `plan`.
 
 use ottla_protocol::Uuid;
 
@@ -36,7 +36,7 @@ fn group(start_lsn: u64, durable_lsn: u64) -> FoundGroup {
     FoundGroup { file: 0, position: 64, header, flipped: None }
 }
 
-/// Lists of groups. With each, how many are replayed, and whether a later group proves that a missing one was durable.
+/// Lists of WAL groups, each with the number that is replayed, and whether a later group proves that a missing one was durable.
 fn shapes() -> Vec<(Vec<FoundGroup>, usize, bool)> {
     vec![
         (vec![], 0, false),
@@ -97,8 +97,7 @@ fn expect(survey: &Survey, found: &RecoveryPlan, taken: usize, witnessed: bool) 
         assert_eq!(case(found), RecoveryCase::CheckpointLost);
         return;
     };
-    // The session after a clean checkpoint has the next epoch. After an unclean one, the same session may have
-    // continued.
+    // A run that starts from a clean checkpoint has the next epoch. An unclean checkpoint is written within its own epoch.
     let epoch = survey.epoch.map(|file| file.epoch);
     let session = if checkpoint.header.clean { Some(EPOCH + 1) } else { Some(EPOCH) };
     let nothing_followed = checkpoint.header.clean && epoch.is_none_or(|epoch| epoch <= EPOCH);

@@ -94,7 +94,7 @@ fn the_stored_bytes_of_version_1_are_read_and_written_alike() {
     assert!(sources.is_whole && sources.has_guard && sources.older.is_empty());
 }
 
-/// Goal: a migration may stop after the manifest, with any of the older files left.
+/// Goal: the upgrade may be interrupted after it has written the manifest, with any of the older files left.
 #[test]
 fn older_files_give_the_same_manifest_at_each_step_of_a_migration() {
     assert_eq!(read_files(&OLDER).unwrap().0.text(), STORED);

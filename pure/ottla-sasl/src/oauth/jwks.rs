@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::decode64;
 use crate::LoginRefusal;
 
-/// Most keys of an issuer. A token without a key id is tried with each.
+/// The limit of keys per issuer, because a token without a key id is tried with each.
 const KEYS_MAX: usize = 100;
 
 /// The keys with which an issuer signs. The default has none, and accepts no token.
@@ -75,7 +75,7 @@ impl IssuerKey {
     fn read(key: &Value) -> Option<IssuerKey> {
         let text = |name: &str| key[name].as_str();
         let bytes = |name| decode64(text(name)?);
-        // Some issuers write Java's numbers: with a sign byte, or without leading zeros.
+        // Some issuers encode numbers as Java's `BigInteger` does: with a sign byte, or without leading zeros.
         let number = |name| -> Option<Vec<u8>> {
             Some(bytes(name)?.into_iter().skip_while(|byte| *byte == 0).collect())
         };

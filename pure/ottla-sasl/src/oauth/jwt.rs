@@ -9,7 +9,7 @@ use crate::LoginRefusal::{self, Token};
 /// The default of `sasl.server.max.receive.size`.
 pub const TOKEN_BYTES_MAX: usize = 512 << 10;
 const USER_BYTES_MAX: usize = 1024;
-/// Most values in the header and in the claims. Parsed JSON is far larger than its text.
+/// The limits of JSON values in the header and in the claims, because parsed JSON is far larger than its text.
 const HEADER_VALUES_MAX: usize = 32;
 const CLAIM_VALUES_MAX: usize = 32 << 10;
 const NO_JWT: LoginRefusal = Token("is not a JSON web token");
@@ -23,7 +23,7 @@ pub struct WebToken<'a> {
     signature: Vec<u8>,
 }
 
-/// The claims that a server wants.
+/// The claims that a server requires of a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClaimRules {
     /// `None` accepts every issuer.
@@ -39,7 +39,7 @@ pub struct ClaimRules {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenHolder {
     pub user: String,
-    /// Milliseconds since 1970, later than the check.
+    /// When the session must end, in milliseconds since 1970. Always later than the time of the check.
     pub session_end_ms: i64,
 }
 
@@ -80,10 +80,10 @@ impl<'a> WebToken<'a> {
         !self.signature.is_empty() && self.check_signature(keys).is_err()
     }
 
-    /// Checks the claims of a token without a signature. Everybody can make such a token.
+    /// Checks the claims of a token without a signature. Anybody can make such a token.
     ///
     /// # Errors
-    /// If they are wrong, or the token has a signature: its sender believes that it is checked.
+    /// If the claims are wrong, or if the token is signed, because its sender then expects the signature to be checked.
     pub fn check_unsecured(
         &self,
         rules: &ClaimRules,
@@ -112,7 +112,8 @@ impl<'a> WebToken<'a> {
 impl ClaimRules {
     fn check(&self, claims: &Value, now_ms: i64) -> Result<TokenHolder, LoginRefusal> {
         let expiry_ms = time_ms(claims, "exp")?.ok_or(Token("has no expiry (exp)"))?;
-        // The session of a token that only the skew lets in lasts for the rest of the skew.
+        // If the token has expired and is accepted only because of the allowed clock skew, its session lasts for the rest of the
+        // skew.
         let ends = [expiry_ms, expiry_ms.saturating_add(self.clock_skew_ms)];
         let session_end_ms =
             ends.into_iter().find(|end| *end > now_ms).ok_or(Token("has expired"))?;

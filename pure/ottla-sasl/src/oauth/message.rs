@@ -1,4 +1,4 @@
-//! The client's only message.
+//! The OAUTHBEARER message with which a client sends its token (RFC 7628).
 
 use crate::LoginRefusal;
 use crate::scram::unescaped;

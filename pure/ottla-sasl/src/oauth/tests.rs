@@ -1,4 +1,4 @@
-//! Tokens and keys as issuers really write them. `conformance/security` has the bad tokens, signed by PyJWT.
+//! Tests with tokens and keys as real issuers write them. `conformance/security` has the invalid tokens, signed by PyJWT.
 
 use p521::ecdsa::signature::Signer as _;
 use p521::ecdsa::{Signature, SigningKey};

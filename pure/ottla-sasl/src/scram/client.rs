@@ -1,4 +1,4 @@
-//! The client's side.
+//! The client's side of a SCRAM login.
 
 use subtle::ConstantTimeEq as _;
 

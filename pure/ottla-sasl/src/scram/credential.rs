@@ -74,8 +74,8 @@ impl ScramKeys {
         SecretBytes(mechanism.salted(password.as_bytes(), salt, iterations))
     }
 
-    /// The credential of an unknown user. No password fits it. Each user always gets the same salt, as a known one
-    /// would.
+    /// A fake credential for an unknown user, which no password matches. The same name always gets the same salt, so that a client
+    /// cannot tell unknown users from known ones.
     pub fn decoy(mechanism: ScramMechanism, secret: &SecretBytes, user: &str) -> ScramKeys {
         let derived = |purpose: &str| {
             SecretBytes(mechanism.hmac(&secret.0, format!("{purpose} {user}").as_bytes()))

@@ -1,4 +1,4 @@
-//! The two hash functions.
+//! The two SCRAM mechanisms, with their hash functions.
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::{Digest as _, Sha256, Sha512};
@@ -54,7 +54,7 @@ impl ScramMechanism {
         }
     }
 
-    /// `Hi` of RFC 5802. Takes milliseconds: keep it away from tasks that others wait for.
+    /// `Hi` of RFC 5802 (PBKDF2). It takes milliseconds, so do not call it on a task that others wait for.
     pub(super) fn salted(self, password: &[u8], salt: &[u8], iterations: u32) -> Vec<u8> {
         let mut last = self.hmac(password, &[salt, &1_u32.to_be_bytes()].concat());
         let mut sum = last.clone();

@@ -1,4 +1,4 @@
-//! The server's side. Each step consumes the one before, so that a proof is checked once.
+//! The server's side of a SCRAM login. Each step consumes the state of the one before, so that a proof is checked only once.
 
 use subtle::ConstantTimeEq as _;
 

@@ -14,7 +14,7 @@ use super::{QuorumView, RaftDriver};
 /// The reason why a batch was not appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unplaced {
-    /// Another record has the batch's offset: the quorum appends records of its own.
+    /// The offset is already taken, by a control record that the quorum appended itself.
     Taken,
     Refused(ErrorCode),
 }
@@ -26,7 +26,7 @@ impl From<ErrorCode> for Unplaced {
 }
 
 impl Unplaced {
-    /// The error for callers that do not decide again.
+    /// The error code for callers that do not retry at the new offset.
     pub fn code(self) -> ErrorCode {
         match self {
             Self::Taken => ErrorCode::NotController,
@@ -35,7 +35,7 @@ impl Unplaced {
     }
 }
 
-/// See [`RaftDriver::append`].
+/// Appends the records as one batch at the given offset; see [`RaftDriver::append`].
 pub(super) async fn append<E: Env>(
     driver: &RaftDriver<E>,
     (epoch, at): (i32, i64),
@@ -116,7 +116,7 @@ impl<E: Env> RaftDriver<E> {
     }
 }
 
-/// See [`RaftDriver::committed`].
+/// Waits until the record at `offset` is committed; see [`RaftDriver::committed`].
 pub(super) async fn committed<E: Env>(
     driver: &RaftDriver<E>,
     epoch: i32,

@@ -1,4 +1,4 @@
-//! Carries out the machine's actions. [`RaftDriver::do_now`] does those that need no disk. The loop calls
+//! Carries out the actions of the Raft state machine. [`RaftDriver::do_now`] does those that need no disk. The loop calls
 //! [`RaftDriver::do_next`], which may wait for the disk.
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! State behind the driver's lock: the machine, and its actions that are not carried out yet.
+//! The state under the driver's lock: the Raft state machine, and its actions that are not carried out yet.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -156,7 +156,7 @@ impl<E: Env> RaftDriver<E> {
         }
     }
 
-    /// Tells the machine how much of the log is durable. `ottla.flush=none` holds for records only: a quorum that loses
+    /// Tells the state machine how much of the log is durable. `ottla.flush=none` does not apply to metadata: a quorum that lost
     /// committed metadata in a power cut would contradict its brokers.
     pub(super) fn note_durable(&self) {
         let durable = self.data_dir.stable();

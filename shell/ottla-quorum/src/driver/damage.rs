@@ -1,7 +1,8 @@
-//! Reads the quorum's files at a start, and takes the content of a damaged one from the others.
+//! Reads the quorum's files at startup, and recovers from a damaged one where the others have its content.
 //!
-//! The log and the snapshots overlap: the log is kept from the snapshot before the latest. So the log replaces a damaged snapshot,
-//! and the latest snapshot replaces damaged records before its end. Other damage is an error, for which the node may ask its peers.
+//! The log and the snapshots overlap, because the log is kept from the second-latest snapshot on. So the log can replace a damaged
+//! snapshot, and the latest snapshot can replace damaged records below its end. Other damage is an error, after which the node may
+//! fetch the metadata from its peers.
 
 use std::io;
 use std::path::Path;
@@ -41,7 +42,8 @@ pub(super) fn read_election<E: Env>(
     }
 }
 
-/// Moves the mark [`INCOMPLETE_METADATA`] into the election state, if it is there. `voters` are those of a static quorum.
+/// Handles the marker file [`INCOMPLETE_METADATA`], which says that the log may have lost its last records: stores in the election
+/// state that this node must not vote until it has caught up, and removes the file. `voters` are those of a static quorum.
 pub(super) fn heed_incomplete_log<E: Env>(
     env: &E,
     folder: &Path,
@@ -72,7 +74,7 @@ pub(crate) fn remove_mark<D: Disk>(disk: &D, folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Reads the latest whole snapshot and all of the log. Takes the damaged ones out of `snapshots`.
+/// Reads the voter sets from the latest intact snapshot and the log. Removes damaged snapshots from `snapshots`.
 pub(super) async fn read_voters<E: Env>(
     env: &E,
     log: &MetadataLog<E>,
@@ -108,7 +110,7 @@ pub(super) async fn read_voters<E: Env>(
         }
         logged => logged?,
     };
-    // Only now is it proven that the log has all of their content.
+    // The damaged snapshots are deleted only now that the log has proven to have all of their content.
     for (path, what) in replaced {
         tracing::warn!(path = %path.display(), what, "the metadata log replaces a snapshot; check the disk");
         env.disk().remove_file(&path).map_err(|error| file_error(&path, &error))?;

@@ -1,4 +1,5 @@
-//! Reads the batches that `ottla_raft::history` compares, and carries out its verdicts (ADR 28).
+//! Checks that the leader's metadata log continues this node's own (ADR 28). This module exchanges batch fingerprints (offset,
+//! epoch and CRC) in tagged fields of Fetch; [`ottla_raft::history`] decides.
 
 use ottla_env::{Env, MonoTime};
 use ottla_log::ReadError;
@@ -15,7 +16,7 @@ use super::RaftDriver;
 pub(super) struct UnreadHistory;
 
 impl<E: Env> RaftDriver<E> {
-    /// The question for a fetch from `at`, unless the process at `address` has answered it.
+    /// The tagged field that asks the leader for a fingerprint. `None` if the process at `address` has already passed the check.
     pub(super) fn history_question(
         &self,
         address: &str,
@@ -24,7 +25,7 @@ impl<E: Env> RaftDriver<E> {
         self.links.history.lock().must_ask(address, at).then(HistoryAnswer::question)
     }
 
-    /// The leader's answer to a replica whose log ends at `at`.
+    /// The tagged field with the leader's fingerprint for a replica whose log ends at `at`, if the replica asked for one.
     pub(super) async fn history_answer(
         &self,
         asked: &[RawTaggedField],
@@ -42,8 +43,8 @@ impl<E: Env> RaftDriver<E> {
         Ok(Some(print.map_or_else(HistoryAnswer::empty, HistoryAnswer::field)))
     }
 
-    /// Checks the answer of the leader of `epoch` to a fetch from `at`. If it has another history, this ends the
-    /// driver, so that the machine takes nothing from it.
+    /// Checks the fingerprint that the leader of `epoch` sent for a fetch from `at`. If the leader's log has another history, this
+    /// ends the driver, so that nothing from that leader is appended.
     pub(super) async fn check_history(
         &self,
         address: &str,
@@ -64,7 +65,7 @@ impl<E: Env> RaftDriver<E> {
             }
         }
         let Some(theirs) = HistoryAnswer::among(answered) else { return Ok(()) };
-        // Before the read: a record that is committed later may replace the one that was read.
+        // Take the high watermark before the read, because the record that is read may be replaced before a later commit.
         let committed = self.view.borrow().high_watermark.max(self.log.committed);
         let Some(own) = self.print_below(theirs.offset.saturating_add(1)).await? else {
             return Ok(());
@@ -84,7 +85,7 @@ impl<E: Env> RaftDriver<E> {
         }
     }
 
-    /// The batch with the last record below `end`. `None` if the log does not have it.
+    /// The fingerprint of the batch with the last record below `end`. `None` if the log does not have it.
     pub(super) async fn print_below(&self, end: i64) -> Result<Option<BatchPrint>, UnreadHistory> {
         let offset = end.saturating_sub(1);
         let offsets = self.log.partition.offsets();
@@ -115,8 +116,8 @@ mod tests {
     use super::super::tests::quorum_of_one;
     use super::*;
 
-    /// Whether a node ends that has committed a record of epoch 1, when a leader names another one of `their_epoch` at
-    /// that offset. The node's log ended there in `fetched_epoch` when it asked.
+    /// Whether a node that has committed a record of epoch 1 stops when a leader reports a different record of `their_epoch` at
+    /// that offset. `fetched_epoch` is the last epoch that the node sent in its fetch.
     fn ends(fetched_epoch: i32, their_epoch: i32) -> bool {
         let sim = Sim::new(1);
         let env = sim.node("n1");

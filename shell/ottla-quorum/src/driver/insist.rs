@@ -1,5 +1,5 @@
-//! Retries disk calls that fail for a cause that may pass: a full disk, or no free file descriptor. Work that depends
-//! on them is delayed, and nothing is lost.
+//! Retries disk calls after transient errors: a full disk, or no free file descriptor. Work that depends on them is delayed, and
+//! nothing is lost.
 
 use std::io;
 use std::path::Path;
@@ -17,8 +17,7 @@ use super::RaftDriver;
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// Longest wait before an append is retried. The log reports free space in its buffers, but not on a disk that was
-/// full.
+/// The longest wait before an append is retried. The log signals when its buffers have room, but not when a full disk has.
 const SPACE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Waits until an append is worth retrying after the log had no room.
@@ -45,7 +44,7 @@ pub(super) fn may_succeed_later(error: &LogError) -> bool {
 }
 
 impl<E: Env> RaftDriver<E> {
-    /// Runs `work` on the file at `path` and retries it until it succeeds. Returns errors that a retry cannot cure.
+    /// Runs `work` on the file at `path`, and retries after transient errors until it succeeds. Returns any other error.
     pub(super) async fn insist<T: Send + 'static>(
         &self,
         doing: &'static str,

@@ -1,4 +1,5 @@
-//! Reads the lineage of this node's metadata, and carries out the verdict of `ottla_raft::lineage` on a fetched snapshot.
+//! Checks that a snapshot from the leader continues this node's own metadata log. This module reads the log's *lineage*, which is
+//! the fingerprint of the first batch of each epoch; [`ottla_raft::lineage`] decides.
 
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
@@ -10,7 +11,7 @@ use ottla_raft::lineage::{self, Lineage};
 use super::RaftDriver;
 use super::history::UnreadHistory;
 
-/// More than the first batch of a snapshot has: the header and the voters.
+/// Bytes to read to get a snapshot's first batch, which has only the header and the voters.
 const HEAD_BYTES: i32 = 256 << 10;
 
 impl<E: Env> RaftDriver<E> {
@@ -34,8 +35,8 @@ impl<E: Env> RaftDriver<E> {
         Ok(Some(lineage::continued(earlier, &log, end, &firsts)))
     }
 
-    /// Whether this process has fetched snapshots, and each has provably continued the node's own metadata. A topic that the node
-    /// had and that they lack was deleted then.
+    /// Whether this process has fetched snapshots, and each provably continued the node's own metadata. If so, a topic that the
+    /// node had and that the snapshots lack was really deleted.
     pub fn has_unbroken_history(&self) -> bool {
         *self.is_history_unbroken.lock() == Some(true)
     }
@@ -79,7 +80,7 @@ mod tests {
     use super::super::tests::quorum_of_one;
     use super::*;
 
-    /// Goal: the lineage outlives restarts, a failed read, and the records from which it was read.
+    /// Goal: the lineage survives restarts, a failed read, and the deletion of the records that it was read from.
     #[test]
     fn each_snapshot_hands_the_lineage_to_the_next() {
         let sim = Sim::new(1);

@@ -28,7 +28,7 @@ use crate::host::QuorumHost;
 use crate::metadata_log::MetadataLog;
 use crate::start_error::{RaftStartError, file_error};
 
-/// See [`RaftDriver::open`].
+/// Opens the metadata log and creates its driver; see [`RaftDriver::open`].
 pub(super) async fn open<E: Env>(
     env: E,
     config: &BrokerConfig,
@@ -64,7 +64,7 @@ pub(super) async fn open<E: Env>(
             opening::without_votes(log_view.last_epoch())
         }
         None if !opening.is_empty() => ElectionState::default(),
-        // The command that gives up the metadata was interrupted before it wrote the file.
+        // The command that discards the metadata log was interrupted before it wrote `quorum-state`.
         None if data_dir.aside().iter().any(|log| log.topic_id == Uuid::ONE) => {
             opening::given_up(config)
         }
@@ -116,7 +116,7 @@ pub(crate) async fn own_endpoints<E: Env>(
     own
 }
 
-/// Refuses a start that would split the cluster, and warns of settings with which a later one would.
+/// Refuses to start if that would split the cluster, and warns of settings with which a later start could.
 fn check_peers<E: Env>(
     opening: &QuorumOpening,
     logged: &LoggedVoters,
@@ -184,7 +184,7 @@ fn driver<E: Env>(
     driver
 }
 
-/// The view at the start. A leader that the election state already names causes no later change of the view.
+/// The view at startup. It must already have the leader from the election state, because no later event announces that leader.
 fn first_view(raft: &Raft, listener: &str) -> QuorumView {
     let log = raft.log();
     let follows = raft.role() == RoleName::Follower;

@@ -1,4 +1,4 @@
-//! Converts the machine's requests to Kafka's messages, and the peers' responses to the machine's types.
+//! Sends the Raft state machine's requests to peers as Kafka's messages, and converts the responses back.
 
 use std::time::Duration;
 

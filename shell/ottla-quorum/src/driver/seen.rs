@@ -1,5 +1,5 @@
-//! How far each node has applied the committed records, as it last reported. A client may get its answer on one node
-//! and ask the next question on another, so answers wait until both know the change.
+//! Tracks how far each node has applied the committed metadata, as it last reported. A client may get a response from one node and
+//! send its next request to another, so responses wait until the nodes have applied the change.
 
 use std::collections::BTreeMap;
 

@@ -212,7 +212,7 @@ fn list<E: Env>(
     Ok(found)
 }
 
-/// Whether this directory was formatted, by Kafka's storage tool or by a founder of a quorum.
+/// Whether this directory was formatted, by Kafka's storage tool or by a node that started a new quorum.
 pub(super) fn is_formatted<E: Env>(
     env: &E,
     root: &Path,
@@ -392,8 +392,8 @@ impl<E: Env> RaftDriver<E> {
         self.insist("write", &path, write).await
     }
 
-    /// Checks a complete copy and gives it its name. If it is damaged, it is fetched again. A copy with another history
-    /// never gets its name, because the next start would take it.
+    /// Verifies a completely fetched snapshot and renames it to its final name. A damaged one is fetched again. One that does not
+    /// continue this node's log is never renamed, because the next startup would load it.
     async fn install(&self, at: OffsetAndEpoch) -> Result<(), String> {
         let partial = self.folder.join(name(at) + PART);
         let file = self.insist("open", &partial, open_read).await?;

@@ -1,4 +1,5 @@
-//! Asks which process answers at this voter's address, and ends a copy of a running voter (`ottla_raft::twin`).
+//! Checks at startup that this voter is not a clone of a running one: asks which process answers at the voter's address, and stops
+//! the node if it is another process with the same node id. [`ottla_raft::twin`] decides.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +17,11 @@ use super::outgoing::NO_EXTRA_TIME;
 /// Time limit for the answer. A node may be unable to reach its own address.
 const ANSWER_MAX: Duration = Duration::from_millis(500);
 
-/// The state of the question.
+/// The state of the check for a cloned voter.
 pub(super) struct TwinCheck {
-    /// The address to ask. `None` once that is done, or if there is no need.
+    /// The address to ask. `None` once the check has passed, or if none is needed.
     address: watch::Sender<Option<String>>,
-    /// Tells this process from others with its node id.
+    /// Distinguishes this process from others with its node id.
     own: NodeProcess,
 }
 
@@ -29,14 +30,14 @@ impl TwinCheck {
         Self { address: watch::Sender::new(address), own }
     }
 
-    /// Waits until the question is answered, or has timed out.
+    /// Waits until the check has passed or timed out.
     pub(super) async fn passed(&self) {
         // It cannot fail: `self` owns the sender.
         let _ = self.address.subscribe().wait_for(Option::is_none).await;
     }
 }
 
-/// Asks the question. The controller listeners must accept connections, because the answer mostly comes from them.
+/// Runs the check. This node's controller listeners must already accept connections, because normally it reaches itself.
 pub(super) async fn run<E: Env>(driver: Arc<RaftDriver<E>>) {
     let Some(address) = driver.twin.address.borrow().clone() else { return };
     let answer = driver.env.timeout(ANSWER_MAX, driver.ask_process(&address)).await;
@@ -47,7 +48,7 @@ pub(super) async fn run<E: Env>(driver: Arc<RaftDriver<E>>) {
 }
 
 impl<E: Env> RaftDriver<E> {
-    /// The answer, if `request` is the question.
+    /// The response that identifies this process, if `request` asks for that.
     pub(super) fn twin_answer(&self, request: &FetchRequest) -> Option<FetchResponse> {
         NodeProcess::is_asked(&request.unknown_tagged_fields).then(|| FetchResponse {
             unknown_tagged_fields: vec![self.twin.own.field()],

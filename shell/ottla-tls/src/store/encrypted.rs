@@ -42,7 +42,7 @@ pub(super) fn decrypt(
         "1.3.6.1.4.1.42.2.19.1" => salted()?.of_jceks(data),
         _ => return Err(UNKNOWN_SCHEME),
     };
-    // One wrong password in 256 gives a valid padding.
+    // Check the structure too, because one wrong password in 256 gives a valid padding.
     let key = key.filter(|key| der::fields(key).is_some()).ok_or(WRONG_PASSWORD)?;
     Ok(PrivateKeyDer::Pkcs8(key.into()))
 }
@@ -88,7 +88,7 @@ impl<'a> SaltedPassword<'a> {
         unchained::<Des>(&derived[..8], &derived[8..], data)
     }
 
-    /// Each half of the salt gives half of the key and the start vector, by rounds of MD5 with the password.
+    /// Decrypts a JCEKS key. Each half of the salt gives half of the key and IV, by rounds of MD5 with the password.
     fn of_jceks(&self, data: &[u8]) -> Option<Vec<u8>> {
         let mut salt = <[u8; 8]>::try_from(self.salt).ok()?;
         if salt[..4] == salt[4..] {

@@ -78,7 +78,7 @@ impl<'a> JksFields<'a> {
         Some(self.take(width)?.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)))
     }
 
-    /// Bytes behind a length field of `width` bytes.
+    /// The bytes after a length field of `width` bytes.
     fn sized(&mut self, width: usize) -> Option<&'a [u8]> {
         let length = self.number(width)?;
         self.take(length)
@@ -93,7 +93,7 @@ impl<'a> JksFields<'a> {
         let (_class, _parameters) = (self.take(start + FIRST_ARRAY.len() + 13)?, self.sized(4)?);
         let (_same_class, _secret) = (self.take(6)?, self.sized(4)?);
         for _ in 0..2 {
-            // Otherwise it refers to an earlier string.
+            // Either a new string, or a reference to an earlier one.
             if self.number(1)? == STRING {
                 self.sized(2)?
             } else {

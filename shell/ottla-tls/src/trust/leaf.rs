@@ -84,8 +84,8 @@ fn copied_extensions(
     Some(copied)
 }
 
-/// An algorithm that reads the original when it is asked about the copy. No other certificate gains by having the copy's
-/// bytes, because these cannot issue anything.
+/// A signature algorithm that verifies the original certificate's bytes when it is given those of the copy. Another certificate
+/// with the copy's bytes gains nothing from that, because the copy is not a CA and cannot issue anything.
 #[derive(Debug)]
 pub(super) struct OriginalCheck<'a> {
     inner: &'static dyn SignatureVerificationAlgorithm,

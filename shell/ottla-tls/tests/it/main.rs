@@ -1,4 +1,4 @@
-//! Stores that OpenSSL and keytool have made (`stores/make.sh`), and handshakes in memory.
+//! Tests with stores that OpenSSL and keytool have made (`stores/make.sh`), and with handshakes in memory.
 
 #![allow(clippy::unwrap_used)]
 
@@ -129,7 +129,7 @@ async fn pem_may_be_utf16() {
     }
 }
 
-/// Goal: no changed byte makes a reader panic, and no cut truststore counts.
+/// Goal: no changed byte makes a parser panic, and no truncated truststore is accepted.
 #[test]
 fn a_damaged_truststore_gets_an_error() {
     for name in ["ca.der", "ca.p7b", "node.jceks"] {
@@ -282,7 +282,7 @@ fn names_are_written_as_java_writes_them() {
     }
 }
 
-/// Goal: no byte is lost or left in the session, however reads and free space cut the records.
+/// Goal: no byte is lost or left in the session, however the reads and the free buffer space split the TLS records.
 #[tokio::test]
 async fn a_session_decrypts_into_any_room() {
     let server = ServerTls::new(&settings(NODE).unwrap()).unwrap();

@@ -1,4 +1,4 @@
-//! The certificates that count, against the recorded verdicts of Java (`peers/make.sh`).
+//! Tests which peer certificates are accepted, against the recorded verdicts of Java (`peers/make.sh`).
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use tokio::io::duplex;
 
 use super::{handshake, value};
 
-/// Java does not check the name constraints of a CA in the truststore. Ottla holds a server's CN against them.
+/// Java does not check the name constraints of a CA in the truststore. Ottla checks a server's CN against them.
 const STRICTER_FOR_SERVERS: &str = "below-elsewhere\telsewhere";
 /// Java does not check the dates of a pinned certificate.
 const STRICTER: [&str; 3] = [

@@ -1,4 +1,4 @@
-//! Batches before and after a round.
+//! Tests of how the cleaner rewrites or removes single batches.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::index::AbortedTransaction;
 
 const NOW: i64 = 1_000_000;
 
-/// Rules of a round that has seen the last offsets `keys`.
+/// Rules of a cleaning round whose key map has `keys`, each with its last offset.
 fn rules(keys: &[(&str, i64)]) -> CleaningRules {
     let mut map = KeyMap::new(100, 0.9, [1, 2]);
     keys.iter().for_each(|(key, offset)| assert_eq!(map.put(&[(key.as_bytes(), *offset)]), 1));

@@ -1,4 +1,4 @@
-//! The range of a round, by tables.
+//! Tests of which part of a log the cleaner covers, and when it is due.
 
 use super::{CleanableRange, LogFacts, groups, next_look_ms};
 use crate::checkpoint::SegmentRecord;
@@ -72,7 +72,7 @@ fn a_log_is_due_if_it_is_dirty_enough_or_too_old() {
     assert!(range.is_due(&ratio, 0));
 }
 
-/// Goal: while a transaction is open, the log is looked at again, because its end may come without a new segment.
+/// Goal: while a transaction is open, the log is checked again later, because the transaction may end without a segment roll.
 #[test]
 fn an_open_transaction_needs_another_look() {
     let segments = segments(5);

@@ -1,4 +1,4 @@
-//! Transactions for a fetch, and the bytes of the file.
+//! Tests of the transaction index: the aborted transactions that a fetch gets, and the file format.
 
 use super::*;
 

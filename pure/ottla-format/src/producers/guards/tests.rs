@@ -1,4 +1,4 @@
-//! The rule for a transaction's first records, for each thing that may happen between the question and the append.
+//! Tests transaction verification for each event that may happen between asking the coordinator and the append.
 
 use ottla_protocol::records::BatchHeader;
 
@@ -53,7 +53,7 @@ impl GuardedLog {
     }
 }
 
-/// Goal: first records need a guard that nothing has ended. If it was lost, the producer retries.
+/// Goal: a transaction's first records need a verification guard that is still valid. If it is not, the producer retries.
 #[test]
 fn first_records_need_their_own_guard() {
     let mut log = GuardedLog::default();
@@ -65,7 +65,7 @@ fn first_records_need_their_own_guard() {
     log.end(0);
     assert_eq!(log.check(0, Some(guard)), Err(ErrorCode::NotEnoughReplicas));
 
-    // A newer question does not revive the answer to an older one (ABA).
+    // A new verification does not make the guard of an older one valid again (the ABA problem).
     let newer = log.guards.begin(PRODUCER);
     assert_eq!(log.check(0, Some(guard)), Err(ErrorCode::NotEnoughReplicas));
     assert_eq!(log.check(0, Some(newer)), Ok(()));

@@ -38,7 +38,7 @@ impl ReadAt for CutFile<'_> {
     }
 }
 
-/// The whole and the mended batches, and the offsets of the other parts.
+/// The valid and the repaired batches, and the offsets of the damaged parts.
 fn walked(bytes: &[u8], size: usize, read_bytes: usize) -> (Vec<Bytes>, Vec<Range<i64>>) {
     let source = CutFile { bytes, size: size as u64 };
     let mut walk = CheckedWalk::new(0, 0..2 * BATCHES, EPOCHS.to_vec()).reading(read_bytes);
@@ -55,7 +55,7 @@ fn walked(bytes: &[u8], size: usize, read_bytes: usize) -> (Vec<Bytes>, Vec<Rang
     (found, lost)
 }
 
-/// Goal: each bit outside the CRC is mended, and each other one costs exactly its batch.
+/// Goal: a flipped bit in a field that the CRC does not cover is repaired. Any other flipped bit loses only its own batch.
 #[test]
 fn a_flipped_bit_costs_at_most_its_batch() {
     let batches = segment();

@@ -126,7 +126,7 @@ fn only_a_missing_snapshot_is_reported_as_not_found() {
     });
 }
 
-/// Goal: a node that has no free file descriptor for a moment does not give up its metadata.
+/// Goal: a node that has no free file descriptor for a moment retries, and does not treat its snapshot as damaged.
 #[test]
 fn a_snapshot_is_read_once_descriptors_are_free_again() {
     let sim = Sim::new(1);
@@ -146,8 +146,8 @@ fn a_snapshot_is_read_once_descriptors_are_free_again() {
     });
 }
 
-/// Goal: a node that writes a snapshot of its own deletes abandoned copies, but not the copy that it fetches from the
-/// leader at the same time. That one always ends at a later offset.
+/// Goal: a node that writes its own snapshot deletes abandoned `.part` files, but not the one that it is fetching from the leader
+/// at the same time. The fetched snapshot always ends at a later offset.
 #[test]
 fn a_new_snapshot_leaves_the_copy_of_a_later_one_alone() {
     let sim = Sim::new(1);
@@ -169,8 +169,8 @@ fn a_new_snapshot_leaves_the_copy_of_a_later_one_alone() {
     });
 }
 
-/// Goal: a node that died between the copy of a snapshot and the restart of its log keeps no records that the snapshot
-/// contradicts. A snapshot of its own history leaves the log alone.
+/// Goal: a node that crashed after fetching a snapshot, but before restarting its log there, keeps no records that the snapshot
+/// contradicts. A snapshot that matches the log leaves it alone.
 #[test]
 fn a_start_replaces_a_log_that_its_snapshot_contradicts() {
     for later_epochs in [0, 1] {

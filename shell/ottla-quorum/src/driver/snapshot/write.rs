@@ -46,7 +46,7 @@ impl<E: Env> RaftDriver<E> {
                 "cannot read the history of the metadata for a snapshot; the metadata log grows until one succeeds"
             );
         };
-        // Without it the snapshot is still correct, but a node that fetches it cannot check it.
+        // Without the lineage the snapshot is still correct, but a node that fetches it cannot check it against its own log.
         let lineage = lineage.unwrap_or_default();
         let folder = self.folder.clone();
         let now_ms = self.env.wall_ms();
@@ -58,7 +58,7 @@ impl<E: Env> RaftDriver<E> {
         };
         match self.insist("write", &self.folder.join(name(at) + PART), write).await {
             Ok(()) => self.delete_replaced(at, replaces_all).await,
-            // The log is complete without it. A later snapshot will replace it.
+            // Nothing is lost, because the log still has all records. The next snapshot tries again.
             Err(error) => tracing::error!(
                 error,
                 "cannot write a snapshot of the metadata; the metadata log grows until one \
@@ -69,7 +69,7 @@ impl<E: Env> RaftDriver<E> {
 
     /// Deletes the log below the previous snapshot or below this one, and all older snapshots.
     async fn delete_replaced(&self, at: OffsetAndEpoch, replaces_all: bool) {
-        // A copy that is being fetched from the leader is never below a snapshot of this node.
+        // This deletes only abandoned `.part` files: a snapshot that is being fetched never ends below one of this node's own.
         let on_disk = match super::list(&self.env, &self.folder, at.offset) {
             Ok(on_disk) => on_disk,
             Err(error) => {
