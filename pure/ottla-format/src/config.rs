@@ -128,8 +128,8 @@ impl LogConfig {
         if !self.adapts_segment_bytes {
             return self.segment_bytes;
         }
-        let total = Some(self.retention_bytes).filter(|_| self.cleanup_policy.delete);
-        let local = Some(self.tier.local_retention_bytes).filter(|_| self.tier.uploads());
+        let total = self.cleanup_policy.delete.then_some(self.retention_bytes);
+        let local = self.tier.uploads().then_some(self.tier.local_retention_bytes);
         let limits = total.into_iter().chain(local).filter(|limit| *limit >= 0);
         let half =
             limits.min().map_or(u32::MAX, |limit| u32::try_from(limit / 2).unwrap_or(u32::MAX));

@@ -122,7 +122,7 @@ mod tests {
     /// Goal: transient errors are distinguished from final ones. The numbers are Linux's: EINTR, EIO, ENOMEM, ENFILE, EMFILE,
     /// ENOSPC, EROFS, EDQUOT.
     #[test]
-    fn only_some_errors_pass_by_themselves() {
+    fn only_some_errors_are_transient() {
         let table = [
             (4, true, false),
             (5, false, false),

@@ -251,7 +251,7 @@ impl Producers {
         }
         let ongoing = self.ongoing.keys().next();
         let unreplicated = self.unreplicated.keys().next();
-        let unreplicated = unreplicated.filter(|_| !planted(Plant::StableBeforeReplicated));
+        let unreplicated = if planted(Plant::StableBeforeReplicated) { None } else { unreplicated };
         ongoing.into_iter().chain(unreplicated).min().copied()
     }
 

@@ -1,4 +1,4 @@
-//! The checkers of a client history: one file for each of Kafka's guarantees (*promises*), with the KIPs and bugs behind it.
+//! The checkers of a client history: one file for each of Kafka's guarantees (*promises*), with its KIPs and known bugs.
 
 mod committed;
 mod contiguous;

@@ -26,7 +26,10 @@ impl PatternCursor for &str {
         let length = self.chars().take(most).take_while(|one| one.is_digit(radix)).count();
         let (digits, rest) = self.split_at(length);
         *self = rest;
-        u32::from_str_radix(digits, radix).ok().filter(|_| length >= least)
+        if length < least {
+            return None;
+        }
+        u32::from_str_radix(digits, radix).ok()
     }
 }
 

@@ -79,7 +79,7 @@ pub(crate) struct VoterReports {
     asked_ms: BTreeMap<NodeId, i64>,
     reports: BTreeMap<NodeId, VoterReport>,
     /// Voters that cannot be probed, because they lack pre-votes (KIP-996). Their own Vote requests are used instead.
-    unsupporting: BTreeSet<NodeId>,
+    without_pre_vote: BTreeSet<NodeId>,
     /// A voter without a report for this long is silent.
     silence_ms: i64,
 }
@@ -87,7 +87,7 @@ pub(crate) struct VoterReports {
 impl VoterReports {
     pub(crate) fn new(given_up: BTreeSet<NodeId>, silence_ms: i64) -> Self {
         let (asked_ms, reports) = (BTreeMap::new(), BTreeMap::new());
-        Self { given_up, asked_ms, reports, unsupporting: BTreeSet::new(), silence_ms }
+        Self { given_up, asked_ms, reports, without_pre_vote: BTreeSet::new(), silence_ms }
     }
 
     pub(crate) fn is_given_up(&self, id: NodeId) -> bool {
@@ -98,8 +98,8 @@ impl VoterReports {
         self.asked_ms.insert(id, now_ms);
     }
 
-    pub(crate) fn question_unsupported(&mut self, id: NodeId) {
-        self.unsupporting.insert(id);
+    pub(crate) fn probe_unsupported(&mut self, id: NodeId) {
+        self.without_pre_vote.insert(id);
     }
 
     /// Records a voter's answer to the probe of whether its log is empty.
@@ -112,7 +112,7 @@ impl VoterReports {
     /// counts as a fresh answer only if the voter cannot be probed.
     pub(crate) fn vote_requested_by(&mut self, id: NodeId, is_empty: bool, now_ms: i64) {
         let known = self.reports.get(&id).map_or(i64::MIN, |report| report.asked_ms);
-        let asked_ms = if self.unsupporting.contains(&id) { now_ms } else { known };
+        let asked_ms = if self.without_pre_vote.contains(&id) { now_ms } else { known };
         self.note(id, is_empty, asked_ms, now_ms);
     }
 

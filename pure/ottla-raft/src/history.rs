@@ -95,7 +95,7 @@ pub fn behind(leader_epoch: i32, at: OffsetAndEpoch) -> Option<OtherHistory> {
 /// used if it has the same epoch; otherwise the leader sends a committed batch.
 pub fn offer(last: Option<BatchPrint>, at: OffsetAndEpoch, high_watermark: i64) -> HistoryOffer {
     match last {
-        Some(print) if print.epoch == at.epoch => HistoryOffer::This(print),
+        Some(fingerprint) if fingerprint.epoch == at.epoch => HistoryOffer::This(fingerprint),
         _ => HistoryOffer::Below(at.offset.min(high_watermark)),
     }
 }
@@ -180,9 +180,9 @@ mod tests {
 
     #[test]
     fn a_leader_offers_a_batch_of_another_epoch_only_if_it_is_committed() {
-        let print = |epoch| BatchPrint { offset: 9, epoch, crc: 0 };
-        assert_eq!(offer(Some(print(3)), AT, 4), HistoryOffer::This(print(3)));
-        assert_eq!(offer(Some(print(4)), AT, 4), HistoryOffer::Below(4));
+        let fingerprint = |epoch| BatchPrint { offset: 9, epoch, crc: 0 };
+        assert_eq!(offer(Some(fingerprint(3)), AT, 4), HistoryOffer::This(fingerprint(3)));
+        assert_eq!(offer(Some(fingerprint(4)), AT, 4), HistoryOffer::Below(4));
         assert_eq!(offer(None, AT, 40), HistoryOffer::Below(10));
     }
 

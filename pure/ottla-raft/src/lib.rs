@@ -14,7 +14,7 @@
 //! log, the first offset of each epoch, and the end of the part on stable storage. The driver holds the
 //! bytes.
 //!
-//! The driver's other decisions are plain functions beside the machine: [`opening`], [`twin`], [`snapshots`],
+//! The driver's other decisions are plain functions beside the machine: [`opening`], [`clone_check`], [`snapshots`],
 //! [`history`] and [`lineage`].
 //!
 //! One rule is stricter than Apache Kafka's: a leader counts its own log towards the high watermark only up
@@ -43,7 +43,7 @@ pub mod quorum_state;
 
 pub mod opening;
 
-pub mod twin;
+pub mod clone_check;
 
 pub mod log_view;
 

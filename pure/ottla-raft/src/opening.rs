@@ -44,8 +44,10 @@ impl QuorumOpening<'_> {
 
     /// The voters for the first snapshot, if this node begins a quorum that others can join.
     pub fn founder(&self) -> Option<VoterSet> {
+        if !self.is_empty() || !self.is_alone() {
+            return None;
+        }
         voter_sources::founder(self.config, self.me, self.own)
-            .filter(|_| self.is_empty() && self.is_alone())
     }
 
     /// The voters to use while the log has no voter set.

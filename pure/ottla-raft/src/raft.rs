@@ -87,7 +87,7 @@ pub struct Raft {
     missed_in: Option<i32>,
     /// The highest high watermark that this replica has seen since its start.
     committed: i64,
-    /// The high watermark before this start. A legitimate leader never asks to truncate below it.
+    /// The high watermark before this process started. A legitimate leader never asks to truncate below it.
     committed_at_start: i64,
     /// This node's state machine has applied all records below this offset.
     applied: i64,
@@ -127,7 +127,7 @@ impl Raft {
             reports: VoterReports::new(start.given_up, 2 * start.settings.request_timeout_ms),
             random: SplitMix::new(start.seed),
         };
-        raft.skip_log_question();
+        raft.skip_log_probe();
         raft.resume(now_ms, out);
         raft.poll(now_ms, out);
         raft

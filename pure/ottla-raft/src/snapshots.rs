@@ -6,7 +6,7 @@
 use crate::log_view::LogView;
 use crate::offset::OffsetAndEpoch;
 
-/// The relation of the log to the latest snapshot at a start.
+/// The relation of the log to the latest snapshot at startup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SnapshotFit {
     Continued,

@@ -40,11 +40,12 @@ impl StartPlan {
         let folder = self.root.join(record.id.to_string());
         keep_start(&mut record, note.as_ref());
         let found = record.log_start..record.log_end;
-        let mut stand_ins = Vec::new();
+        let mut gap_fillers = Vec::new();
         for segment in &record.segments {
-            stand_ins.extend(is_stand_in(reader, &folder, segment)?.then_some(segment.base_offset));
+            gap_fillers
+                .extend(is_stand_in(reader, &folder, segment)?.then_some(segment.base_offset));
         }
-        let mut gaps = match missing_segments(reader, &folder, &record, &stand_ins) {
+        let mut gaps = match missing_segments(reader, &folder, &record, &gap_fillers) {
             // A corrupt segment does not stop the import. The damage is reported when the segment is read.
             Err(error) if error.source.kind() == ErrorKind::InvalidData => Vec::new(),
             gaps => gaps?,
@@ -64,7 +65,7 @@ impl StartPlan {
         // A gap filler segment has transaction markers only for the gap that it was written for.
         let earlier = offsets_where(node_losses, |loss| loss.id == record.id);
         let is_unseen = |gap: &&Range<i64>| {
-            !stand_ins.iter().any(|base| gap.contains(base))
+            !gap_fillers.iter().any(|base| gap.contains(base))
                 || !earlier.is_empty() && !earlier.contains(gap)
         };
         self.findings
@@ -107,10 +108,10 @@ fn missing_segments(
     reader: &dyn FolderReader,
     folder: &Path,
     record: &PartitionRecord,
-    stand_ins: &[i64],
+    gap_fillers: &[i64],
 ) -> Result<Vec<Range<i64>>, DiskError> {
     let mut present = Vec::new();
-    for segment in record.segments.iter().filter(|one| !stand_ins.contains(&one.base_offset)) {
+    for segment in record.segments.iter().filter(|one| !gap_fillers.contains(&one.base_offset)) {
         let path = folder.join(name(segment.base_offset, SegmentFileKind::Log));
         let unread = |error| DiskError::at("read", &path)(error);
         let source = reader.open(&path).map_err(unread)?.sized(segment.size);

@@ -32,7 +32,7 @@ mod marking;
 mod relist;
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ComparisonTerms {
+pub(crate) struct ComparisonOptions {
     /// The node did not shut down cleanly.
     pub(crate) follows_crash: bool,
     /// Damaged ranges will be fetched from other replicas, so a missing segment of a replicated log can be marked as damaged
@@ -49,7 +49,7 @@ pub(crate) fn compare(
     root: &Path,
     directory: Uuid,
     survey: &mut Survey,
-    ComparisonTerms { follows_crash, may_mark }: ComparisonTerms,
+    ComparisonOptions { follows_crash, may_mark }: ComparisonOptions,
 ) -> Result<Findings, PlanFailure> {
     // The operator gave up the metadata log and then put its folder back. The checkpoint no longer lists that log, so startup would
     // delete its segments as leftovers.
@@ -100,7 +100,9 @@ pub(crate) fn compare(
             .extend((is_nameless && record.id.topic_id != Uuid::ONE).then_some(record.number));
         findings.has_new_absent |= log.absent != ends;
         findings.absent.extend((!log.absent.is_empty()).then(|| (key, log.absent.clone())));
-        if let Some(gap) = log.gaps.first().filter(|_| record.id.topic_id == Uuid::ONE) {
+        if record.id.topic_id == Uuid::ONE
+            && let Some(gap) = log.gaps.first()
+        {
             return Err(PlanFailure::MetadataMissing {
                 path: root.to_path_buf(),
                 offsets: gap.clone(),
@@ -193,7 +195,7 @@ impl ComparedLog<'_> {
         {
             let is_unseen = |gap: &Range<i64>| {
                 let is_known = |loss: &Loss| loss.id == record.id && loss.offsets == *gap;
-                has_returned && may_be_adopted(record) && !findings.earlier.iter().any(is_known)
+                has_returned && may_be_migrated(record) && !findings.earlier.iter().any(is_known)
             };
             let unseen = self.gaps.iter().filter(|gap| is_unseen(gap)).cloned().collect();
             findings.changed.insert(record.number, unseen);
@@ -217,7 +219,7 @@ impl ComparedLog<'_> {
         let sealed = record.segments.iter().rev().skip(1);
         let fileless = sealed.filter(|one| one.size == 0 && self.file_of(one).is_none());
         findings.fileless.extend(fileless.map(|one| (record.number, one.base_offset)));
-        if self.may_have_surplus(record) {
+        if self.may_have_extra_records(record) {
             findings.with_surplus.insert(record.number, self.broken_files());
         }
         if !self.gaps.is_empty() {
@@ -246,7 +248,7 @@ impl ComparedLog<'_> {
     }
 
     /// Whether a file may have records that the log does not list.
-    fn may_have_surplus(&self, record: &PartitionRecord) -> bool {
+    fn may_have_extra_records(&self, record: &PartitionRecord) -> bool {
         let filled = record.segments.iter().rfind(|one| one.size > 0);
         let last_file = self.files.iter().rfind(|file| file.kind == SegmentFileKind::Log);
         let has_later = last_file.map(|file| file.base_offset) > filled.map(|one| one.base_offset);
@@ -369,7 +371,8 @@ impl ComparedLog<'_> {
     /// `None` if the segment's file is missing.
     fn file_of(&self, segment: &SegmentRecord) -> Option<&ListedFile> {
         let in_stage = |stage| self.file(segment.base_offset, SegmentFileKind::Log, stage);
-        in_stage(FileStage::Swap).filter(|_| segment.is_swap).or_else(|| in_stage(FileStage::Live))
+        let swap = if segment.is_swap { in_stage(FileStage::Swap) } else { None };
+        swap.or_else(|| in_stage(FileStage::Live))
     }
 
     fn path_of(&self, file: &ListedFile) -> PathBuf {
@@ -411,7 +414,7 @@ fn clean_again_from(record: &mut PartitionRecord, offset: i64) {
 }
 
 /// Whether the log has never had a WAL entry, as is the case right after a migration from Apache Kafka.
-fn may_be_adopted(record: &PartitionRecord) -> bool {
+fn may_be_migrated(record: &PartitionRecord) -> bool {
     record.applied_lsn == 0
 }
 

@@ -201,8 +201,8 @@ impl StartPlan {
                 }
             }
         }
-        let doubt = self.doubt(&found.logs, !unknown.is_empty())?;
-        Ok(doubt
+        let unclean_reason = self.unclean_reason(&found.logs, !unknown.is_empty())?;
+        Ok(unclean_reason
             .map(|why| StartRepair::Confess { why })
             .into_iter()
             .chain(unknown)
@@ -252,7 +252,7 @@ impl StartPlan {
 
     /// Why the node must report an unclean shutdown, which tells the controller that it may have lost records. `None` if it need
     /// not.
-    fn doubt(
+    fn unclean_reason(
         &self,
         logs: &SurveyedLogs,
         has_unknown: bool,
@@ -263,7 +263,7 @@ impl StartPlan {
         let replicated: BTreeSet<_> =
             with_gaps.filter(|log| log.is_replicated).map(|log| &log.id).collect();
         let mut skipped = self.findings.skipped.iter().filter_map(|number| logs.get(number));
-        let doubts = [
+        let reasons = [
             (self.case == RecoveryCase::ReplayToHole, "the write-ahead log has a hole"),
             (self.case == RecoveryCase::GroupLost, "the write-ahead log is damaged"),
             (has_unknown, "a folder belongs to no log"),
@@ -276,7 +276,7 @@ impl StartPlan {
             // As leader, a replica that lacks epochs would not recognize its tiered objects, and its followers would truncate.
             (skipped.any(|log| log.is_replicated), "a replica may lack leader epochs"),
         ];
-        Ok(doubts.into_iter().find_map(|(holds, why)| holds.then_some(why)))
+        Ok(reasons.into_iter().find_map(|(holds, why)| holds.then_some(why)))
     }
 }
 
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_taken_in_only_if_that_hides_no_record_and_revives_none() {
+    fn a_folder_is_imported_only_if_that_hides_no_record_and_revives_none() {
         let case = |facts: [bool; 7]| UnknownCase {
             has_owner: facts[0],
             is_of_directory: facts[1],

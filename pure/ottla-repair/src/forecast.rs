@@ -37,7 +37,7 @@ impl StartPlan {
                 found.deleted.push(DeletedFolder { lsn: 0, id: log.id, number: log.number });
                 continue;
             }
-            self.foresee_stored(&mut log, reader)?;
+            self.predict_direct_appends(&mut log, reader)?;
             found.with_first_batch.insert(log.number);
             found.logs.insert(log.number, log);
         }
@@ -48,7 +48,7 @@ impl StartPlan {
     }
 
     /// Gives a log the segments that the replay takes records from, and the gaps among those.
-    fn foresee_stored(
+    fn predict_direct_appends(
         &mut self,
         log: &mut SurveyedLog,
         reader: &dyn FolderReader,

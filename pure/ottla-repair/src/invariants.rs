@@ -14,7 +14,7 @@ use crate::survey::{Survey, SurveyedLog};
 
 /// The offsets that a log had assigned at the checkpoint, without those that later WAL entries remove.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GivenOffsets {
+pub struct AssignedOffsets {
     pub number: u64,
     offsets: Range<i64>,
     /// Base offset and size of each segment.
@@ -23,20 +23,20 @@ pub struct GivenOffsets {
 
 /// The violated invariant, with the affected offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum BrokenPromise {
-    GivenTwice(Range<i64>),
+pub enum InvariantViolation {
+    AssignedTwice(Range<i64>),
     Hidden(Range<i64>),
 }
 
-impl GivenOffsets {
+impl AssignedOffsets {
     /// Call this before the comparison, which changes the checkpoint's records. Future replicas are skipped: the invariants apply
     /// to their originals.
-    pub(crate) fn of_all(survey: &Survey) -> Vec<GivenOffsets> {
+    pub(crate) fn of_all(survey: &Survey) -> Vec<AssignedOffsets> {
         let given = survey.records().filter(|record| !record.copying.is_copy).map(|record| {
             let changes = survey.changes.get(&record.number);
             let start = changes.map_or(0, |changes| changes.start).max(record.log_start);
             let cut = changes.and_then(|changes| changes.cut_from).unwrap_or(i64::MAX);
-            GivenOffsets {
+            AssignedOffsets {
                 number: record.number,
                 offsets: start..record.log_end.min(cut),
                 segments: record.segments.iter().map(|one| (one.base_offset, one.size)).collect(),
@@ -53,10 +53,10 @@ impl GivenOffsets {
         &self,
         log: Option<&SurveyedLog>,
         findings: &Findings,
-    ) -> Result<(), BrokenPromise> {
+    ) -> Result<(), InvariantViolation> {
         let log_end = log.map_or(0, |log| log.log_end);
-        let Some(log) = log.filter(|_| log_end >= self.offsets.end) else {
-            return Err(BrokenPromise::GivenTwice(log_end..self.offsets.end));
+        let Some(log) = log.filter(|log| log.log_end >= self.offsets.end) else {
+            return Err(InvariantViolation::AssignedTwice(log_end..self.offsets.end));
         };
         // An imported folder is older or newer than the checkpoint, so its segments cannot be compared with it.
         if findings.taken_in.contains(&self.number) {
@@ -73,7 +73,7 @@ impl GivenOffsets {
             let mut gaps =
                 findings.gaps_of(self.number).iter().chain(earlier.map(|loss| &loss.offsets));
             if !gaps.any(|gap| gap.start < offsets.end && offsets.start < gap.end) {
-                return Err(BrokenPromise::Hidden(offsets));
+                return Err(InvariantViolation::Hidden(offsets));
             }
         }
         Ok(())
@@ -100,9 +100,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_earlier_end_and_a_segment_that_is_gone_without_a_gap_break_the_promises() {
+    fn an_earlier_end_and_a_missing_segment_without_a_gap_violate_the_invariants() {
         let given =
-            GivenOffsets { number: 1, offsets: 0..9, segments: vec![(0, 5), (3, 5), (6, 5)] };
+            AssignedOffsets { number: 1, offsets: 0..9, segments: vec![(0, 5), (3, 5), (6, 5)] };
         let check = |bases: &[i64], offsets: Range<i64>, gap: Option<Range<i64>>| {
             let id = TopicIdPartition { topic: "t".into(), topic_id: Uuid([7; 16]), partition: 0 };
             let segment = |base: &i64| SegmentRecord { size: 5, ..SegmentRecord::empty(*base, 0) };
@@ -118,9 +118,12 @@ mod tests {
         };
         assert_eq!(check(&[0, 3, 6], 0..9, None), Ok(()));
         assert_eq!(check(&[0, 6], 0..9, Some(3..6)), Ok(()));
-        assert_eq!(check(&[0, 6], 0..9, None), Err(BrokenPromise::Hidden(3..6)));
-        assert_eq!(check(&[0, 3, 6], 3..9, None), Err(BrokenPromise::Hidden(0..3)));
-        assert_eq!(check(&[0, 3], 0..6, Some(6..9)), Err(BrokenPromise::GivenTwice(6..9)));
-        assert_eq!(given.check(None, &Findings::default()), Err(BrokenPromise::GivenTwice(0..9)));
+        assert_eq!(check(&[0, 6], 0..9, None), Err(InvariantViolation::Hidden(3..6)));
+        assert_eq!(check(&[0, 3, 6], 3..9, None), Err(InvariantViolation::Hidden(0..3)));
+        assert_eq!(check(&[0, 3], 0..6, Some(6..9)), Err(InvariantViolation::AssignedTwice(6..9)));
+        assert_eq!(
+            given.check(None, &Findings::default()),
+            Err(InvariantViolation::AssignedTwice(0..9))
+        );
     }
 }

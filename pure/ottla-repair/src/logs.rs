@@ -141,8 +141,8 @@ impl StartPlan {
             if self.findings.gaps.contains_key(&log.number) {
                 repairs.push(StartRepair::CloseGaps { log: NumberedLog::of(log) });
             }
-            if let Some(unseen) =
-                self.findings.changed.get(&log.number).filter(|_| log.id.topic_id != Uuid::ONE)
+            if log.id.topic_id != Uuid::ONE
+                && let Some(unseen) = self.findings.changed.get(&log.number)
             {
                 let gaps = merged(self.findings.gaps_of(log.number).to_vec());
                 let returned = without(&merged(earlier.remove(&log.id).unwrap_or_default()), &gaps);

@@ -35,18 +35,18 @@ impl ChangedFolder<'_> {
         listed: &[SegmentRecord],
     ) -> Result<(Vec<SegmentRecord>, Vec<i64>), DiskError> {
         let mut segments = Vec::new();
-        let mut stand_ins = Vec::new();
+        let mut gap_fillers = Vec::new();
         for segment in listed {
             if Some(segment) != listed.last()
                 && self.gaps.iter().any(|gap| gap.contains(&segment.base_offset))
                 && is_stand_in(self.reader, self.path, segment)?
             {
-                stand_ins.push(segment.base_offset);
+                gap_fillers.push(segment.base_offset);
             } else {
                 segments.push(*segment);
             }
         }
-        Ok((segments, stand_ins))
+        Ok((segments, gap_fillers))
     }
 
     /// Follows the transactions through the segments, to find the markers that each gap needs. `None` if a segment is damaged.

@@ -14,10 +14,10 @@ use ottla_format::kafka_dir::dir_name::DirName;
 use ottla_protocol::Uuid;
 
 use crate::aside::AsideNote;
-use crate::compare::{ComparisonTerms, compare};
+use crate::compare::{ComparisonOptions, compare};
 use crate::failure::{PlanFailure, refusal};
 use crate::findings::Findings;
-use crate::invariants::GivenOffsets;
+use crate::invariants::AssignedOffsets;
 use crate::listing::FolderReader;
 use crate::loss::{Loss, mark_accepted, merged};
 use crate::manifest::DirManifest;
@@ -125,7 +125,7 @@ pub struct StartPlan {
     pub session: SessionStart,
     /// The replay adds the gaps that it finds among directly appended records.
     pub findings: Findings,
-    pub given: Vec<GivenOffsets>,
+    pub given: Vec<AssignedOffsets>,
 }
 
 /// Logs by their number.
@@ -158,8 +158,8 @@ impl StartPlan {
             RecoveryPlan::Refuse { why, .. } => Err(PlanFailure::Corrupt { path: root, what: why }),
             RecoveryPlan::Go { case, groups, end_lsn, lost_groups } => {
                 let session = SessionStart::after(&survey, end_lsn);
-                let given = GivenOffsets::of_all(&survey);
-                let terms = ComparisonTerms { follows_crash, may_mark };
+                let given = AssignedOffsets::of_all(&survey);
+                let terms = ComparisonOptions { follows_crash, may_mark };
                 let findings = compare(reader, &root, directory, &mut survey, terms)?;
                 if follows_crash {
                     find_unlogged(reader, &root, directory, &mut survey)?;

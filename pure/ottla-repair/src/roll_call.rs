@@ -98,7 +98,7 @@ impl RollCall {
             Some(_) => self.missed().all(|member| terms.is_lost(member.id)),
             None => terms.lost_directories.iter().any(|lost| lost == "*"),
         };
-        self.unreadable.first().map(PathBuf::as_path).filter(|_| !is_given_up)
+        if is_given_up { None } else { self.unreadable.first().map(PathBuf::as_path) }
     }
 
     /// The last run, unless the node may have lost records since.
@@ -200,8 +200,8 @@ impl RollCall {
         let used = self.found.iter().find(|dir| dir.has_checkpoint);
         let is_given_up = terms.lost_directories.iter().any(|lost| lost == "*");
         let is_empty = self.found[0].identity.is_none();
-        match used.filter(|_| is_empty && terms.is_controller && !is_given_up) {
-            Some(used) => {
+        match used {
+            Some(used) if is_empty && terms.is_controller && !is_given_up => {
                 let what = format!(
                     "it is to have the metadata log and is empty, but {} has data of this node. Nothing was changed. \
                      Mount the disk, or correct log.dirs and metadata.log.dir. If the metadata log is lost for good, \
@@ -210,13 +210,13 @@ impl RollCall {
                 );
                 Err(refusal(&self.found[0].path, what))
             }
-            None => Ok(()),
+            _ => Ok(()),
         }
     }
 
     fn lacks(&self, member: &RosterEntry, has_metadata: bool) -> PlanFailure {
         let id = member.id;
-        let (found, cure) = match self.found.iter().any(|dir| dir.path == member.path) {
+        let (found, fix) = match self.found.iter().any(|dir| dir.path == member.path) {
             true => {
                 ("is empty, has lost its ottla.checkpoint, or is another one", "Mount its disk")
             }
@@ -233,7 +233,7 @@ impl RollCall {
             false => ("partitions", ""),
         };
         let what = format!(
-            "this node had {content} in this directory (id {id}), which {found}. Nothing was changed. {cure}. If its \
+            "this node had {content} in this directory (id {id}), which {found}. Nothing was changed. {fix}. If its \
              data is lost for good, start once with ottla.log.dirs.lost={id}: the node then fetches what other nodes \
              have, and partitions without another replica begin empty{alone}"
         );

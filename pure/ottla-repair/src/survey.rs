@@ -136,13 +136,13 @@ impl Survey {
         if self.has_stopped_in_order() {
             return Ok(());
         }
-        let session = WalSession { directory, epoch: epoch.epoch };
+        let wal_epoch = WalSession { directory, epoch: epoch.epoch };
         let from_lsn = checkpoint.header.wal_start_lsn.max(epoch.start_lsn);
-        self.read_groups(&session, from_lsn, &mut read)?;
+        self.read_groups(&wal_epoch, from_lsn, &mut read)?;
         let resumes_at = durable_holes(&self.groups, from_lsn);
         if !resumes_at.is_empty() {
             self.wal_damage = WalDamage { resumes_at, ..WalDamage::default() };
-            self.read_groups(&session, from_lsn, &mut read)?;
+            self.read_groups(&wal_epoch, from_lsn, &mut read)?;
         }
         self.wal_damage.lacks_end |= self.lost_file().is_some();
         let stored = self.changes.iter().filter_map(|(number, one)| Some((*number, one.stored()?)));
@@ -154,7 +154,7 @@ impl Survey {
     /// after such a hole were never durable, so they have changed no segment.
     fn read_groups<F>(
         &mut self,
-        session: &WalSession,
+        wal_epoch: &WalSession,
         from_lsn: u64,
         read: &mut impl FnMut(&WalFile, Bytes) -> Result<WalBytes, F>,
     ) -> Result<(), F> {
@@ -170,7 +170,7 @@ impl Survey {
             }
             file = read(&self.files[index], file.bytes)?;
             let least = self.groups.last().map_or(0, |last| last.header.end_lsn());
-            let found = groups(session, &file.bytes, index, least);
+            let found = groups(wal_epoch, &file.bytes, index, least);
             if index + 1 == self.files.len() {
                 let valid_end = found.last().map_or(0, FoundGroup::end);
                 self.wal_damage.lacks_end = self.is_end_damaged(&file, valid_end);
@@ -327,7 +327,7 @@ impl Survey {
             (record.number, (&record.id, record.segments.iter().any(|one| one.size > 0)))
         });
         let known = listed.chain(created.map(|(number, id)| (number, (id, false))));
-        let known: BTreeMap<_, _> = known.filter(|_| used.is_some()).collect();
+        let known: BTreeMap<_, _> = if used.is_some() { known.collect() } else { BTreeMap::new() };
         for (note, log) in own {
             let changes = self.changes.get(&log.number);
             let has_ended = match known.get(&log.number) {

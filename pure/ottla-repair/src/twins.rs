@@ -105,9 +105,9 @@ impl TwinLog {
     /// end of `old`, one of them comes from a disk that was declared lost. If this log starts earlier, it has records that were
     /// deleted since.
     fn has_replaced(&self, old: &TwinLog) -> bool {
-        let epoch = old.epoch_of_last_record.filter(|_| old.log_start < old.log_end);
+        let epoch = if old.log_start < old.log_end { old.epoch_of_last_record } else { None };
         let own = self.epochs.iter().rfind(|(_, start)| *start < old.log_end);
-        let own = own.map(|(epoch, _)| *epoch).filter(|_| old.log_end > self.log_start);
+        let own = if old.log_end > self.log_start { own.map(|(epoch, _)| *epoch) } else { None };
         self.copying.follows(old.copying)
             && self.log_end >= old.log_end
             && self.log_start >= old.log_start
@@ -154,7 +154,7 @@ pub enum HandMoveVerdict {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct HandMoveCase {
+struct ManualMoveCase {
     is_first: bool,
     has_served: bool,
     has_moved_on: bool,
@@ -164,7 +164,7 @@ struct HandMoveCase {
     is_outdated: bool,
 }
 
-const HAND_MOVES: &[TableRow<HandMoveCase, HandMoveVerdict>] = {
+const MANUAL_MOVES: &[TableRow<ManualMoveCase, HandMoveVerdict>] = {
     use HandMoveVerdict::{Continue, Duplicate, Leave, ReplaceBlank};
     &[
         row("it has been the replica since it came", |it| !it.is_first && it.has_served, Leave),
@@ -188,7 +188,7 @@ impl HandMove<'_> {
         let is_gone =
             new.missing.as_ref().is_some_and(|gap| gap.end >= new.log_end) && new.bytes == 0;
         let whole_from = new.missing.as_ref().map_or(new.log_start, |gap| gap.end);
-        let case = HandMoveCase {
+        let case = ManualMoveCase {
             is_first,
             has_served: is_later && old.log_end > 0,
             has_moved_on: is_gone || is_old_taken_in,
@@ -197,7 +197,7 @@ impl HandMove<'_> {
             is_partial: old.log_start < whole_from.min(old.log_end),
             is_outdated: is_later && new.log_end < old.log_end,
         };
-        let row = decide(HAND_MOVES, &case);
+        let row = decide(MANUAL_MOVES, &case);
         (row.verdict, row.label)
     }
 
@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn the_old_log_of_a_move_by_hand_ends_only_if_no_record_ends_with_it() {
-        let case = |facts: [bool; 7]| HandMoveCase {
+        let case = |facts: [bool; 7]| ManualMoveCase {
             is_first: facts[0],
             has_served: facts[1],
             has_moved_on: facts[2],
@@ -241,7 +241,7 @@ mod tests {
             is_partial: facts[5],
             is_outdated: facts[6],
         };
-        walk(HAND_MOVES, case, |it, verdict| {
+        walk(MANUAL_MOVES, case, |it, verdict| {
             let is_settled = !it.is_first && (it.has_served || it.has_moved_on);
             let fits = it.is_old_blank || it.lacks_front && !it.is_partial && !it.is_outdated;
             let ends_old =

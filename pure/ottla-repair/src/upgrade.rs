@@ -56,18 +56,18 @@ pub fn read(
     let text = files.get(MANIFEST);
     let parsed = text.and_then(|text| DirManifest::parse(text, root));
     let is_damaged = text.is_some() && parsed.is_none();
-    let version = text.filter(|_| is_damaged).and_then(|text| NoteFile::version_of(text));
+    let version = if is_damaged { text.and_then(|text| NoteFile::version_of(text)) } else { None };
     if let Some(found @ 2..) = version {
         return Err(PlanFailure::Version { path: root.join(MANIFEST), found });
     }
     let mut sources =
         ManifestSources { is_whole: parsed.is_some(), is_damaged, ..ManifestSources::default() };
     let mut manifest = parsed.unwrap_or_default();
-    let is_guarded = manifest.needs_guard();
+    let needs_blocker = manifest.needs_guard();
     for (name, text) in files.iter().filter(|(name, _)| **name != MANIFEST) {
         if take(&mut manifest, name, text, root).is_some() {
             sources.older.push(name);
-        } else if sources.is_whole && (is_guarded || text == GUARD_TEXT) {
+        } else if sources.is_whole && (needs_blocker || text == GUARD_TEXT) {
             sources.has_guard = text == GUARD_TEXT;
         } else if text == GUARD_TEXT {
             let what = format!(

@@ -50,15 +50,18 @@ pub(crate) fn durable_holes(groups: &[FoundGroup], start_lsn: u64) -> Vec<u64> {
         groups.iter().all(fills_pages)
             || groups.iter().any(|group| group.header.durable_lsn > first.start)
     });
-    holes.into_iter().filter(|_| was_durable).map(|hole| hole.end).collect()
+    if !was_durable {
+        return Vec::new();
+    }
+    holes.into_iter().map(|hole| hole.end).collect()
 }
 
-/// The entry that must have been lost in a hole, if `next` contradicts the `changes` so far. `namesake` finds the log that uses the
+/// The entry that must have been lost in a hole, if `next` contradicts the `changes` so far. `log_named` finds the log that uses the
 /// folder of a partition.
 pub(crate) fn infer(
     next: &WalEntry,
     changes: &SegmentChanges,
-    namesake: impl FnOnce(&TopicIdPartition) -> Option<(u64, TopicIdPartition)>,
+    log_named: impl FnOnce(&TopicIdPartition) -> Option<(u64, TopicIdPartition)>,
 ) -> Option<WalEntry> {
     let lost = |kind, number, offset, payload| WalEntry {
         head: EntryHead { kind, number, offset, extra: 0 },
@@ -69,14 +72,14 @@ pub(crate) fn infer(
         _ if next.lsn <= changes.applied_lsn => None,
         EntryKind::Append | EntryKind::Stored => {
             let is_append = next.head.kind == EntryKind::Append;
-            let before = next.head.log_end_before().filter(|_| is_append);
+            let before = if is_append { next.head.log_end_before() } else { None };
             let log_end = before.unwrap_or(next.head.offset);
             (log_end < changes.log_end)
                 .then(|| lost(EntryKind::Truncate, next.head.number, log_end, Bytes::new()))
         }
         EntryKind::Create => {
             let (id, segment_bytes) = decode_name(&next.payload).ok()?;
-            let (number, old) = namesake(&id).filter(|(number, _)| *number != next.head.number)?;
+            let (number, old) = log_named(&id).filter(|(number, _)| *number != next.head.number)?;
             Some(lost(EntryKind::Delete, number, 0, encode_name(&old, segment_bytes).into()))
         }
         _ => None,

@@ -80,6 +80,6 @@ impl TierObjectBuilder {
         aborted.iter().for_each(|one| index.append(*one));
         epochs.truncate_from_end(self.object.offsets.end);
         self.producers.expire(idle_before_ms, 0);
-        Ok(TierIndex::encode(&self.object, &self.chunks, (&index, &epochs), &self.producers))
+        Ok(TierIndex::encode(&self.object, &self.chunks, &index, &epochs, &self.producers))
     }
 }

@@ -25,7 +25,7 @@ impl TierCatalogue {
     /// Replaces the objects that end after offset `from` with those of a listing that began at [`TierObject::before`]. `listed` has
     /// each object's name and size. Unknown names are ignored, and so is an object that is shorter than its name says.
     pub fn replace_from<'a>(&mut self, from: i64, listed: impl Iterator<Item = (&'a str, u64)>) {
-        self.objects.truncate(self.first_behind(from));
+        self.objects.truncate(self.first_ending_after(from));
         self.starts.clear();
         for (name, size) in listed {
             let is_new = |one: &TierObject| one.offsets.end > from && size > one.bytes;
@@ -70,14 +70,14 @@ impl TierCatalogue {
 
     /// The object with this last offset and leader epoch, for a caller that knows that the local records begin right after it.
     pub fn ending_with(&self, last_offset: i64, epoch: i32) -> Option<&TierObject> {
-        let later = self.objects[self.first_behind(last_offset)..].iter();
+        let later = self.objects[self.first_ending_after(last_offset)..].iter();
         let mut ending = later.take_while(|one| one.offsets.end - 1 == last_offset);
         ending.find(|one| one.epoch == epoch && self.is_trusted(one, last_offset + 1))
     }
 
     /// The log's object that has `offset`. If several have, the one that ends first.
     pub fn holding(&self, log: &TieredLog, offset: i64) -> Option<&TierObject> {
-        let mut later = self.objects[self.first_behind(offset)..].iter();
+        let mut later = self.objects[self.first_ending_after(offset)..].iter();
         later.find(|one| one.offsets.start <= offset && self.counts(log, one))
     }
 
@@ -113,8 +113,9 @@ impl TierCatalogue {
                 offset = object.offsets.end;
                 return Some(Ok(object));
             }
-            let later =
-                self.objects[self.first_behind(from)..].iter().filter(|one| self.counts(log, one));
+            let later = self.objects[self.first_ending_after(from)..]
+                .iter()
+                .filter(|one| self.counts(log, one));
             offset = later.map(|one| one.offsets.start).fold(log.whole_start, i64::min);
             Some(Err(from..offset))
         })
@@ -146,7 +147,7 @@ impl TierCatalogue {
     }
 
     /// The index of the first object that ends after `offset`.
-    pub(crate) fn first_behind(&self, offset: i64) -> usize {
+    pub(crate) fn first_ending_after(&self, offset: i64) -> usize {
         self.objects.partition_point(|one| one.offsets.end <= offset)
     }
 }

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_disk_with_the_newest_claim_has_the_right() {
+    fn only_the_disk_with_the_newest_claim_owns_the_bucket() {
         let none = IssuedClaims::default();
         let mut original = none.clone();
         let mut bucket = vec![original.issue(terms(&[], &none), FIRST, &[])];

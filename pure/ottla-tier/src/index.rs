@@ -44,7 +44,8 @@ impl TierIndex {
     pub(crate) fn encode(
         object: &TierObject,
         chunks: &[TierChunk],
-        (aborted, epochs): (&TxnIndex, &EpochCache),
+        aborted: &TxnIndex,
+        epochs: &EpochCache,
         producers: &Producers,
     ) -> Vec<u8> {
         let (mut state, mut body) = (Vec::new(), Vec::new());
@@ -93,8 +94,8 @@ impl TierIndex {
         if !is_whole {
             return Err(damaged("the checksum of its index does not match"));
         }
-        let behind = object.bytes + size as u64;
-        decode_body(object, bytes.slice(TierIndex::HEAD_BYTES..size), behind)
+        let index_end = object.bytes + size as u64;
+        decode_body(object, bytes.slice(TierIndex::HEAD_BYTES..size), index_end)
             .ok_or_else(|| damaged("its index does not fit its name"))
     }
 
@@ -150,9 +151,9 @@ impl TierChunk {
     }
 }
 
-fn decode_body(object: &TierObject, mut body: Bytes, behind: u64) -> Option<TierIndex> {
+fn decode_body(object: &TierObject, mut body: Bytes, index_end: u64) -> Option<TierIndex> {
     let offsets = body.try_get_i64().ok()?..body.try_get_i64().ok()?;
-    let producers = behind..behind.checked_add(body.try_get_u64().ok()?)?;
+    let producers = index_end..index_end.checked_add(body.try_get_u64().ok()?)?;
     let producers_crc = body.try_get_u32().ok()?;
     let (mut chunks, mut position) = (Vec::new(), 0);
     for _ in 0..body.try_get_u32().ok()? {

@@ -67,8 +67,8 @@ impl TierCatalogue {
         }
         let evicts = || self.evictable(log).map(|_| TierStep::Evict);
         let Some(epoch) = turn.leads_in else {
-            let looks = turn.may_look && log.wanted_start() > log.log_start;
-            return looks.then_some(TierStep::Evict).or_else(evicts);
+            let should_list = turn.may_look && log.wanted_start() > log.log_start;
+            return should_list.then_some(TierStep::Evict).or_else(evicts);
         };
         if !turn.is_listed {
             return (log.log_end > 0).then_some(TierStep::List);
@@ -77,12 +77,16 @@ impl TierCatalogue {
         (expired.map(|(offset, why)| TierStep::Expire(offset, why)))
             .or_else(evicts)
             .or_else(|| {
-                self.deletion(log, epoch).filter(|_| turn.may_delete && self.trust.has_right)
+                if turn.may_delete && self.trust.has_right {
+                    self.deletion(log, epoch)
+                } else {
+                    None
+                }
             })
             .or_else(|| {
                 let due = self.due(log).filter(|due| is_whole(log, due) && !self.is_elsewhere(log));
                 let due = due.filter(|due| turn.may_upload_small || !is_small_upload(log, due));
-                due.filter(|_| self.trust.has_right).map(TierStep::Upload)
+                if self.trust.has_right { due.map(TierStep::Upload) } else { None }
             })
     }
 
@@ -96,11 +100,15 @@ impl TierCatalogue {
         let committed = |one: &&TierObject| one.offsets.end <= bound;
         let chain: Vec<_> = self.chain(log, log.whole_start).take_while(committed).collect();
         let may_evict = self.trust.has_right && !log.config.tier.is_given_up();
-        let last = chain.last().filter(|_| may_evict && !self.is_elsewhere(log))?;
+        let last = chain.last()?;
+        if !may_evict || self.is_elsewhere(log) {
+            return None;
+        }
         // Damaged local records that the bucket has are evicted early, so that they are read from the bucket.
-        let mended = log.flaws.iter().map(|flaw| flaw.end).filter(|end| *end <= last.offsets.end);
+        let damaged_ends =
+            log.flaws.iter().map(|flaw| flaw.end).filter(|end| *end <= last.offsets.end);
         let due = Some(log.wanted_start()).filter(|wanted| *wanted > log.log_start);
-        let wanted = mended.chain(due).max()?;
+        let wanted = damaged_ends.chain(due).max()?;
         Some(chain.iter().find(|one| one.offsets.end >= wanted).unwrap_or(last))
     }
 
@@ -125,9 +133,9 @@ impl TierCatalogue {
         }
         let mut later = log.spans().skip_while(|(_, offsets)| offsets.end <= from);
         let (segment, offsets) = later.next().filter(|(_, span)| span.end <= log.last_stable)?;
-        let behind = later.map(|(one, _)| one.size).reduce(|sum, size| sum + size);
+        let bytes_after = later.map(|(one, _)| one.size).reduce(|sum, size| sum + size);
         let age_ms = log.now_ms.saturating_sub(log.aging(segment).largest_timestamp()).max(0);
-        let has_waited = behind.is_some_and(|bytes| {
+        let has_waited = bytes_after.is_some_and(|bytes| {
             (0..=age_ms).contains(&tier.copy_lag_ms)
                 || u64::try_from(tier.copy_lag_bytes).is_ok_and(|lag| bytes >= lag)
         });
@@ -208,7 +216,7 @@ impl TierCatalogue {
     /// because this leader may have been replaced.
     fn deletion(&self, log: &TieredLog, epoch: i32) -> Option<TierStep> {
         let below = if log.config.tier.is_given_up() { i64::MAX } else { log.earliest };
-        let objects = self.objects[..self.first_behind(below)].iter();
+        let objects = self.objects[..self.first_ending_after(below)].iter();
         let objects = objects.filter(|one| one.epoch <= epoch).take(DELETIONS_MAX);
         let mut names: Vec<String> = objects.map(TierObject::to_string).collect();
         let is_passed = self.objects.first().is_some_and(|one| one.offsets.start < log.earliest);

@@ -1,3 +1,5 @@
+//! Tests of tiered storage decisions (upload, eviction, retention, deletion), and of the format of objects.
+
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -99,7 +101,7 @@ fn a_leader_goes_on_where_the_objects_of_its_own_history_end() {
 }
 
 #[test]
-fn an_accepted_gap_at_the_front_expires_with_the_records_behind_it() {
+fn an_accepted_gap_at_the_front_expires_with_the_records_after_it() {
     let log = TieredLog { whole_start: 0, ..log(0, 10, |_| {}) };
     let due = listed(&[], None).due(&log).unwrap();
     assert_eq!((due.offsets, due.bytes, due.newest_ms), (0..10, Some(0), 20));

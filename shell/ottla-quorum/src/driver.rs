@@ -1,8 +1,8 @@
 //! Drives the consensus machine (`ottla-raft`) over the log `__cluster_metadata-0`. A loop waits for an event, then
 //! takes one synchronous step. The machine decides, and its actions are carried out in order.
 //!
-//! Rule: no action overtakes an earlier one. Reason: the machine puts a write before each message that depends on it.
-//! Without the rule a vote could leave the node before it is on stable storage, and be given again after a crash.
+//! No action may overtake an earlier one, because the machine puts a disk write before each message that depends on it.
+//! Otherwise a vote could leave the node before it is on stable storage, and be given again after a crash.
 //!
 //! ```text
 //!   peers' requests ──► ask ──┐                      ┌──► quorum-state, snapshots (blocking pool)
@@ -40,7 +40,7 @@ mod describe;
 mod election_file;
 mod fetch;
 mod history;
-mod insist;
+mod retry;
 mod lineage;
 mod links;
 pub(crate) mod open;
@@ -50,7 +50,7 @@ mod run;
 mod seen;
 mod serve;
 pub(crate) mod snapshot;
-mod twin;
+mod clone_check;
 mod voter_change;
 
 #[cfg(test)]
@@ -58,11 +58,11 @@ mod tests;
 
 pub use append::Unplaced;
 
+use clone_check::CloneCheck;
 use core::RaftCore;
 use links::Links;
 use seen::AppliedByNode;
 use snapshot::SnapshotFile;
-use twin::TwinCheck;
 
 /// Time limit for the other voters to learn of an orderly stop.
 const RESIGN_MAX: Duration = Duration::from_millis(500);
@@ -98,7 +98,7 @@ pub struct RaftDriver<E: Env> {
     listener: String,
     own_endpoints: Endpoints,
     links: Links<E>,
-    twin: TwinCheck,
+    clone_check: CloneCheck,
     host: Arc<dyn QuorumHost<E>>,
     core: Mutex<RaftCore>,
     view: watch::Sender<QuorumView>,
@@ -135,7 +135,7 @@ impl<E: Env> RaftDriver<E> {
     pub fn start(self: &Arc<Self>) -> Vec<Task> {
         let run = self.env.spawn_lasting("raft", run::run(Arc::clone(self)));
         let voter_logs = self.env.spawn_lasting("voter logs", voter_logs::run(Arc::clone(self)));
-        vec![run, voter_logs, self.env.spawn("twin", twin::run(Arc::clone(self)))]
+        vec![run, voter_logs, self.env.spawn("clone check", clone_check::run(Arc::clone(self)))]
     }
 
     /// Watches the state of the quorum.
@@ -185,7 +185,7 @@ impl<E: Env> RaftDriver<E> {
         records: &[MetadataRecord],
         metadata_version: i16,
     ) -> Result<i64, Unplaced> {
-        append::append(self, (epoch, place), records, metadata_version).await
+        append::append(self, epoch, place, records, metadata_version).await
     }
 
     /// Waits until the record at `offset`, appended in `epoch`, is committed. NotController if this node's leadership

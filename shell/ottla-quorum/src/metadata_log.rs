@@ -51,7 +51,7 @@ impl<E: Env> MetadataLog<E> {
         Ok(Self { partition, committed })
     }
 
-    /// The machine's view of the log and its snapshots after a start. All of it is on stable storage.
+    /// The machine's view of the log and its snapshots at startup. All of it is on stable storage.
     pub(crate) fn view(&self, snapshots: &[OffsetAndEpoch]) -> LogView {
         let offsets = self.partition.offsets();
         LogView {

@@ -98,7 +98,7 @@ pub fn next_look_ms(log: &LogFacts<'_>, config: &LogConfig, now_ms: i64) -> Opti
         .chain(too_old)
         .chain(roll_due_ms(active, config))
         .filter(|at_ms| (now_ms + 1..i64::MAX).contains(at_ms));
-    later.chain(is_held.then_some(now_ms.saturating_add(HELD_LOOK_MS))).min()
+    later.chain(is_held.then_some(now_ms.saturating_add(OPEN_TRANSACTION_CHECK_MS))).min()
 }
 
 /// The time at which the active segment of a compacted log ends even without another append, because the cleaner takes
@@ -116,7 +116,7 @@ fn oldest_ms(segment: &SegmentRecord) -> i64 {
 }
 
 /// The interval between checks of a log that cannot be cleaned because of an open transaction.
-const HELD_LOOK_MS: i64 = 15_000;
+const OPEN_TRANSACTION_CHECK_MS: i64 = 15_000;
 
 /// Divides the segments of a round into groups. Each becomes one segment, with at most `segment.bytes` and offsets that
 /// fit its index.

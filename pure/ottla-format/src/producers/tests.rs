@@ -349,7 +349,7 @@ fn retries_of_deleted_batches_are_recognized_after_a_truncation() {
 /// Goal: after a truncation, the state is rebuilt starting from a checkpoint. Deleted batches between that checkpoint and the log
 /// start offset must still be recognized as duplicates.
 #[test]
-fn deleted_batches_behind_a_checkpoint_are_recognized_after_a_truncation() {
+fn batches_deleted_since_a_checkpoint_are_recognized_after_a_truncation() {
     for (epoch, surviving) in [(0, 4..5), (0, 5..5), (1, 5..5)] {
         let one = |offset: i32| match offset {
             ..2 => at(offset.into(), batch(1, 0, offset, 1)),

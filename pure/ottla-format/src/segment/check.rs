@@ -82,7 +82,7 @@ impl CheckedWalk {
         let (after, end) = self.find_whole(source)?;
         let bytes = self.position..after;
         let offsets = self.offsets.start..end;
-        let mended = self.mend(source, &bytes, &offsets)?;
+        let mended = self.repair_header(source, &bytes, &offsets)?;
         (self.position, self.offsets.start) = (after, end);
         Ok(Some(SegmentPart::Damaged(DamagedPart { bytes, offsets, mended })))
     }
@@ -187,7 +187,7 @@ impl CheckedWalk {
 
     /// Repairs the header fields that the CRC does not cover. If the CRC shows that `bytes` are exactly one batch, its length,
     /// offset and leader epoch follow from its place in the log.
-    fn mend(
+    fn repair_header(
         &mut self,
         source: &impl ReadAt,
         bytes: &Range<u64>,
@@ -196,7 +196,7 @@ impl CheckedWalk {
         let size = (bytes.end - bytes.start) as usize;
         let head = self.bytes_at(source, bytes.start, BATCH_HEADER_SIZE)?;
         let (Some(head), true) =
-            (head.first_chunk::<BATCH_HEADER_SIZE>(), size <= MENDED_BYTES_MAX)
+            (head.first_chunk::<BATCH_HEADER_SIZE>(), size <= REPAIRED_BYTES_MAX)
         else {
             return Ok(None);
         };
@@ -278,7 +278,7 @@ pub fn contradicted_epoch(epochs: &[EpochEntry], header: &BatchHeader) -> Option
 }
 
 const READ_BYTES: usize = 256 << 10;
-const MENDED_BYTES_MAX: usize = 128 << 20;
+const REPAIRED_BYTES_MAX: usize = 128 << 20;
 const LENGTH_AT: usize = 8;
 const MAGIC_AT: usize = 16;
 const MAGIC: u8 = 2;

@@ -29,10 +29,10 @@ impl CorrectedBit {
 }
 
 /// The group at the beginning of `bytes`, if a single bit keeps it from being valid.
-pub(super) fn correct(session: &WalSession, bytes: &[u8]) -> Option<(GroupHeader, CorrectedBit)> {
+pub(super) fn correct(wal_epoch: &WalSession, bytes: &[u8]) -> Option<(GroupHeader, CorrectedBit)> {
     let (head, rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
     let parse = |head: &[u8; HEADER_BYTES]| {
-        let header = GroupHeader::parse_unchecked(session, head)?;
+        let header = GroupHeader::parse_unchecked(wal_epoch, head)?;
         let payload = rest.get(..header.payload_bytes as usize)?;
         Some((header, payload, syndrome(head, payload)))
     };
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn each_single_bit_is_corrected_and_no_pair() {
-        let session = WalSession { directory: Uuid([7; 16]), epoch: 3 };
+        let wal_epoch = WalSession { directory: Uuid([7; 16]), epoch: 3 };
         let mut builder = BatchBuilder::new(BatchOptions::default());
         builder.push(1, None, Some(b"value"), &[]);
         let batch = builder.build();
@@ -102,19 +102,19 @@ mod tests {
         };
         let mut checksum = Checksum::default();
         checksum.update(&payload);
-        let whole = [&header.encode(&session, checksum)[..], &payload].concat();
+        let whole = [&header.encode(&wal_epoch, checksum)[..], &payload].concat();
         for number in 0..whole.len() * 8 {
             let mut damaged = whole.clone();
             damaged[number / 8] ^= 1 << (number % 8);
             // Version 2 is valid too, and the checksum does not cover the version.
-            if GroupHeader::parse(&session, &damaged) == Some(header) {
+            if GroupHeader::parse(&wal_epoch, &damaged) == Some(header) {
                 continue;
             }
-            let (found, bit) = correct(&session, &damaged).unwrap();
+            let (found, bit) = correct(&wal_epoch, &damaged).unwrap();
             let restored = bit.restore(Bytes::copy_from_slice(&damaged[HEADER_BYTES..]));
             assert_eq!((found, &restored[..]), (header, &payload[..]), "bit {number}");
             damaged[(number / 8 + 70).min(whole.len() - 1)] ^= 1 << ((number + 1) % 8);
-            assert_eq!(correct(&session, &damaged), None, "bit {number} and another");
+            assert_eq!(correct(&wal_epoch, &damaged), None, "bit {number} and another");
         }
     }
 }

@@ -64,14 +64,14 @@ impl FoundGroup {
 
 /// The valid groups in a file that begin at or after position `from_lsn`. Each begins at or after the end of the
 /// previous one.
-pub fn groups(session: &WalSession, bytes: &[u8], file: usize, from_lsn: u64) -> Vec<FoundGroup> {
+pub fn groups(wal_epoch: &WalSession, bytes: &[u8], file: usize, from_lsn: u64) -> Vec<FoundGroup> {
     let mut found = Vec::new();
     let (mut position, mut least) = (0, from_lsn);
     let mut expected_at = 0;
     while position + HEADER_BYTES <= bytes.len() {
-        let parsed = match GroupHeader::parse(session, &bytes[position..]) {
+        let parsed = match GroupHeader::parse(wal_epoch, &bytes[position..]) {
             None if position == expected_at => {
-                correct(session, &bytes[position..]).map(|(header, bit)| (header, Some(bit)))
+                correct(wal_epoch, &bytes[position..]).map(|(header, bit)| (header, Some(bit)))
             }
             whole => whole.map(|header| (header, None)),
         };

@@ -27,7 +27,7 @@ pub(super) const CHECKED_FROM: usize = 12;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WalSession {
     pub directory: Uuid,
-    /// Each start raises it.
+    /// Each startup raises it.
     pub epoch: u64,
 }
 
@@ -52,7 +52,7 @@ impl GroupHeader {
     }
 
     /// Encodes the header. `payload` must have the checksum of the whole payload.
-    pub fn encode(&self, session: &WalSession, mut payload: Checksum) -> [u8; HEADER_BYTES] {
+    pub fn encode(&self, wal_epoch: &WalSession, mut payload: Checksum) -> [u8; HEADER_BYTES] {
         let mut head = [0; HEADER_BYTES];
         head[0..4].copy_from_slice(&MAGIC.to_be_bytes());
         head[4..6].copy_from_slice(&VERSION.to_be_bytes());
@@ -60,8 +60,8 @@ impl GroupHeader {
         head[12..16].copy_from_slice(&self.payload_bytes.to_be_bytes());
         head[16..24].copy_from_slice(&self.start_lsn.to_be_bytes());
         head[24..32].copy_from_slice(&self.durable_lsn.to_be_bytes());
-        head[32..40].copy_from_slice(&session.epoch.to_be_bytes());
-        head[40..56].copy_from_slice(&session.directory.0);
+        head[32..40].copy_from_slice(&wal_epoch.epoch.to_be_bytes());
+        head[40..56].copy_from_slice(&wal_epoch.directory.0);
         head[56..60].copy_from_slice(&self.padded_bytes.to_be_bytes());
         head[60..64].copy_from_slice(&self.elsewhere_bytes.to_be_bytes());
         payload.update(&head[CHECKED_FROM..]);
@@ -70,23 +70,23 @@ impl GroupHeader {
     }
 
     /// Parses the group at the beginning of `bytes`. `None` if it is not a valid group of this WAL epoch.
-    pub fn parse(session: &WalSession, bytes: &[u8]) -> Option<GroupHeader> {
+    pub fn parse(wal_epoch: &WalSession, bytes: &[u8]) -> Option<GroupHeader> {
         let (head, rest) = bytes.split_first_chunk()?;
-        let header = GroupHeader::parse_unchecked(session, head)?;
+        let header = GroupHeader::parse_unchecked(wal_epoch, head)?;
         let payload = rest.get(..header.payload_bytes as usize)?;
         (syndrome(head, payload) == 0 || planted(Plant::TornGroupAccepted)).then_some(header)
     }
 
     /// Parses a header of this WAL epoch, without verifying the checksum.
     pub(super) fn parse_unchecked(
-        session: &WalSession,
+        wal_epoch: &WalSession,
         head: &[u8; HEADER_BYTES],
     ) -> Option<GroupHeader> {
         let known = head[0..4] == MAGIC.to_be_bytes()
             && VERSIONS.contains(&u16::from_be_bytes(array(head, 4)))
             && head[6..8] == (HEADER_BYTES as u16).to_be_bytes()
-            && head[32..40] == session.epoch.to_be_bytes()
-            && head[40..56] == session.directory.0;
+            && head[32..40] == wal_epoch.epoch.to_be_bytes()
+            && head[40..56] == wal_epoch.directory.0;
         if !known {
             return None;
         }

@@ -24,7 +24,8 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
         for (o, v, is_final) in finals.chain(reads) {
             let sent_to = case.sender(v).map(|sender| sender.at.id).filter(|id| *id != none);
             // A consumer that sent no topic id may have got its response before the deletion.
-            let topic_id = sent_to.or_else(|| topic_ids.get(&v).copied().filter(|_| is_final));
+            let topic_id =
+                sent_to.or_else(|| if is_final { topic_ids.get(&v).copied() } else { None });
             if topic_id.is_some_and(|topic_id| topic_id != at.id) {
                 found.add(|| {
                     let (place, v) = (case.place(*at), case.text(v));

@@ -77,7 +77,7 @@ impl SameFiles {
         let has: Vec<&Stored> = has.collect();
         for (other, batches) in ranges {
             let differs: Vec<&Stored> = batches.collect();
-            if let Some(text) = difference((*first, &has), (*other, &differs)) {
+            if let Some(text) = difference(*first, &has, *other, &differs) {
                 return violation("same_files", format!("{what}, offsets {from} to {to}: {text}"));
             }
         }
@@ -87,8 +87,10 @@ impl SameFiles {
 
 /// The first batch that differs between two replicas.
 fn difference(
-    (one, has): (NodeNumber, &[&Stored]),
-    (other, differs): (NodeNumber, &[&Stored]),
+    one: NodeNumber,
+    has: &[&Stored],
+    other: NodeNumber,
+    differs: &[&Stored],
 ) -> Option<String> {
     let longest = has.len().max(differs.len());
     let at = (0..longest).find(|at| has.get(*at) != differs.get(*at))?;

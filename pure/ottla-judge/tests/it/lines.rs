@@ -71,7 +71,7 @@ fn invalid_lines_are_rejected_with_a_reason() {
 }
 
 #[test]
-fn a_second_copy_is_excused_only_behind_a_deletion_and_a_log_that_began_anew() {
+fn a_duplicate_is_allowed_only_after_a_deletion_and_a_restarted_log() {
     let is_doubled = |deleted_to: i64, (t, p, start): (u64, i32, i64)| {
         let lines = format!(
             r#"{{"t":1,"who":"p","ev":"idempotent"}}
@@ -90,7 +90,7 @@ fn a_second_copy_is_excused_only_behind_a_deletion_and_a_log_that_began_anew() {
     assert!(!is_doubled(6, (5, 0, 6)));
     assert!(is_doubled(5, (5, 0, 6)), "the first copy was not deleted");
     assert!(is_doubled(6, (5, 0, 5)), "the new log has the first copy");
-    assert!(is_doubled(7, (5, 0, 7)), "the new log begins behind both copies");
+    assert!(is_doubled(7, (5, 0, 7)), "the new log begins after both copies");
     assert!(is_doubled(6, (7, 0, 6)), "the second copy is older than the new log");
     assert!(is_doubled(6, (5, 1, 6)), "the new log is of another partition");
 }

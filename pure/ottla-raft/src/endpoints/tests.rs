@@ -1,3 +1,5 @@
+//! Tests of the addresses that a controller advertises to the other voters.
+
 use ottla_config::{Layers, Setting};
 use ottla_protocol::Uuid;
 

@@ -1,3 +1,5 @@
+//! Tests of when a voter with an empty metadata directory may take part in elections.
+
 use super::*;
 
 use Outlook::{Found, Restore, Wait};
@@ -70,12 +72,12 @@ fn all_logs_must_be_empty_at_one_moment() {
 
 /// Goal: a voter that lacks pre-votes is judged by its own Vote requests. For other voters, these requests prove nothing.
 #[test]
-fn vote_requests_count_if_the_question_is_not_supported() {
+fn vote_requests_count_if_a_voter_cannot_be_probed() {
     let mut reports = reports();
     reports.vote_requested_by(NodeId(2), true, 5);
     reports.vote_requested_by(NodeId(3), true, 5);
     assert_eq!(of_first(&reports, 6), Wait);
-    reports.question_unsupported(NodeId(2));
+    reports.probe_unsupported(NodeId(2));
     reports.vote_requested_by(NodeId(2), true, 7);
     reports.asked(NodeId(3), 8);
     reports.answered(NodeId(3), true, 9);

@@ -1,3 +1,5 @@
+//! Tests of how a follower's log is matched against the leader's: valid fetches, divergence, truncation and snapshots.
+
 use super::*;
 
 fn at(offset: i64, epoch: i32) -> OffsetAndEpoch {

@@ -1,3 +1,5 @@
+//! Tests of reading and writing Kafka's `quorum-state` file.
+
 use super::*;
 
 /// Goal: files written by Apache Kafka 4.4 can be read.

@@ -33,7 +33,7 @@ impl Raft {
 
     /// Ends the blank state at startup if there is nothing to check: an observer has never voted, and a single voter has nobody to
     /// ask.
-    pub(super) fn skip_log_question(&mut self) {
+    pub(super) fn skip_log_probe(&mut self) {
         if self.election.is_blank() && (!self.is_blank() || self.voters.latest().len() == 1) {
             self.election.votes_from = 0;
         }

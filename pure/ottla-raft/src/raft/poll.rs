@@ -235,9 +235,10 @@ impl Raft {
         out: &mut Vec<RaftAction>,
     ) -> bool {
         let endpoint = self.voters.latest().endpoint(id, &self.listener).cloned();
-        let Some(endpoint) = endpoint.filter(|_| self.peers.is_ready(id, now_ms)) else {
+        let Some(endpoint) = endpoint else { return false };
+        if !self.peers.is_ready(id, now_ms) {
             return false;
-        };
+        }
         self.send_to(now_ms, id, endpoint, request, out);
         true
     }

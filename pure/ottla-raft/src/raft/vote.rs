@@ -161,7 +161,7 @@ impl Raft {
         from: NodeId,
         out: &mut Vec<RaftAction>,
     ) -> bool {
-        self.reports.question_unsupported(from);
+        self.reports.probe_unsupported(from);
         if matches!(self.role, RaftRole::Prospective { .. }) {
             self.become_candidate(now_ms, out);
             return true;

@@ -62,11 +62,10 @@ impl Raft {
         let changed = self.check_changeable().and_then(|()| {
             let set = self.voters.latest();
             let is_known = set.get(remove.voter.id).is_some_and(|known| known.key == remove.voter);
-            match set.without(&remove.voter).filter(|_| is_known) {
-                Some(changed) => Ok(changed),
-                None if is_known => Err(ErrorCode::InvalidRequest),
-                None => Err(ErrorCode::VoterNotFound),
+            if !is_known {
+                return Err(ErrorCode::VoterNotFound);
             }
+            set.without(&remove.voter).ok_or(ErrorCode::InvalidRequest)
         });
         self.change_voters(now_ms, token, changed, false, out);
     }

@@ -1,3 +1,5 @@
+//! Tests of voter sets, and of their history along the metadata log.
+
 use ottla_protocol::Uuid;
 
 use super::*;

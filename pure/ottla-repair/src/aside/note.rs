@@ -68,7 +68,10 @@ impl AsideNote {
             text.lines().filter_map(|line| line.split_once('=')).collect();
         let value = |key: &str| values.get(key).copied();
         let number = |key: &str| value(key)?.parse::<i64>().ok();
-        let reason = value("reason").filter(|_| number("version") == Some(1))?;
+        if number("version") != Some(1) {
+            return None;
+        }
+        let reason = value("reason")?;
         let log = AsideLog {
             topic: value("topic")?.to_owned(),
             partition: value("partition")?.parse().ok()?,

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchHeader};
 
-use super::{ComparedLog, clean_again_from, end_of, may_be_adopted};
+use super::{ComparedLog, clean_again_from, end_of, may_be_migrated};
 use crate::listing::ListedFile;
 use crate::loss::{merged, without};
 use ottla_format::checkpoint::{PartitionRecord, SegmentRecord};
@@ -69,11 +69,12 @@ impl ComparedLog<'_> {
         let mut wanted = self.gaps.clone();
         wanted.push(start.max(first)..record.log_end.min(cut));
         let wanted = merged(wanted);
-        let stand_ins = self.read_others(record, &wanted, &mut segments, &mut present)?;
+        let gap_fillers = self.read_others(record, &wanted, &mut segments, &mut present)?;
         let gaps = without(&wanted, &merged(present));
         let emptied = self.emptied(&gaps, &segments, record.log_start);
         segments.retain(|SegmentRecord { base_offset, .. }| {
-            !stand_ins.contains(base_offset) || !emptied.iter().any(|gap| gap.contains(base_offset))
+            !gap_fillers.contains(base_offset)
+                || !emptied.iter().any(|gap| gap.contains(base_offset))
         });
         let mut gaps = without(&gaps, &emptied);
         if gaps != self.gaps {
@@ -147,8 +148,11 @@ impl ComparedLog<'_> {
     fn has_grown(&self, record: &PartitionRecord, at: usize) -> Result<bool, DiskError> {
         let segment = &record.segments[at];
         let end = end_of(record, at);
-        let is_behind = |gap: &&Range<i64>| segment.base_offset < gap.start && gap.start < end;
-        let Some(gap) = self.gaps.iter().rfind(is_behind).filter(|_| may_be_adopted(record)) else {
+        let begins_inside = |gap: &&Range<i64>| segment.base_offset < gap.start && gap.start < end;
+        if !may_be_migrated(record) {
+            return Ok(false);
+        }
+        let Some(gap) = self.gaps.iter().rfind(begins_inside) else {
             return Ok(false);
         };
         let is_back = |header: &BatchHeader| {
@@ -173,7 +177,7 @@ impl ComparedLog<'_> {
         let logs = self.files.iter().filter(|file| file.kind == SegmentFileKind::Log);
         let mut producers = Producers::new();
         let mut last_read = None;
-        let mut stand_ins = Vec::new();
+        let mut gap_fillers = Vec::new();
         let log_end = record.log_end;
         let swaps = self.returned_swaps();
         for file in logs.filter(|file| file.base_offset < log_end) {
@@ -217,14 +221,17 @@ impl ComparedLog<'_> {
                 // compaction removed its last records. But a gap filler may have the same name and size by chance. So a file
                 // without real records gets the recorded end only if it is too small to have had any.
                 let listed_end = self.absent.get(&(base_offset, found.size));
-                let listed_end = listed_end
-                    .filter(|_| end > base_offset || found.size <= BATCH_HEADER_SIZE as u64);
+                let listed_end = if end > base_offset || found.size <= BATCH_HEADER_SIZE as u64 {
+                    listed_end
+                } else {
+                    None
+                };
                 present.push(base_offset..listed_end.map_or(end, |was| end.max(limit.min(*was))));
                 last_read = Some(base_offset);
-                stand_ins.extend((end == base_offset).then_some(base_offset));
+                gap_fillers.extend((end == base_offset).then_some(base_offset));
             }
         }
-        Ok(stand_ins)
+        Ok(gap_fillers)
     }
 
     /// The base offsets of the `.swap` files that a checkpoint once listed, that an earlier startup found missing, and that exist
@@ -308,10 +315,11 @@ fn lower_start(record: &mut PartitionRecord, wanted: &[Range<i64>], segments: &[
     let was_deleted = below
         .checked_sub(1)
         .is_some_and(|at| record.segments[at].size > 0 && record.log_start < end_of(record, at));
-    let front = wanted
-        .iter()
-        .filter(|_| !was_deleted)
-        .find(|range| range.start < record.log_start && record.log_start <= range.end);
+    if was_deleted {
+        return;
+    }
+    let front =
+        wanted.iter().find(|range| range.start < record.log_start && record.log_start <= range.end);
     if let (Some(front), Some(first)) = (front, segments.first()) {
         record.log_start = record.log_start.min(front.start.max(first.base_offset));
     }

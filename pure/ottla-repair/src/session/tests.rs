@@ -99,11 +99,11 @@ fn expect(survey: &Survey, found: &RecoveryPlan, taken: usize, witnessed: bool) 
     };
     // A run that starts from a clean checkpoint has the next epoch. An unclean checkpoint is written within its own epoch.
     let epoch = survey.epoch.map(|file| file.epoch);
-    let session = if checkpoint.header.clean { Some(EPOCH + 1) } else { Some(EPOCH) };
+    let last_epoch = if checkpoint.header.clean { Some(EPOCH + 1) } else { Some(EPOCH) };
     let nothing_followed = checkpoint.header.clean && epoch.is_none_or(|epoch| epoch <= EPOCH);
     if nothing_followed {
         assert_eq!(*found, super::go(RecoveryCase::Clean, 0, START, 0));
-    } else if epoch != session {
+    } else if epoch != last_epoch {
         assert_eq!(case(found), RecoveryCase::EpochContradicts);
     } else if witnessed {
         let end = survey.groups.last().unwrap().header.end_lsn();

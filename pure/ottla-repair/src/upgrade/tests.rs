@@ -1,3 +1,5 @@
+//! Tests of the manifest's stored format, and of the upgrade from the separate files of release 0.3.0.
+
 use super::*;
 
 /// Version 1, as release 0.4.0 stores it.
@@ -96,7 +98,7 @@ fn the_stored_bytes_of_version_1_are_read_and_written_alike() {
 
 /// Goal: the upgrade may be interrupted after it has written the manifest, with any of the older files left.
 #[test]
-fn older_files_give_the_same_manifest_at_each_step_of_a_migration() {
+fn older_files_give_the_same_manifest_at_each_step_of_an_upgrade() {
     assert_eq!(read_files(&OLDER).unwrap().0.text(), STORED);
     for bits in 0..1 << OLDER.len() {
         let left = OLDER.iter().enumerate().filter(|(at, _)| bits >> at & 1 == 1);
@@ -114,7 +116,7 @@ fn the_files_of_a_release_that_has_run_since_win() {
 }
 
 #[test]
-fn a_damaged_manifest_is_refused_only_with_its_guard() {
+fn a_damaged_manifest_is_refused_only_if_the_downgrade_blocker_exists() {
     for at in 0..STORED.len() {
         let mut bytes = STORED.as_bytes().to_vec();
         bytes[at] ^= 2;

@@ -1,3 +1,5 @@
+//! Tests of parsing and writing JAAS login configurations.
+
 use super::*;
 
 #[test]

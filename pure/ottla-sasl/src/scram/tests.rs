@@ -1,3 +1,5 @@
+//! Tests of both sides of a SCRAM login: the example of RFC 7677, quirks of real clients, and invalid messages.
+
 use std::sync::LazyLock;
 
 use proptest::prelude::*;

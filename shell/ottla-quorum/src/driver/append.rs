@@ -38,7 +38,8 @@ impl Unplaced {
 /// Appends the records as one batch at the given offset; see [`RaftDriver::append`].
 pub(super) async fn append<E: Env>(
     driver: &RaftDriver<E>,
-    (epoch, at): (i32, i64),
+    epoch: i32,
+    at: i64,
     records: &[MetadataRecord],
     metadata_version: i16,
 ) -> Result<i64, Unplaced> {
@@ -48,7 +49,7 @@ pub(super) async fn append<E: Env>(
     let batch = batch(epoch, driver.env.wall_ms(), records, metadata_version)?;
     let count = i64::try_from(records.len()).map_err(|_| ErrorCode::RecordListTooLarge)?;
     driver.until_idle().await;
-    driver.propose((epoch, at), count, batch)
+    driver.propose(epoch, at, count, batch)
 }
 
 fn batch(
@@ -91,7 +92,7 @@ impl<E: Env> RaftDriver<E> {
     }
 
     /// Appends a batch if offset `at` is still free.
-    fn propose(&self, (epoch, at): (i32, i64), count: i64, batch: Bytes) -> Result<i64, Unplaced> {
+    fn propose(&self, epoch: i32, at: i64, count: i64, batch: Bytes) -> Result<i64, Unplaced> {
         let mut core = self.core.lock();
         if core.is_over {
             return Err(self.over().into());

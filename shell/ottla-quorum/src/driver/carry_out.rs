@@ -14,8 +14,8 @@ use ottla_raft::message::MetadataBatch;
 use ottla_raft::{NodeId, OffsetAndEpoch, RaftAction, RaftToken, VoterSet, voter_sources};
 
 use super::core::{RaftCore, RaftReply, RaftWork};
-use super::insist::{may_append_later, may_succeed_later};
-use super::{RaftDriver, insist, voter_logs};
+use super::retry::{may_append_later, may_succeed_later};
+use super::{RaftDriver, retry, voter_logs};
 use crate::host::QuorumMeasure;
 
 impl<E: Env> RaftDriver<E> {
@@ -110,7 +110,7 @@ impl<E: Env> RaftDriver<E> {
             ) => self.carry_out_snapshot(action).await,
             // An append for which the log has no room.
             work => {
-                insist::wait_for_space(&self.env, &self.data_dir).await;
+                retry::wait_for_space(&self.env, &self.data_dir).await;
                 self.core.lock().queue.push_front(work);
                 Ok(())
             }
@@ -198,7 +198,7 @@ impl<E: Env> RaftDriver<E> {
             let cut = self.env.run_blocking(move || log.truncate_to(to)).await;
             match cut.map_err(|error| error.to_string())? {
                 Err(error) if may_succeed_later(&error) => {
-                    insist::wait_for_space(&self.env, &self.data_dir).await;
+                    retry::wait_for_space(&self.env, &self.data_dir).await;
                 }
                 cut => break cut.map_err(|error| error.to_string())?,
             }
@@ -265,7 +265,7 @@ impl<E: Env> RaftDriver<E> {
 
     fn follow(&self, core: &RaftCore, epoch: i32, leader: Option<NodeId>) {
         let endpoint = core.raft.leader_endpoints().get(&self.listener);
-        let address = endpoint.filter(|_| core.raft.election().epoch == epoch);
+        let address = if core.raft.election().epoch == epoch { endpoint } else { None };
         let address = address.map(host_and_port);
         let leader = leader.map(|leader| leader.0);
         self.host.measure(QuorumMeasure::LeaderChanged { has_leader: leader.is_some() });

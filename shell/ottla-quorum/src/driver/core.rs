@@ -165,7 +165,10 @@ impl<E: Env> RaftDriver<E> {
         while core.undurable.front().is_some_and(|(lsn, _)| *lsn <= durable) {
             reached = core.undurable.pop_front().map(|(_, at)| at);
         }
-        let Some(at) = reached.filter(|_| !core.is_over) else { return };
+        if core.is_over {
+            return;
+        }
+        let Some(at) = reached else { return };
         let mut actions = Vec::new();
         core.raft.handle(self.now_ms(), RaftEvent::Durable { at }, &mut actions);
         self.take(&mut core, actions);

@@ -44,7 +44,7 @@ pub(super) fn read_election<E: Env>(
 
 /// Handles the marker file [`INCOMPLETE_METADATA`], which says that the log may have lost its last records: stores in the election
 /// state that this node must not vote until it has caught up, and removes the file. `voters` are those of a static quorum.
-pub(super) fn heed_incomplete_log<E: Env>(
+pub(super) fn handle_incomplete_log<E: Env>(
     env: &E,
     folder: &Path,
     mut election: ElectionState,

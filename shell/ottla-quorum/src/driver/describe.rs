@@ -24,10 +24,10 @@ impl<E: Env> RaftDriver<E> {
         }
         let core = self.core.lock();
         let now_ms = self.now_ms();
-        let replicas = core.raft.replicas(now_ms).filter(|_| !core.is_over);
+        let replicas = if core.is_over { None } else { core.raft.replicas(now_ms) };
         let Some(replicas) = replicas else {
-            let call = core.raft.voter_logs(now_ms);
-            let why = call.map(|call| Str::from(QuorumAdvice(&call).to_string()));
+            let logs = core.raft.voter_logs(now_ms);
+            let why = logs.map(|logs| Str::from(QuorumAdvice(&logs).to_string()));
             return refusal(ErrorCode::NotLeaderOrFollower, why);
         };
         // The machine's times count from the start of this process, the response's from 1970.

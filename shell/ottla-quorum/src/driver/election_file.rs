@@ -19,8 +19,7 @@ impl<E: Env> RaftDriver<E> {
         let text = quorum_state::format(&state, voters.as_deref());
         let path = self.folder.join(quorum_state::FILE);
         // Actions that depend on the state, such as granting a vote, wait until it is written.
-        self.insist("write", &path, move |disk, path| disk.replace_file(path, text.as_bytes()))
-            .await
+        self.retry("write", &path, move |disk, path| disk.replace_file(path, text.as_bytes())).await
     }
 
     /// Version 0 of the file lists the voters. In version 1 the log has them.

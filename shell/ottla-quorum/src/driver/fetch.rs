@@ -29,10 +29,13 @@ impl<E: Env> RaftDriver<E> {
         if let Err(error) = self.check_cluster(request.cluster_id.as_ref()) {
             return refusal(error);
         }
-        if let Some(answer) = self.twin_answer(request) {
+        if let Some(answer) = self.clone_check_answer(request) {
             return answer;
         }
-        let Some(requested) = requested(request, version).filter(|_| version >= RAFT) else {
+        if version < RAFT {
+            return refusal(ErrorCode::InvalidRequest);
+        }
+        let Some(requested) = requested(request, version) else {
             return refusal(ErrorCode::InvalidRequest);
         };
         let by_state = version >= REPLICA_STATE_VERSION;
@@ -50,9 +53,10 @@ impl<E: Env> RaftDriver<E> {
         let Some(RaftReply::Fetch(reply)) = self.ask(QuorumRequest::Fetch(fetch)).await else {
             return refusal(ErrorCode::BrokerNotAvailable);
         };
-        let reply = self.with_records(reply).await;
-        let mut response = self.fetch_response(reply, version);
-        let Ok(history) = self.history_answer(&request.unknown_tagged_fields, at).await else {
+        let (reply, records) = self.with_records(reply).await;
+        let mut response = self.fetch_response(reply, records, version);
+        let Ok(history) = self.fingerprint_response(&request.unknown_tagged_fields, at).await
+        else {
             return refusal(ErrorCode::KafkaStorageError);
         };
         response.unknown_tagged_fields.extend(history);
@@ -82,7 +86,8 @@ impl<E: Env> RaftDriver<E> {
 
     fn fetch_response(
         &self,
-        (reply, records): (FetchReply, Option<Bytes>),
+        reply: FetchReply,
+        records: Option<Bytes>,
         version: i16,
     ) -> FetchResponse {
         let (error_code, leader_id, leader_epoch) = status_fields(&reply.answer);
@@ -109,7 +114,7 @@ impl<E: Env> RaftDriver<E> {
             partition.snapshot_id =
                 fetch_response::SnapshotId { end_offset, epoch, ..Default::default() };
         }
-        let node = self.leader_of(&reply.answer).filter(|_| version >= LEADER_ENDPOINT);
+        let node = if version >= LEADER_ENDPOINT { self.leader_of(&reply.answer) } else { None };
         let node = node.map(|(node_id, host, port)| {
             let port = i32::from(port);
             fetch_response::NodeEndpoint { node_id, host, port, ..Default::default() }
@@ -177,7 +182,7 @@ impl<E: Env> RaftDriver<E> {
             Some(reply.answer)
         };
         let leader = answer.as_ref().and_then(|answer| self.leader_of(answer));
-        let leader = leader.filter(|_| version >= ENDPOINTS);
+        let leader = if version >= ENDPOINTS { leader } else { None };
         let node = leader.map(|(node_id, host, port)| fetch_snapshot_response::NodeEndpoint {
             node_id,
             host,

@@ -17,7 +17,7 @@ pub(super) struct UnreadHistory;
 
 impl<E: Env> RaftDriver<E> {
     /// The tagged field that asks the leader for a fingerprint. `None` if the process at `address` has already passed the check.
-    pub(super) fn history_question(
+    pub(super) fn fingerprint_request(
         &self,
         address: &str,
         at: OffsetAndEpoch,
@@ -26,7 +26,7 @@ impl<E: Env> RaftDriver<E> {
     }
 
     /// The tagged field with the leader's fingerprint for a replica whose log ends at `at`, if the replica asked for one.
-    pub(super) async fn history_answer(
+    pub(super) async fn fingerprint_response(
         &self,
         asked: &[RawTaggedField],
         at: OffsetAndEpoch,
@@ -35,12 +35,12 @@ impl<E: Env> RaftDriver<E> {
         if !view.is_me || !HistoryAnswer::is_asked(asked) {
             return Ok(None);
         }
-        let last = self.print_below(at.offset).await?;
-        let print = match history::offer(last, at, view.high_watermark) {
-            HistoryOffer::This(print) => Some(print),
-            HistoryOffer::Below(end) => self.print_below(end).await?,
+        let last = self.fingerprint_below(at.offset).await?;
+        let fingerprint = match history::offer(last, at, view.high_watermark) {
+            HistoryOffer::This(fingerprint) => Some(fingerprint),
+            HistoryOffer::Below(end) => self.fingerprint_below(end).await?,
         };
-        Ok(Some(print.map_or_else(HistoryAnswer::empty, HistoryAnswer::field)))
+        Ok(Some(fingerprint.map_or_else(HistoryAnswer::empty, HistoryAnswer::field)))
     }
 
     /// Checks the fingerprint that the leader of `epoch` sent for a fetch from `at`. If the leader's log has another history, this
@@ -67,7 +67,7 @@ impl<E: Env> RaftDriver<E> {
         let Some(theirs) = HistoryAnswer::among(answered) else { return Ok(()) };
         // Take the high watermark before the read, because the record that is read may be replaced before a later commit.
         let committed = self.view.borrow().high_watermark.max(self.log.committed);
-        let Some(own) = self.print_below(theirs.offset.saturating_add(1)).await? else {
+        let Some(own) = self.fingerprint_below(theirs.offset.saturating_add(1)).await? else {
             return Ok(());
         };
         match history::compare(own, theirs, at, committed) {
@@ -86,7 +86,10 @@ impl<E: Env> RaftDriver<E> {
     }
 
     /// The fingerprint of the batch with the last record below `end`. `None` if the log does not have it.
-    pub(super) async fn print_below(&self, end: i64) -> Result<Option<BatchPrint>, UnreadHistory> {
+    pub(super) async fn fingerprint_below(
+        &self,
+        end: i64,
+    ) -> Result<Option<BatchPrint>, UnreadHistory> {
         let offset = end.saturating_sub(1);
         let offsets = self.log.partition.offsets();
         if !(offsets.log_start..offsets.log_end).contains(&offset) {
@@ -103,8 +106,9 @@ impl<E: Env> RaftDriver<E> {
             Err(_) => return Ok(None),
         };
         let Some(Ok((header, _))) = batches(&read).next() else { return Ok(None) };
-        let print = BatchPrint { offset, epoch: header.partition_leader_epoch, crc: header.crc };
-        Ok((header.base_offset..header.next_offset()).contains(&offset).then_some(print))
+        let fingerprint =
+            BatchPrint { offset, epoch: header.partition_leader_epoch, crc: header.crc };
+        Ok((header.base_offset..header.next_offset()).contains(&offset).then_some(fingerprint))
     }
 }
 
@@ -158,7 +162,7 @@ mod tests {
             let at = OffsetAndEpoch::new(1, 1);
             sim.disk("n1").plan(DiskFault::new(Errno::InputOutput).at(".log").times(u64::MAX));
             assert_eq!(raft.check_history("n2:9093", at, 1, &fields).await, Err(UnreadHistory));
-            assert_eq!(raft.history_answer(&fields, at).await, Err(UnreadHistory));
+            assert_eq!(raft.fingerprint_response(&fields, at).await, Err(UnreadHistory));
         });
     }
 }

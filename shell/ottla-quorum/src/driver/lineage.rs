@@ -29,7 +29,7 @@ impl<E: Env> RaftDriver<E> {
         let Some(earlier) = earlier else { return Ok(None) };
         let mut firsts = Vec::new();
         for start in lineage::unnamed_starts(&log, end) {
-            let Some(first) = self.print_below(start + 1).await? else { return Ok(None) };
+            let Some(first) = self.fingerprint_below(start + 1).await? else { return Ok(None) };
             firsts.push(first);
         }
         Ok(Some(lineage::continued(earlier, &log, end, &firsts)))
@@ -90,7 +90,7 @@ mod tests {
             sim.block_on(async {
                 let raft = quorum_of_one(&env).await;
                 let _tasks = raft.start();
-                expected.extend(raft.print_below(raft.next_offset()).await.unwrap());
+                expected.extend(raft.fingerprint_below(raft.next_offset()).await.unwrap());
                 for round in 0..3 {
                     let record = [NoOpRecord::default().into()];
                     let last = raft.append(epoch, raft.next_offset(), &record, 20).await.unwrap();

@@ -79,7 +79,7 @@ impl<E: Env> RaftDriver<E> {
     ) {
         let Some(driver) = self.this.upgrade() else { return };
         let exchange = async move {
-            driver.twin.passed().await;
+            driver.clone_check.passed().await;
             let address = host_and_port(&endpoint);
             let limit = driver.links.options.request_timeout;
             let exchange = outgoing::exchange(&driver, &address, request);

@@ -15,14 +15,14 @@ use ottla_protocol::private_fields::NodeProcess;
 use ottla_raft::opening::{self, LoggedVoters, QuorumOpening};
 use ottla_raft::replica::Endpoints;
 use ottla_raft::{ElectionState, NodeId, QuorumSettings, Raft, RaftStart, ReplicaKey, RoleName};
-use ottla_raft::{endpoints, twin, voter_sources};
+use ottla_raft::{clone_check, endpoints, voter_sources};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
+use super::clone_check::CloneCheck;
 use super::core::RaftCore;
 use super::links::Links;
 use super::seen::AppliedByNode;
-use super::twin::TwinCheck;
 use super::{QuorumView, RaftDriver, damage, snapshot};
 use crate::host::QuorumHost;
 use crate::metadata_log::MetadataLog;
@@ -71,8 +71,13 @@ pub(super) async fn open<E: Env>(
         None => opening::first_election(snapshot::is_formatted(&env, data_dir.path(), &folder)?),
     };
     let listed = logged.sets.is_empty().then(|| Vec::from_iter(voters.ids()));
-    let election =
-        damage::heed_incomplete_log(&env, &folder, election, has_other_voters, listed.as_deref())?;
+    let election = damage::handle_incomplete_log(
+        &env,
+        &folder,
+        election,
+        has_other_voters,
+        listed.as_deref(),
+    )?;
     let start = RaftStart {
         me,
         listener: endpoints::listener_name(config),
@@ -156,11 +161,11 @@ fn driver<E: Env>(
     let own_endpoints = start.endpoints.clone();
     let raft = Raft::new(now_ms, start, &mut actions);
     let view = first_view(&raft, &listener);
-    let original = twin::original(raft.voters(), NodeId(node_id), &listener, &own_endpoints);
+    let original = clone_check::original(raft.voters(), NodeId(node_id), &listener, &own_endpoints);
     let process = NodeProcess { node_id, process: env.random_u64() };
-    let twin = TwinCheck::new(original.map(endpoints::host_and_port), process);
+    let clone_check = CloneCheck::new(original.map(endpoints::host_and_port), process);
     let driver = Arc::new_cyclic(|this| RaftDriver {
-        twin,
+        clone_check,
         links: Links::new(node_id, Duration::from_millis(limit), Arc::clone(&host)),
         host,
         env,
@@ -188,10 +193,10 @@ fn driver<E: Env>(
 fn first_view(raft: &Raft, listener: &str) -> QuorumView {
     let log = raft.log();
     let follows = raft.role() == RoleName::Follower;
-    let endpoint = raft.leader_endpoints().get(listener).filter(|_| follows);
+    let endpoint = if follows { raft.leader_endpoints().get(listener) } else { None };
     QuorumView {
         epoch: raft.election().epoch,
-        leader: raft.election().leader.filter(|_| follows).map(|leader| leader.0),
+        leader: if follows { raft.election().leader.map(|leader| leader.0) } else { None },
         leader_address: endpoint.map(endpoints::host_and_port),
         high_watermark: log.start,
         log_start: log.start,

@@ -202,7 +202,9 @@ impl<E: Env> PeerExchange<'_, E> {
                 partitions: vec![partition],
                 ..Default::default()
             }],
-            unknown_tagged_fields: Vec::from_iter(self.driver.history_question(address, fetch.at)),
+            unknown_tagged_fields: Vec::from_iter(
+                self.driver.fingerprint_request(address, fetch.at),
+            ),
             ..Default::default()
         };
         if self.connection.version_of::<FetchRequest>()? < REPLICA_STATE_VERSION {
@@ -224,9 +226,10 @@ impl<E: Env> PeerExchange<'_, E> {
     fn fetched(&self, response: FetchResponse) -> QuorumResponse {
         let FetchResponse { error_code, responses, node_endpoints, .. } = response;
         let mut partitions = responses.into_iter().flat_map(|topic| topic.partitions);
-        let Some(found) = partitions.next().filter(|_| self.is_accepted(error_code)) else {
+        let Some(found) = partitions.next() else { return QuorumResponse::Failed };
+        if !self.is_accepted(error_code) {
             return QuorumResponse::Failed;
-        };
+        }
         let known = node_endpoints
             .iter()
             .filter_map(|node| Some((node.node_id, &node.host, u16::try_from(node.port).ok()?)));
@@ -283,10 +286,10 @@ impl<E: Env> PeerExchange<'_, E> {
         };
         let response = self.connection.call(&request, NO_EXTRA_TIME).await?;
         let mut partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
-        let Some(found) = partitions.next().filter(|_| self.is_accepted(response.error_code))
-        else {
+        let Some(found) = partitions.next() else { return Ok(QuorumResponse::Failed) };
+        if !self.is_accepted(response.error_code) {
             return Ok(QuorumResponse::Failed);
-        };
+        }
         let known =
             response.node_endpoints.iter().map(|node| (node.node_id, &node.host, node.port));
         let leader = &found.current_leader;

@@ -32,7 +32,7 @@ macro_rules! answered {
             $($more: $value,)?
             ..Default::default()
         };
-        let node = $driver.leader_of($answer).filter(|_| $version >= ENDPOINTS);
+        let node = if $version >= ENDPOINTS { $driver.leader_of($answer) } else { None };
         let node = node.map(|(node_id, host, port)| $message::NodeEndpoint {
             node_id,
             host,

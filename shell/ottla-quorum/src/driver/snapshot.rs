@@ -19,8 +19,8 @@ use ottla_raft::settings::BATCH_BYTES_MAX;
 use ottla_raft::snapshots::{self, SnapshotFit};
 use ottla_raft::{OffsetAndEpoch, RaftAction, RaftEvent, VoterSet, voter_sources};
 
-use super::insist::may_succeed_later;
-use super::{RaftDriver, insist};
+use super::retry::may_succeed_later;
+use super::{RaftDriver, retry};
 use crate::metadata_log::MetadataLog;
 use crate::start_error::{RaftStartError, file_error};
 
@@ -206,7 +206,9 @@ fn list<E: Env>(
         if entry.kind == FileKind::File && part.is_some_and(|at| at.offset < parts_below) {
             disk.remove_file(&path).map_err(|error| file_error(&path, &error))?;
         }
-        found.extend(parse_name(&entry.name).filter(|_| entry.kind == FileKind::File));
+        if entry.kind == FileKind::File {
+            found.extend(parse_name(&entry.name));
+        }
     }
     found.sort_unstable_by_key(|at| (at.offset, at.epoch));
     Ok(found)
@@ -234,7 +236,7 @@ async fn restart<E: Env>(
 ) -> Result<(), RaftStartError> {
     let lsn = loop {
         match log.partition.restart_at(offset) {
-            Err(error) if may_succeed_later(&error) => insist::wait_for_space(env, data_dir).await,
+            Err(error) if may_succeed_later(&error) => retry::wait_for_space(env, data_dir).await,
             outcome => break outcome?,
         }
     };
@@ -287,7 +289,7 @@ impl<E: Env> RaftDriver<E> {
             let read = |disk: &E::Disk, path: &Path| {
                 disk.read_file(path, BYTES_MAX).map(|whole| Contents::of(&Bytes::from(whole)))
             };
-            match self.insist("read", &latest.path, read).await {
+            match self.retry("read", &latest.path, read).await {
                 Ok(Ok(contents)) => return Ok(Some((latest.at.offset, contents.records))),
                 Ok(Err(error)) => return Err(format!("{}: {error}", latest.path.display())),
                 // A newer snapshot has replaced this one, and its file was deleted.
@@ -389,14 +391,14 @@ impl<E: Env> RaftDriver<E> {
         let write = move |disk: &E::Disk, path: &Path| {
             disk.open(path, &options)?.write_all_at(&bytes, position)
         };
-        self.insist("write", &path, write).await
+        self.retry("write", &path, write).await
     }
 
     /// Verifies a completely fetched snapshot and renames it to its final name. A damaged one is fetched again. One that does not
     /// continue this node's log is never renamed, because the next startup would load it.
     async fn install(&self, at: OffsetAndEpoch) -> Result<(), String> {
         let partial = self.folder.join(name(at) + PART);
-        let file = self.insist("open", &partial, open_read).await?;
+        let file = self.retry("open", &partial, open_read).await?;
         // No retry: after a failed sync, the data in memory may never reach the disk.
         let synced = self.env.run_blocking(move || file.sync_all()).await;
         let synced = synced.map_err(|error| error.to_string())?;
@@ -404,7 +406,7 @@ impl<E: Env> RaftDriver<E> {
         let read = |disk: &E::Disk, path: &Path| {
             disk.read_file(path, BYTES_MAX).map(|whole| Contents::of(&Bytes::from(whole)))
         };
-        let contents = self.insist("read", &partial, read).await?;
+        let contents = self.retry("read", &partial, read).await?;
         let is_admitted = match &contents {
             Ok(contents) => self.admits_snapshot(at, &contents.lineage).await,
             Err(_) => false,
@@ -419,7 +421,7 @@ impl<E: Env> RaftDriver<E> {
             true => disk.sync_dir(&folder),
             false => disk.remove_file(partial),
         };
-        self.insist("rename", &partial, place).await?;
+        self.retry("rename", &partial, place).await?;
         match contents {
             Ok(_) if !is_admitted => self.step(RaftEvent::SnapshotRefused { snapshot: at }),
             Ok(Contents { voters, .. }) => {

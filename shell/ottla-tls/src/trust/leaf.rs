@@ -29,7 +29,7 @@ impl<'a> LeafCopy<'a> {
     /// `None` if the certificate is damaged.
     pub(super) fn new(bytes: &'a [u8], adds_host: bool) -> Option<LeafCopy<'a>> {
         let original = name::parse(bytes).ok()?;
-        let host = name::host_in_subject(&original).filter(|_| adds_host);
+        let host = if adds_host { name::host_in_subject(&original) } else { None };
         let [body, algorithm, signature] = der::fields(bytes)?[..] else { return None };
         let mut fields = der::values(body.content)?;
         let extensions = match fields.pop_if(|last| last.tag == EXTENSIONS_FIELD) {

@@ -149,7 +149,7 @@ fn a_damaged_truststore_gets_an_error() {
 }
 
 #[tokio::test]
-async fn a_client_is_named_or_refused_with_the_cure() {
+async fn a_client_is_named_or_refused_with_advice() {
     for (keystore, expected) in [
         ("ann.pem", "user CN=Ann,O=Example"),
         ("sec1.pem", "user CN=sec1"),

@@ -74,7 +74,7 @@ fn a_log_is_due_if_it_is_dirty_enough_or_too_old() {
 
 /// Goal: while a transaction is open, the log is checked again later, because the transaction may end without a segment roll.
 #[test]
-fn an_open_transaction_needs_another_look() {
+fn an_open_transaction_needs_another_check() {
     let segments = segments(5);
     let log = LogFacts { last_stable: 3, ..facts(&segments) };
     assert!(next_look_ms(&log, &LogConfig::default(), 7).is_some_and(|at_ms| at_ms > 7));

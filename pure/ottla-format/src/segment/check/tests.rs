@@ -1,3 +1,5 @@
+//! Tests that the checked iteration over a segment finds, isolates and repairs damaged batches.
+
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
 
 use super::*;

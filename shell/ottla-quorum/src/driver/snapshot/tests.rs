@@ -1,3 +1,5 @@
+//! Tests of writing, reading, serving and deleting metadata snapshots.
+
 use ottla_env::sim::{Call, DiskFault, Errno, Sim};
 use ottla_metadata::MetadataRecord;
 use ottla_metadata::image::METADATA_VERSION;

@@ -56,7 +56,7 @@ impl<E: Env> RaftDriver<E> {
             disk.rename(part, &folder.join(name(at)))?;
             disk.sync_dir(&folder)
         };
-        match self.insist("write", &self.folder.join(name(at) + PART), write).await {
+        match self.retry("write", &self.folder.join(name(at) + PART), write).await {
             Ok(()) => self.delete_replaced(at, replaces_all).await,
             // Nothing is lost, because the log still has all records. The next snapshot tries again.
             Err(error) => tracing::error!(

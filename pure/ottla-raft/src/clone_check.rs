@@ -18,7 +18,10 @@ pub fn original<'a>(
     own: &Endpoints,
 ) -> Option<&'a Endpoint> {
     // A clone of the only voter forms a separate cluster, and no other voter can count its vote.
-    voters.endpoint(id, listener).filter(|_| voters.len() > 1 && !own.is_empty())
+    if voters.len() <= 1 || own.is_empty() {
+        return None;
+    }
+    voters.endpoint(id, listener)
 }
 
 /// Why this process must stop, if the process that `answered` at `address` is another one with the same node id. No answer proves
@@ -38,12 +41,12 @@ mod tests {
     use crate::voters::Voter;
 
     #[test]
-    fn only_another_process_with_the_same_id_is_a_twin() {
+    fn only_another_process_with_the_same_id_is_a_clone() {
         let own = NodeProcess { node_id: 1, process: 7 };
-        let is_twin = |answered| refusal(own, answered, "n1:9093").is_some();
-        assert!(is_twin(Some(NodeProcess { process: 8, ..own })));
-        assert!(!is_twin(Some(own)) && !is_twin(None));
-        assert!(!is_twin(Some(NodeProcess { node_id: 2, process: 8 })));
+        let is_clone = |answered| refusal(own, answered, "n1:9093").is_some();
+        assert!(is_clone(Some(NodeProcess { process: 8, ..own })));
+        assert!(!is_clone(Some(own)) && !is_clone(None));
+        assert!(!is_clone(Some(NodeProcess { node_id: 2, process: 8 })));
     }
 
     #[test]

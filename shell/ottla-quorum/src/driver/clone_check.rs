@@ -1,5 +1,5 @@
 //! Checks at startup that this voter is not a clone of a running one: asks which process answers at the voter's address, and stops
-//! the node if it is another process with the same node id. [`ottla_raft::twin`] decides.
+//! the node if it is another process with the same node id. [`ottla_raft::clone_check`] decides.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use ottla_env::Env;
 use ottla_protocol::Str;
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::private_fields::NodeProcess;
-use ottla_raft::twin;
+use ottla_raft::clone_check;
 use tokio::sync::watch;
 
 use super::RaftDriver;
@@ -18,14 +18,14 @@ use super::outgoing::NO_EXTRA_TIME;
 const ANSWER_MAX: Duration = Duration::from_millis(500);
 
 /// The state of the check for a cloned voter.
-pub(super) struct TwinCheck {
+pub(super) struct CloneCheck {
     /// The address to ask. `None` once the check has passed, or if none is needed.
     address: watch::Sender<Option<String>>,
     /// Distinguishes this process from others with its node id.
     own: NodeProcess,
 }
 
-impl TwinCheck {
+impl CloneCheck {
     pub(super) fn new(address: Option<String>, own: NodeProcess) -> Self {
         Self { address: watch::Sender::new(address), own }
     }
@@ -39,19 +39,20 @@ impl TwinCheck {
 
 /// Runs the check. This node's controller listeners must already accept connections, because normally it reaches itself.
 pub(super) async fn run<E: Env>(driver: Arc<RaftDriver<E>>) {
-    let Some(address) = driver.twin.address.borrow().clone() else { return };
+    let Some(address) = driver.clone_check.address.borrow().clone() else { return };
     let answer = driver.env.timeout(ANSWER_MAX, driver.ask_process(&address)).await;
-    if let Some(why) = twin::refusal(driver.twin.own, answer.ok().flatten(), &address) {
+    if let Some(why) = clone_check::refusal(driver.clone_check.own, answer.ok().flatten(), &address)
+    {
         return driver.end_for(&mut driver.core.lock(), &why);
     }
-    driver.twin.address.send_replace(None);
+    driver.clone_check.address.send_replace(None);
 }
 
 impl<E: Env> RaftDriver<E> {
     /// The response that identifies this process, if `request` asks for that.
-    pub(super) fn twin_answer(&self, request: &FetchRequest) -> Option<FetchResponse> {
+    pub(super) fn clone_check_answer(&self, request: &FetchRequest) -> Option<FetchResponse> {
         NodeProcess::is_asked(&request.unknown_tagged_fields).then(|| FetchResponse {
-            unknown_tagged_fields: vec![self.twin.own.field()],
+            unknown_tagged_fields: vec![self.clone_check.own.field()],
             ..FetchResponse::default()
         })
     }

@@ -45,7 +45,7 @@ pub(super) fn may_succeed_later(error: &LogError) -> bool {
 
 impl<E: Env> RaftDriver<E> {
     /// Runs `work` on the file at `path`, and retries after transient errors until it succeeds. Returns any other error.
-    pub(super) async fn insist<T: Send + 'static>(
+    pub(super) async fn retry<T: Send + 'static>(
         &self,
         doing: &'static str,
         path: &Path,
