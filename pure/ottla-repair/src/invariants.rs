@@ -1,40 +1,42 @@
-//! The two promises of every start. `ottla-log` asserts them before the new checkpoint makes its repairs final.
+//! The two invariants of startup recovery. `ottla-log` asserts them before the new checkpoint makes the repairs final.
 //!
-//! - **No offset is given twice.** A log ends where its checkpoint did or later, unless an entry has cut it. Consumers, followers
-//!   and committed offsets name records by offset. With an earlier end, they would take new records for old ones.
-//! - **Each offset is present, set aside or a named gap.** Compaction leaves holes too, so readers cannot tell a missing segment
-//!   from one. Without the gap, they would skip its records without a word, and followers would copy the hole. A log that is set
-//!   aside as a whole has left the survey before; a part that is set aside leaves a gap.
+//! - **No offset is assigned twice.** A log ends at its checkpointed end offset or later, unless a WAL entry has truncated it.
+//!   Consumers, followers and committed offsets refer to records by offset. With an earlier end, they would mistake new records for
+//!   old ones.
+//! - **Each offset is present, set aside, or in a recorded gap.** Compaction also leaves offsets without records, so readers cannot
+//!   tell that a segment is missing. Without a recorded gap, consumers would silently skip its records, and followers would copy
+//!   the hole. A log that is set aside as a whole is not checked; a part that is set aside leaves a gap.
 
 use std::ops::Range;
 
 use crate::findings::Findings;
 use crate::survey::{Survey, SurveyedLog};
 
-/// The offsets that a checkpoint has given out, and that no later entry has removed.
+/// The offsets that a log had assigned at the checkpoint, without those that later WAL entries remove.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GivenOffsets {
+pub struct AssignedOffsets {
     pub number: u64,
     offsets: Range<i64>,
     /// Base offset and size of each segment.
     segments: Vec<(i64, u64)>,
 }
 
-/// A broken promise.
+/// The violated invariant, with the affected offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum BrokenPromise {
-    GivenTwice(Range<i64>),
+pub enum InvariantViolation {
+    AssignedTwice(Range<i64>),
     Hidden(Range<i64>),
 }
 
-impl GivenOffsets {
-    /// Call this before the comparison, which changes the records. A copy promises nothing: its original does.
-    pub(crate) fn of_all(survey: &Survey) -> Vec<GivenOffsets> {
+impl AssignedOffsets {
+    /// Call this before the comparison, which changes the checkpoint's records. Future replicas are skipped: the invariants apply
+    /// to their originals.
+    pub(crate) fn of_all(survey: &Survey) -> Vec<AssignedOffsets> {
         let given = survey.records().filter(|record| !record.copying.is_copy).map(|record| {
             let changes = survey.changes.get(&record.number);
             let start = changes.map_or(0, |changes| changes.start).max(record.log_start);
             let cut = changes.and_then(|changes| changes.cut_from).unwrap_or(i64::MAX);
-            GivenOffsets {
+            AssignedOffsets {
                 number: record.number,
                 offsets: start..record.log_end.min(cut),
                 segments: record.segments.iter().map(|one| (one.base_offset, one.size)).collect(),
@@ -43,20 +45,20 @@ impl GivenOffsets {
         given.filter(|given| given.offsets.end > 0).collect()
     }
 
-    /// Checks the log that a start has made of these offsets. `None` is a log that has vanished.
+    /// Checks the recovered log against these offsets. `log` is `None` if the log has vanished.
     ///
     /// # Errors
-    /// The first broken promise. It is a bug in the start, whatever the files were.
+    /// The first violated invariant. It is a bug in the recovery, whatever state the files were in.
     pub fn check(
         &self,
         log: Option<&SurveyedLog>,
         findings: &Findings,
-    ) -> Result<(), BrokenPromise> {
+    ) -> Result<(), InvariantViolation> {
         let log_end = log.map_or(0, |log| log.log_end);
-        let Some(log) = log.filter(|_| log_end >= self.offsets.end) else {
-            return Err(BrokenPromise::GivenTwice(log_end..self.offsets.end));
+        let Some(log) = log.filter(|log| log.log_end >= self.offsets.end) else {
+            return Err(InvariantViolation::AssignedTwice(log_end..self.offsets.end));
         };
-        // The segments of a folder that was taken in are of another age than the checkpoint.
+        // An imported folder is older or newer than the checkpoint, so its segments cannot be compared with it.
         if findings.taken_in.contains(&self.number) {
             return Ok(());
         }
@@ -66,18 +68,18 @@ impl GivenOffsets {
             if *size == 0 || offsets.is_empty() || self.is_present(log, *base_offset, &offsets) {
                 continue;
             }
-            // The segment of an earlier gap is a stand-in, which goes when the files are back.
+            // Earlier gaps count too: their gap filler segment is removed when the real files are restored.
             let earlier = findings.earlier.iter().filter(|loss| loss.id == log.id);
             let mut gaps =
                 findings.gaps_of(self.number).iter().chain(earlier.map(|loss| &loss.offsets));
             if !gaps.any(|gap| gap.start < offsets.end && offsets.start < gap.end) {
-                return Err(BrokenPromise::Hidden(offsets));
+                return Err(InvariantViolation::Hidden(offsets));
             }
         }
         Ok(())
     }
 
-    /// Whether the log still has a segment, or a file in its place that the start has read.
+    /// Whether the log still has the segment at `base_offset`, or startup has found another file that covers its offsets.
     fn is_present(&self, log: &SurveyedLog, base_offset: i64, offsets: &Range<i64>) -> bool {
         let before =
             &log.segments[..log.segments.partition_point(|one| one.base_offset <= offsets.start)];
@@ -98,9 +100,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_earlier_end_and_a_segment_that_is_gone_without_a_gap_break_the_promises() {
+    fn an_earlier_end_and_a_missing_segment_without_a_gap_violate_the_invariants() {
         let given =
-            GivenOffsets { number: 1, offsets: 0..9, segments: vec![(0, 5), (3, 5), (6, 5)] };
+            AssignedOffsets { number: 1, offsets: 0..9, segments: vec![(0, 5), (3, 5), (6, 5)] };
         let check = |bases: &[i64], offsets: Range<i64>, gap: Option<Range<i64>>| {
             let id = TopicIdPartition { topic: "t".into(), topic_id: Uuid([7; 16]), partition: 0 };
             let segment = |base: &i64| SegmentRecord { size: 5, ..SegmentRecord::empty(*base, 0) };
@@ -116,9 +118,12 @@ mod tests {
         };
         assert_eq!(check(&[0, 3, 6], 0..9, None), Ok(()));
         assert_eq!(check(&[0, 6], 0..9, Some(3..6)), Ok(()));
-        assert_eq!(check(&[0, 6], 0..9, None), Err(BrokenPromise::Hidden(3..6)));
-        assert_eq!(check(&[0, 3, 6], 3..9, None), Err(BrokenPromise::Hidden(0..3)));
-        assert_eq!(check(&[0, 3], 0..6, Some(6..9)), Err(BrokenPromise::GivenTwice(6..9)));
-        assert_eq!(given.check(None, &Findings::default()), Err(BrokenPromise::GivenTwice(0..9)));
+        assert_eq!(check(&[0, 6], 0..9, None), Err(InvariantViolation::Hidden(3..6)));
+        assert_eq!(check(&[0, 3, 6], 3..9, None), Err(InvariantViolation::Hidden(0..3)));
+        assert_eq!(check(&[0, 3], 0..6, Some(6..9)), Err(InvariantViolation::AssignedTwice(6..9)));
+        assert_eq!(
+            given.check(None, &Findings::default()),
+            Err(InvariantViolation::AssignedTwice(0..9))
+        );
     }
 }

@@ -1,8 +1,8 @@
-//! Writes that the write-ahead log has lost although they were durable.
+//! Handles holes in the write-ahead log (WAL): writes that were durable, and that the disk has lost or damaged.
 //!
-//! A start replays the groups after such a hole too, because they have acknowledged records. It takes the records of the hole from
-//! the segments. The hole may also have had a truncation or a deletion. The later entries then contradict the log, so the start
-//! infers the lost entry from the first of them. Without that, it would have to refuse the directory.
+//! Startup also replays the WAL groups after such a hole, because they have acknowledged records. It reads the records of the hole
+//! from the segments. The hole may also have held a truncation or a deletion. The later entries then contradict the log, so the
+//! lost entry is inferred from the first of them. Otherwise startup would have to refuse the directory.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub struct WalDamage {
     pub resumes_at: Vec<u64>,
     /// The newest file is gone, cut short or unreadable, so the log may have had later groups.
     pub lacks_end: bool,
-    /// The lost entry that must be replayed before the one that ends at each position.
+    /// Inferred entries. Each is replayed just before the entry that ends at its key.
     pub inferred: BTreeMap<u64, WalEntry>,
 }
 
@@ -33,8 +33,8 @@ impl WalDamage {
 
 /// The positions at which the `groups` resume after holes. Empty if a power cut explains the first hole.
 ///
-/// That is so only with `flush=none`, whose groups reach the disk in any order. With `flush=wal` each group is durable before the
-/// next one is written, and each fills whole pages.
+/// A power cut can leave a hole only with `flush=none`, where WAL groups reach the disk in any order. With `flush=wal`, each group
+/// is durable before the next is written. Such groups are recognized because they fill whole pages.
 pub(crate) fn durable_holes(groups: &[FoundGroup], start_lsn: u64) -> Vec<u64> {
     let mut end_lsn = start_lsn;
     let mut holes = Vec::new();
@@ -50,15 +50,18 @@ pub(crate) fn durable_holes(groups: &[FoundGroup], start_lsn: u64) -> Vec<u64> {
         groups.iter().all(fills_pages)
             || groups.iter().any(|group| group.header.durable_lsn > first.start)
     });
-    holes.into_iter().filter(|_| was_durable).map(|hole| hole.end).collect()
+    if !was_durable {
+        return Vec::new();
+    }
+    holes.into_iter().map(|hole| hole.end).collect()
 }
 
-/// The entry that a hole must have had, if `next` contradicts the `changes` so far. `namesake` finds the log that has the folder
-/// of a partition.
+/// The entry that must have been lost in a hole, if `next` contradicts the `changes` so far. `log_named` finds the log that uses the
+/// folder of a partition.
 pub(crate) fn infer(
     next: &WalEntry,
     changes: &SegmentChanges,
-    namesake: impl FnOnce(&TopicIdPartition) -> Option<(u64, TopicIdPartition)>,
+    log_named: impl FnOnce(&TopicIdPartition) -> Option<(u64, TopicIdPartition)>,
 ) -> Option<WalEntry> {
     let lost = |kind, number, offset, payload| WalEntry {
         head: EntryHead { kind, number, offset, extra: 0 },
@@ -69,14 +72,14 @@ pub(crate) fn infer(
         _ if next.lsn <= changes.applied_lsn => None,
         EntryKind::Append | EntryKind::Stored => {
             let is_append = next.head.kind == EntryKind::Append;
-            let before = next.head.log_end_before().filter(|_| is_append);
+            let before = if is_append { next.head.log_end_before() } else { None };
             let log_end = before.unwrap_or(next.head.offset);
             (log_end < changes.log_end)
                 .then(|| lost(EntryKind::Truncate, next.head.number, log_end, Bytes::new()))
         }
         EntryKind::Create => {
             let (id, segment_bytes) = decode_name(&next.payload).ok()?;
-            let (number, old) = namesake(&id).filter(|(number, _)| *number != next.head.number)?;
+            let (number, old) = log_named(&id).filter(|(number, _)| *number != next.head.number)?;
             Some(lost(EntryKind::Delete, number, 0, encode_name(&old, segment_bytes).into()))
         }
         _ => None,

@@ -51,7 +51,7 @@ impl<E: Env> MetadataLog<E> {
         Ok(Self { partition, committed })
     }
 
-    /// The machine's view of the log and its snapshots after a start. All of it is on stable storage.
+    /// The machine's view of the log and its snapshots at startup. All of it is on stable storage.
     pub(crate) fn view(&self, snapshots: &[OffsetAndEpoch]) -> LogView {
         let offsets = self.partition.offsets();
         LogView {
@@ -64,10 +64,10 @@ impl<E: Env> MetadataLog<E> {
         }
     }
 
-    /// Stores the high watermark with the next append. After a crash it keeps a leader from a backup from truncating
-    /// committed records.
+    /// Stores the high watermark with the next append. After a crash, this keeps a leader that was restored from a backup from
+    /// making this node truncate committed records.
     pub(crate) fn store_committed(&self) {
-        // The append meets the same error, and handles it.
+        // An error can be ignored here: the append that follows fails in the same way, and handles it.
         let _ = self.partition.note_high_watermark();
     }
 

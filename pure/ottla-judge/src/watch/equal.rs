@@ -1,4 +1,4 @@
-//! After all faults have ended, replicas have the same bytes and nodes the same metadata.
+//! Checks that after all faults have ended, replicas have the same bytes and nodes the same metadata.
 //!
 //! Sources: KIP-279 (two fast failovers), KIP-595. The check also finds an observer that never gets past a batch of many records,
 //! and an ISR change that never reaches a dedicated controller.

@@ -1,4 +1,4 @@
-//! A high watermark never falls: neither at a leader within its epoch, nor in the responses of one process.
+//! Checks that a high watermark never falls: neither at a leader within its epoch, nor in the responses of one process.
 //!
 //! Sources: KIP-101, KIP-207 (monotonic reads after failover), KAFKA-2334. The check also finds a new leader that starts
 //! with high watermark 0.

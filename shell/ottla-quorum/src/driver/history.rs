@@ -1,4 +1,5 @@
-//! Reads the batches that `ottla_raft::history` compares, and carries out its verdicts (ADR 28).
+//! Checks that the leader's metadata log continues this node's own (ADR 28). This module exchanges batch fingerprints (offset,
+//! epoch and CRC) in tagged fields of Fetch; [`ottla_raft::history`] decides.
 
 use ottla_env::{Env, MonoTime};
 use ottla_log::ReadError;
@@ -15,8 +16,8 @@ use super::RaftDriver;
 pub(super) struct UnreadHistory;
 
 impl<E: Env> RaftDriver<E> {
-    /// The question for a fetch from `at`, unless the process at `address` has answered it.
-    pub(super) fn history_question(
+    /// The tagged field that asks the leader for a fingerprint. `None` if the process at `address` has already passed the check.
+    pub(super) fn fingerprint_request(
         &self,
         address: &str,
         at: OffsetAndEpoch,
@@ -24,8 +25,8 @@ impl<E: Env> RaftDriver<E> {
         self.links.history.lock().must_ask(address, at).then(HistoryAnswer::question)
     }
 
-    /// The leader's answer to a replica whose log ends at `at`.
-    pub(super) async fn history_answer(
+    /// The tagged field with the leader's fingerprint for a replica whose log ends at `at`, if the replica asked for one.
+    pub(super) async fn fingerprint_response(
         &self,
         asked: &[RawTaggedField],
         at: OffsetAndEpoch,
@@ -34,16 +35,16 @@ impl<E: Env> RaftDriver<E> {
         if !view.is_me || !HistoryAnswer::is_asked(asked) {
             return Ok(None);
         }
-        let last = self.print_below(at.offset).await?;
-        let print = match history::offer(last, at, view.high_watermark) {
-            HistoryOffer::This(print) => Some(print),
-            HistoryOffer::Below(end) => self.print_below(end).await?,
+        let last = self.fingerprint_below(at.offset).await?;
+        let fingerprint = match history::offer(last, at, view.high_watermark) {
+            HistoryOffer::This(fingerprint) => Some(fingerprint),
+            HistoryOffer::Below(end) => self.fingerprint_below(end).await?,
         };
-        Ok(Some(print.map_or_else(HistoryAnswer::empty, HistoryAnswer::field)))
+        Ok(Some(fingerprint.map_or_else(HistoryAnswer::empty, HistoryAnswer::field)))
     }
 
-    /// Checks the answer of the leader of `epoch` to a fetch from `at`. If it has another history, this ends the
-    /// driver, so that the machine takes nothing from it.
+    /// Checks the fingerprint that the leader of `epoch` sent for a fetch from `at`. If the leader's log has another history, this
+    /// ends the driver, so that nothing from that leader is appended.
     pub(super) async fn check_history(
         &self,
         address: &str,
@@ -64,9 +65,9 @@ impl<E: Env> RaftDriver<E> {
             }
         }
         let Some(theirs) = HistoryAnswer::among(answered) else { return Ok(()) };
-        // Before the read: a record that is committed later may replace the one that was read.
+        // Take the high watermark before the read, because the record that is read may be replaced before a later commit.
         let committed = self.view.borrow().high_watermark.max(self.log.committed);
-        let Some(own) = self.print_below(theirs.offset.saturating_add(1)).await? else {
+        let Some(own) = self.fingerprint_below(theirs.offset.saturating_add(1)).await? else {
             return Ok(());
         };
         match history::compare(own, theirs, at, committed) {
@@ -84,8 +85,11 @@ impl<E: Env> RaftDriver<E> {
         }
     }
 
-    /// The batch with the last record below `end`. `None` if the log does not have it.
-    pub(super) async fn print_below(&self, end: i64) -> Result<Option<BatchPrint>, UnreadHistory> {
+    /// The fingerprint of the batch with the last record below `end`. `None` if the log does not have it.
+    pub(super) async fn fingerprint_below(
+        &self,
+        end: i64,
+    ) -> Result<Option<BatchPrint>, UnreadHistory> {
         let offset = end.saturating_sub(1);
         let offsets = self.log.partition.offsets();
         if !(offsets.log_start..offsets.log_end).contains(&offset) {
@@ -102,8 +106,9 @@ impl<E: Env> RaftDriver<E> {
             Err(_) => return Ok(None),
         };
         let Some(Ok((header, _))) = batches(&read).next() else { return Ok(None) };
-        let print = BatchPrint { offset, epoch: header.partition_leader_epoch, crc: header.crc };
-        Ok((header.base_offset..header.next_offset()).contains(&offset).then_some(print))
+        let fingerprint =
+            BatchPrint { offset, epoch: header.partition_leader_epoch, crc: header.crc };
+        Ok((header.base_offset..header.next_offset()).contains(&offset).then_some(fingerprint))
     }
 }
 
@@ -115,8 +120,8 @@ mod tests {
     use super::super::tests::quorum_of_one;
     use super::*;
 
-    /// Whether a node ends that has committed a record of epoch 1, when a leader names another one of `their_epoch` at
-    /// that offset. The node's log ended there in `fetched_epoch` when it asked.
+    /// Whether a node that has committed a record of epoch 1 stops when a leader reports a different record of `their_epoch` at
+    /// that offset. `fetched_epoch` is the last epoch that the node sent in its fetch.
     fn ends(fetched_epoch: i32, their_epoch: i32) -> bool {
         let sim = Sim::new(1);
         let env = sim.node("n1");
@@ -157,7 +162,7 @@ mod tests {
             let at = OffsetAndEpoch::new(1, 1);
             sim.disk("n1").plan(DiskFault::new(Errno::InputOutput).at(".log").times(u64::MAX));
             assert_eq!(raft.check_history("n2:9093", at, 1, &fields).await, Err(UnreadHistory));
-            assert_eq!(raft.history_answer(&fields, at).await, Err(UnreadHistory));
+            assert_eq!(raft.fingerprint_response(&fields, at).await, Err(UnreadHistory));
         });
     }
 }

@@ -15,20 +15,20 @@ use ottla_protocol::private_fields::NodeProcess;
 use ottla_raft::opening::{self, LoggedVoters, QuorumOpening};
 use ottla_raft::replica::Endpoints;
 use ottla_raft::{ElectionState, NodeId, QuorumSettings, Raft, RaftStart, ReplicaKey, RoleName};
-use ottla_raft::{endpoints, twin, voter_sources};
+use ottla_raft::{clone_check, endpoints, voter_sources};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
+use super::clone_check::CloneCheck;
 use super::core::RaftCore;
 use super::links::Links;
 use super::seen::AppliedByNode;
-use super::twin::TwinCheck;
 use super::{QuorumView, RaftDriver, damage, snapshot};
 use crate::host::QuorumHost;
 use crate::metadata_log::MetadataLog;
 use crate::start_error::{RaftStartError, file_error};
 
-/// See [`RaftDriver::open`].
+/// Opens the metadata log and creates its driver; see [`RaftDriver::open`].
 pub(super) async fn open<E: Env>(
     env: E,
     config: &BrokerConfig,
@@ -64,15 +64,20 @@ pub(super) async fn open<E: Env>(
             opening::without_votes(log_view.last_epoch())
         }
         None if !opening.is_empty() => ElectionState::default(),
-        // The command that gives up the metadata was interrupted before it wrote the file.
+        // The command that discards the metadata log was interrupted before it wrote `quorum-state`.
         None if data_dir.aside().iter().any(|log| log.topic_id == Uuid::ONE) => {
             opening::given_up(config)
         }
         None => opening::first_election(snapshot::is_formatted(&env, data_dir.path(), &folder)?),
     };
     let listed = logged.sets.is_empty().then(|| Vec::from_iter(voters.ids()));
-    let election =
-        damage::heed_incomplete_log(&env, &folder, election, has_other_voters, listed.as_deref())?;
+    let election = damage::handle_incomplete_log(
+        &env,
+        &folder,
+        election,
+        has_other_voters,
+        listed.as_deref(),
+    )?;
     let start = RaftStart {
         me,
         listener: endpoints::listener_name(config),
@@ -116,7 +121,7 @@ pub(crate) async fn own_endpoints<E: Env>(
     own
 }
 
-/// Refuses a start that would split the cluster, and warns of settings with which a later one would.
+/// Refuses to start if that would split the cluster, and warns of settings with which a later start could.
 fn check_peers<E: Env>(
     opening: &QuorumOpening,
     logged: &LoggedVoters,
@@ -156,11 +161,11 @@ fn driver<E: Env>(
     let own_endpoints = start.endpoints.clone();
     let raft = Raft::new(now_ms, start, &mut actions);
     let view = first_view(&raft, &listener);
-    let original = twin::original(raft.voters(), NodeId(node_id), &listener, &own_endpoints);
+    let original = clone_check::original(raft.voters(), NodeId(node_id), &listener, &own_endpoints);
     let process = NodeProcess { node_id, process: env.random_u64() };
-    let twin = TwinCheck::new(original.map(endpoints::host_and_port), process);
+    let clone_check = CloneCheck::new(original.map(endpoints::host_and_port), process);
     let driver = Arc::new_cyclic(|this| RaftDriver {
-        twin,
+        clone_check,
         links: Links::new(node_id, Duration::from_millis(limit), Arc::clone(&host)),
         host,
         env,
@@ -184,14 +189,14 @@ fn driver<E: Env>(
     driver
 }
 
-/// The view at the start. A leader that the election state already names causes no later change of the view.
+/// The view at startup. It must already have the leader from the election state, because no later event announces that leader.
 fn first_view(raft: &Raft, listener: &str) -> QuorumView {
     let log = raft.log();
     let follows = raft.role() == RoleName::Follower;
-    let endpoint = raft.leader_endpoints().get(listener).filter(|_| follows);
+    let endpoint = if follows { raft.leader_endpoints().get(listener) } else { None };
     QuorumView {
         epoch: raft.election().epoch,
-        leader: raft.election().leader.filter(|_| follows).map(|leader| leader.0),
+        leader: if follows { raft.election().leader.map(|leader| leader.0) } else { None },
         leader_address: endpoint.map(endpoints::host_and_port),
         high_watermark: log.start,
         log_start: log.start,

@@ -29,7 +29,7 @@ impl<'a> LeafCopy<'a> {
     /// `None` if the certificate is damaged.
     pub(super) fn new(bytes: &'a [u8], adds_host: bool) -> Option<LeafCopy<'a>> {
         let original = name::parse(bytes).ok()?;
-        let host = name::host_in_subject(&original).filter(|_| adds_host);
+        let host = if adds_host { name::host_in_subject(&original) } else { None };
         let [body, algorithm, signature] = der::fields(bytes)?[..] else { return None };
         let mut fields = der::values(body.content)?;
         let extensions = match fields.pop_if(|last| last.tag == EXTENSIONS_FIELD) {
@@ -84,8 +84,8 @@ fn copied_extensions(
     Some(copied)
 }
 
-/// An algorithm that reads the original when it is asked about the copy. No other certificate gains by having the copy's
-/// bytes, because these cannot issue anything.
+/// A signature algorithm that verifies the original certificate's bytes when it is given those of the copy. Another certificate
+/// with the copy's bytes gains nothing from that, because the copy is not a CA and cannot issue anything.
 #[derive(Debug)]
 pub(super) struct OriginalCheck<'a> {
     inner: &'static dyn SignatureVerificationAlgorithm,

@@ -1,27 +1,31 @@
-//! Judges whether this voter is a copy of one that runs (ADR 28).
+//! Detects a cloned voter: a second process with the node id of a running voter, usually on a copy of its disk (ADR 28).
 //!
-//! Rule: one process votes under a node id. Reason: a majority that counts one voter twice is none. Without the rule,
-//! two leaders could commit different records. The original is the process at the address that the quorum knows for the
-//! id. So a voter asks there at its start, and sends nothing else before.
+//! Only one process may vote under a node id. Otherwise two majorities could each count that voter, and two leaders could commit
+//! different records. The original is the process at the address that the quorum has for the id. So at startup a voter first asks
+//! which process answers at that address, and sends nothing else until it knows.
 
 use ottla_protocol::private_fields::NodeProcess;
 
 use crate::replica::{Endpoint, Endpoints, NodeId};
 use crate::voters::VoterSet;
 
-/// The address at which the node with the controller listeners `own` must ask, if at all.
+/// The address at which to look for a running original of this voter. `None` if no check is needed. `own` are this node's
+/// controller listeners.
 pub fn original<'a>(
     voters: &'a VoterSet,
     id: NodeId,
     listener: &str,
     own: &Endpoints,
 ) -> Option<&'a Endpoint> {
-    // A copy of the only voter is a cluster of its own: no other voter counts on it.
-    voters.endpoint(id, listener).filter(|_| voters.len() > 1 && !own.is_empty())
+    // A clone of the only voter forms a separate cluster, and no other voter can count its vote.
+    if voters.len() <= 1 || own.is_empty() {
+        return None;
+    }
+    voters.endpoint(id, listener)
 }
 
-/// Why this process must end, if `answered` at `address` is its twin. No answer proves nothing: a node may be unable to
-/// reach its own address.
+/// Why this process must stop, if the process that `answered` at `address` is another one with the same node id. No answer proves
+/// nothing, because a node may be unable to reach its own address.
 pub fn refusal(own: NodeProcess, answered: Option<NodeProcess>, address: &str) -> Option<String> {
     let node_id = answered.filter(|other| other.node_id == own.node_id && *other != own)?.node_id;
     Some(format!(
@@ -37,12 +41,12 @@ mod tests {
     use crate::voters::Voter;
 
     #[test]
-    fn only_another_process_with_the_same_id_is_a_twin() {
+    fn only_another_process_with_the_same_id_is_a_clone() {
         let own = NodeProcess { node_id: 1, process: 7 };
-        let is_twin = |answered| refusal(own, answered, "n1:9093").is_some();
-        assert!(is_twin(Some(NodeProcess { process: 8, ..own })));
-        assert!(!is_twin(Some(own)) && !is_twin(None));
-        assert!(!is_twin(Some(NodeProcess { node_id: 2, process: 8 })));
+        let is_clone = |answered| refusal(own, answered, "n1:9093").is_some();
+        assert!(is_clone(Some(NodeProcess { process: 8, ..own })));
+        assert!(!is_clone(Some(own)) && !is_clone(None));
+        assert!(!is_clone(Some(NodeProcess { node_id: 2, process: 8 })));
     }
 
     #[test]
