@@ -73,7 +73,12 @@ def tables(results: Results) -> dict[str, str]:
     found = {}
     for name, (variants, rows) in TABLES.items():
         short = {"K": "Kafka", "F": "flushing Kafka", "L": "limit"}
-        head = ["measure", *(NAMES[variant] for variant in variants), *(f"Ottla / {short[variant]}" for variant in variants[:-1])]
+        names = NAMES
+        if name == "disk":
+            # Stalls of the disk decide these figures, so they are not a limit.
+            names = {**NAMES, "L": "a plain program"}
+            short["L"] = "plain program"
+        head = ["measure", *(names[variant] for variant in variants), *(f"Ottla / {short[variant]}" for variant in variants[:-1])]
         figures = {label: [results.figure(key, variant) for variant in variants] for label, key in rows.items()}
         lines = [[label, *(str(one or "-") for one in row), *(ratio(row[-1], other) for other in row[:-1])] for label, row in figures.items()]
         found[name] = table(head, lines) if any(map(any, figures.values())) else ""
