@@ -8,7 +8,7 @@ use ottla_env::{BucketCounts, MonoTime};
 use ottla_protocol::json_field;
 use serde::{Deserialize, Serialize};
 
-/// The time between two samples. They are taken at multiples of it, so those of all nodes can be added.
+/// The time between two samples. They are taken at multiples of this time, so that the samples of all nodes can be added up.
 pub const SAMPLE_EVERY_MS: i64 = 5000;
 /// One hour.
 const SAMPLES_MAX: usize = 720;
@@ -24,18 +24,18 @@ pub struct NodeActivity {
     pub topics: Vec<(String, TopicActivity)>,
 }
 
-/// One node in the time before `at_ms`.
+/// One node's activity in the interval that ends at `at_ms`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ActivitySample {
     pub at_ms: i64,
-    /// In a second.
+    /// Per second.
     pub records_in: f32,
     pub bytes_in: f32,
     pub bytes_out: f32,
     /// The median and the 99th percentile of produce requests; 0 without any.
     pub produce_ms: [f32; 2],
-    /// The last measure of the groups that this node coordinates.
+    /// The largest lag, when it was last measured, of the groups that this node coordinates.
     pub worst_lag_ms: f32,
 }
 
@@ -44,9 +44,9 @@ pub struct ActivitySample {
 #[serde(default)]
 pub struct TopicActivity {
     pub bytes: u64,
-    /// The offsets between the starts and the high watermarks.
+    /// The sum of the offsets between the log start offsets and the high watermarks.
     pub records: i64,
-    /// In a second, at the last sample.
+    /// Per second, at the last sample.
     pub records_in: f32,
     pub bytes_in: f32,
     pub bytes_out: f32,

@@ -1,7 +1,8 @@
-//! This node's part in backups (ADR 56): it pauses commits for a point, and remembers the reports of the writers.
+//! This node's part in backups (ADR 56). It pauses transaction commits while a backup takes a restore point, and remembers the
+//! status that each backup's writer (the process that runs the backup) reports.
 //!
-//! Both only help. A backup proves from the transaction log that its point is whole, and the store decides between two
-//! writers. So nothing here is replicated or stored.
+//! Correctness depends on neither. A backup proves from the transaction log that its restore point has only whole transactions, and
+//! the object store decides between two writers. So nothing here is replicated or stored.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +24,7 @@ pub(crate) struct NodeBackups {
 #[derive(Default)]
 struct CommitGate {
     closed_until: MonoTime,
-    /// Commits that have passed, and are not decided yet.
+    /// The number of commits that have passed the gate, and whose decision is not yet written.
     deciding: usize,
 }
 
@@ -35,17 +36,17 @@ struct KnownBackup {
     writer: i64,
     heard_at: MonoTime,
     every: Duration,
-    /// The age that the newest point had at a time.
+    /// The age of the newest restore point, and the time at which it had that age.
     point: Option<(Duration, MonoTime)>,
     fault: Str,
     copied_bytes: u64,
     failures: u64,
-    /// The number above which a command wants a full point, and the time at which it last asked.
+    /// A command has asked for a full restore point with a number above this one, most recently at this time.
     full_after: Option<(u64, MonoTime)>,
 }
 
 impl NodeBackups {
-    /// Waits for the end of the present hold. A later one does not prolong the wait.
+    /// Lets a commit pass, after the current pause has ended. A later pause does not prolong the wait.
     pub(crate) async fn pass(&self, env: &impl Env) -> PassedCommit<'_> {
         let closed_until = self.gate.borrow().closed_until;
         if closed_until > MonoTime::default() && closed_until > env.now() {
@@ -58,7 +59,7 @@ impl NodeBackups {
         PassedCommit(self)
     }
 
-    /// Closes the gate for `time`, and waits until the commits behind it are decided.
+    /// Pauses new commits for `time`, and waits until those that have already passed the gate are decided.
     pub(crate) async fn hold(&self, env: &impl Env, time: Duration) {
         let time = time.min(BACKUP_HOLD_MAX);
         self.gate.send_modify(|gate| gate.closed_until = env.now() + time);
@@ -67,7 +68,7 @@ impl NodeBackups {
         let _either_way = env.timeout(time, decided).await;
     }
 
-    /// Returns `None` if another writer has the URL.
+    /// Notes a writer's report. Returns `None` if another writer is backing up to that URL.
     pub(crate) fn note(&self, report: BackupReport, now: MonoTime) -> Option<BackupStatus> {
         let mut all = self.known.lock();
         if all.len() >= BACKUPS_MAX && !all.contains_key(&report.url) {
@@ -92,7 +93,7 @@ impl NodeBackups {
         Some(known.status(now))
     }
 
-    /// Keeps a command's request for a full point until the writer's next report.
+    /// Keeps a command's request for a full restore point until the writer's next report.
     pub(crate) fn request_full_point(&self, url: &Str, after: u64, now: MonoTime) -> BackupStatus {
         let mut all = self.known.lock();
         let Some(known) = all.get_mut(url).filter(|known| known.has_writer(now)) else {
@@ -102,7 +103,7 @@ impl NodeBackups {
         known.status(now)
     }
 
-    /// The age of each backup's newest point.
+    /// The age of each backup's newest restore point.
     pub(crate) fn ages(&self, now: MonoTime) -> Vec<(Str, Duration)> {
         let all = self.known.lock();
         all.iter().filter_map(|(url, known)| Some((url.clone(), known.age(now)?))).collect()

@@ -46,7 +46,7 @@ use wiring::{
 
 /// Time limit for requests in progress to finish after the node begins to stop.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
-/// The same if no controller has let this broker go. Requests then wait for replicas that have stopped too.
+/// The shorter time limit if no controller has approved the shutdown. Requests then wait for replicas that have stopped too.
 const DRAIN_ALONE_MAX: Duration = Duration::from_secs(1);
 /// Time limit for the controller to move this broker's leaderships to others before it stops.
 const LEAVE_MAX: Duration = Duration::from_secs(10);
@@ -71,7 +71,7 @@ pub struct Broker<E: Env> {
     controller_phase: PhaseSender,
     bound: Vec<(String, SocketAddr)>,
     tasks: NodeTasks<E>,
-    /// The node has only a weak reference, so this one keeps the registry.
+    /// Keeps the schema registry alive, because `Node` has only a weak reference to it.
     schemas: Option<Arc<dyn SchemaJudge>>,
 }
 
@@ -174,7 +174,7 @@ impl<E: Env> Broker<E> {
         tasks.drivers.extend(cleaner::start(&node.handles()));
         let (handles, replicas) = (node.handles(), node.partitions.node_wide());
         tasks.drivers.extend(repair::start(&handles, &node.metadata, &node.channel, replicas));
-        // The metadata may name other stores than the settings of the start.
+        // The dynamic settings may name other keystores and truststores than the static ones.
         node.config.refresh_keyring(&env).await;
         tasks.tasks.extend(clients.into_iter().flat_map(accept));
         tasks.tasks.push(env.spawn_lasting("limits", apply_limits(Arc::clone(&listening))));
@@ -221,7 +221,7 @@ impl<E: Env> Broker<E> {
     /// call has an effect.
     pub fn attach_tier(&mut self, store: Arc<dyn Store>) {
         let (node, config) = (&self.node, self.node.config.get());
-        // A quarter of the budget.
+        // The tier gets as much memory as requests do: a quarter of `ottla.memory.budget`.
         let memory_bytes = resource_limits(&node.env, &config).requests;
         let own = (&node.identity, node.config.clone());
         let metadata = Arc::downgrade(&node.metadata);
@@ -321,8 +321,8 @@ impl<E: Env> Broker<E> {
 
 /// Stops the parts of a node whose start has failed.
 async fn stop_parts<E: Env>(node: &Node<E>, phase: &PhaseSender, mut tasks: NodeTasks<E>) {
-    // Before the listeners end. Otherwise their end could fail the node, and the user would see that reason instead of
-    // the error of the start.
+    // Mark the node as stopping before the listeners end. Otherwise their end could fail the node, and the user would see that
+    // reason instead of the error of the start.
     node.env.stop_node();
     phase.send_replace(NodePhase::Closing);
     node.raft.leave();

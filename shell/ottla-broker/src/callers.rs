@@ -1,4 +1,5 @@
-//! The node as the HTTP server uses it: logins, rights and quotas of callers, and clients that act as a caller (ADR 39).
+//! The node's interface for the HTTP server: it checks the logins, ACLs and quotas of HTTP callers, and creates Kafka clients that
+//! act as a caller (ADR 39).
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -31,7 +32,7 @@ pub const CLIENT_ID: &str = crate::api::context::HTTP_CLIENT_ID;
 /// Serves the callers of the HTTP server.
 pub struct CallerGateway<E: Env> {
     listening: Arc<ListenerContext<E>>,
-    /// The listener of the brokers. Every broker has it, so answers can name them all.
+    /// The inter-broker listener. Every broker has it, so responses can list them all.
     listener: Arc<str>,
     local: SocketAddr,
     logins: logins::KnownLogins,
@@ -104,12 +105,12 @@ impl<E: Env> CallerGateway<E> {
         self.listening.budget.limit_bytes()
     }
 
-    /// Counts a socket against the node's limit of open files. `None` if HTTP has its part of them.
+    /// Counts a socket against the node's limit of open files. `None` if HTTP has used up its share.
     pub fn lend_place(&self) -> Option<LentPlace> {
         self.listening.gate.lend()
     }
 
-    /// The most places that [`Self::lend_place`] gives.
+    /// The most file descriptors that [`Self::lend_place`] grants.
     pub fn places_max(&self) -> usize {
         self.listening.gate.lent_max()
     }

@@ -96,8 +96,8 @@ pub(crate) struct Beginning {
     pub(crate) founds_quorum: bool,
 }
 
-/// Waits until the decision is possible. Meanwhile answers other controllers on the listeners `doors`, so that they see
-/// that this node is up.
+/// Waits until the cluster id can be chosen. Meanwhile answers other controllers on the listeners `doors`, so that they see that
+/// this node is up.
 pub(crate) async fn begin<E: Env>(
     env: &E,
     cell: &ConfigCell,
@@ -126,8 +126,8 @@ pub(crate) async fn begin<E: Env>(
     }
 }
 
-/// The id on the disk wins over the variables of Kafka's images: they may have a new value in each container, while the
-/// volume stays.
+/// The id on the disk takes precedence over the environment variables of Kafka's container images. Those may have a new value in
+/// each container, while the volume stays.
 fn prefer_disk<E: Env>(
     env: &E,
     config: &BrokerConfig,

@@ -4,12 +4,12 @@ use ottla_env::MonoTime;
 use ottla_metadata::quota::{QuotaWindow, TokenBucket};
 use parking_lot::Mutex;
 
-/// The lines of this time may come at once.
+/// A burst may use up the lines of this much time at once.
 const BURST: QuotaWindow = QuotaWindow::new(10, 1);
 
 pub(crate) struct LineLimit {
     per_second: f64,
-    /// With the number of lines left out since the last that passed.
+    /// The token bucket, and the number of lines suppressed since the last one that passed.
     bucket: Mutex<(TokenBucket, u64)>,
 }
 

@@ -1,4 +1,4 @@
-//! The levels of the log, as clients see them (KIP-412). The log belongs to the program that runs the node.
+//! The log levels that clients can read and change (KIP-412). The program that runs the node owns the logging, and implements this.
 
 /// Kafka's levels, in the order of its error message.
 pub(crate) const LOG_LEVELS: [&str; 6] = ["DEBUG", "ERROR", "FATAL", "INFO", "TRACE", "WARN"];

@@ -22,7 +22,7 @@ pub(crate) use connections::{ConnectionMeter, PeerTraits};
 pub(crate) use requests::{ErrorCounts, RequestKind, TimedRequest};
 pub(crate) use waits::{AwaitedThing, OpenWait, SlowestReplica};
 
-/// All counters of a node but those of its topics.
+/// All counters of a node except those of its topics.
 #[derive(Default)]
 pub(crate) struct NodeMeters {
     clock: OnceLock<Box<dyn Fn() -> MonoTime + Send + Sync>>,
@@ -75,7 +75,7 @@ impl NodeMeters {
         meter
     }
 
-    /// The fetchers that have partitions, each with a number that tells it from the others.
+    /// The fetchers that have partitions, each with a distinct number.
     pub(crate) fn fetchers(&self) -> Vec<(usize, Arc<FetcherMeter>)> {
         let fetchers = self.fetchers.lock();
         let alive = fetchers.iter().filter_map(Weak::upgrade).enumerate();
@@ -95,7 +95,7 @@ pub(crate) struct TopicMeters {
     pub(crate) fetches: Counter,
     pub(crate) failed_fetches: Counter,
     pub(crate) bytes_out: Counter,
-    /// Of `records_in`, `bytes_in` and `bytes_out`.
+    /// The recent rates of `records_in`, `bytes_in` and `bytes_out`.
     pub(crate) growth: [RecentGrowth; 3],
     pub(crate) writers: writers::TopicWriters,
 }
@@ -114,7 +114,7 @@ impl FetcherMeter {
         self.lag.set(lag);
     }
 
-    /// The fetcher has no partitions.
+    /// Notes that the fetcher has no partitions.
     pub(crate) fn rest(&self) {
         self.lag.set(-1);
     }
@@ -157,7 +157,7 @@ pub(crate) fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// The beginning of a client's text, short enough to keep.
+/// Truncates a text that a client has chosen, so that storing it takes bounded memory.
 pub(crate) fn shortened(text: &str) -> &str {
     const TEXT_BYTES_MAX: usize = 255;
     &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]

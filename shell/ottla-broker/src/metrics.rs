@@ -37,7 +37,7 @@ pub struct Monitor<E: Env> {
     node: Arc<Node<E>>,
     budget: Arc<Budget>,
     recent: recent::RecentPast,
-    /// Apart from the coordinators' connections, so that a scrape never holds up a transaction.
+    /// Separate from the coordinators' connections, so that a scrape never delays a transaction.
     peers: Arc<BrokerConnections<E>>,
     started_ms: i64,
     has_caught_up: AtomicBool,
@@ -76,9 +76,9 @@ impl<E: Env> Monitor<E> {
         }
     }
 
-    /// The number of replicas that have yet to join the in-sync replicas after the start. Once it is 0 it stays 0.
+    /// The number of replicas that have yet to join the ISR after the start. Once it is 0 it stays 0.
     ///
-    /// A replica without a leader cannot catch up, and the new replica of a reassignment replaces none. Neither counts.
+    /// Replicas without a leader do not count, because they cannot catch up. Nor do the new replicas of a reassignment.
     pub fn replicas_catching_up(&self) -> usize {
         if self.has_caught_up.load(Ordering::Relaxed) {
             return 0;
@@ -101,8 +101,8 @@ impl<E: Env> Monitor<E> {
         self.node.config.get().is_broker()
     }
 
-    /// Whether this node gives the cluster's page to a scraper that asks all nodes, and wants it once. That is the live
-    /// broker with the lowest id. Without a controller nobody notices that it is gone, so then each broker does.
+    /// Whether this node serves the cluster-wide metrics to a scraper that asks all nodes but wants them only once. The live broker
+    /// with the lowest id does. Without a controller nobody would notice that this broker is gone, so then every broker does.
     pub fn speaks_for_cluster(&self) -> bool {
         let first = self.node.metadata.image().live_brokers().next().map(|broker| broker.id);
         let has_controller = self.node.lifecycle.hears_controller();

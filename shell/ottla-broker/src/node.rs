@@ -41,14 +41,14 @@ pub(crate) struct Node<E: Env> {
     pub(crate) partitions: Arc<PartitionRegistry<E>>,
     pub(crate) sessions: Arc<FetchSessions>,
     pub(crate) meters: Arc<NodeMeters>,
-    /// Empty if the program that runs this node keeps its log to itself.
+    /// Empty if the program that runs this node does not let clients change its log levels.
     pub(crate) loggers: OnceLock<Box<dyn Loggers>>,
     /// The problems of the mirror that runs beside this node, if there is one.
     pub(crate) mirror_findings: OnceLock<Box<dyn Fn() -> Vec<NodeFinding> + Send + Sync>>,
     /// Weak, because the registry is a client of this node. Until it is set, topics with validation take no records.
     pub(crate) schemas: OnceLock<Weak<dyn SchemaJudge>>,
     pub(crate) backups: NodeBackups,
-    /// Empty on a node without a store.
+    /// Empty on a node without tiered storage.
     pub(crate) tier: OnceLock<Arc<TierDriver<E>>>,
     pub(crate) telemetry: ClientTelemetry,
     pub(crate) record_times: tokio::sync::Mutex<RecordTimes>,
@@ -70,7 +70,7 @@ pub(crate) struct Node<E: Env> {
     pub(crate) lifecycle: Arc<LifecycleDriver<E>>,
     pub(crate) producer_ids: Arc<ProducerIds<E>>,
     pub(crate) coordinators: Coordinators<E>,
-    /// The partitions that this node leads, as share groups see them.
+    /// The share-partitions and share sessions of the partitions that this node leads.
     pub(crate) queues: Arc<QueueDriver<E>>,
 }
 

@@ -25,7 +25,7 @@ pub(crate) async fn reached(watch: &mut PhaseWatch, phase: NodePhase) {
     let _ = watch.wait_for(|now| *now >= phase).await;
 }
 
-/// A wait for a phase that its owner keeps. It joins the list of waiters once, and not for each request.
+/// A wait for a phase that can be stored and reused. It registers as a waiter once, and not for each request.
 pub(crate) type PhaseWait = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 
 /// Like [`reached`]. It may not be polled again once it has completed.

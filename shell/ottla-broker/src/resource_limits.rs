@@ -17,8 +17,9 @@ const LOG_FILES_MAX: u64 = 4096;
 const OTHER_FILES: u64 = 48;
 /// The number of connections divided by this is for the controller listeners.
 const CONTROLLER_PARTS: u64 = 16;
-/// At least so many are, unless that is more than a quarter. A busy broker keeps about 20 connections to a controller,
-/// and all brokers connect to a new one at the same time. A broker that finds no place there is fenced.
+/// The fewest connections for the controller listeners, unless that is more than a quarter of all. A busy broker keeps about 20
+/// connections to a controller, and all brokers connect to a new controller at the same time. A broker that cannot connect is
+/// fenced.
 const CONTROLLER_MIN: u64 = 256;
 
 /// The limits of one node.

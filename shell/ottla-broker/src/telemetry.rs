@@ -1,5 +1,5 @@
-//! Metrics that clients push (KIP-714): the subscriptions, and the last report of each client. Strangers choose the
-//! ids, names and labels here, so all of them are bounded.
+//! Metrics that clients push (KIP-714): the subscriptions, and the last report of each client. Untrusted clients choose the ids,
+//! names and labels here, so all of them are bounded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ const SWEEP_EVERY: Duration = Duration::from_secs(1);
 pub(crate) struct ClientTelemetry {
     subscriptions: Mutex<SubscriptionCache>,
     clients: Mutex<PushingClients>,
-    /// Values that did not fit.
+    /// The number of pushed values that were dropped because of a limit.
     pub(crate) dropped: Counter,
 }
 
@@ -65,7 +65,7 @@ impl ClientTelemetry {
         PushTerms::of(&subscriptions, client)
     }
 
-    /// Notes that the client learns its terms. It may ask once in an interval.
+    /// Notes that the client has asked for its subscription. It may ask once per interval.
     pub(crate) fn subscribe(
         &self,
         client: &TelemetryClient<'_>,
@@ -81,7 +81,7 @@ impl ClientTelemetry {
         Ok(())
     }
 
-    /// The client has to ask for its terms again, and may do so at once.
+    /// Lets the client ask for its subscription again at once.
     pub(crate) fn allow_new_subscription(&self, client: &TelemetryClient<'_>) {
         if let Some(known) = self.clients.lock().all.get_mut(&key(client)) {
             known.may_subscribe_at = MonoTime::default();

@@ -1,7 +1,8 @@
-//! This node's view of the tier (ADR 58): the catalogue of each partition, and reads of its objects. `drivers/tier` moves the
-//! records there.
+//! This node's access to tiered storage (ADR 58): the catalogue (the list of objects) of each partition, and reads of those
+//! objects. `drivers/tier` uploads the records.
 //!
-//! No request of a client awaits the store itself. It starts a load, which outlives the request, and may wait for its end.
+//! A client's request never calls the object store itself. It starts a load, a background download that outlives the request, and
+//! may wait for that load to end.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +41,7 @@ pub(crate) struct NodeTier<E: Env> {
     /// True once the node stops.
     stopping: tokio::sync::watch::Sender<bool>,
     partitions: Mutex<BTreeMap<(Uuid, i32), Arc<PartitionTier>>>,
-    /// The bytes that uploads may have in memory.
+    /// Limits the memory of all uploads, in bytes.
     upload_room: tokio::sync::Semaphore,
 }
 
@@ -59,9 +60,9 @@ pub(crate) struct KnownObjects {
     pub(crate) is_listed: bool,
     /// Objects whose last read has found damage, each with the cause.
     pub(crate) damaged: Vec<(TierObject, String)>,
-    /// The last offset in the leader's tier, while this follower must begin behind it and finds no such object.
+    /// The last offset in the leader's tier, while this follower must restart its log after that offset and cannot find its object.
     pub(crate) unseen: Option<i64>,
-    /// The offset at which a follower in this leader epoch may begin, and the state before it.
+    /// A leader epoch, the offset at which a follower in that epoch can restart its log, and the log's state before that offset.
     beginning: Option<(i32, i64, TierFront)>,
 }
 
@@ -103,7 +104,7 @@ impl<E: Env> NodeTier<E> {
         partition.known.lock().catalogue.trust = trust;
     }
 
-    /// Waits until the uploads in parts are aborted. Stores bill the parts of an unfinished one.
+    /// Aborts the multipart uploads and waits for that, because object stores charge for the parts of an unfinished upload.
     pub(crate) async fn abort_uploads(&self) {
         self.stopping.send_replace(true);
         self.stopping.closed().await;
@@ -114,7 +115,7 @@ impl<E: Env> NodeTier<E> {
         self.partitions.lock().retain(|key, _| is_here(key));
     }
 
-    /// Brings the catalogue up to date for the objects that end behind `from`. The first listing takes all.
+    /// Updates the catalogue with the objects that end after offset `from`. The first listing covers all objects.
     pub(crate) async fn list(&self, partition: &PartitionTier, from: i64) -> Result<(), TierFault> {
         self.judge_once().await?;
         let _alone = partition.listing.lock().await;
@@ -151,5 +152,5 @@ impl PartitionTier {
     }
 }
 
-/// Enough for a reader and the chunks ahead of it.
+/// Enough for one reader and its read-ahead.
 const CACHE_BYTES_MIN: usize = 16 << 20;

@@ -1,5 +1,5 @@
-//! `RequestAccess`: the rights of the client of one request. Callers name the resource; the operation and the error
-//! come from the API's row in the table of rights.
+//! Checks the ACLs for the client of one request. Callers name the resource. The required operation and the error code come from
+//! the API's row in the table of rights (`ottla_metadata::rights`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -66,7 +66,7 @@ impl RequestAccess {
         }))
     }
 
-    /// Checks the row's first right on this type of resource.
+    /// Checks the right that this API needs on this type of resource. If its row lists several, the first is checked.
     pub(super) fn check(
         &self,
         resource_type: AclResourceType,
@@ -75,7 +75,7 @@ impl RequestAccess {
         self.require(self.right(|right| right.resource_type == resource_type)?, name)
     }
 
-    /// Checks the row's first right for this case.
+    /// Checks the right that this API needs in a special case.
     pub(super) fn check_case(&self, case: RightCase, name: &str) -> Result<(), ErrorCode> {
         self.require(self.right(|right| right.case == Some(case))?, name)
     }
@@ -84,7 +84,8 @@ impl RequestAccess {
         self.check(AclResourceType::Cluster, CLUSTER_NAME)
     }
 
-    /// An unknown id is an error here: the handler might have a newer image and find the topic.
+    /// Checks the right on a topic. An unknown topic id fails here, because the handler might have a newer image and find the
+    /// topic.
     pub(super) fn check_topic(&self, topic: NamedTopic<'_>) -> Result<(), ErrorCode> {
         let name = match topic {
             NamedTopic::Name(name) => name,
@@ -123,7 +124,7 @@ impl RequestAccess {
         }
     }
 
-    /// A right that the row lacks is a bug, and denies.
+    /// Finds a right in this API's row. If the row lacks it, that is a bug, and access is denied.
     fn right(&self, fits: impl Fn(&&Right) -> bool) -> Result<&'static Right, ErrorCode> {
         let row = rights::of(self.key).unwrap_or_default();
         row.iter().find(fits).ok_or(ErrorCode::UnknownServerError)

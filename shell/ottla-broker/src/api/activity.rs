@@ -1,4 +1,4 @@
-//! This node's reports for the console, and on its waits.
+//! Builds two tagged fields with this node's reports: its activity for the console, and the causes for which its requests wait.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::activity::{NodeActivity, RecentGrowth, TopicActivity};
 use crate::node::Node;
 use crate::partition::registry::HostedTopic;
 
-/// It takes milliseconds on a large node, so it does not run on a network thread. `None` if the node stops.
+/// The activity report. It takes milliseconds on a large node, so it is built on the blocking pool. `None` if the node stops.
 pub(super) async fn field<E: Env>(node: &Arc<Node<E>>) -> Option<RawTaggedField> {
     let reader = Arc::clone(node);
     let reading = node.env.run_blocking(move || {
@@ -22,9 +22,9 @@ pub(super) async fn field<E: Env>(node: &Arc<Node<E>>) -> Option<RawTaggedField>
     reading.await.ok()
 }
 
-/// Looks at each partition, so it does not run on a network thread either. `None` if the node stops.
+/// The report on waits. It visits each partition, so it is built on the blocking pool. `None` if the node stops.
 pub(super) async fn waits_field<E: Env>(node: &Arc<Node<E>>) -> Option<RawTaggedField> {
-    // A node without HTTP measures no times before this question.
+    // A node without an HTTP server measures no times until this report is first requested.
     node.meters.start_clock(node.env.clone());
     let reader = Arc::clone(node);
     let reading = node.env.run_blocking(move || {

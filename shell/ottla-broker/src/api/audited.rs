@@ -20,7 +20,7 @@ type AuditedChange = (String, String, i16);
 /// Lists the changes of a request, given its response.
 pub(super) type ChangesOf = Box<dyn FnOnce(&dyn Any) -> Vec<AuditedChange> + Send>;
 
-/// Keeps a copy of the request if it changes something.
+/// Call this before a request is served. If the request changes something, returns a function that lists the changes.
 pub(super) fn before(request: &dyn Any) -> Option<ChangesOf> {
     topics(request)
         .or_else(|| groups_and_settings(request))
@@ -63,7 +63,7 @@ macro_rules! audit {
     };
 }
 
-/// The same code serves both APIs that alter settings.
+/// Lists the changes of AlterConfigs and of IncrementalAlterConfigs.
 macro_rules! settings {
     ($request:ident, $response:ident) => {{
         let keys = $request.resources.iter().map(|one| {

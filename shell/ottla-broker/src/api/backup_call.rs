@@ -1,4 +1,5 @@
-//! Answers the calls of a backup, which come in a tagged field of DescribeCluster.
+//! Answers the calls of a running backup, such as a request to pause transaction commits. They come in a tagged field of
+//! DescribeCluster.
 
 use bytes::Bytes;
 use ottla_client::backup_call::BackupCall;
@@ -12,7 +13,7 @@ use super::access::RequestAccess;
 use super::context::RequestContext;
 use crate::node::Node;
 
-/// The answer's field, if the request has a call.
+/// The tagged field for the response, if the request has a call.
 pub(super) async fn answer<E: Env>(
     node: &Node<E>,
     context: &RequestContext,
@@ -60,7 +61,7 @@ fn settings(image: &MetadataImage) -> Option<Bytes> {
             MetadataRecord::RegisterBroker(_)
             | MetadataRecord::RegisterController(_)
             | MetadataRecord::Partition(_) => continue,
-            // The settings of a single node have its passwords, and no restore applies them.
+            // Leave out the settings of individual brokers: they contain passwords, and a restore never applies them.
             MetadataRecord::Config(setting)
                 if setting.resource_type == ResourceType::Broker.code()
                     && !setting.resource_name.is_empty() =>

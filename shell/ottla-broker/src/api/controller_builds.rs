@@ -1,4 +1,4 @@
-//! Asks the nodes that are only controllers for their builds, for `ottla cluster status`.
+//! Asks the controller-only nodes for their version and commit, for `ottla cluster status`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,6 @@
-//! A broker names the HTTP caller for whom it uses its connection to this broker (ADR 39). It sends an Envelope (key
-//! 58) with a principal and without a request, on the listener of the brokers. All later requests of the connection
-//! have that principal and that address. Every other Envelope closes the connection, as in Kafka.
+//! Lets a broker act for one of its HTTP callers on its connection to this broker (ADR 39). It sends an Envelope (key 58) with the
+//! caller's principal and address and without an inner request, on the inter-broker listener. All later requests of the connection
+//! have that principal and that address. Any other Envelope closes the connection, as in Kafka.
 
 use std::net::SocketAddr;
 
@@ -41,14 +41,14 @@ pub(crate) fn serve<E: Env>(
         config.inter_broker_listener().is_some_and(|own| own.name == *context.listener);
     let is_known =
         is_for_brokers && header.request_api_version == 0 && request.request_data.is_empty();
-    // Callers are users. The node's own principal never needs this request.
+    // Only principals of type `User` are accepted. The node's own principal never needs this request.
     let principal = request.request_principal.and_then(Principal::from_bytes);
     let principal = principal.filter(|principal| principal.kind == "User");
     let host = envelope::address(&request.client_host_address);
     let (principal, host) = principal.zip(host).filter(|_| is_known).ok_or_else(unknown)?;
     (context.version, context.correlation_id) = (0, header.correlation_id);
     let allowed = match RequestAccess::of(node, context, KEY) {
-        // The holder of a delegation token must not get rid of that mark.
+        // A client that logged in with a delegation token must not use this to escape the restrictions on tokens.
         _ if context.principal.token_authenticated => Err(ErrorCode::ClusterAuthorizationFailed),
         Some(access) => access.check_cluster(),
         None => Ok(()),
@@ -59,7 +59,8 @@ pub(crate) fn serve<E: Env>(
             (context.principal, context.peer) = (principal, SocketAddr::new(host, 0));
             format!("over HTTP, through {sender} at {peer}")
         } else {
-            // All have the same rights, so a broker loses none. A user must not get another's quota or audit lines.
+            // Without an authorizer all users have the same rights, so refusing costs a broker nothing. Accepting would let a user
+            // appear as another in quotas and in the audit log.
             format!("claims to act for the HTTP caller {} at {host}", principal.text())
         };
         if node.security.audit.is_on() {
@@ -71,7 +72,7 @@ pub(crate) fn serve<E: Env>(
     answer::encode(KEY, context, &EnvelopeResponse { error_code, ..Default::default() })
 }
 
-/// Whether the sender has logged in as this node does. Without an authorizer, nothing else marks a broker.
+/// Whether the sender has logged in as this node does. Without an authorizer, that is the only way to recognize a broker.
 fn is_like_this_node<E: Env>(node: &Node<E>, context: &RequestContext) -> bool {
     let protocol = node.config.get().inter_broker_listener().map(|own| own.protocol);
     protocol == Some(SecurityProtocol::Plaintext)

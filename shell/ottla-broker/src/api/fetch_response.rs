@@ -40,8 +40,8 @@ pub(crate) struct FetchedPartition<F> {
     /// Index among the requested partitions.
     pub(crate) place: usize,
     pub(crate) error: Option<ErrorCode>,
-    /// The tier has the next records, and has not supplied them. Its error does not end the wait for other partitions, or
-    /// the client would ask in a loop while a store is down.
+    /// The next records are in the tier and are not downloaded yet. An error of such a partition does not end the fetch's wait for
+    /// other partitions, or the client would retry in a tight loop while the object store is down.
     pub(crate) awaits_tier: bool,
     pub(crate) high_watermark: i64,
     pub(crate) last_stable_offset: i64,
@@ -50,7 +50,7 @@ pub(crate) struct FetchedPartition<F> {
     pub(crate) diverging: Option<DivergingEpoch>,
     /// The leader, if this node does not lead the partition (KIP-951).
     pub(crate) current_leader: Option<CurrentLeader>,
-    /// The gaps of the log, for a follower.
+    /// For a follower: the ranges of offsets whose files are missing in this log.
     pub(crate) gaps: Vec<LogGap>,
     /// For a follower of a compacted log: the offset from which no tombstone has been dropped.
     pub(crate) purged_end: Option<i64>,

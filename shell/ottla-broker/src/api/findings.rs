@@ -1,4 +1,4 @@
-//! The problems of this node that no request of Kafka shows, for `ottla cluster health`.
+//! Collects this node's problems for `ottla cluster health`: those that no request of Kafka's protocol would reveal.
 
 use ottla_client::admin::health::NOTE_PREFIX;
 use ottla_env::Env;
@@ -86,13 +86,13 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
 fn of_tier<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
     match node.tier.get() {
         Some(tier) => tier.findings(),
-        // The node gets its store right after its start.
+        // The object store is configured but not attached yet. That happens right after the start.
         None if node.config.get().ottla.tier_url.is_some() => Vec::new(),
         None => without_store(&node.partitions),
     }
 }
 
-/// All brokers know the same, so only the first one speaks.
+/// The problems of backups. All brokers know the same ones, so only the live broker with the lowest id reports them.
 fn of_backups<E: Env>(node: &Node<E>, image: &MetadataImage) -> Vec<NodeFinding> {
     if image.live_brokers().next().map(|broker| broker.id) != Some(node.identity.node_id) {
         return Vec::new();
@@ -105,8 +105,8 @@ fn of_backups<E: Env>(node: &Node<E>, image: &MetadataImage) -> Vec<NodeFinding>
     found
 }
 
-/// Whether this node is the only voter, or the only replica of a partition. Its own files cannot tell, because a lost write may
-/// have had all entries of a log.
+/// Whether this node is the only voter, or the only replica of a partition. The metadata is asked and not the node's own files,
+/// because a lost write may have contained all entries of a log.
 fn has_only_copies<E: Env>(node: &Node<E>, image: &MetadataImage) -> bool {
     let alone = [node.identity.node_id];
     let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
@@ -116,7 +116,7 @@ fn has_only_copies<E: Env>(node: &Node<E>, image: &MetadataImage) -> bool {
 /// The folders of damaged write-ahead logs, the set-aside copies of other damaged files, and the logs that may be the only copy of
 /// their records.
 fn aside_logs<E: Env>(node: &Node<E>) -> (Vec<String>, Vec<String>, Vec<String>) {
-    // Such a folder was no log of this node, or has been a stray of Kafka's all along.
+    // Skip folders that never were a log of this node, or that Kafka had already marked as stray.
     let aside =
         node.data_dirs.aside().into_iter().filter(|log| log.reason != AsideReason::Unexplained);
     let (lost_writes, aside): (Vec<_>, Vec<_>) =

@@ -107,7 +107,7 @@ async fn from_active_controller<E: Env>(
     }
 }
 
-/// Has the controller's machine decide a request on this node. With `unreachable` the answer is that error.
+/// Submits a request to the controller on this node. If `unreachable` is set, responds with that error instead.
 pub(super) async fn decide<
     R: ControllerRequest + Guarded,
     E: Env,
@@ -133,7 +133,7 @@ pub(super) async fn decide<
     })
 }
 
-/// Decides a request that no quota of the controller limits.
+/// Submits a request to which `controller_mutation_rate` does not apply.
 pub(super) async fn unmetered<R: ControllerRequest, E: Env>(
     node: &Node<E>,
     context: &RequestContext,

@@ -1,5 +1,5 @@
-//! Enforces the table of rights around the handlers. A handler gets only the part of a request that its client is
-//! allowed; the guard answers the rest, and removes from the answer all that the client may not see.
+//! Authorizes requests around their handlers. A handler gets only the entries of a request that the ACLs allow. This module adds
+//! errors for the denied entries to the response, and removes from it all that the client may not see.
 //!
 //! Produce, Fetch, ShareFetch, ShareAcknowledge, Metadata, DescribeTopicPartitions, OffsetFetch, Envelope and the APIs
 //! of delegation tokens check rights in their handlers.
@@ -23,7 +23,7 @@ mod telemetry;
 mod topics;
 mod transactions;
 
-/// The checks of one API. The rows of `table.rs` do not compile without them.
+/// The ACL checks of one API. A row of `table.rs` does not compile without them.
 pub(super) trait Guarded: Request<Response: 'static> + 'static {
     /// Removes the denied entries from the request.
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response>;
@@ -35,9 +35,9 @@ pub(super) trait Guarded: Request<Response: 'static> + 'static {
 /// The part of a request that goes to its handler.
 pub(super) enum Admitted<A> {
     All,
-    /// All but the entries in this answer.
+    /// All but the denied entries, whose errors are in this response.
     Without(A),
-    /// Nothing: this is the whole answer.
+    /// Nothing. This is the complete response.
     Refused(A),
 }
 
@@ -48,7 +48,7 @@ impl<A> Admitted<A> {
     }
 }
 
-/// Has `handle` answer the allowed part of a request.
+/// Calls `handle` with the allowed part of a request, and completes its response.
 pub(super) async fn serve<R: Guarded, E: Env, F: Future<Output = R::Response>>(
     node: &Node<E>,
     context: &RequestContext,

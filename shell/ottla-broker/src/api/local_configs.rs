@@ -33,7 +33,7 @@ const SUBTRACT: i8 = 3;
 
 type LocalOutcome<T = ()> = Result<T, (ErrorCode, Option<Str>)>;
 
-/// `decide` has the active controller answer a body.
+/// Serves the request. `decide` sends a request body to the active controller.
 pub(super) async fn serve<'a, E: Env>(
     node: &Node<E>,
     context: &RequestContext,

@@ -1,5 +1,5 @@
-//! The APIs of Kafka's protocol. Each API has a file in `handlers`. `table.rs` lists them all. No handler calls
-//! another handler. `guard.rs` checks the rights of the client first.
+//! The APIs of Kafka's protocol. Each API has a file in `handlers`, and `table.rs` lists them all. No handler calls another
+//! handler. `authorization.rs` checks the client's ACLs first.
 
 pub(crate) mod answer;
 pub(crate) mod body;

@@ -1,5 +1,5 @@
-//! `controller_mutation_rate`: the partitions that a client may create or delete a second (KIP-599). Newer versions
-//! reject the topics beyond it. Older ones carry all out, and the client waits afterwards.
+//! The quota `controller_mutation_rate`: how many partitions a client may create or delete per second (KIP-599). Newer request
+//! versions reject the topics that exceed it. Older versions carry out all changes, and throttle the client afterwards.
 
 use ottla_env::Env;
 use ottla_metadata::controller::Refusal;
@@ -41,7 +41,7 @@ pub(super) fn allowance<E: Env>(node: &Node<E>, context: &RequestContext) -> Opt
     )
 }
 
-/// Has the controller on this node decide the part of a request that is within the quota.
+/// Submits the part of a request that is within the quota to the controller on this node.
 pub(super) async fn answer<R: TopicMutation, E: Env>(
     node: &Node<E>,
     context: &RequestContext,
@@ -64,7 +64,7 @@ pub(super) async fn answer<R: TopicMutation, E: Env>(
         true
     });
     let mut response = node.controller.answer(request.clone(), version).await;
-    // The changes that are still to be made have failed, and cost nothing.
+    // Changes that are still outstanding now have failed, so refund their cost.
     let mut failed = 0;
     request.split(&node.metadata.image(), default, |partitions| {
         failed += partitions;

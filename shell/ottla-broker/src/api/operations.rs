@@ -1,5 +1,5 @@
-//! Authorized operations as bits of an integer. Handlers answer with all of them, and `guard.rs` removes those that the
-//! client may not perform.
+//! The authorized operations of a response (KIP-430), as bits of an integer. Handlers respond with all operations, and
+//! `authorization.rs` removes those that the client may not perform.
 
 use ottla_protocol::acl::AclResourceType;
 

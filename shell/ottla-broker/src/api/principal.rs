@@ -34,7 +34,8 @@ impl Principal {
         format!("{}:{}", self.kind, self.name).into()
     }
 
-    /// Whether the APIs of delegation tokens serve this client. A token must not prolong itself.
+    /// Whether this client may use the APIs of delegation tokens. The holder of a token may not, or it could renew the token
+    /// forever.
     pub(crate) fn may_handle_tokens(&self) -> bool {
         !self.token_authenticated && *self != Principal::anonymous()
     }

@@ -1,4 +1,5 @@
-//! Ottla's use of ListOffsets in reverse: a client names offsets, and gets the next record behind each (ADR 21).
+//! Ottla's extension of ListOffsets that works in reverse: a client names offsets, and gets the first record at or after each, with
+//! its timestamp (ADR 21).
 //!
 //! The request has the replica id [`TIME_ASKER`], and each offset as a negative position that Kafka does not define. So Kafka
 //! and earlier releases answer with an error. A partition may be named several times. The answer repeats each offset, and

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ottla_protocol::{ErrorCode, Str};
 
-/// Repeated names of one request that are answered. Clients name each once.
+/// How many repetitions of names in one request are still answered. Normal clients send each name once.
 const REPEATS_MAX: usize = 8;
 
 /// The names of one request so far.

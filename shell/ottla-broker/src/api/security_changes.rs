@@ -1,6 +1,6 @@
-//! A broker tries a change of its own `ssl.*` and `sasl.*` settings, and values with placeholders, before it forwards
-//! AlterConfigs or IncrementalAlterConfigs: the controller cannot open this broker's files. The other resources of the
-//! request go on.
+//! Validates a change of this broker's `ssl.*` and `sasl.*` settings, or of values with config provider placeholders, before
+//! AlterConfigs or IncrementalAlterConfigs is forwarded. The controller cannot do that, because it cannot open this broker's files.
+//! The other resources of the request are forwarded unchanged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -30,7 +30,7 @@ use crate::node::Node;
 use crate::security::keyring::Keyring;
 use crate::security::users;
 
-/// Has `forward` answer the request, without a change that this broker could not put into force.
+/// Forwards the request with `forward`, without any change that this broker could not apply.
 pub(super) async fn serve<
     R: SettingsRequest,
     E: Env,
@@ -66,7 +66,7 @@ pub(super) async fn serve<
     Ok(ControllerAnswer { response: answer::encode(R::KEY, context, &response)?, ..answer })
 }
 
-/// `None` also for the faults that the controller finds itself.
+/// Why this broker cannot apply the change. `None` if it can, and also for errors that the controller detects itself.
 async fn fault<R: SettingsRequest, E: Env>(
     node: &Node<E>,
     context: &RequestContext,
@@ -111,7 +111,7 @@ struct SettingsTrial {
 }
 
 impl SettingsTrial {
-    /// Waits for the disk.
+    /// Tries the settings without applying them. Blocks, because it reads files.
     fn run<E: Env>(&self, env: &E, keyring: &Keyring, config: &BrokerConfig) -> Result<(), String> {
         let (layers, settings) = (&config.layers, self.settings.clone());
         let found = match self.of_all {
@@ -123,8 +123,8 @@ impl SettingsTrial {
         {
             return Err(fault);
         }
-        // Errors repeat all values but passwords, and the client must not learn the contents of this node's files.
-        // An error may also be about a value that an earlier request has stored.
+        // Error texts quote all values except passwords, but the client must not learn the contents of this node's files. So
+        // conceal the values from config providers, including those that an earlier request has stored.
         let all = found.broker.iter().chain(&found.default);
         let stored = all.filter(|(key, value)| found.layers.is_concealed(key, value));
         let concealed = stored.map(|(key, _)| key).chain(&self.provided);
@@ -148,7 +148,7 @@ impl SettingsTrial {
         [own, all]: [Overrides; 2],
     ) -> Result<(), String> {
         let settings = if self.of_all { &all } else { &own };
-        // A pipe could block its reader for ever, and the next start would not find its bytes.
+        // Reject pipes: reading one could block forever, and its content would be gone at the next start.
         let is_pipe = |path: &String| {
             env.disk().metadata(Path::new(path)).is_ok_and(|found| found.kind == FileKind::Other)
         };

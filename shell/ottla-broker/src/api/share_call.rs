@@ -24,7 +24,7 @@ use crate::partition::registry::HostedPartition;
 /// The length of a UUID as text.
 const MEMBER_ID_CHARS_MAX: usize = 36;
 
-/// The leader and its epoch in an answer that names none. Kafka sends 0 and 0, which franz-go takes for a move to broker 0.
+/// The leader id and epoch in a response that names no leader. Kafka sends 0 and 0, which franz-go misreads as a move to broker 0.
 pub(super) const NO_LEADER: (i32, i32) = (-1, -1);
 
 const NOT_LOADED: QueueRefusal = QueueRefusal::new(
@@ -32,7 +32,7 @@ const NOT_LOADED: QueueRefusal = QueueRefusal::new(
     "The group has not fetched the partition from this leader.",
 );
 
-/// The acknowledgements of a request. Of a partition that is named twice, the later ones follow the earlier.
+/// The acknowledgements of a request. If a partition is named twice, its acknowledgements are concatenated.
 pub(super) type AcksByPartition = IndexMap<SessionPartition, Vec<AckRange>>;
 
 /// A request of a member that may read its group.
@@ -76,7 +76,7 @@ impl<'a, E: Env> ShareCall<'a, E> {
         Ok(topic.partition(self.node, index)?)
     }
 
-    /// The turn of a request that belongs to no session, and may lock records until `deadline`.
+    /// Admits a request that has no share session (a lease), and that may lock records until `deadline`.
     pub(super) fn lease(
         &self,
         lease: LeaseField,
@@ -90,7 +90,7 @@ impl<'a, E: Env> ShareCall<'a, E> {
         Ok(ShareTurn { holder, partitions, is_final: false })
     }
 
-    /// Hands all acknowledgements to their queues, without waiting. They hold even if the client leaves at once.
+    /// Passes all acknowledgements to their queues, without waiting. They take effect even if the client disconnects at once.
     pub(super) fn acknowledge(
         &self,
         holder: LockHolder,

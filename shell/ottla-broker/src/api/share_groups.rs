@@ -15,7 +15,7 @@ pub(super) fn check_feature(image: &MetadataImage) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::UnsupportedVersion, message))
 }
 
-/// For the requests that change a group's offsets.
+/// The checks for a request that changes a group's offsets.
 pub(super) fn check_change(image: &MetadataImage, group: &str) -> Result<(), Refusal> {
     check_feature(image)?;
     match group.is_empty() {

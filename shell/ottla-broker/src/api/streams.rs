@@ -1,4 +1,4 @@
-//! Shared by the APIs of streams groups.
+//! The check that the APIs of streams groups have in common.
 
 use ottla_config::BrokerConfig;
 use ottla_metadata::image::MetadataImage;

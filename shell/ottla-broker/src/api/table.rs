@@ -45,7 +45,7 @@ impl On {
     }
 }
 
-/// The way from a request to its answer.
+/// How a request is served.
 pub(crate) enum Route<E: Env> {
     /// `api/handlers/produce.rs`, in the connection's task. The answer waits until the records are committed.
     Produce,
@@ -63,8 +63,8 @@ pub(crate) enum Route<E: Env> {
 pub(crate) type PlainCall<E> =
     for<'a> fn(&'a Arc<Node<E>>, &'a RequestContext, Bytes) -> CallFuture<'a, EncodedResponse>;
 
-/// The same for the active controller. If an error is passed, no controller could be reached, and the answer is that
-/// error.
+/// Like [`PlainCall`], for a request to the active controller. If an error is passed, no controller could be reached, and the
+/// response is that error.
 pub(crate) type ControllerCall<E> = for<'a> fn(
     &'a Arc<Node<E>>,
     &'a RequestContext,
@@ -97,7 +97,7 @@ macro_rules! plain {
     };
 }
 
-/// The same for a request that only the leader of the metadata quorum can answer.
+/// A row for a request that only the leader of the metadata quorum can answer.
 macro_rules! quorum {
     ($request:ident, $versions:expr, $module:ident) => {
         ApiRow {
@@ -117,7 +117,7 @@ macro_rules! quorum {
     };
 }
 
-/// A row for a request that the controller's machine decides.
+/// A row for a request that the active controller decides.
 macro_rules! decided {
     ($request:ident, $versions:expr, $served_on:expr) => {
         decided!($request, $versions, $served_on, super::forward::unmetered)

@@ -8,16 +8,16 @@ use crate::security::quotas::Allowance;
 /// The quotas of one request.
 #[derive(Default)]
 pub(crate) struct RequestThrottle {
-    /// The time that the answer names, and for which the connection is then left unread.
+    /// The throttle time in the response. The connection is not read for that long.
     pub(crate) wait_ms: i32,
-    /// The allowance for the bytes of a Fetch.
+    /// The client's fetch quota.
     pub(crate) fetch: Option<Allowance>,
-    /// The request comes from a follower, which no quota holds up.
+    /// The request comes from a follower, to which no quota applies.
     pub(crate) is_exempt: bool,
 }
 
 impl RequestThrottle {
-    /// Puts the wait into the first chunk of an answer. If the controller has named a longer one there, that one holds.
+    /// Writes the throttle time into the first chunk of a response, unless the controller has already put a longer one there.
     pub(crate) fn stamp(&mut self, key: ApiKey, version: i16, chunk: &mut Bytes) {
         let Some(at) = place(key, version) else { return };
         let Some(named) = chunk.get(at..).and_then(<[u8]>::first_chunk) else { return };
@@ -31,7 +31,7 @@ impl RequestThrottle {
     }
 }
 
-/// Position of the field behind the length of an answer. `None` if it has no such field at a fixed position.
+/// Position of `throttle_time_ms`, counted from after the response's length field. `None` if the field has no fixed position.
 #[rustfmt::skip]
 fn place(key: ApiKey, version: i16) -> Option<usize> {
     use ApiKey::*;

@@ -1,4 +1,4 @@
-//! The counters of this node's topics and writers, for a tagged field of ListOffsets (ADR 42).
+//! Reports the traffic of this node's topics, and of the clients that write to them, in a tagged field of ListOffsets (ADR 42).
 
 use ottla_client::extensions::{TopicCounts, TrafficReport};
 use ottla_env::{Env, MonoTime};

@@ -25,17 +25,17 @@ pub(super) fn restore_identities<E: Env>(
     let config = build(layers.clone())?;
     let mut has_restored = false;
     for folder in std::iter::once(&config.data_dir).chain(&config.more_data_dirs) {
-        // The start meets the same error, and knows whether the node can go on without this directory.
+        // Ignore errors: the start meets the same one, and knows whether the node can continue without this directory.
         has_restored |= restore_identity(env, Path::new(folder), config.node_id).unwrap_or(false);
     }
     // A restored directory may be the one with the metadata log.
     if has_restored { build(layers) } else { Ok(config) }
 }
 
-/// Sets this node's metadata aside after a start has failed with `damage`, so that the next one copies that of the others.
+/// Sets this node's metadata log aside after a start has failed with `damage`, so that the next start fetches it from the quorum.
 ///
-/// This cannot be undone, and the rest of this node's copy may be the newest one. So it needs the proof that the quorum has a
-/// majority without this node: a leader that stays for longer than one without a majority would.
+/// This cannot be undone, and the intact part of this node's copy may be the newest one. So it needs proof that the quorum has a
+/// majority without this node: a leader that stays in office for longer than a leader without a majority could.
 ///
 /// # Errors
 /// The `damage` itself, if there is no such leader in time.

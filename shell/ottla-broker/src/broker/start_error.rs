@@ -30,7 +30,7 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// Whether this node's copy of the metadata is damaged beyond the help of its own files.
+    /// Whether this node's copy of the metadata is so damaged that its own files cannot restore it.
     pub(super) fn is_metadata_damage(&self) -> bool {
         match self {
             StartError::DataDir(error) => matches!(error, OpenError::MetadataMissing { .. }),

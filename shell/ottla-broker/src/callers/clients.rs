@@ -95,7 +95,8 @@ async fn to_other_node<E: Env>(
     Ok(connection)
 }
 
-/// False if the other broker would treat the caller exactly like this node. It may then be one of Apache Kafka.
+/// Whether the other broker must be told who the caller is. Not if it would treat the caller exactly like this node; it may then
+/// also be a broker of Apache Kafka.
 fn needs_naming<E: Env>(node: &Node<E>, caller: &RequestContext) -> bool {
     let protocol = node.config.get().inter_broker_listener().map(|listener| listener.protocol);
     protocol != Some(SecurityProtocol::Plaintext)

@@ -23,10 +23,10 @@ use crate::net::{pace, report};
 use crate::security::sasl::LoginRealm;
 use crate::security::users::{self, PLAIN};
 
-/// Most logins that are remembered. Beyond it, a new one replaces a random one.
+/// Limit for remembered logins. Beyond it, a new login replaces a random one.
 const REMEMBERED_MAX: usize = 4096;
 
-/// The proof that a request brings. `has_certificate` says that its connection has shown a trusted certificate.
+/// The credentials of a request. `has_certificate` says that its connection has presented a trusted certificate.
 #[derive(Clone, Copy)]
 pub enum Credentials<'a> {
     Password {
@@ -52,7 +52,7 @@ pub enum CallerRefusal {
     TooOften,
 }
 
-/// A caller who has logged in. [`CallerGateway::holds`] tells whether the login is still good.
+/// A caller who has logged in. [`CallerGateway::holds`] tells whether the login is still valid.
 #[derive(Clone)]
 pub struct CallerLogin {
     pub caller: HttpCaller,
@@ -63,7 +63,7 @@ pub struct CallerLogin {
 enum LoginProof {
     /// The configuration that had the user, and the hash of the password.
     Plain(Weak<BrokerConfig>, [u8; 32]),
-    /// The stored key that the password gave.
+    /// The SCRAM stored key that was derived from the password.
     Scram(ScramMechanism, SecretBytes),
     Token {
         until_ms: i64,
@@ -106,8 +106,8 @@ pub fn login_listener(config: &BrokerConfig) -> Option<&NodeListener> {
     })
 }
 
-/// Counts as a failed login unless it is ended as a success. A caller who hangs up has still learned from the delay
-/// that its guess was not remembered.
+/// Counts as a failed login unless it is ended as a success. A caller who disconnects early must count too, because the delay has
+/// already revealed that its guess is not a remembered password.
 struct LoginAttempt<'a, E: Env> {
     gateway: &'a CallerGateway<E>,
     host: IpAddr,
@@ -181,7 +181,7 @@ impl<E: Env> CallerGateway<E> {
         host: IpAddr,
         credentials: Credentials<'_>,
     ) -> Result<CallerLogin, CallerRefusal> {
-        // Before the remembered logins: otherwise the answer would still tell a right guess from a wrong one.
+        // Check this before the remembered logins. Otherwise a blocked address could still tell a right guess from a wrong one.
         if self.has_failed_too_often(host) {
             return Err(CallerRefusal::TooOften);
         }

@@ -22,14 +22,15 @@ use crate::security::audit::{AuditDestination, AuditLog, AuditQueue};
 /// Pause between two writes. It gathers lines, so that a busy log costs few syncs.
 const PAUSE: Duration = Duration::from_millis(50);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// Failed writes in a row before a warning. A topic has no leader while a cluster starts.
+/// The number of consecutive failed writes before a warning. Some are normal, because the topic has no leader while a cluster
+/// starts.
 const QUIET_FAILURES: u32 = 10;
-/// A write ends with the first line that passes this size. That is far below the default `max.message.bytes`.
+/// A write ends with the first line that takes it over this size, which is far below the default `max.message.bytes`.
 const WRITE_BYTES: usize = 128 << 10;
-/// Replicas of the topic, if the cluster has so many brokers.
+/// The replication factor of the topic, if the cluster has enough brokers.
 const REPLICAS: i16 = 3;
 
-/// Checks that the destinations can be written, before the node accepts anybody.
+/// Checks that the audit log's destinations can be written, before the node accepts connections.
 pub(crate) fn check<E: Env>(env: &E, config: &BrokerConfig) -> Result<(), Vec<ConfigError>> {
     check_by(config, |path| append(env, path, ""))
 }
@@ -66,7 +67,7 @@ fn check_by(
     topic.map_or(Ok(()), check_topic).map_err(|error| fault("ottla.audit.topic", error))
 }
 
-/// A coordinator cannot load a partition that has other records than its own.
+/// Rejects internal topics as a destination, because a coordinator cannot load a partition that contains foreign records.
 fn check_topic(name: &str) -> Result<(), String> {
     if topic_name::is_internal(name)
         || [topic_name::SCHEMAS, topic_name::CLUSTER_METADATA].contains(&name)

@@ -1,5 +1,5 @@
-//! Runs the balancer while this node is the active controller (ADR 49). It is a task beside the controller's, and plans on
-//! the pool for blocking calls: the controller only sees the few changes that a round ends with.
+//! Runs the balancer, which evens out replicas and leaders, while this node is the active controller (ADR 49). It is a separate
+//! task, and plans on the blocking pool. The controller only sees the few reassignments that result from each round.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const BEGUN_PAUSE: Duration = Duration::from_millis(500);
 const WAITING_PAUSE: Duration = Duration::from_secs(2);
 /// Such a pause is at least this many times as long as its round, so a large cluster does not keep a core busy.
 const PAUSE_FACTOR: u32 = 4;
-/// Time that a broker gets for its report, beyond that of any request.
+/// The extra time that a broker gets to report its load, in addition to the usual request timeout.
 const REPORT_PATIENCE: Duration = Duration::from_secs(3);
 
 struct BalancerDriver<E: Env> {
@@ -66,7 +66,7 @@ impl<E: Env> BalancerDriver<E> {
         }
     }
 
-    /// Follows the brokers, and makes a round when one is due. Returns only if the node stops.
+    /// Watches the brokers, and runs a round of balancing when one is due. Returns only if the node stops.
     async fn lead(&self) {
         let (mut images, mut configs) = (self.metadata.watch_image(), self.config.watch());
         let mut balancer = Balancer::default();
@@ -111,7 +111,8 @@ impl<E: Env> BalancerDriver<E> {
     /// Asks the brokers, plans, and begins moves. Returns the longest pause before the next round, or `None` if the node
     /// stops.
     async fn round(&self, balancer: &mut Balancer) -> Option<Duration> {
-        // Nothing can move within one directory, and a single node may have no login with which to ask itself.
+        // With only one data directory in the cluster nothing can move. Ask nobody: a single node may lack the credentials to
+        // connect to itself.
         let dirs = |broker: &BrokerRegistration| broker.log_dirs.len().max(1);
         if self.metadata.image().brokers.iter().map(dirs).sum::<usize>() < 2 {
             let idle = BalanceReport { has_planned: true, ..BalanceReport::default() };
@@ -120,7 +121,7 @@ impl<E: Env> BalancerDriver<E> {
         }
         let (loads, failures) = self.loads().await;
         let slow = self.controller.slow_brokers().await;
-        // Taken after the reports, so that it has every move that they may show.
+        // The image is taken after the reports, so that it contains every move that they may show.
         let (image, config) = (self.metadata.image(), self.config.get());
         self.observe(balancer, &image);
         let pace = BalancePace {
@@ -151,7 +152,7 @@ impl<E: Env> BalancerDriver<E> {
         Some(pause)
     }
 
-    /// The reports of the unfenced brokers, and a sentence for each that gave none.
+    /// The load reports of the unfenced brokers, and an error message for each broker that sent none.
     async fn loads(&self) -> (BTreeMap<i32, BrokerLoad>, Vec<String>) {
         let ids: Vec<i32> = self.metadata.image().live_brokers().map(|broker| broker.id).collect();
         let answers = join_all(ids.clone().into_iter().map(|id| self.load(id))).await;
@@ -174,7 +175,7 @@ impl<E: Env> BalancerDriver<E> {
         BrokerLoad::of(answer.map_err(|error| error.to_string())?)
     }
 
-    /// Keeps the report for the console. A balancer that is on warns once when it meets something that it cannot mend.
+    /// Stores the report for the console. If balancing is on, warns once about a problem that the balancer cannot fix.
     fn publish(&self, report: BalanceReport, pace: BalancePace) {
         let mut last = self.controller.balance_report.lock();
         let is_new = pace.acts && last.hindrances.is_empty();

@@ -29,7 +29,7 @@ const BACK_OFF_MIN: Duration = Duration::from_millis(20);
 const BACK_OFF_MAX: Duration = Duration::from_millis(500);
 /// Time limit for one response to this node: the controller may have to wait for its quorum.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// Time limit of the connection. Those of the requests are shorter.
+/// The connection's own timeout for a response. The time limits of the individual requests are shorter.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// Sends requests to the active controller.
@@ -46,7 +46,7 @@ pub(crate) struct ControllerChannel<E: Env> {
 /// The controller's response.
 pub(crate) struct RetriedResponse<T> {
     pub(crate) response: T,
-    /// An earlier attempt got no response, and may still be on its way.
+    /// An earlier attempt got no response, so it may still take effect.
     pub(crate) follows_silence: bool,
 }
 
@@ -163,7 +163,7 @@ impl<E: Env> ControllerChannel<E> {
         let response = self.call(request.clone(), limit).await.map_err(Refusal::bare)?;
         match ErrorCode::from_code_or_unknown(response.error_code) {
             ErrorCode::None => Ok(response.broker_epoch),
-            // This node's controller may have become active meanwhile, and taken the request for another process's.
+            // This node's controller may have become active meanwhile, and mistaken the request for that of another process.
             code @ ErrorCode::DuplicateBrokerRegistration => {
                 self.register_here(&request).await.unwrap_or(Err(Refusal::bare(code)))
             }

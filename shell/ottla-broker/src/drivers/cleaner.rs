@@ -1,8 +1,8 @@
 //! Compacts the logs of topics with `cleanup.policy=compact`, the dirtiest first. `log.cleaner.threads` logs are cleaned
 //! at the same time.
 //!
-//! The work runs on the pool for blocking calls in small steps. It gives way to appends, and
-//! `log.cleaner.io.max.bytes.per.second` limits it. A damaged log waits for its repair.
+//! The work runs in small steps on the blocking pool. It pauses for appends, and `log.cleaner.io.max.bytes.per.second` limits it. A
+//! damaged log is not cleaned until it is repaired.
 
 mod queue;
 
@@ -18,15 +18,15 @@ use crate::drivers::repair::scrub_log;
 use crate::log::{Cleaning, CleaningError, CleaningLimits, CleaningNeed, PartitionLog, WorkPiece};
 use queue::{CleaningQueue, LogKey};
 
-/// Shortest pause between two looks for work.
+/// Shortest pause between two checks for work.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 /// Longest pause for one step, so that a higher rate takes effect soon.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Pause before the next look at a log for which the disk had no room.
+/// Pause before a log is tried again after the disk had no room to clean it.
 const ROOM_PAUSE: Duration = Duration::from_secs(300);
-/// Pause of a round until the flusher has removed the files that it has replaced.
+/// How long a cleaning round pauses while it waits for the flusher to delete the segments that the round has replaced.
 const SWAP_PAUSE: Duration = Duration::from_secs(1);
-/// Largest number of such pauses before a group. Other logs need the cleaner too.
+/// Limit for such pauses before one group of segments, because other logs need the cleaner too.
 const SWAP_PAUSES_MAX: u32 = 60;
 /// A step waits only if the work is so far ahead of the allowed rate. This avoids many tiny pauses.
 const AHEAD_MAX: Duration = Duration::from_millis(20);
@@ -37,11 +37,11 @@ const PASSES: u64 = 3;
 struct Cleaner<E: Env> {
     handles: NodeHandles<E>,
     queue: Mutex<CleaningQueue>,
-    /// The time at which the bytes so far are within the allowed rate.
+    /// The time at which the bytes cleaned so far no longer exceed the allowed rate.
     paid_until: Mutex<MonoTime>,
 }
 
-/// Tasks that end with their owner.
+/// The cleaner's worker tasks. They are aborted when this is dropped.
 #[derive(Default)]
 struct Lanes(Vec<Task>);
 
@@ -65,7 +65,7 @@ pub(crate) fn start<E: Env>(handles: &NodeHandles<E>) -> Option<Task> {
     let work = async move {
         let mut lanes = Lanes::default();
         loop {
-            // Lanes above the configured number stay idle.
+            // Workers above the configured number stay idle.
             while lanes.0.len() < cleaner.lanes() {
                 let lane = Arc::clone(&cleaner).run_lane(lanes.0.len());
                 lanes.0.push(cleaner.handles.env.spawn_lasting("cleaning", lane));
@@ -131,13 +131,13 @@ impl<E: Env> Cleaner<E> {
         };
         let (own, limits) = (Arc::clone(log), self.limits());
         let begun = self.handles.env.run_blocking(move || own.clean(&limits)).await;
-        // Without a round, the results of the last one are not in use yet.
+        // No round can begin while the segments of the previous round are not in use yet.
         let Ok(Some(cleaning)) = begun else { return look_again(self.backoff()) };
         let mut round = Some(cleaning);
         let outcome = self.run(&mut round).await;
         let _stopping = self.handles.env.run_blocking(move || drop(round)).await;
         match outcome {
-            // The log reports itself once the result is in use.
+            // The log asks for the next round itself, once the cleaned segments are in use.
             Ok(()) => {}
             Err(CleaningError::Outdated) => look_again(self.backoff()),
             Err(error @ CleaningError::NoRoom(_)) => {
@@ -152,7 +152,7 @@ impl<E: Env> Cleaner<E> {
                 look_again(self.backoff());
             }
             Err(error) => {
-                // A repair may be done before the scrub of the other segments is.
+                // Compare the count of repairs too, because the damage may be repaired before the scrub of the other segments ends.
                 let before = log.repairs_in_directory();
                 if scrub_log(&self.handles.env, log).await.is_err()
                     || log.is_damaged()
@@ -169,7 +169,7 @@ impl<E: Env> Cleaner<E> {
         }
     }
 
-    /// Leaves the round in its place, so that the caller can drop it on the pool.
+    /// Runs a cleaning round. It stays in `round`, so that the caller can drop it on the blocking pool.
     async fn run(&self, round: &mut Option<Cleaning<E>>) -> Result<(), CleaningError> {
         let env = &self.handles.env;
         let mut pauses = 0;

@@ -1,8 +1,8 @@
-//! Drives the controller machine while this node leads the metadata quorum: takes commands, appends the machine's
-//! decisions to the metadata log, and answers once they are committed and applied here.
+//! Runs the controller's state machine (`ottla-metadata`) while this node leads the metadata quorum. It takes commands, appends the
+//! resulting records to the metadata log, and responds once they are committed and applied on this node.
 //!
-//! The machine is ahead of the image: it includes records that are appended but not committed. It is created from the
-//! image when this node becomes leader, and dropped when the leadership ends.
+//! The state machine is ahead of the metadata image, because it includes records that are appended but not committed. It is created
+//! from the image when this node becomes the leader, and dropped when the leadership ends.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,10 +52,10 @@ pub(crate) trait ControllerRequest:
 
     fn into_command(self, version: i16) -> ControllerCommand;
 
-    /// The response to send for the machine's reply. `None` if the reply belongs to another kind of request.
+    /// Converts the state machine's reply to the response. `None` if the reply belongs to another kind of request.
     fn response(reply: ControllerReply) -> Option<Self::Response>;
 
-    /// The response if the machine rejected the whole request, or could not be asked.
+    /// The response if the controller rejected the whole request, or could not be reached.
     fn refused(&self, refusal: &Refusal, version: i16) -> Self::Response;
 
     /// Broker id and epoch, if this request is a heartbeat.
@@ -63,8 +63,8 @@ pub(crate) trait ControllerRequest:
         None
     }
 
-    /// Has `controller` decide the request. UpdateFeatures overrides this: it may have to raise `kraft.version`
-    /// first. ElectLeaders may have to wait for the reports of replicas.
+    /// Lets `controller` decide the request. UpdateFeatures overrides this, because it may have to raise `kraft.version` first. So
+    /// does ElectLeaders, because it may have to wait for the replicas' reports.
     fn decide<E: Env>(
         self,
         controller: &ControllerDriver<E>,
@@ -98,14 +98,14 @@ pub(crate) struct ControllerDriver<E: Env> {
     pub(super) balance_history: Mutex<Option<Arc<BalanceHistory>>>,
 }
 
-/// A command for the machine.
+/// A queued command for the controller's state machine.
 struct Submission {
     queued_at: Option<ottla_env::MonoTime>,
     command: ControllerCommand,
     answer: oneshot::Sender<Result<Decided, ErrorCode>>,
 }
 
-/// The machine's reply, and the records that must be committed before it is sent.
+/// The state machine's reply, and the last record that must be committed before the reply is sent.
 struct Decided {
     reply: ControllerReply,
     epoch: i32,
@@ -140,7 +140,7 @@ impl<E: Env> ControllerDriver<E> {
         })
     }
 
-    /// Starts the task that follows the quorum's leadership, takes commands and runs the machine's timers.
+    /// Starts the task that follows the quorum's leadership, takes commands and runs the controller's timers.
     pub(crate) fn start(self: &Arc<Self>) -> Vec<Task> {
         let queue = self.queue.lock().take();
         let tasks = queue.map(|queue| {
@@ -154,7 +154,7 @@ impl<E: Env> ControllerDriver<E> {
         self.active.borrow().is_some()
     }
 
-    /// The epoch in which this node is the active controller, and its changes.
+    /// Returns a receiver for the epoch in which this node is the active controller.
     pub(super) fn watch_active(&self) -> watch::Receiver<Option<i32>> {
         self.active.subscribe()
     }
@@ -183,7 +183,7 @@ impl<E: Env> ControllerDriver<E> {
         }
     }
 
-    /// Has the machine decide a command. When this returns, the records are committed and applied on this node. With
+    /// Submits a command to the state machine. When this returns, the records are committed and applied on this node. With
     /// `seen_everywhere`, all live brokers have applied them too, or [`SEEN_MAX`] has passed.
     pub(crate) async fn submit(
         &self,

@@ -1,5 +1,8 @@
-//! Drives the shards of a coordinator: one replicated machine for each partition of its topic that this node leads. The
-//! machine decides. The driver loads it, appends its records, replays them and sends its replies.
+//! The runtime that the group, transaction and share coordinators have in common, like Kafka's `CoordinatorRuntime`.
+//!
+//! A shard is the replicated state machine for one partition of the coordinator's topic, and runs on that partition's leader. The
+//! state machine (`ottla-coordinator`) makes the decisions. This driver loads it, appends its records, replays them and sends its
+//! replies.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -60,16 +63,16 @@ use committed::led_in;
 use elsewhere::Elsewhere;
 use shards::Shards;
 
-/// Requests wait for a shard for this long after it began to load. Loading continues after it.
+/// Requests wait for a shard until this time after it began to load. The loading itself continues.
 const LOAD_WAIT: Duration = Duration::from_secs(10);
 
-/// A topic whose partitions are shards, and the differences between the coordinators.
+/// What differs between the coordinators: the internal topic, its settings and the state machine.
 pub(crate) trait CoordinatedTopic: Send + Sync + Sized + 'static {
     type Machine: CoordinatorMachine;
 
     /// Kafka's name for the topic.
     const TOPIC: &'static str;
-    /// The coordinated things, for log lines.
+    /// What this coordinator manages, for log lines.
     const SUBJECT: &'static str;
     /// The setting for the number of the topic's replicas.
     const REPLICATION_KEY: &'static str;
@@ -90,13 +93,14 @@ pub(crate) trait CoordinatedTopic: Send + Sync + Sized + 'static {
     /// Time limit for a reply's records to be committed.
     fn commit_limit(config: &BrokerConfig) -> Duration;
 
-    /// Asks another node about `key`. Returns the error code of its answer, if there is one.
+    /// Sends another node a harmless request about `key`, to see whether it serves the key. Returns the response's error code, or
+    /// `None` without a response.
     fn probe<E: Env>(
         connection: &Connection<E>,
         key: &Str,
     ) -> impl Future<Output = Option<i16>> + Send;
 
-    /// The settings that the topic needs, if its present ones let the log drop records that are in use.
+    /// The settings that the topic should have, if its present settings could delete records that are still needed.
     fn safe_settings(log: &LogConfig) -> Option<&'static str> {
         log.cleanup_policy.delete.then_some("cleanup.policy=compact")
     }
@@ -136,9 +140,11 @@ pub(crate) struct CoordinatorDriver<E: Env, K: CoordinatedTopic> {
     sleeps_until: AtomicI64,
     /// For warnings about the topic: it cannot be created, or has a harmful setting.
     topic_warning: WarningPause,
-    /// Takes the work that follows a commit. The queue needs no limit of its own: a loaded shard has at most one effect
-    /// under way for each transactional id, because the id takes no other change until its markers are written. The events
-    /// of groups are taken without a wait. A limit could only drop markers, or block the shard whose progress empties the queue.
+    /// Receives the effects: work that follows a commit, such as writing transaction markers.
+    ///
+    /// The queue is unbounded on purpose. A shard has at most one pending effect for each transactional id, because the id accepts
+    /// no other change until its markers are written, and the events of groups are consumed without waiting. A bound could only
+    /// drop markers, or block the shard whose progress empties the queue.
     effects: mpsc::UnboundedSender<EffectOf<E, K>>,
     pub(super) stopped: watch::Sender<bool>,
 }
@@ -174,8 +180,8 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         (driver, committed)
     }
 
-    /// Starts the timers and loads all shards that this node leads, so that time limits pass without requests. Call it
-    /// after the metadata is loaded.
+    /// Starts the timers and loads all shards that this node leads, so that timeouts expire even if no request comes. Call it after
+    /// the metadata is loaded.
     pub(crate) fn start(self: &Arc<Self>) -> Vec<Task> {
         let timers = self.env.spawn_lasting("coordinator timers", timer::run(Arc::clone(self)));
         let shards =
@@ -188,8 +194,8 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         self.env.spawn_lasting("coordinator topics", deletions::follow(Arc::clone(self)))
     }
 
-    /// Whether all other live brokers serve the API of `R`. An older release of Ottla cannot be told by its registration:
-    /// it claims the features that a cluster of Kafka had on.
+    /// Whether all other live brokers serve the API of `R`. They must be asked, because an older release of Ottla cannot be
+    /// recognized by its registration: it claims all features that were enabled in a cluster migrated from Kafka.
     pub(crate) async fn all_serve<R: Request>(&self, own_id: i32) -> bool {
         let image = self.metadata.image();
         let others: Vec<i32> =
@@ -211,8 +217,8 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         }
     }
 
-    /// Sends a command to the shard of `key` and waits for the reply, as long as the machine delays it. Everything in
-    /// the reply is committed.
+    /// Sends a command to the shard of `key` and waits for the reply, however long the state machine delays it. Everything in the
+    /// reply is committed.
     pub(crate) async fn ask(
         self: &Arc<Self>,
         key: &Str,
@@ -283,7 +289,7 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         self.shard_in_time(self.partition_at(index)?).await
     }
 
-    /// The same shard, or COORDINATOR_LOAD_IN_PROGRESS if it is not loaded yet.
+    /// Like [`CoordinatorDriver::shard_at`], but fails with COORDINATOR_LOAD_IN_PROGRESS instead of waiting.
     pub(crate) fn loaded_shard_at(
         self: &Arc<Self>,
         index: i32,
@@ -311,7 +317,7 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         self.ask_shard_with_end(live, transaction, command).await.map(|(reply, _)| reply)
     }
 
-    /// Also returns the end of the shard's log after the command's records.
+    /// Like [`CoordinatorDriver::ask_shard`], but also returns the shard's log end offset after the command's records.
     pub(crate) async fn ask_shard_with_end(
         &self,
         live: &Arc<LiveShardOf<E, K>>,
@@ -346,7 +352,7 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         self.metadata.image().live_brokers().count()
     }
 
-    /// Wakes the timer task if the shard has an earlier deadline than it sleeps for.
+    /// Wakes the timer task if the shard has a deadline before the task's planned wake-up.
     fn reschedule(&self, live: &LiveShardOf<E, K>) {
         if live.deadline() < self.sleeps_until.load(Ordering::SeqCst) {
             self.timer.notify_one();

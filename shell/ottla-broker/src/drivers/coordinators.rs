@@ -18,7 +18,8 @@ use super::transactions::markers::MarkerDriver;
 use super::transactions::membership::TransactionMembership;
 use crate::partition::registry::PartitionRegistry;
 
-/// Each acknowledgement of a share consumer waits for a commit. With Kafka's 50 shards, each has its own connection.
+/// Connections to each broker for share state. Every acknowledgement of a share consumer waits for a commit, so each of the 50
+/// partitions that the state topic has by default gets its own connection.
 const SHARE_LANES: i64 = 64;
 
 /// The coordinators of a node. They do nothing before they are started.
@@ -26,13 +27,13 @@ pub(crate) struct Coordinators<E: Env> {
     pub(crate) groups: Arc<GroupCoordinator<E>>,
     pub(crate) rebalances: Arc<RebalanceLog<E>>,
     pub(crate) transactions: Arc<TransactionCoordinator<E>>,
-    /// Ends transactions in partitions.
+    /// Writes the markers that end transactions.
     pub(crate) markers: Arc<MarkerDriver<E>>,
-    /// Knows the partitions of open transactions.
+    /// Verifies that partitions belong to open transactions, or adds them.
     pub(crate) membership: TransactionMembership<E>,
     pub(crate) shares: Arc<ShareCoordinator<E>>,
     pub(crate) share_pruner: ShareStatePruner<E>,
-    /// Reaches the share coordinators of all nodes.
+    /// The client for the share coordinators of all nodes.
     pub(crate) share_state: Arc<ShareStateLink<E>>,
     /// Takes the commands for share groups.
     pub(crate) share_groups: Arc<ShareGroupDriver<E>>,
@@ -46,7 +47,7 @@ impl<E: Env> Coordinators<E> {
         channel: &Arc<ControllerChannel<E>>,
     ) -> Coordinators<E> {
         let NodeHandles { env, identity, config, .. } = handles;
-        // Each user has its own connections, so that none waits for the others.
+        // Each component has its own connections, so that none waits for the others.
         let peers = || BrokerConnections::new(env.clone(), config.clone(), Arc::clone(metadata));
         let (groups, member_events) = GroupCoordinator::new(
             handles,

@@ -50,7 +50,7 @@ impl<E: Env> DirectoryDriver<E> {
     async fn run(self: Arc<Self>) {
         let mut images = self.metadata.watch_image();
         loop {
-            // Read this before the report: if the level is raised meanwhile, `is_raised` completes at once.
+            // Read this before the report: if `metadata.version` is raised meanwhile, `is_raised` completes at once.
             let had_directories = self.metadata.image().features.has_directories();
             while !self.report().await {
                 self.env.sleep(RETRY_PAUSE).await;
@@ -67,7 +67,7 @@ impl<E: Env> DirectoryDriver<E> {
 
     /// Sends one report. Returns whether nothing remains to be reported.
     async fn report(&self) -> bool {
-        // Levels below 3.7 have no directories. The report follows when the level is raised.
+        // A `metadata.version` below 3.7 has no directories. The report is sent when the version is raised.
         if !self.metadata.image().features.has_directories() {
             return true;
         }

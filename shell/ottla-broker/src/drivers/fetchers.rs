@@ -1,10 +1,10 @@
-//! Fetches the partitions that this node follows. For each leader there are `num.replica.fetchers` tasks, each with
-//! its own connection and a share of the partitions. A task asks for all its partitions in one fetch session
+//! The replica fetchers, which fetch the partitions that this node follows. For each leader there are `num.replica.fetchers` tasks,
+//! each with its own connection and a share of the partitions. A task asks for all its partitions in one fetch session
 //! (KIP-227), appends the batches, makes them durable with one group commit, and then asks for more. While one task
 //! waits for the disk, others fetch. Replicas that are out of sync have tasks of their own, so that no acknowledgement
 //! waits for the transfer of a backlog (ADR 13).
 //!
-//! The partitions' follower machines decide; a task only transfers requests and responses.
+//! Each partition's follower state machine (`ottla-replica`) makes the decisions. A task only carries requests and responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -101,9 +101,9 @@ impl<E: Env> Fetchers<E> {
         self.reassign_all(assigned);
     }
 
-    /// Fetches into the replica's new log, if it follows a leader.
+    /// Switches the fetcher to the replica's new log after a move between data directories, if the replica is a follower.
     pub(crate) fn refetch(self: &Arc<Self>, partition: &Arc<HostedPartition<E>>) {
-        // This runs under the lock, so that it cannot undo a later change of the leader.
+        // The closure is evaluated under the lock, so that it cannot undo a later change of the leader.
         let assigned = || Some(Assigned::Follows(Arc::clone(partition), partition.followed()?));
         self.reassign_all(std::iter::once_with(assigned).flatten());
     }
@@ -146,8 +146,8 @@ impl<E: Env> Fetchers<E> {
         }
     }
 
-    /// Passes on the replicas of a fetcher that have joined or left the ISR. The fetcher calls this itself between two
-    /// fetches, so that no other works on a log before it is done.
+    /// Moves the replicas that have joined or left the ISR to the matching fetcher, because in-sync replicas have fetchers of their
+    /// own. The old fetcher calls this itself between two fetches, so that two fetchers never work on one log.
     fn pass_on(self: &Arc<Self>, from: FetcherKey, members: &Members<E>) {
         let mut changed = BTreeMap::new();
         let mut state = self.state.lock();
@@ -169,7 +169,7 @@ impl<E: Env> Fetchers<E> {
         let key = (partition.topic_id(), partition.index());
         let fetcher_key = leader.map(|leader| {
             let is_in_sync = match state.fetcher_of.get(&key) {
-                // A change of the ISR alone is left to `pass_on`.
+                // If only the ISR has changed, the partition stays with its fetcher until that calls `pass_on`.
                 Some((before, _)) if before.leader == leader => before.is_in_sync,
                 _ => self.is_in_sync(&partition),
             };
@@ -248,7 +248,8 @@ impl<E: Env> Fetchers<E> {
         throttles.filter_map(|kind| self.node_wide.throttled_for(kind)).max()
     }
 
-    /// Counts fetched bytes. Kafka's throttle also counts those of an in-sync replica, and that for moves does not.
+    /// Charges fetched bytes to the throttles. Kafka's throttle also counts the bytes of an in-sync replica. The throttle for
+    /// reassignments does not.
     fn count_throttled(&self, partition: &HostedPartition<E>, bytes: usize) {
         for kind in Self::throttles_of(partition) {
             if kind == ReplicationThrottle::Follower || !self.is_in_sync(partition) {
@@ -263,7 +264,7 @@ impl<E: Env> Fetchers<E> {
         listed.into_iter().chain(moving)
     }
 
-    /// Whether each of the last writes to a disk would have counted as a stall at the leader.
+    /// Whether all recent writes to one of the disks were so slow that the leader would count each as a stall of this follower.
     fn has_slow_disk(&self, delay_max_ms: i32) -> bool {
         let stall = Duration::from_millis(u64::from(delay_max_ms.unsigned_abs()) / 2);
         !stall.is_zero() && self.data_dirs.iter().any(|dir| dir.recent_write_time() >= stall)

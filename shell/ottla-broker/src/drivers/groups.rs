@@ -53,7 +53,7 @@ impl CoordinatedTopic for Groups {
         settings::group_settings(config, image)
     }
 
-    /// A number that is no codec's stands for none.
+    /// An unknown codec number means no compression.
     fn compression(config: &BrokerConfig) -> Compression {
         let code = u8::try_from(config.group.offsets_topic_compression_codec).ok();
         code.and_then(|code| Compression::from_code(code).ok()).unwrap_or(Compression::None)

@@ -1,7 +1,7 @@
-//! Sends the ISR changes that leaders on this node want to the controller (AlterPartition), one request at a time,
-//! and passes the answers on. Every few seconds each leader checks its followers, so that a lost answer is made up
-//! for. The driver also stores high watermarks in the logs, so that a restart need not learn them again, and closes
-//! partitions whose disk has failed.
+//! The task that changes ISRs. It sends the changes that leaders on this node propose to the controller (AlterPartition), one
+//! request at a time, and passes the responses back. Every few seconds each leader checks its followers, which also recovers from a
+//! lost response. The task also stores the high watermarks in the logs, so that they survive a restart, and closes partitions whose
+//! disk has failed.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -66,7 +66,7 @@ impl<E: Env> IsrDriver<E> {
     pub(crate) fn start(self: &Arc<Self>) -> Task {
         let driver = Arc::clone(self);
         self.env.spawn_lasting("isr", async move {
-            // The looks go on while a request waits for the controller.
+            // The slow-replica checks continue while a request waits for the controller.
             tokio::select! {
                 biased;
                 () = driver.run() => {}
@@ -261,7 +261,7 @@ fn partition_request(index: i32, proposal: &Proposal) -> PartitionData {
     }
 }
 
-/// A refusal that `follows_silence` decides nothing: the attempt without an answer may yet succeed.
+/// If an earlier attempt got no response (`follows_silence`), a rejection is not final, because that attempt may still succeed.
 fn outcome(
     answer: &alter_partition_response::PartitionData,
     follows_silence: bool,

@@ -160,14 +160,14 @@ impl<E: Env> LifecycleDriver<E> {
         tasks
     }
 
-    /// Registers the broker, and returns once it is unfenced. `patience` limits the wait for another live broker with
-    /// this id.
+    /// Registers the broker, and returns once it is unfenced. If another live broker has this id, waits at most `patience` for it
+    /// to go.
     pub(crate) async fn join(self: &Arc<Self>, patience: Duration) -> Result<Task, LifecycleError> {
         let joined = async {
             self.metadata.loaded().await.map_err(LifecycleError::Metadata)?;
             self.register(patience).await?;
             self.unfence().await?;
-            // No patience means that the node chose a free id itself, so it is new.
+            // `patience` is zero only if the node has chosen a free id itself, which means that it is new.
             self.check_closure(patience.is_zero()).await;
             self.renew_leader_epochs().await
         };
@@ -180,7 +180,7 @@ impl<E: Env> LifecycleDriver<E> {
         Ok(self.env.spawn_lasting("heartbeats", heartbeat::run(Arc::clone(self))))
     }
 
-    /// Notes on the disks that this broker runs in its epoch. Its next start tells the controller.
+    /// Records on the disks that this broker runs in its broker epoch. The next start reports that to the controller.
     async fn note_run(&self, stage: RunStage) {
         let (data_dirs, epoch) = (self.data_dirs.clone(), self.broker_epoch());
         let _stopped = self.env.run_blocking(move || data_dirs.note_run(epoch, stage)).await;
@@ -199,8 +199,9 @@ impl<E: Env> LifecycleDriver<E> {
         LifecycleError::OtherCluster { own: self.node.cluster_id.to_string(), theirs }
     }
 
-    /// Raises the leader epochs if records may be lost: one epoch must not stand for two histories. The controller's own
-    /// node needs this, because its registration keeps it the leader of partitions with one replica.
+    /// Raises the leader epochs if the last run may have lost records. Otherwise new records would reuse offsets within the same
+    /// epoch, and clients could not detect the truncation. Only the active controller's own node needs this, because it stays the
+    /// leader of partitions with one replica when it registers.
     async fn renew_leader_epochs(&self) -> Result<(), LifecycleError> {
         let is_alone = self.metadata.image().brokers.len() == 1;
         let may_lose = is_alone && self.config.get().ottla.flush == FlushMode::None;

@@ -37,7 +37,7 @@ pub(crate) struct MetadataDriver<E: Env> {
     config: ConfigCell,
     meters: Arc<NodeMeters>,
     image: watch::Sender<Arc<MetadataImage>>,
-    /// Whether the image has quotas. Every request asks, so the answer takes no lock.
+    /// Whether the image has client quotas. Every request checks this, so it is readable without a lock.
     has_quotas: AtomicBool,
     progress: watch::Sender<MetadataProgress>,
     loader: Mutex<Loader>,
@@ -56,7 +56,7 @@ struct MetadataProgress {
 /// State built from the log.
 #[derive(Default)]
 struct Loader {
-    /// The committed state. It is a controller machine, because that supports metadata transactions.
+    /// The committed state. It is kept in a `Controller`, because that can replay metadata transactions.
     machine: Controller,
     /// Records of an open metadata transaction. They take effect when it ends.
     uncommitted_transaction: Vec<MetadataRecord>,
@@ -198,8 +198,8 @@ impl<E: Env> MetadataDriver<E> {
                 return Err(MetadataError::Batch { offset: from, error });
             }
         }
-        // The high watermark is the log start until a leader has reported one. The snapshot alone may be far older than
-        // the log that follows it.
+        // Until a leader has reported a high watermark, it equals the log start offset. Publish no image before that, because the
+        // snapshot alone may be far older than the log that follows it.
         let offsets = log.offsets();
         let is_current = high_watermark > offsets.log_start || high_watermark >= offsets.log_end;
         if high_watermark > 0 && is_current && !loader.is_loaded {

@@ -1,5 +1,5 @@
-//! Drivers feed events to the pure machines, and carry out the machines' decisions. They decide nothing themselves. A
-//! driver may use those above it in this list.
+//! The node's background tasks, called drivers. A driver feeds events to a state machine from `pure/`, and carries out that
+//! machine's decisions with real I/O. It decides nothing itself. A driver may use only those above it in this list.
 
 use std::sync::Arc;
 

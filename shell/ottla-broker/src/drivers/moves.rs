@@ -3,8 +3,8 @@
 //! new directory to the controller (KIP-858). Once the metadata says so, the replica takes no appends while the rest
 //! is copied, and the copy replaces it.
 //!
-//! One task does all moves, within `replica.alter.log.dirs.io.max.bytes.per.second`. The cleaner leaves a replica alone
-//! while it is copied.
+//! One task does all moves, within `replica.alter.log.dirs.io.max.bytes.per.second`. The log cleaner skips a replica while it is
+//! being copied.
 //!
 //! After a restart, each copy is compared with its original before it goes on. Offsets and epochs do not show whether the
 //! original has been compacted since, or has lost its last records and got others.
@@ -34,7 +34,7 @@ use follow::CopyStep;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// Pause of a move that is stuck. Each attempt writes a line to the log.
 const STUCK_PAUSE_MS: i64 = 60_000;
-/// Copy steps while the replica takes no appends. If they are not enough, the swap is tried again later.
+/// Limit for the copy steps while appends to the replica are blocked. If they are not enough, the swap is tried again later.
 const SWAP_STEPS: usize = 128;
 
 /// Bytes to copy in a step: what the throttle allows in a fraction of a second, within these limits. Appends to the new
@@ -70,7 +70,7 @@ struct CopyInProgress<E: Env> {
 type CopyPosition = (i32, Offsets, Option<i32>, Option<i64>);
 
 impl<E: Env> CopyInProgress<E> {
-    /// Stops the cleaner for the original. Returns whether it has made its last change.
+    /// Pauses the log cleaner for the original. Returns whether the cleaner has finished changing that log.
     fn hold_still(&mut self, original: &Arc<log::PartitionLog<E>>) -> bool {
         if !self.hold.as_ref().is_some_and(|hold| hold.is_of(original)) {
             (self.hold, self.uncompared) = (Some(original.hold_cleaning()), Some(0));
@@ -162,7 +162,8 @@ impl<E: Env> MoveDriver<E> {
             self.registry.cancel_move(key);
             return false;
         }
-        // A copy would not know of the gap, and could join the ISR without those records. So they are fetched first.
+        // Wait until the original has fetched its missing records. A copy would not know of the gap, and could join the ISR without
+        // them.
         if original.log.missing().is_some() && !planted(Plant::MoveHidesGap) {
             progress.headway.excuse();
             return false;
@@ -238,7 +239,8 @@ impl<E: Env> MoveDriver<E> {
         CopyStep::Copied(next.map_or(0, |_| max_bytes))
     }
 
-    /// Whether the metadata says that the replica is in its new directory. Levels below 3.7 have no directories.
+    /// Whether the metadata says that the replica is in its new directory. Always true if `metadata.version` is below 3.7, which
+    /// records no directories.
     fn is_in_metadata(&self, key: PartitionKey, copy: &HostedPartition<E>) -> bool {
         let image = self.metadata.image();
         let me = self.registry.node_wide().node_id();

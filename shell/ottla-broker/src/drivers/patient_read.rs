@@ -1,4 +1,4 @@
-//! Reads a log for a task that cannot go on without the records.
+//! Reads a log with retries, for tasks that cannot continue without the records.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use crate::log::{PartitionLog, ReadError, ReadOptions, ReadOutcome, Slices};
 /// Pause before a failed read is repeated.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Reads records from offset `from` on. Repeats a read that the disk failed while `is_needed` returns true: a lack of file
-/// descriptors, for example, passes by itself. `None` if this node stops.
+/// Reads records from offset `from` on. Retries after a disk error while `is_needed` returns true, because some errors are
+/// temporary, such as a lack of file descriptors. `None` if this node stops.
 pub(super) async fn read<E: Env>(
     env: &E,
     log: &Arc<PartitionLog<E>>,

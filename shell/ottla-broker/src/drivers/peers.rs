@@ -16,8 +16,8 @@ use crate::security::keyring::PeerRole;
 /// Time limit for a connection, and for a response.
 const ASK_MAX: Duration = Duration::from_secs(2);
 
-/// Connections to each broker. A broker answers the requests of a connection in order, so one that waits for a commit
-/// would hold up all others.
+/// The number of connections ("lanes") to each broker. A broker answers the requests of a connection in order, so with a single
+/// connection a request that waits for a commit would delay all others.
 const LANES: i64 = 8;
 
 type ByLane<E> = BTreeMap<(String, i64), Arc<Connection<E>>>;
@@ -29,7 +29,7 @@ pub(crate) struct BrokerConnections<E: Env> {
     metadata: Arc<MetadataDriver<E>>,
     lanes: i64,
     topics_by_id: bool,
-    /// By address and lane. There are no more addresses than present and former ones of brokers.
+    /// By address and lane. The size is bounded by the present and former addresses of brokers.
     connections: Mutex<ByLane<E>>,
 }
 

@@ -1,4 +1,4 @@
-//! Writes this node's own records to a topic: its audit log, and dead letters.
+//! Produces this node's own records to a topic: its audit log, and the dead-letter records of share groups.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +70,8 @@ impl<E: Env> NodeProducer<E> {
         }
     }
 
-    /// A single node has no login of its own and is no super user, so it could not write through its listener.
+    /// Appends directly to a partition that this node leads. A single node has no credentials of its own and is not a super user,
+    /// so it could not produce through its own listener.
     async fn append_here(
         &self,
         partition: &HostedPartition<E>,

@@ -21,7 +21,7 @@ pub(crate) struct ProducerIds<E: Env> {
     channel: Arc<ControllerChannel<E>>,
     lifecycle: Arc<LifecycleDriver<E>>,
     block: Mutex<Range<i64>>,
-    /// How often the controller gave no block. Requests that have waited for such an attempt share its outcome.
+    /// The number of failed attempts to get a block. Requests that have waited for a failed attempt fail with it.
     failures: AtomicU64,
 }
 

@@ -1,8 +1,10 @@
-//! The share sessions of this node, and a queue for each share group and partition that they fetch from (ADR 45).
+//! Serves share consumers (KIP-932) on a partition's leader. It has this node's share sessions, and a queue for each share group
+//! and partition that they fetch from (ADR 45). A queue is what Kafka calls a share-partition. Each has a background task (`task`).
 //!
-//! A queue is loaded by its first fetch. It ends with this node's leadership, or with the group's last session or lease here: an
-//! operator may change the offsets of an empty group, and nobody tells the leader. The session of a stalled worker
-//! keeps a queue loaded, so a worker that arrives has it confirmed first.
+//! A queue is loaded by its first fetch. It ends when this node loses the leadership, or when the group's last session or lease on
+//! this node ends. It must not stay longer, because an operator may reset the offsets of an empty group, and nobody tells the
+//! leader. The session of a stalled consumer can still keep a queue loaded. So when a new consumer arrives, the share coordinator
+//! must first confirm that the queue's state is current.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,11 +54,11 @@ pub(crate) struct QueueDriver<E: Env> {
     channel: Arc<ControllerChannel<E>>,
     link: Arc<ShareStateLink<E>>,
     producer: NodeProducer<E>,
-    /// Taken before the lock of a queue.
+    /// Lock order: this lock comes before the lock of any queue.
     table: Mutex<QueueTable<E>>,
-    /// Numbers for connections and for waiting fetches.
+    /// The last id that was given to a connection or to a waiting fetch.
     last_number: AtomicU64,
-    /// Ranges and keyed records that all queues have in memory.
+    /// The number of offset ranges and keyed records that all queues track in memory.
     tracked: Arc<AtomicUsize>,
     /// The bytes that all queues have read ahead.
     ahead_bytes: Arc<AtomicUsize>,
@@ -68,13 +70,13 @@ pub(crate) struct QueueDriver<E: Env> {
 
 struct QueueTable<E: Env> {
     sessions: ShareSessionTable,
-    /// The groups with leases, and the time until which their queues stay.
+    /// The groups that fetch without a session (`leases`), and the time until which their queues stay loaded.
     leased: BTreeMap<Str, MonoTime>,
     by_group: BTreeMap<Str, BTreeMap<SessionPartition, Arc<LedQueue<E>>>>,
-    /// Queues whose keeper runs.
+    /// The number of queues whose task is running.
     count: usize,
     settings: QueueSettingsCache,
-    /// Events that were taken from the queues.
+    /// The event counts that were collected from the queues so far.
     totals: QueueTotals,
     pauses: KeptPauses,
 }
@@ -120,7 +122,7 @@ impl<E: Env> QueueDriver<E> {
         })
     }
 
-    /// Passes changed settings on to the queues. Their keepers end with this task.
+    /// Starts the task that passes changed settings on to the queues. The queues' own tasks end with it.
     pub(crate) fn start(self: &Arc<Self>) -> Task {
         let (driver, stop) = (Arc::clone(self), KeeperStop(self.has_stopped.clone()));
         let (mut image, mut config) = (self.metadata.watch_image(), self.config.watch());
@@ -175,7 +177,7 @@ impl<E: Env> QueueDriver<E> {
         self.table.lock().close(key);
     }
 
-    /// The duration of the group's locks.
+    /// The group's record lock duration.
     pub(crate) fn lock_ms(&self, group: &str) -> i32 {
         let settings =
             self.table.lock().settings.of(group, &self.metadata.image(), self.config.get());
@@ -210,7 +212,7 @@ impl<E: Env> QueueDriver<E> {
             return Ok(Arc::clone(queue));
         }
         if !table.is_used(group) {
-            // Another connection has closed the session. Nothing would end the new queue.
+            // Another connection has closed the session. A new queue would never be unloaded.
             return Err(ErrorCode::NotLeaderOrFollower.into());
         }
         if table.count >= QUEUES_MAX {
@@ -243,7 +245,7 @@ impl<E: Env> QueueDriver<E> {
         self.all().iter().filter_map(|queue| queue.counts()).collect()
     }
 
-    /// The queues whose dead letters cannot be written, each with the cause.
+    /// The queues whose dead-letter records cannot be written, each with the cause.
     pub(crate) fn letter_faults(&self) -> Vec<String> {
         let fault = |queue: &Arc<LedQueue<E>>| {
             let cause = queue.look(|state| state.letter_fault.clone())?;
@@ -256,7 +258,7 @@ impl<E: Env> QueueDriver<E> {
         self.all().iter().filter_map(fault).collect()
     }
 
-    /// The events since this node started.
+    /// The event counts of all queues since this node started.
     pub(crate) fn totals(&self) -> QueueTotals {
         for queue in self.all() {
             let more = queue.take_totals();
@@ -269,7 +271,7 @@ impl<E: Env> QueueDriver<E> {
         self.table.lock().by_group.values().flat_map(BTreeMap::values).cloned().collect()
     }
 
-    /// Removes a queue whose keeper has ended.
+    /// Removes a queue whose task has ended.
     fn forget(&self, queue: &Arc<LedQueue<E>>) {
         let pauses = queue.look(|state| state.machine.as_ref().map(SharedQueue::pauses));
         let table = &mut *self.table.lock();
@@ -320,7 +322,7 @@ impl<E: Env> Drop for ShareConnection<E> {
     }
 }
 
-/// Ends all keepers when it is dropped.
+/// Stops the tasks of all queues when it is dropped.
 struct KeeperStop(watch::Sender<bool>);
 
 impl Drop for KeeperStop {

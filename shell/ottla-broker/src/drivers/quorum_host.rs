@@ -1,4 +1,4 @@
-//! Lends the node's keys and meters to the driver of the metadata quorum (`ottla-quorum`).
+//! Gives the driver of the metadata quorum (`ottla-quorum`) access to the node's credentials and metrics.
 
 use std::sync::Arc;
 

@@ -1,8 +1,9 @@
-//! Keeps the logs of this node whole. For each data directory, one task scrubs, one repairs the records that anybody has marked
-//! as damaged, and one removes the set-aside logs whose records the partition provably has (ADR 48).
+//! Finds and repairs damage in the logs of this node (ADR 48). Each data directory has these tasks: the scrubber reads all files
+//! and marks damage; another repairs the records that are marked as damaged; another deletes set-aside logs (`-stray` folders) once
+//! their partition provably has their records.
 //!
-//! A repair reads records from any other replica as a consumer does, so brokers of Apache Kafka are sources too. A
-//! leader hands over to a whole replica unless one round trip repairs it.
+//! A repair fetches the records from any other replica as a consumer does, so brokers of Apache Kafka can supply them too. A leader
+//! transfers its leadership to an intact replica, unless one round trip is enough for the repair.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -99,11 +100,12 @@ impl<E: Env> DirRepairs<E> {
             known = stuck;
             self.save_marks().await;
             if logs.is_empty() {
-                // The marked copy of a move becomes a replica without a notice.
+                // Wake up regularly anyway: when a damaged copy replaces its replica at the end of a move, there is no
+                // notification.
                 let _quiet = env.timeout(PAUSE_MAX, self.dir.damage_noted()).await;
                 pause = PAUSE_MIN;
             } else if !has_repaired {
-                // A disk that takes long to fail a read gets a rest.
+                // Pause at least as long as the attempt took, to spare a disk whose reads fail slowly.
                 let is_noted =
                     env.timeout(pause.max(env.now().since(began)), self.dir.damage_noted()).await;
                 pause = if is_noted.is_ok() { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
@@ -118,7 +120,8 @@ impl<E: Env> DirRepairs<E> {
         }
     }
 
-    /// Logs the first failure, and finds the rest of the damage in that segment: the operator must see all of it.
+    /// Logs the first failure to repair this damage, and scrubs the rest of the segment, so that the operator sees all of its
+    /// damage.
     async fn note_stuck(
         &self,
         log: &RepairedLog<E>,
@@ -138,10 +141,11 @@ impl<E: Env> DirRepairs<E> {
         }
     }
 
-    /// Takes a mark one step towards its end. After [`RepairError::Outdated`] the log needs a moment.
+    /// Makes one attempt to repair a damaged range. After [`RepairError::Outdated`] the log has changed, and the caller retries
+    /// later.
     async fn repair(&self, log: &RepairedLog<E>, damage: &Damage) -> Result<(), RepairError> {
         let Some(patch) = self.begin_patch(log, damage).await? else {
-            // The indexes may have been built around the damage, and the segment may have more of it.
+            // Scrub the segment again: its indexes may have been built while it was damaged, and it may have more damage.
             let _retried =
                 scrubber::scrub_segment(&self.handles.env, log, damage.offsets.start).await;
             return Ok(());
@@ -160,7 +164,7 @@ impl<E: Env> DirRepairs<E> {
             };
             match self.patch(log, source, patch).await {
                 Ok(()) => return Ok(()),
-                // A new file gets around sectors that cannot be written.
+                // Fetch the whole segment instead. A new file also avoids sectors that cannot be written.
                 Err(RepairError::Differs | RepairError::Disk(_)) => differing.push(source),
                 Err(RepairError::Outdated) => return Err(RepairError::Outdated),
                 Err(error) => failure = error,
@@ -211,14 +215,14 @@ impl<E: Env> DirRepairs<E> {
         others
     }
 
-    /// Readers wait for it, so it does not give way to appends.
+    /// Overwrites the damaged bytes with those of `source`. Readers are waiting for this, so it does not pause for appends.
     async fn patch(
         &self,
         log: &RepairedLog<E>,
         source: i32,
         mut patch: SegmentPatch<E>,
     ) -> Result<(), RepairError> {
-        // No replica serves the deleted records in the damaged part.
+        // The damaged part includes records below the local log start offset, which no replica serves.
         if patch.wanted().start < log.offsets().log_start {
             return Err(RepairError::Differs);
         }
@@ -226,7 +230,7 @@ impl<E: Env> DirRepairs<E> {
             self.hand_over(log, source, patch.wanted(), false).await;
         }
         loop {
-            // The patch takes only batches with this log's epochs, so they need not be committed.
+            // The patch accepts only batches with this log's leader epochs, so the batches need not be committed.
             let question = SourceQuestion {
                 takes_uncommitted: true,
                 ..SourceQuestion::records(patch.wanted(), patch.wanted_bytes().min(PIECE_BYTES))
@@ -239,7 +243,8 @@ impl<E: Env> DirRepairs<E> {
         }
     }
 
-    /// Replaces the segment with `offset`, or all sealed ones of a compacted log. The next checkpoint puts them in use.
+    /// Fetches the segment with `offset` again from `source`; in a compacted log, all closed segments. The new files come into use
+    /// with the next checkpoint.
     async fn fetch_anew(
         &self,
         log: &RepairedLog<E>,
@@ -254,7 +259,7 @@ impl<E: Env> DirRepairs<E> {
                 .await;
             let (began, bytes) =
                 (env.now(), answer.as_ref().map_or(0, |answer| answer.records.len() as u64));
-            // The pool also drops it, which removes its files.
+            // `rewrite` is also dropped on the blocking pool, because dropping it deletes its files.
             let step = move || {
                 let answer = answer?;
                 Ok((!rewrite.take(&answer.records, answer.high_watermark)?).then_some(rewrite))

@@ -1,8 +1,8 @@
 //! Applies the metadata image to this node: creates, opens and deletes logs, and puts settings into force. It gets
 //! every batch of committed records before the new image is published.
 //!
-//! Until the image has the registration of this process, it may be older than the logs on this node. So long the node
-//! leads nothing, follows nobody and removes no record.
+//! Until the image contains the registration of this process, the image may be older than the logs on this node. Until then the
+//! node leads nothing, follows nobody and removes no record.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -74,7 +74,7 @@ impl<E: Env> ReplicaDriver<E> {
         self.fetchers.stop().await;
     }
 
-    /// Notes a batch of committed records that may remove replicas, also before the first image.
+    /// Notes which replicas and topics a batch of committed records removes. This is also called before the first image is applied.
     pub(crate) fn witness(&self, image: &MetadataImage, records: &[MetadataRecord]) {
         if self.config.get().is_broker() {
             let home =
@@ -88,15 +88,15 @@ impl<E: Env> ReplicaDriver<E> {
         }
     }
 
-    /// Notes a snapshot, also before the first image, and sets aside the logs that it lacks. It hides the records that
-    /// have removed them, and it may come from a backup, unless it `continues_own` metadata. Call this before
-    /// [`ReplicaDriver::apply`].
+    /// Notes a metadata snapshot, and sets aside the logs that it does not assign to this node. They cannot simply be deleted: a
+    /// snapshot hides the records that removed them, and it may come from a backup, unless it continues this node's own metadata
+    /// (`continues_own`). Call this before [`ReplicaDriver::apply`], also before the first image.
     pub(crate) async fn doubt_snapshot(
         &self,
         image: &Arc<MetadataImage>,
         continues_own: bool,
     ) -> Result<(), LogError> {
-        // Otherwise a disk may be from another time than the metadata.
+        // Without either, a disk may have been restored to another point in time than the metadata.
         let knew_all_logs =
             self.has_roles.load(Ordering::SeqCst) || self.data_dirs.intact_run().is_some();
         for log in self.data_dirs.partitions() {
@@ -112,7 +112,7 @@ impl<E: Env> ReplicaDriver<E> {
         if !self.has_roles.load(Ordering::SeqCst) {
             return Ok(());
         }
-        // No record will close these partitions if the snapshot lacks them.
+        // Close the partitions that the snapshot lacks now, because no later record will.
         self.fetchers.follow(image, self.registry.release_unassigned(image));
         self.clear_strays(image).await
     }

@@ -1,4 +1,5 @@
-//! Gives share groups their commands, and carries out the jobs that these begin at the share coordinators.
+//! Sends commands to share groups in the group coordinator. A command may start a job: requests to the share coordinators that
+//! initialize, change or delete the group's stored state. This module runs those jobs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use crate::drivers::groups::GroupCoordinator;
 use crate::drivers::share_state::link::ShareStateLink;
 use crate::log::TransactionRule;
 
-/// A command that needs a job waits this long for the group's last one, and asks again after each pause.
+/// A command that needs a job waits at most this long for the group's previous job, and retries after each `BUSY_PAUSE`.
 const BUSY_MAX: Duration = Duration::from_secs(10);
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -30,7 +31,7 @@ pub(crate) struct ShareGroupDriver<E: Env> {
     failure_warning: WarningPause,
 }
 
-/// Gets the answers of the share coordinators once the group has recorded them. They are empty without a job.
+/// Receives the share coordinators' responses once the group has recorded them. They are empty if there was no job.
 pub(crate) type StateJobEnd = oneshot::Receiver<Result<StateAnswers, Refusal>>;
 
 type Answered = Result<(ShareGroupAnswer, Option<(StateJob, JobStamp)>), Refusal>;
@@ -68,7 +69,7 @@ impl<E: Env> ShareGroupDriver<E> {
                 answers = recorded.map_err(Refusal::bare).flatten().map(|_| got);
             }
             if is_unsure {
-                // After a failed write the group may count a job as running. Its end as a failure needs no record.
+                // After a failed write the group may still consider the job to be running. End it as failed, which needs no record.
                 let _ended_or_unloaded = finish(StateJobOutcome::default()).await;
             }
             let _gone = end.send(answers);
@@ -91,7 +92,8 @@ impl<E: Env> ShareGroupDriver<E> {
             if answer != ShareGroupAnswer::Busy {
                 let answers =
                     ended.await.unwrap_or(Err(Refusal::bare(ErrorCode::NotCoordinator)))?;
-                // An earlier group of this name has left that state. The group's epoch is above it by now.
+                // The state with the higher epoch is left from an earlier group of this name. The group's epoch is above it by now,
+                // so retry once.
                 let mut refusals = answers.values().filter_map(|answer| answer.as_ref().err());
                 if !(std::mem::take(&mut may_retry)
                     && refusals.any(|one| one.code == ErrorCode::FencedStateEpoch))
@@ -106,7 +108,7 @@ impl<E: Env> ShareGroupDriver<E> {
         Err(Refusal::new(ErrorCode::CoordinatorLoadInProgress, message))
     }
 
-    /// One command. A job belongs to the shard that began it: after a new load, the token means something else.
+    /// Runs one command. A job must be finished on the shard that began it, because its token means something else after a reload.
     async fn step(
         &self,
         live: &Arc<LiveShard<E, GroupShard>>,
@@ -122,7 +124,7 @@ impl<E: Env> ShareGroupDriver<E> {
         let asked = self.groups.ask_shard_with_end(live, TransactionRule::Any, command);
         let reply = match asked.await {
             Ok((GroupReply::Share(reply), offset)) => {
-                // A later job with other work writes a record first, so its stamp is higher.
+                // The stamp orders jobs: a later job with other work writes a record first, so its offset is higher.
                 let (topic_id, leader_epoch) = (live.partition().topic_id(), live.epoch());
                 let stamp = JobStamp { topic_id, leader_epoch, offset };
                 Ok(reply.map(|(answer, job)| (answer, job.map(|job| (job, stamp)))))

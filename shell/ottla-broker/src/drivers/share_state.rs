@@ -39,8 +39,8 @@ impl CoordinatedTopic for ShareStates {
     const SUBJECT: &'static str = "share groups";
     const REPLICATION_KEY: &'static str = "share.coordinator.state.topic.replication.factor";
 
-    /// A small cluster that has lowered the replicas of the older internal topics gets share groups without more
-    /// settings.
+    /// If a small cluster has lowered the replication factor of the older internal topics, this topic follows them, so that share
+    /// groups work without more settings.
     fn new_topic(config: &BrokerConfig) -> NewInternalTopic {
         let (mut replicas, mut min_isr) = (
             config.share.state_topic_replication_factor,
@@ -75,7 +75,7 @@ impl CoordinatedTopic for ShareStates {
         }
     }
 
-    /// A number that is no codec's stands for none.
+    /// An unknown codec number means no compression.
     fn compression(config: &BrokerConfig) -> Compression {
         let code = u8::try_from(config.share.state_topic_compression_codec).ok();
         code.and_then(|code| Compression::from_code(code).ok()).unwrap_or(Compression::None)
@@ -106,7 +106,7 @@ impl CoordinatedTopic for ShareStates {
             live.read(|shard| shard.keys().map(|key| key.topic_id).collect()).await;
         let image = driver.metadata.image();
         topics.retain(|id| image.topics.by_id(*id).is_none());
-        // An image from before this leadership may lack topics that the last coordinator knew.
+        // An image that is older than this leadership may lack topics that the previous coordinator knew. They are not deleted.
         if !topics.is_empty() && live.is_led_in(&image) {
             live.run(ShareStateCommand::TopicsDeleted(topics)).await;
         }
@@ -114,8 +114,8 @@ impl CoordinatedTopic for ShareStates {
 }
 
 impl<E: Env> ShareCoordinator<E> {
-    /// Asks the shards of this node about keys of one group. A key with several questions gets the first error, or else
-    /// the last answer.
+    /// Sends requests about keys of one group to this node's shards. A key with several requests gets the first error, or else the
+    /// last response.
     pub(crate) async fn answer(self: &Arc<Self>, questions: Vec<StateQuestion>) -> StateAnswers {
         let mut by_shard: BTreeMap<Option<i32>, Vec<StateQuestion>> = BTreeMap::new();
         for question in questions {
@@ -147,8 +147,8 @@ impl<E: Env> ShareCoordinator<E> {
         answers
     }
 
-    /// Creates the topic, once every broker can do its part. Every record of a share group comes after this: an older
-    /// release of Ottla cannot load such records, and it does not register in a cluster that has the topic.
+    /// Creates the topic, once every broker supports share groups. No record of a share group is written before that. An older
+    /// release of Ottla cannot load such records, and refuses to register in a cluster that has this topic.
     pub(crate) async fn prepare(&self, own_id: i32) -> Result<(), Refusal> {
         let image = self.metadata.image();
         if image.topics.contains(ShareStates::TOPIC) {

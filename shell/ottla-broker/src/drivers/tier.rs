@@ -1,5 +1,6 @@
-//! Moves the records of tiered topics to the bucket, and removes them there (ADR 58). It looks at each replica twice a second,
-//! and carries out the step that `ottla-tier` decides. A look sends no request.
+//! Uploads the records of tiered topics to the bucket, and deletes them there when they expire (ADR 58). The driver checks each
+//! replica twice a second, and carries out the step that `ottla-tier` decides on. The check itself sends no request to the object
+//! store.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -26,20 +27,20 @@ pub(crate) struct TierDriver<E: Env> {
     pub(crate) tier: Arc<NodeTier<E>>,
     registry: Arc<PartitionRegistry<E>>,
     replicas: Mutex<BTreeMap<PartitionKey, ReplicaSchedule>>,
-    /// The cause, while the objects of deleted topics cannot be removed.
+    /// The error, while the objects of deleted topics cannot be removed.
     sweep_fault: Mutex<Option<String>>,
 }
 
-/// The times of one replica's steps.
+/// The schedule and the backoffs of one replica's steps.
 #[derive(Default)]
 struct ReplicaSchedule {
     /// A step is under way, or waits for its turn.
     is_busy: bool,
-    /// The leader epoch and the time of the last whole listing.
+    /// The leader epoch and the time of the last full listing of the partition's objects.
     listed: Option<(i32, MonoTime)>,
     /// A step has failed since that listing. An upload whose answer was lost may have left an object.
     has_failed: bool,
-    /// The last time at which a step has moved something, or nothing was due.
+    /// The last time at which a step made progress, or no step was due.
     moved: MonoTime,
     work: TierBackoff,
     deletions: TierBackoff,
@@ -49,18 +50,19 @@ struct ReplicaSchedule {
     checks: TierBackoff,
 }
 
-/// A follower's looks for the objects below the start that it wants. Each costs a listing.
+/// When a follower next checks whether the leader has uploaded the records that local retention wants to delete. Each check costs a
+/// listing of the bucket.
 #[derive(Default)]
 struct FollowerLooks {
     wanted_start: i64,
-    /// The end of the last closed segment below that start.
+    /// The end of the last closed segment below `wanted_start`.
     closed_end: i64,
-    /// The time at which that start has last changed.
+    /// The time at which `wanted_start` last changed.
     changed: MonoTime,
     backoff: TierBackoff,
 }
 
-/// Pauses that double.
+/// An exponential backoff.
 #[derive(Default)]
 struct TierBackoff {
     count: u32,
@@ -104,7 +106,7 @@ impl<E: Env> TierDriver<E> {
         }
     }
 
-    /// Returns the replicas that have a step and are not busy, and makes them busy.
+    /// Returns the replicas for which a step is due and none is running, and marks them as busy.
     fn look_at_all(&self) -> Vec<Arc<HostedPartition<E>>> {
         let (mut due, mut seen) = (Vec::new(), BTreeSet::new());
         for (partition, log) in self.tiered() {
@@ -130,7 +132,7 @@ impl<E: Env> TierDriver<E> {
         online.filter_map(|partition| partition.log.tiered().map(|log| (partition, log)))
     }
 
-    /// Carries out one step. Returns the replica if it has moved on, and so may have another.
+    /// Carries out one step. Returns the replica if the step made progress, because another step may then be due.
     async fn take_turn(
         &self,
         partition: Arc<HostedPartition<E>>,
@@ -145,7 +147,7 @@ impl<E: Env> TierDriver<E> {
             let is_deletion = matches!(step, TierStep::Delete { .. });
             let outcome = self.carry_out(&partition, (view, &log), step).await;
             has_moved = outcome == Ok(true);
-            // The log has changed its role, or has left this node.
+            // A failure is not reported if the log is deleted, or is being swapped with its copy in another data directory.
             let is_excused = partition.log.is_deleted() || partition.log.is_frozen();
             let fault = outcome.err().filter(|_| !is_excused);
             self.note(&partition, is_deletion, has_moved, fault);
@@ -167,7 +169,7 @@ impl<E: Env> TierDriver<E> {
         let wanted = log.wanted_start();
         schedule.looks.follow(log, wanted, now, self.small_upload_pause_max());
         let objects = self.tier.of(partition.log.id());
-        // Only a listing shows that missing objects are back.
+        // Only a listing can show that missing objects are back, so list more often while some are missing.
         let has_hole = objects.known.lock().catalogue.has_hole(log);
         let holds = |at: MonoTime| is_fresh(at) && (!has_hole || now.since(at) < RETRY_PAUSE_MAX);
         let turn = TierTurn {
@@ -189,7 +191,7 @@ impl<E: Env> TierDriver<E> {
         if step.is_none() && turn.may_delete {
             schedule.deletions = TierBackoff::default();
         }
-        // Retention needs no store, and must go on while that is down.
+        // These steps ignore the backoff: retention needs no object store, and must continue while the store is down.
         let is_local = |step: &TierStep| matches!(step, TierStep::Expire(..) | TierStep::Leave);
         step.filter(|step| schedule.work.until <= now || is_local(step))
     }
@@ -254,7 +256,7 @@ impl<E: Env> TierDriver<E> {
 }
 
 impl ReplicaSchedule {
-    /// A single failure is nothing that a person must look at.
+    /// The error of steps that keep failing. A single failure is not worth the operator's attention.
     fn fault(&self) -> Option<&str> {
         let lasting = [&self.work, &self.deletions].into_iter();
         lasting.filter(|one| one.count >= FAILURES_REPORTED).find_map(|one| one.fault.as_deref())
@@ -262,7 +264,8 @@ impl ReplicaSchedule {
 }
 
 impl FollowerLooks {
-    /// The leader uploads a closed segment at once, and the records of the active one within `upload_pause`.
+    /// Schedules the next check by when the upload is expected: the leader uploads a closed segment at once, and the records of the
+    /// active segment within `upload_pause`.
     fn follow(
         &mut self,
         log: &TieredLog,
@@ -284,7 +287,8 @@ impl FollowerLooks {
         self.closed_end = closed_end;
     }
 
-    /// The pauses become long only once the log is idle. Otherwise the leader's last upload would go unnoticed for a day.
+    /// Backs off after a check that found nothing. The pauses become long only once the log is idle. Otherwise the leader's last
+    /// upload could go unnoticed for a day.
     fn note_miss(&mut self, now: MonoTime, upload_pause: Duration) {
         let idle = now.since(self.changed);
         self.backoff.lengthen(now, (idle / 2).max(upload_pause).min(LOOK_PAUSE_MAX));
@@ -292,7 +296,7 @@ impl FollowerLooks {
 }
 
 impl TierBackoff {
-    /// After a success. The next one probably takes about as long.
+    /// Shortens the backoff after a success, but does not reset it: the next success will probably take about as long.
     fn shorten(&mut self, now: MonoTime) {
         self.until = now;
         self.count = self.count.min(SHORTENED_MAX).saturating_sub(2);
@@ -309,12 +313,12 @@ fn key_of<E: Env>(partition: &HostedPartition<E>) -> PartitionKey {
 }
 
 const LOOK_PAUSE: Duration = Duration::from_millis(500);
-/// With very many partitions the pause is this many times as long as a look.
+/// With very many partitions, the pause between two checks of all replicas is this many times as long as the check took.
 const LOOK_SHARE: u32 = 50;
 const STEPS_AT_ONCE: usize = 32;
 const PAUSE_MIN: Duration = Duration::from_millis(400);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
-/// The leader's segment may stay open for good, so a follower of an idle partition all but stops looking.
+/// The leader's active segment may never be closed, so the follower of an idle partition checks only once a day in the end.
 const LOOK_PAUSE_MAX: Duration = Duration::from_secs(86_400);
 /// So many doublings make a pause of about five minutes.
 const SHORTENED_MAX: u32 = 10;

@@ -71,7 +71,7 @@ pub(super) async fn decide<E: Env>(
     }
 }
 
-/// The cluster of which another controller has data, if one says so now.
+/// The id of the cluster, if another controller reports that it has data of one.
 pub(super) async fn kept_cluster<E: Env>(
     env: &E,
     config: &BrokerConfig,

@@ -1,9 +1,9 @@
 //! Chooses the cluster id for an empty voter of `controller.quorum.voters`.
 //!
-//! The settings of a cluster outlive its disks. An id that follows from the settings would make an empty cluster pass for
-//! the lost one, and take over its backup and its tier. So one voter chooses a random id, and the others learn it. That
-//! voter must first hear from all others that they are empty: a voter that is down may belong to a cluster, which would
-//! reject this node for good.
+//! The settings of a cluster outlive its disks. If the id were derived from the settings, a new, empty cluster would be mistaken
+//! for the lost one, and would take over its backup and its tier. So one voter chooses a random id, and the others learn it. That
+//! voter must first hear from all others that they are empty: a voter that is down may belong to a cluster, which would reject this
+//! node forever.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -13,7 +13,8 @@ use super::{
     AwaitedThing, Counter, Gauge, NodeMeters, OpenWait, RequestKind, TimedRequest, shortened,
 };
 
-/// A busy connection times one of this many requests. A prime, so that bursts have no fixed place in the sample.
+/// A busy connection times one in this many requests. It is a prime, so that the sample does not always hit the same position in a
+/// burst.
 const SAMPLE_EVERY: u32 = 17;
 /// A connection also times a request if it has timed none for this long.
 const SAMPLE_PAUSE: Duration = Duration::from_millis(20);
@@ -26,7 +27,7 @@ pub(crate) struct ConnectionMeters {
     listeners: Mutex<BTreeMap<Arc<str>, Arc<ListenerMeter>>>,
     /// Each connection holds a reference to its entry.
     software: Mutex<BTreeSet<Arc<ClientSoftware>>>,
-    /// Connections with answers that their socket did not take.
+    /// The number of connections with responses that wait for a full socket.
     pub(crate) backed_up: Gauge,
 }
 
@@ -34,7 +35,7 @@ pub(crate) struct ConnectionMeters {
 pub(crate) struct ListenerMeter {
     pub(crate) opened: Counter,
     pub(crate) closed: Counter,
-    /// The waits for room below `max.connections`.
+    /// The times for which the listener has waited because of `max.connections`.
     pub(crate) blocked: Distribution,
 }
 
@@ -51,7 +52,7 @@ impl ConnectionMeters {
         Arc::clone(self.listeners.lock().entry(name.into()).or_default())
     }
 
-    /// Counts a connection for its software while the result lives.
+    /// Counts a connection for its client software until the result is dropped.
     pub(crate) fn introduce(
         &self,
         listener: &Arc<str>,
@@ -109,7 +110,7 @@ impl PeerTraits {
     }
 }
 
-/// One connection. It times at most one request at a time.
+/// The metrics of one connection. It times at most one request at a time.
 pub(crate) struct ConnectionMeter {
     meters: Arc<NodeMeters>,
     listener: Arc<ListenerMeter>,
@@ -117,15 +118,15 @@ pub(crate) struct ConnectionMeter {
     untimed: u32,
     due_at: MonoTime,
     timed: Option<(Box<TimedRequest>, RequestKind)>,
-    /// The acknowledgements until the timed request has its answer, then the bytes until that is sent.
+    /// First the number of Produce responses up to that of the timed request, then the number of bytes until that response is sent.
     missing: usize,
-    /// That of the last produce or fetch request. `None` before the first, and for a follower.
+    /// Whether the last such request was a produce or a fetch. `None` before the first, and for a follower.
     side: Option<WaitSide>,
-    /// The consumer's own time begins when its socket has taken the answer.
+    /// The last fetch left records unread. Once the socket has taken the response, the time counts as a wait for the consumer.
     has_backlog: bool,
-    /// For the disk or the replicas, on behalf of the oldest produce request.
+    /// The oldest produce request's wait for the disk or the replicas.
     commit_wait: Option<OpenWait>,
-    /// For the client's socket, or for its next fetch.
+    /// The wait for the client's socket, or for its next fetch.
     client_wait: Option<OpenWait>,
     quota_wait: Option<OpenWait>,
 }
@@ -172,7 +173,7 @@ impl ConnectionMeter {
         is_due
     }
 
-    /// Follows a request whose handler has returned. It is the last of the `unacknowledged` ones, if there are any.
+    /// Keeps timing a request whose handler has returned. If there are `unacknowledged` Produce requests, it is the last of them.
     pub(crate) fn follow(
         &mut self,
         mut timed: Box<TimedRequest>,
@@ -204,24 +205,25 @@ impl ConnectionMeter {
         self.has_backlog = has_backlog && self.quota_wait.is_none();
     }
 
-    /// Begins a wait of this connection's requests. A first request that waits is large, so it has records.
+    /// Begins to time a wait of this connection. Before the first request it counts as a producer's, because only a large request
+    /// waits.
     pub(crate) fn begin_wait(&self, cause: WaitCause) -> Option<OpenWait> {
         self.meters.begin_wait(self.side.unwrap_or(WaitSide::Produce), AwaitedThing::Known(cause))
     }
 
-    /// Whether to begin a wait for an acknowledgement. A timed request has one too, so that a first report already has
-    /// most of those that hang.
+    /// Whether to begin timing the wait for a commit. That is also done for sampled requests, so that the first report already
+    /// shows most requests that hang.
     #[inline]
     pub(crate) fn lacks_commit_wait(&self, now: MonoTime) -> bool {
         (self.timed.is_some() || self.meters.waits.is_watched(now)) && self.commit_wait.is_none()
     }
 
-    /// It ends with the next acknowledgement.
+    /// Begins to time the wait for a commit. It ends with the next Produce response.
     pub(crate) fn begin_commit_wait(&mut self, awaited: AwaitedThing) {
         self.commit_wait = self.meters.begin_wait(WaitSide::Produce, awaited);
     }
 
-    /// The disk holds up the whole connection. The replicas are not to blame for that time.
+    /// Begins to time a wait for the disk, which blocks the whole connection. That time is not counted as a wait for replicas.
     pub(crate) fn begin_disk_wait(&self) -> Option<OpenWait> {
         let wait = self.begin_wait(WaitCause::Disk)?;
         self.commit_wait.iter().for_each(|earlier| wait.interrupt(earlier));
@@ -234,7 +236,8 @@ impl ConnectionMeter {
             self.side.filter(|_| is_muted).and_then(|_| self.begin_wait(WaitCause::Quota));
     }
 
-    /// The socket has filled up, or has taken an answer after which the consumer has more to read.
+    /// Begins to time a wait for the client: its socket is full, or it is a consumer that has more to read and has not fetched
+    /// again.
     #[inline(never)]
     fn wait_for_client(&mut self) {
         let cause = match self.is_backed_up {

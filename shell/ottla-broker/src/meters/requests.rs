@@ -8,7 +8,7 @@ use ottla_protocol::{ApiKey, ErrorCode};
 
 use super::{Counter, NodeMeters, micros};
 
-/// Above all keys of APIs, and all codes of errors.
+/// Upper bounds for API keys and for error codes.
 const KEYS: usize = 128;
 const ERRORS: usize = 160;
 
@@ -22,14 +22,14 @@ pub(crate) struct RequestKind {
 /// An API takes memory only after its first request.
 pub(crate) struct RequestMeters {
     by_key: [OnceLock<Box<ApiMeter>>; KEYS],
-    /// Of consumers, and of followers.
+    /// The fetches of consumers, and those of followers.
     fetches: [OnceLock<Box<ApiMeter>>; 2],
 }
 
 #[derive(Default)]
 pub(crate) struct ApiMeter {
     pub(crate) by_version: [Counter; 32],
-    /// In the queue, at work, waiting for others, in the queue of responses, being sent, and in all.
+    /// The times of a request: queue, local, remote, response queue, send and total, as in Kafka's request metrics.
     pub(crate) times: [Distribution; 6],
 }
 
@@ -86,7 +86,8 @@ impl ErrorCounts {
         }
     }
 
-    /// The errors that have occurred. The usual ones are there from the start: a rate misses the first count of a series.
+    /// The errors that have occurred. The usual ones are listed from the start with 0, because Prometheus' `rate` misses the first
+    /// count of a new series.
     pub(crate) fn read(&self) -> impl Iterator<Item = (ErrorCode, u64)> {
         use ErrorCode::{KafkaStorageError, NotLeaderOrFollower};
         let all =
@@ -96,7 +97,7 @@ impl ErrorCounts {
         })
     }
 
-    /// The lowest code is -1.
+    /// The counter of an error code. The index is shifted by one, because the lowest code is -1.
     fn of(&self, code: i16) -> Option<&Counter> {
         self.0.get(usize::try_from(i32::from(code) + 1).ok()?)
     }

@@ -1,8 +1,8 @@
-//! The time for which connections wait, by cause (ADR 52). A wait is entered when it begins, so that a report also has
-//! those that do not end.
+//! Measures how long connections wait, by cause (ADR 52). A wait is registered when it begins, so that a report also shows waits
+//! that never end.
 //!
-//! Most waits are rare, and always timed. That for an acknowledgement follows every burst of produce requests, so the
-//! node times all of them only while somebody asks.
+//! Most kinds of wait are rare, and are always timed. The wait for a commit follows every burst of produce requests, so the node
+//! times all of those only while somebody is requesting reports.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use super::{NodeMeters, micros};
 
-/// The node times all acknowledgements for this long after a question.
+/// The node times every wait for a commit for this long after a report was requested.
 const WATCH_TIME: Duration = Duration::from_secs(120);
 /// A consumer that is silent for longer has probably stopped reading here, and kept its connection.
 const CONSUMER_PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -23,7 +23,7 @@ const CONSUMER_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The waits of a node. Each connection has a few open ones at most.
 #[derive(Default)]
 pub(crate) struct WaitMeters {
-    /// The nanoseconds of a [`MonoTime`].
+    /// Until when every wait for a commit is timed, as the nanoseconds of a [`MonoTime`].
     watched_until: AtomicU64,
     ledger: Mutex<WaitLedger>,
 }
@@ -42,7 +42,7 @@ struct WaitEntry {
     began: MonoTime,
     /// The time before this is in the totals.
     counted_to: MonoTime,
-    /// The number of an earlier wait that does not count while this one lasts.
+    /// The number of an earlier wait whose time is not counted while this one lasts.
     interrupted: Option<u64>,
 }
 
@@ -64,7 +64,7 @@ pub(crate) struct OpenWait {
 }
 
 impl OpenWait {
-    /// The time of this wait does not count for `earlier`.
+    /// Stops counting the time of `earlier` while this wait lasts.
     pub(super) fn interrupt(&self, earlier: &OpenWait) {
         if let Some(entry) = self.meters.waits.ledger.lock().open.get_mut(&self.number) {
             entry.interrupted = Some(earlier.number);
@@ -98,7 +98,7 @@ impl NodeMeters {
         Some(OpenWait { meters: Arc::clone(self), number })
     }
 
-    /// The counters up to `now`. The leader `node_id` waits for its own replica as for its disk.
+    /// The totals up to `now`. A wait for the replica of `node_id`, which is this node, counts as a wait for the disk.
     pub(crate) fn wait_report(&self, node_id: i32, now: MonoTime) -> WaitReport {
         self.waits.watched_until.store((now + WATCH_TIME).0, Relaxed);
         let mut report = WaitReport { clock_micros: now.0 / 1000, ..Default::default() };
@@ -114,7 +114,7 @@ impl NodeMeters {
             sums.zip([all, work.count(), work.sum]).for_each(|(sum, more)| *sum += more);
         }
         let mut ledger = self.waits.ledger.lock();
-        // A wait comes before the one that it interrupts.
+        // Newest first, so that each wait is counted before the one that it interrupts.
         let numbers: Vec<u64> = ledger.open.keys().rev().copied().collect();
         numbers.into_iter().for_each(|number| ledger.count(number, now));
         for (&(side, cause), time) in &ledger.totals {

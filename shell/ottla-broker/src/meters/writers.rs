@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 
 use super::shortened;
 
-/// The node counts for this long after a question. A writer that is silent for as long is forgotten.
+/// The node counts for this long after the counts were last requested. A writer that is idle for as long is forgotten.
 const WATCH_MS: i64 = 10 * 60 * 1000;
-/// Limits for the writers that have a name here. Clients choose their ids.
+/// Limits for the writers that are counted by name, because clients can choose any number of ids.
 const TOPIC_WRITERS_MAX: usize = 1000;
 const NODE_WRITERS_MAX: usize = 20_000;
 
@@ -19,7 +19,7 @@ const NODE_WRITERS_MAX: usize = 20_000;
 #[derive(Default)]
 pub(crate) struct WriterWatch {
     until_ms: AtomicI64,
-    /// Each writer holds a reference, so a deleted topic gives its places back.
+    /// Its reference count is the number of writers. Each holds a reference, so a deleted topic frees its share.
     places: Arc<()>,
 }
 

@@ -1,4 +1,4 @@
-//! Writes a survey of the cluster under the names of kafka_exporter. A value that is not known has no series.
+//! Writes the cluster-wide metrics (offsets and lags) under the names of kafka_exporter. A value that is not known has no series.
 
 use ottla_config::HostPort;
 use ottla_protocol::Str;

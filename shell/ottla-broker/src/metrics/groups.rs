@@ -9,7 +9,8 @@ use super::catalogue as m;
 use super::page::MetricsPage;
 use crate::node::Node;
 
-/// A shard stays locked while it waits for room in the log. The other metrics matter most at such a time.
+/// Time limit for reading the groups. A shard stays locked while it waits for space in the log, and that must not block the other
+/// metrics just when they matter most.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 pub(super) async fn write<E: Env>(node: &Node<E>, page: &mut MetricsPage<'_>) {

@@ -8,7 +8,7 @@ use super::catalogue::{Metric, MetricKind};
 
 const PIECE_BYTES: usize = 64 << 10;
 const RESERVED_ENDS: [&str; 2] = ["_count", "_sum"];
-/// As the JMX exporter's usual rules spell them.
+/// The quantiles, spelled as by the JMX exporter's usual rules, each with its value in thousandths.
 const QUANTILES: [(&str, u64); 6] =
     [("0.50", 500), ("0.75", 750), ("0.95", 950), ("0.98", 980), ("0.99", 990), ("0.999", 999)];
 
@@ -20,7 +20,7 @@ pub struct PageOptions {
     pub without_partitions: bool,
 }
 
-/// The names of metrics that have two.
+/// Which names to use for metrics that have both a Strimzi name and a Confluent name.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Dialects {
     #[default]
@@ -37,7 +37,7 @@ pub(super) struct MetricsPage<'a> {
     options: PageOptions,
     piece: Vec<u8>,
     sink: PageSink<'a>,
-    /// Of the current family.
+    /// The name and the labels of the current family.
     name: &'static str,
     labels: &'static [&'static str],
     /// The family is the `_count` of a metric with quantiles.
@@ -49,7 +49,7 @@ impl<'a> MetricsPage<'a> {
         Self { options, piece: Vec::new(), sink, name: "", labels: &[], is_count: false }
     }
 
-    /// Has `rows` write the series of a metric, once for each of its names.
+    /// Calls `rows` to write the series of a metric, once for each of its names.
     pub(super) fn family(&mut self, metric: &Metric, rows: impl Fn(&mut Self)) {
         if self.options.without_partitions && metric.labels.contains(&"partition") {
             return;
@@ -62,7 +62,7 @@ impl<'a> MetricsPage<'a> {
         for name in names {
             let kind = match metric.kind {
                 MetricKind::Counter if name.ends_with("_total") => "counter",
-                // Dashboards rely on these names, and Prometheus keeps their endings for other types.
+                // Prometheus reserves these suffixes for other types, but dashboards rely on the names. So declare no type.
                 MetricKind::Gauge if RESERVED_ENDS.iter().any(|end| name.ends_with(end)) => {
                     "untyped"
                 }
@@ -154,7 +154,7 @@ impl<'a> MetricsPage<'a> {
         describe(&mut self.piece, name, text, None);
     }
 
-    /// Any series. The caller sees to valid names; the values of labels may be any text.
+    /// Writes any series. The caller must ensure that the names are valid. The values of labels may be any text.
     pub(super) fn line<'t>(
         &mut self,
         name: [&str; 2],

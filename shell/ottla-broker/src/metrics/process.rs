@@ -57,7 +57,7 @@ pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     write_tier(monitor, page);
 }
 
-/// All figures are 0 on a node without a store.
+/// All figures are 0 on a node without tiered storage.
 fn write_tier<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     let driver = monitor.node.tier.get();
     let counts = driver.map_or([0; 4], |driver| {

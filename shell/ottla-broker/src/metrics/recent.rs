@@ -1,5 +1,5 @@
-//! Rates and quantiles of the recent past, from readings that earlier scrapes left behind. So no timer is needed, and
-//! any number of scrapers get the same answers.
+//! Computes recent rates and quantiles from the readings that earlier scrapes have stored. So no timer is needed, and any number of
+//! scrapers get the same answers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(super) struct RecentPast {
 type Readings<T> = Mutex<BTreeMap<(&'static str, String), [(MonoTime, T); 2]>>;
 
 impl RecentPast {
-    /// The recent growth of `total` in a second.
+    /// The recent growth of `total` per second.
     pub(super) fn rate(&self, now: MonoTime, metric: &Metric, label: &str, total: u64) -> f64 {
         let (then, before) = window_start(&self.totals, now, metric, label, &total);
         total.saturating_sub(before) as f64 / (now - then).as_secs_f64().max(1e-3)

@@ -1,5 +1,5 @@
-//! Collects the offsets and groups of the whole cluster. This node reads its own, and asks the other brokers through
-//! Kafka's protocol with its login for them.
+//! Collects the offsets and groups of the whole cluster, for the cluster-wide metrics. This node reads its own, and asks the other
+//! brokers through Kafka's protocol with its inter-broker credentials.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(super) struct ClusterSurvey {
     /// Ordered by topic and index.
     pub(super) partitions: Vec<SurveyedPartition>,
     pub(super) groups: BTreeMap<Str, SurveyedGroup>,
-    /// By the place in `partitions` and a committed offset.
+    /// The next record of a consumer, by the index in `partitions` and the committed offset.
     pub(super) times: BTreeMap<(usize, i64), NextRecord>,
     /// Brokers whose answers are missing or incomplete.
     pub(super) silent: BTreeSet<i32>,
@@ -44,7 +44,7 @@ pub(super) struct SurveyedPartition {
 #[derive(Default)]
 pub(super) struct SurveyedGroup {
     pub(super) members: Option<usize>,
-    /// Committed offsets by the place in [`ClusterSurvey::partitions`].
+    /// Committed offsets by the index in [`ClusterSurvey::partitions`].
     pub(super) offsets: BTreeMap<usize, i64>,
 }
 
@@ -52,7 +52,7 @@ pub(super) async fn take<E: Env>(monitor: &Monitor<E>) -> ClusterSurvey {
     let env = &monitor.node.env;
     let mut survey = ClusterSurvey::of(monitor.node.metadata.image());
     let live: Vec<i32> = survey.image.live_brokers().map(|broker| broker.id).collect();
-    // Committed offsets come before the ends of the logs, so that they are never ahead of them.
+    // Read the committed offsets before the high watermarks, so that no lag is negative.
     let rounds = live.iter().map(|id| env.timeout(ROUND_MAX, groups::of(monitor, &survey, *id)));
     for (id, found) in live.iter().zip(join_all(rounds).await) {
         let (groups, is_complete) = found.ok().flatten().unwrap_or_default();
@@ -93,7 +93,7 @@ impl ClusterSurvey {
         Self { image, partitions, groups, times, silent, now_ms: 0 }
     }
 
-    /// Replaces the indexes of a topic's partitions by their places. Leaves out those that do not exist.
+    /// Replaces a topic's partition numbers by their indexes in `partitions`. Leaves out those that do not exist.
     fn placed<T>(
         &self,
         topic: &Str,
@@ -106,7 +106,7 @@ impl ClusterSurvey {
         })
     }
 
-    /// The lag of an offset that is committed at a place, in records and in milliseconds.
+    /// The lag of a committed offset in the partition at index `place`, in records and in milliseconds.
     pub(super) fn lag(&self, place: usize, committed: i64) -> (Option<i64>, Option<i64>) {
         let Some((start, end)) = self.partitions[place].bounds else { return (None, None) };
         let next = self.times.get(&(place, committed)).copied();
@@ -114,7 +114,7 @@ impl ClusterSurvey {
         (Some(unread.count), unread.age_ms)
     }
 
-    /// The places and committed offsets that are below the high watermark, by leader and in order.
+    /// The committed offsets that are below the high watermark, each with its index in `partitions`. Grouped by leader, and sorted.
     fn behind(&self) -> BTreeMap<i32, Vec<(usize, i64)>> {
         let committed: BTreeSet<_> =
             self.groups.values().flat_map(|group| &group.offsets).collect();

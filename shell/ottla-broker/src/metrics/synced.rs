@@ -1,5 +1,5 @@
-//! Whether the cluster can rely on this node while another one stops. A disruption budget counts the nodes that say no,
-//! so it follows the rule of `ottla cluster may-stop` (ADR 50).
+//! Decides whether the cluster can rely on this node while another node stops. A Kubernetes disruption budget counts the nodes that
+//! say no, so this follows the rule of `ottla cluster may-stop` (ADR 50).
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ impl<E: Env> Monitor<E> {
         }
     }
 
-    /// A sentence with the cure, if partitions of this broker have no leader because all their disks are gone.
+    /// A message that says what to do, if partitions of this broker have no leader because all their disks are gone.
     pub fn lost_disks(&self) -> Option<String> {
         let (image, id) = (self.node.metadata.image(), self.node.identity.node_id);
         let leaderless = image.topics.without_leader();
@@ -60,8 +60,8 @@ impl<E: Env> Monitor<E> {
     }
 }
 
-/// For each broker, its replicas that are out of sync in partitions which can spare no further one. The new replicas of
-/// a reassignment were never in sync, and do not count.
+/// For each broker, the number of its replicas that are out of sync in partitions that cannot afford to lose another replica. The
+/// new replicas of a reassignment were never in sync, and do not count.
 fn missed_replicas(image: &MetadataImage, layers: &Layers) -> BTreeMap<i32, usize> {
     let mut missed = BTreeMap::new();
     for topic in image.topics.iter() {
@@ -88,8 +88,9 @@ fn missed_replicas(image: &MetadataImage, layers: &Layers) -> BTreeMap<i32, usiz
     missed
 }
 
-/// A load may slow the followers on all brokers, and new clients would then find none that is ready. So the first one
-/// stays ready, as long as two others hold the budget.
+/// Whether this broker reports ready although it is out of sync. Heavy load may slow the followers on all brokers, and new clients
+/// would then find no ready broker. So the first broker stays ready, as long as two others are unready and block the disruption
+/// budget.
 fn stays_for_clients(image: &MetadataImage, missed: &BTreeMap<i32, usize>, id: i32) -> bool {
     missed.len() > 2
         && image.live_brokers().all(|broker| missed.contains_key(&broker.id))

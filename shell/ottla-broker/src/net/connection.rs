@@ -52,7 +52,8 @@ const UNSENT_MAX: usize = 256 * 1024;
 /// A partly received request may hold memory for this long without receiving more, if other connections wait for
 /// memory.
 const STALL_MAX: Duration = Duration::from_secs(5);
-/// Fewer bytes than these in that time count as none: a client could otherwise keep memory with a byte now and then.
+/// Less progress than this within [`STALL_MAX`] counts as none. Otherwise a client could hold memory by sending a byte now and
+/// then.
 const STALL_BYTES: usize = 16 << 10;
 
 /// The reason for the end of a connection.
@@ -69,7 +70,7 @@ pub(crate) enum ConnectionEnd {
     /// The listener wants a login, and the client sent another request first.
     NotLoggedIn(ApiKey),
     LoginFailed(LoginFailure),
-    /// The client had to leave before its login was complete.
+    /// The connection was closed before its login was complete, because it took too long or too many others were logging in.
     SlotLost(SlotLoss),
     /// `connections.max.reauth.ms` has passed since the client's login.
     SessionOver,
@@ -129,7 +130,7 @@ pub(crate) struct ClientConnection<E: Env> {
     quotas: Option<Box<ConnectionQuotas>>,
     /// The client has exceeded a quota. Its next request waits until then.
     muted_until: Option<MonoTime>,
-    /// The time since which the connection holds memory that others wait for, and the bytes it has moved since.
+    /// Since when the connection has held memory that others wait for, and the bytes that it has transferred since.
     hoarding: Option<(MonoTime, usize)>,
     /// Time of the last deadline check.
     checked_at: MonoTime,
@@ -339,12 +340,12 @@ impl<E: Env> ClientConnection<E> {
         own_buffer: Option<Bytes>,
         throttle_ms: i32,
     ) -> Result<(), ConnectionEnd> {
-        // The time of the last read: one look at the clock is enough for all requests that it brought.
+        // Use the time of the last read, so that the clock is read only once for all requests that arrived with it.
         let arrived_at = self.active_at;
         let mut append = produce::begin(&self.context, body, own_buffer, arrived_at)
             .map_err(ConnectionEnd::Refused)?;
         if append.is_transactional() {
-            // Earlier requests of this producer may begin the transaction, so they have to be written at least.
+            // Write the earlier requests first, because one of them may begin this producer's transaction.
             self.commit().await;
             let ClientConnection { node, context, socket, limits, .. } = self;
             let work = pin!(append.confirm(node, context));

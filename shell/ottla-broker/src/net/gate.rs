@@ -71,7 +71,7 @@ pub(crate) struct Gate {
 struct ConnectionCounts {
     limits: GateLimits,
     total: usize,
-    /// File descriptors of other sockets than those of Kafka's protocol.
+    /// The file descriptors in use by other sockets, such as those of the HTTP server.
     lent: usize,
     per_ip: BTreeMap<IpAddr, usize>,
     per_listener: BTreeMap<Arc<str>, usize>,
@@ -98,8 +98,8 @@ impl Gate {
         self.left.notify_waiters();
     }
 
-    /// Waits until there are fewer than `max.connections`, like Kafka's acceptor. A protected listener has only
-    /// its own limit.
+    /// Waits until there are fewer than `max.connections`, like Kafka's acceptor. A protected listener, which only other nodes use,
+    /// has only its own limit.
     pub(crate) async fn has_room(&self, listener: &str, is_protected: bool) {
         loop {
             let mut left = std::pin::pin!(self.left.notified());

@@ -18,11 +18,11 @@ use super::pool::{BUFFER_BYTES, BufferPool, LARGE_BYTES};
 const UNCHARGED_MAX: usize = 4 * 1024;
 /// Least free space for a read.
 const ROOM_MIN: usize = 4 * 1024;
-/// The same before the login, whose messages are short.
+/// Least free space for a read before the login, whose messages are short.
 const ANONYMOUS_ROOM: usize = 512;
 /// A buffer may grow to this multiple of the bytes that have arrived, or of the previous request.
 const GROWTH: usize = 4;
-/// A larger previous request counts as one of this size.
+/// For [`GROWTH`], a previous request that was larger than this counts as this size.
 const PREVIOUS_MAX: usize = 512 * 1024;
 /// Room after a request in its own buffer. It takes the length field of the next one, which saves a read.
 const LOOKAHEAD: usize = 64;
@@ -136,7 +136,7 @@ impl Intake {
         if needed > BUFFER_BYTES.max(arrived) && allowed > BUFFER_BYTES {
             self.room_own(needed, allowed).await;
         } else if needed == 0 && free < ROOM_MIN && self.previous_length > BUFFER_BYTES {
-            // All that this read brings would probably be copied to a buffer of its own.
+            // Read only a little: whatever this read brings would probably have to be copied to the next request's own buffer.
             self.bytes.reserve(LOOKAHEAD);
         } else if free >= ROOM_MIN && (needed <= arrived + free || needed > size) {
             // The rest of the request fits, or the request is larger than any buffer of the pool.

@@ -72,7 +72,7 @@ struct ListenerKind {
     /// Named in `controller.listener.names`.
     is_controller: bool,
     wants_login: bool,
-    /// Only other nodes use the listener, so the limits for all clients together do not hold it up.
+    /// Only other nodes use the listener, so the node-wide limits on connections do not apply to it.
     is_protected: bool,
 }
 

@@ -39,9 +39,9 @@ impl LowWatermark {
 
 /// Longest wait with a raised watermark.
 pub(super) const WAIT_MAX: Duration = Duration::from_millis(200);
-/// Fewer bytes mostly arrive in one piece.
+/// No watermark is set for fewer bytes than this, because they usually arrive in one piece.
 const BYTES_MIN: usize = 32 << 10;
-/// The kernel enlarges the socket's buffer to hold the watermark.
+/// The highest watermark. It is limited because the kernel enlarges the socket's buffer to hold that many bytes.
 const BYTES_MAX: usize = 512 << 10;
 
 #[cfg(test)]

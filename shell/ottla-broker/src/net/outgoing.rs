@@ -44,7 +44,7 @@ impl<F> Default for Outgoing<F> {
 }
 
 impl<F: File> Outgoing<F> {
-    /// Adds a small answer, which `write` encodes behind the earlier ones. It needs no buffer of its own.
+    /// Adds a small answer, which `write` encodes after the earlier ones. It needs no buffer of its own.
     pub(crate) fn encode(
         &mut self,
         write: impl FnOnce(&mut Encoder) -> Result<(), RequestError>,

@@ -9,8 +9,8 @@ use ottla_env::Env;
 use crate::node::Node;
 use crate::security::quotas::Allowance;
 
-/// Counts a connection of a listener, and returns the pause before the next may be accepted. A protected listener has
-/// only its own limit.
+/// Counts a new connection of a listener, and returns the pause before the next may be accepted. A protected listener, which only
+/// other nodes use, has only its own limit.
 pub(super) fn of_listener<E: Env>(
     node: &Node<E>,
     name: &Arc<str>,

@@ -1,8 +1,8 @@
 //! The connections that have not finished their TLS handshake or their login. Their number and their time are limited,
 //! so that they take neither the memory nor the connections of users.
 //!
-//! A full table closes the oldest connection of the address that has the most. Rejecting the newest instead would let
-//! anyone lock everybody out by sitting still.
+//! When the table is full, the oldest connection of the address with the most connections is closed. Rejecting the newest instead
+//! would let anyone lock everybody out with idle connections.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,13 +15,13 @@ use ottla_sasl::oauth::TOKEN_BYTES_MAX;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// Time from the connect to the end of the login.
+/// Time limit from the connect to the end of the login.
 const STAY_MAX: Duration = Duration::from_secs(30);
 /// Memory that one pending connection can occupy: a message of the handshake or of the login, and the session.
 const SLOT_BYTES: usize = 96 << 10;
 /// Memory of a pending connection that sends a large token.
 const LARGE_SLOT_BYTES: usize = SLOT_BYTES + TOKEN_BYTES_MAX;
-/// Even one client logs in on several connections at once.
+/// The fewest slots, because even a single client logs in on several connections at once.
 const SLOTS_MIN: usize = 8;
 
 pub(crate) struct PendingLogins {
@@ -41,7 +41,7 @@ struct PendingTable {
     arrivals: u64,
 }
 
-/// The reason why a pending connection has to go.
+/// The reason why a pending connection is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SlotLoss {
     TooSlow,
@@ -99,7 +99,7 @@ impl PendingTable {
     }
 }
 
-/// The place of one connection. Dropping it frees the slot.
+/// One connection's slot in the table. Dropping it frees the slot.
 pub(crate) struct PendingLogin {
     pending_logins: Arc<PendingLogins>,
     ip: IpAddr,
@@ -109,7 +109,7 @@ pub(crate) struct PendingLogin {
 }
 
 impl PendingLogin {
-    /// A further slot, with the memory for a large token.
+    /// Takes an additional slot, which has the memory for a large token.
     pub(crate) fn large(&self, now: MonoTime) -> Option<PendingLogin> {
         Some(self.pending_logins.large.as_ref()?.enter(self.ip, usize::MAX, now))
     }

@@ -1,4 +1,4 @@
-//! Tells the audit log and the limit on failures about logins.
+//! Reports the outcome of a login to the audit log, and counts failures towards the limit per address.
 
 use ottla_env::Env;
 

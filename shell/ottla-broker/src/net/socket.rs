@@ -96,7 +96,7 @@ impl<S: Stream> Socket<S> {
         frame
     }
 
-    /// Returns the buffer before a long wait, if little is in it.
+    /// Returns the read buffer to the pool before a long wait, if little is in it.
     pub(crate) fn release_memory(&mut self) {
         self.intake.release_memory();
     }
@@ -126,7 +126,7 @@ impl<S: Stream> Socket<S> {
             return Ok(Moved { received: 0, sent });
         }
         self.intake.release_memory();
-        // The socket does not report bytes that the session has taken from it.
+        // The TLS session may have buffered bytes, for which the socket will not become readable again.
         if self.session.as_ref().is_some_and(|session| session.has_received())
             && may_receive
             && !self.ended

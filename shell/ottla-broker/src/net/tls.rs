@@ -12,8 +12,8 @@ use super::outgoing::NextWrite;
 
 /// Time that a client has for its handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
-/// Limits for reading on after a refusal. A socket that closes with unread bytes sends a reset, and the client would
-/// lose the alert that tells it the reason.
+/// Limits for draining the socket after a failed handshake. A socket that closes with unread bytes sends a reset, and the client
+/// would lose the TLS alert with the reason.
 const LINGER_MAX: Duration = Duration::from_secs(1);
 const LINGER_BYTES: u64 = 64 << 10;
 
@@ -22,7 +22,7 @@ pub(super) enum HandshakeEnd {
     /// The client closed it, as health checks do.
     Left,
     Foreign(Hello),
-    /// The reason with its cure.
+    /// The reason, and how to fix it.
     Refused(String),
 }
 

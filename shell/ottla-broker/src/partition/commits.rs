@@ -1,7 +1,8 @@
-//! Producers with `acks=all` and coordinators that wait until records of a partition are committed. The waits are
-//! ordered by offset. They succeed when the high watermark passes them, and fail when the leader's epoch ends.
+//! Lets producers with `acks=all` and coordinators wait until their records are committed, like Kafka's produce purgatory. The
+//! waits of a partition are ordered by offset. They succeed when the high watermark passes them, and fail when the leader epoch
+//! ends.
 //!
-//! A ticket may wait for many partitions. It wakes its holder once, when the last of them has an outcome.
+//! One [`Ticket`] can wait for many partitions. It wakes its owner once, when the last of these partitions has an outcome.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use tokio::sync::Notify;
 
 use crate::meters::SlowestReplica;
 
-/// Stands for no leadership: nothing can wait.
+/// The epoch while this node is not the leader. Every new wait then fails at once.
 const NO_EPOCH: i32 = -1;
 /// Stands for a replica that is not known.
 pub(super) const NO_REPLICA: i32 = -1;
@@ -23,9 +24,9 @@ pub(super) const NO_REPLICA: i32 = -1;
 pub(crate) struct Ticket {
     left: AtomicUsize,
     outcomes: Mutex<Outcomes>,
-    /// Wakes the holder, which may have several tickets.
+    /// Wakes the request or coordinator that owns the ticket. One owner may have several tickets.
     notify: Arc<Notify>,
-    /// The replica that was last known to hold up one of the waits.
+    /// The replica that was last seen to delay one of the waits.
     slowest: AtomicI32,
 }
 
@@ -50,7 +51,7 @@ impl Ticket {
         self.left.load(Ordering::SeqCst) == 0
     }
 
-    /// Waits for a notice. It may be about another ticket of the same holder, so check [`Ticket::is_done`] after it.
+    /// Waits for a notification. It may be for another ticket of the same owner, so check [`Ticket::is_done`] afterwards.
     pub(crate) async fn changed(&self) {
         self.notify.notified().await;
     }
@@ -77,7 +78,7 @@ impl Ticket {
 /// All waits for one partition.
 pub(crate) struct Commits {
     waiting: Mutex<PartitionWaits>,
-    /// Whether there are any, so that a move of the high watermark needs no lock if there are none.
+    /// Whether anybody waits. If not, the high watermark can advance without taking the lock.
     is_awaited: AtomicBool,
     /// The replica whose progress has moved the high watermark last.
     raised_by: AtomicI32,
@@ -149,12 +150,12 @@ impl Commits {
         self.is_awaited.load(Ordering::SeqCst)
     }
 
-    /// Names the replica whose progress is about to move the high watermark.
+    /// Records which replica's progress is about to advance the high watermark.
     pub(super) fn set_raised_by(&self, replica: i32) {
         self.raised_by.store(replica, Ordering::Relaxed);
     }
 
-    /// Tells the tickets that still wait which replica holds them up. Calls `slowest` only if there are any.
+    /// Tells the pending tickets which replica delays them. Calls `slowest` only if a ticket is pending.
     pub(super) fn note_slowest(&self, slowest: impl FnOnce() -> Option<i32>) {
         let is_awaited = self.is_awaited.load(Ordering::SeqCst);
         let Some(replica) = is_awaited.then(slowest).flatten() else { return };

@@ -1,5 +1,5 @@
-//! Applies the leader's response to a follower's log. Truncation may take long: the fetcher does it on a blocking
-//! thread, and reports when it is done.
+//! Applies the leader's fetch response to a follower's log. Truncation may take long, so the fetcher runs it on a blocking thread
+//! and reports when it is done.
 
 use bytes::Bytes;
 use ottla_env::Env;
@@ -15,7 +15,7 @@ use crate::log::{
     AppendError, AppendOptions, BatchOrigin, LogError, LogGap, RecordsBuffer, TransactionRule,
 };
 
-/// Pause before the next look at a log that is not durable to its end.
+/// How long the follower waits before it checks again whether its log is durable up to the log end offset.
 const DURABLE_PAUSE_MS: i64 = 5;
 /// The last epoch of an empty log.
 const NO_EPOCH: i32 = -1;
@@ -24,21 +24,20 @@ const NO_EPOCH: i32 = -1;
 pub(crate) enum PartitionFetchResponse {
     Records {
         records: Bytes,
-        /// The answer in which `records` lie, with those of other partitions. Without it, the log copies the records.
+        /// The whole response frame, of which `records` is a slice. If it is `None`, the log copies the records.
         frame: Option<Bytes>,
         high_watermark: i64,
         log_start: i64,
-        /// The leader has every tombstone and marker from this offset on.
+        /// The leader's cleaner has removed no tombstone and no transaction marker from this offset on.
         purged_end: Option<i64>,
     },
-    /// The logs diverge. Has the leader's newest epoch that is not above the follower's last one, and the end of that
-    /// epoch.
+    /// The logs diverge. Contains the leader's newest epoch that is not above the follower's last epoch, and its end offset.
     Diverging(EpochEnd),
     OutOfRange,
     /// The leader has these records only in the tier.
     Tiered,
-    /// The follower's log ends with records in an accepted gap of the leader, which begins at this offset. The leader's
-    /// stand-in would not end the transactions that these records open.
+    /// The follower's log ends within a gap of the leader's log whose loss the operator has accepted. The follower must not keep
+    /// its records there: they may open transactions for which the leader has no marker.
     WithinGap {
         gap_start: i64,
         log_start: i64,
@@ -47,8 +46,9 @@ pub(crate) enum PartitionFetchResponse {
 }
 
 impl PartitionFetchResponse {
-    /// Drops the batches from the first gap on that a follower at `offset` must not pass. Returns that gap if nothing is left.
-    /// With `stops_at_front`, the follower does not begin anew behind a gap either.
+    /// Removes the batches at and after the first of the leader's gaps that a follower at `offset` must not skip. Returns that gap
+    /// if no batch remains. With `stops_at_front`, the follower also does not restart its log after a gap at the start of the
+    /// leader's log.
     pub(crate) fn stop_at_gap<'a>(
         &mut self,
         gaps: &'a [LogGap],
@@ -74,7 +74,7 @@ impl PartitionFetchResponse {
     }
 }
 
-/// Work that remains after a response was applied.
+/// The work that remains after a fetch response was applied.
 #[derive(Debug, Default)]
 pub(crate) struct AppliedFetch {
     /// Position in the write-ahead log that makes the appended records durable.
@@ -108,7 +108,8 @@ impl<E: Env> HostedPartition<E> {
         Some(FollowerGaps { deleted_to: self.log.deleted_to(), end })
     }
 
-    /// Checks that this replica may serve a consumer from `offset`. The leader may have the records that a follower lacks.
+    /// Checks that this replica may serve a consumer from `offset`. A follower with a gap at or after `offset` may not, because the
+    /// leader may have the missing records.
     pub(crate) fn check_serves(&self, offset: i64) -> Result<(), ErrorCode> {
         self.check_replica()?;
         if !self.is_leader() && self.own_gaps().is_some_and(|gaps| offset < gaps.end) {
@@ -121,7 +122,8 @@ impl<E: Env> HostedPartition<E> {
     pub(crate) fn pauses_until(&self, now_ms: i64) -> Option<i64> {
         match &*self.replica.role.lock() {
             ReplicaRole::Follower(follower) if follower.leader() >= 0 => {
-                // Otherwise the log has records that are not durable yet, for example those of a former leader.
+                // Without a deadline, the follower waits for records that are not durable yet, such as those it appended as a
+                // leader.
                 Some(follower.deadline_ms().unwrap_or(now_ms + DURABLE_PAUSE_MS))
             }
             _ => None,
@@ -167,17 +169,18 @@ impl<E: Env> HostedPartition<E> {
                 return Err(error);
             }
             follower.handle(now_ms, &self.bounds(), FollowerEvent::Unreachable, &mut Vec::new());
-            // A full disk takes no records until the leader's deletion has made room.
+            // On a full disk the append fails. Go on anyway, because raising the log start offset frees space.
             if !(frees_space && error.kafka_code() == ErrorCode::KafkaStorageError) {
                 return Err(error);
             }
         }
         if let LeaderResponse::Records { log_start, .. } = answer {
-            // Missing files are no reason to delete records.
+            // The leader's log may start late only because it has lost files. Follow only what it has really deleted.
             let deleted_to = LogGap::deleted_to(gaps, log_start);
             let own = self.log.deleted_to();
             self.log.forget_deleted(deleted_to.min(own).min(bounds.log_start));
-            // A deletion within a gap moves no offset, but it must be durable before the files come back.
+            // A deletion that ends within a gap changes no offset of this log. It must be stored nevertheless, or the deleted
+            // records would reappear when the missing files are restored.
             let is_in_gap = is_current && own < bounds.log_start && taken.cut.is_none();
             if is_in_gap || matches!(taken.cut, Some(Cut::LogStart(_))) {
                 taken.cut = (deleted_to > own).then_some(Cut::LogStart(deleted_to));
@@ -193,7 +196,7 @@ impl<E: Env> HostedPartition<E> {
         Ok(taken)
     }
 
-    /// Applies the bounds of the leader's log with its `gaps`, requested by [`AppliedFetch::asks_for_bounds`].
+    /// Applies the start and end offset of the leader's log, which [`AppliedFetch::asks_for_bounds`] has asked for.
     pub(crate) fn take_bounds(
         &self,
         leader_epoch: i32,
@@ -212,21 +215,23 @@ impl<E: Env> HostedPartition<E> {
             }
             self.log.settle_start(log_start);
         }
-        // If the leader lacks the missing records too, the log need not be cut. The next fetch uses its new bounds.
+        // If the leader lacks the missing records too, this log's own bounds have just changed and no truncation is needed. The
+        // follower then backs off, and fetches again with its new bounds.
         let event = match lacks() == lacked {
             true => FollowerEvent::Bounds { leader_epoch, log_start, log_end },
             false => FollowerEvent::Unreachable,
         };
         follower.handle(now_ms, &self.bounds(), event, &mut actions);
-        // A leader of an earlier release admits the replica at its next fetch, so a deletion must end the gaps before that.
-        // No record goes yet, because the leader has not compared the logs.
+        // A leader of an earlier release adds this replica to the ISR at its next fetch. So if the leader has deleted the records
+        // of the gaps, that deletion must be stored here first. It stops at the local log start offset and removes no record,
+        // because the leader has not yet checked this log for divergence.
         let deleted_to = LogGap::deleted_to(gaps, log_start).min(self.log.offsets().log_start);
         let ends_gaps = self.log.missing() != lacked.0 && self.log.deleted_to() < deleted_to;
         actions.into_iter().find_map(cut_of).or(ends_gaps.then_some(Cut::LogStart(deleted_to)))
     }
 
-    /// Carries out a cut that the follower asked for in `epoch`, beside a leader with these `gaps`. Blocks, as it reads and
-    /// deletes files. Returns the position in the write-ahead log to wait for.
+    /// Carries out a change that the follower asked for in `epoch`. `gaps` are those of the leader's log. Blocks, because it reads
+    /// and deletes files. Returns the position in the write-ahead log to wait for.
     pub(crate) fn cut(&self, epoch: i32, cut: Cut, gaps: &[LogGap]) -> Result<u64, LogError> {
         let partition = self.log.id();
         match cut {
@@ -253,7 +258,8 @@ impl<E: Env> HostedPartition<E> {
                     name: "log_restart", %partition, at, epoch, is_copy = self.log.is_copy(),
                     "restarted the replica's log at the start of the leader's log"
                 );
-                // The leader has not deleted the records in a gap at its front, so these may be their only copy.
+                // If the leader's log starts with a gap, those records were lost, not deleted. This replica may have their only
+                // copy, so it saves them in a `-stray` folder.
                 self.log.copy_aside(LogGap::deleted_to(gaps, at)..at)?;
                 self.log.restart_following(epoch, at)
             }
@@ -269,7 +275,7 @@ impl<E: Env> HostedPartition<E> {
         self.as_follower(epoch, now_ms, FollowerEvent::Done);
     }
 
-    /// Tells the follower that its cut in `epoch` has failed.
+    /// Tells the follower's state machine that the [`LogChange`] that it asked for in `epoch` has failed.
     pub(crate) fn cut_failed(&self, epoch: i32, now_ms: i64) {
         self.as_follower(epoch, now_ms, FollowerEvent::CutFailed);
     }
@@ -303,7 +309,8 @@ impl<E: Env> HostedPartition<E> {
             PartitionFetchResponse::WithinGap { gap_start, log_start } => {
                 answer_within_gap(*gap_start, *log_start, own)
             }
-            // The records behind this log's gap may be the only good copy of those that the leader lacks.
+            // Do not truncate to this log's gap: the records after the gap may be the only good copy of records that the leader
+            // lacks.
             PartitionFetchResponse::Records { log_start, purged_end, .. }
                 if self.log.missing().is_some()
                     && (*purged_end == Some(ottla_log::PURGED_AND_DAMAGED)
@@ -311,7 +318,7 @@ impl<E: Env> HostedPartition<E> {
             {
                 LeaderResponse::Refused
             }
-            // The leader has the offset at which the log's first gap begins, so the log is cut back to it.
+            // The leader has the records from this log's first gap on. Truncate to the gap, so that they are fetched again.
             PartitionFetchResponse::Records { .. } if self.log.missing().is_some() => {
                 let gap = EpochEnd { epoch: 0, end_offset: own.log_end };
                 match own.log_start < own.log_end {
@@ -355,8 +362,8 @@ impl<E: Env> HostedPartition<E> {
         }
     }
 
-    /// The offset at which a log begins anew that has a gap at its front. A restart says that all records before it are
-    /// deleted, and the tiered ones are not.
+    /// The offset at which a log restarts if it begins with a gap. A restart declares all earlier records deleted, so it must not
+    /// lie above records that are still in the tier.
     fn start_of_anew(&self, own: &LogBounds) -> i64 {
         let offsets = self.log.offsets();
         if offsets.has_tiered() { offsets.earliest.min(own.log_end) } else { own.log_end }
@@ -407,7 +414,8 @@ impl<E: Env> HostedPartition<E> {
     fn bounds(&self) -> LogBounds {
         let offsets = self.log.offsets();
         if offsets.log_start > 0 && self.log.has_unproven_start() {
-            // The leader may have records below this log's start, so the replica must not count as having them.
+            // The log's files were moved or restored, and the leader may have records below their first offset. Report an empty
+            // log, so that the leader does not assume that this replica has those records.
             return LogBounds {
                 log_start: 0,
                 high_watermark: 0,
@@ -417,7 +425,7 @@ impl<E: Env> HostedPartition<E> {
             };
         }
         if let Some(missing) = self.log.missing() {
-            // The leader counts on every record below the fetch offset, so the log ends at its first gap.
+            // The leader assumes that a follower has every record below its fetch offset. So report the first gap as the log's end.
             return LogBounds {
                 log_start: offsets.log_start.min(missing.start),
                 high_watermark: offsets.high_watermark.min(missing.start),
@@ -473,7 +481,8 @@ pub(crate) fn found_error(code: ErrorCode) -> PartitionFetchResponse {
     }
 }
 
-/// A log that ends within an accepted gap of its leader is cut back to the gap's start, or begins anew if nothing would be left.
+/// The response for a follower whose log ends within an accepted gap of the leader. The follower truncates to the start of the gap,
+/// or restarts its log if no record would remain.
 fn answer_within_gap(gap_start: i64, log_start: i64, own: &LogBounds) -> LeaderResponse {
     let gap = EpochEnd { epoch: 0, end_offset: gap_start };
     match own.log_start < own.log_end.min(gap_start) {

@@ -1,5 +1,7 @@
-//! A leader names the gaps of its log in each response to a follower, which stops before them and deletes nothing because of
-//! them (ADR 25). A follower names its own in its requests. This module converts between them and their fields of Fetch.
+//! Converts between the gaps of a log (offsets whose files are missing) and the tagged fields of Fetch that carry them.
+//!
+//! A leader lists its gaps in each response to a follower. The follower stops fetching before such a gap, and deletes nothing
+//! because of it (ADR 25). A follower reports its own gaps in its requests.
 
 use ottla_protocol::private_fields::{GapsOfFollower, LeaderGap};
 use ottla_protocol::{Encoder, RawTaggedField};
@@ -7,7 +9,7 @@ use ottla_replica::leader::FollowerGaps;
 
 use crate::log::LogGap;
 
-/// Writes the field.
+/// Writes the tagged field with the leader's gaps.
 pub(crate) fn write(encoder: &mut Encoder, gaps: &[LogGap]) {
     let named = |gap: &LogGap| LeaderGap {
         start: gap.offsets.start,
@@ -35,7 +37,7 @@ pub(crate) fn of_follower(gaps: FollowerGaps) -> RawTaggedField {
     GapsOfFollower { deleted_to: gaps.deleted_to, end: gaps.end }.field()
 }
 
-/// Reads [`of_follower`].
+/// Reads the field that [`of_follower`] has built.
 pub(crate) fn read_follower(fields: &[RawTaggedField]) -> Option<FollowerGaps> {
     let GapsOfFollower { deleted_to, end } = GapsOfFollower::among(fields)?;
     Some(FollowerGaps { deleted_to, end })

@@ -33,7 +33,7 @@ pub(crate) struct TopicSettings {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Term {
     pub(crate) epoch: i32,
-    /// There are followers, so that their positions determine which records are committed.
+    /// Whether the partition has followers. If so, their fetch offsets determine which records are committed.
     pub(crate) with_others: bool,
 }
 
@@ -131,8 +131,8 @@ impl<E: Env> HostedPartition<E> {
         self.replica.has_enough_in_sync()
     }
 
-    /// Whether this node leads, and knows how far earlier leaders have committed. Until then its high watermark
-    /// may be lower than one that consumers have already seen.
+    /// Whether this node is the leader, and its high watermark has reached all that earlier leaders may have committed. Until then
+    /// the high watermark may be lower than one that consumers have already seen.
     pub(crate) fn knows_committed_end(&self) -> bool {
         match &*self.replica.role.lock() {
             ReplicaRole::Leader(leader) => leader.knows_committed_end(),
@@ -141,9 +141,8 @@ impl<E: Env> HostedPartition<E> {
         }
     }
 
-    /// Waits until the record at `offset`, appended in `epoch`, is committed: on stable storage of all in-sync
-    /// replicas. The caller must have appended and written it. If the disk fails, the wait ends when this node
-    /// notices.
+    /// Waits until the record at `offset`, appended in `epoch`, is committed: on stable storage of all in-sync replicas. The caller
+    /// must have appended the record and started the write. If the disk fails, the wait ends when this node notices the failure.
     pub(crate) async fn committed(&self, epoch: i32, offset: i64) -> Result<(), ErrorCode> {
         let ticket = Ticket::new(1, Arc::new(Notify::new()));
         self.await_commit(epoch, offset, &ticket, 0);
@@ -164,7 +163,8 @@ impl<E: Env> HostedPartition<E> {
         }
     }
 
-    /// Adds the followers that have advanced since the last look, and reports the stalls that have ended.
+    /// The first phase of the slow-replica check. Adds the followers that have advanced since the last check to `advancing`, and
+    /// reports the stalls that have ended to the node's record of slow brokers.
     pub(crate) fn prepare_look(&self, look: DelayLook<'_>, advancing: &mut BTreeSet<i32>) {
         let node_wide = &self.replica.node_wide;
         let look = DelayLook { is_lag_expected: self.is_lag_expected(), ..look };
@@ -178,9 +178,9 @@ impl<E: Env> HostedPartition<E> {
         self.is_reassigning() || self.sends_throttled() || self.fetches_throttled()
     }
 
-    /// Lets the leader judge the delays of its replicas, and asks for another look if it needs one.
+    /// Lets the leader check whether a replica delays commits, and schedules another check if one is needed.
     pub(crate) fn look(&self, look: DelayLook<'_>) {
-        // First, so that a wait that begins during this look asks for the next one.
+        // Clear the flag first, so that a request that begins to wait during this check schedules the next check.
         self.replica.is_watched.store(false, Ordering::SeqCst);
         let is_awaited = self.replica.commits.is_awaited();
         let look = DelayLook { is_awaited, is_lag_expected: self.is_lag_expected(), ..look };
@@ -195,7 +195,7 @@ impl<E: Env> HostedPartition<E> {
             }
             is_changing = leader.isr().is_pending();
         });
-        // A wait that the removal of a follower ends was a wait for that follower.
+        // The ISR is about to change. If a follower's removal completes pending requests, their delay must be attributed to it.
         if is_changing {
             self.note_slowest_replica();
         }
@@ -286,7 +286,7 @@ impl<E: Env> HostedPartition<E> {
         {
             return Ok(false);
         }
-        // First, so that no more records of clients are appended.
+        // This comes first, so that no more records of clients are appended.
         self.log.follow(epoch);
         self.log.set_replicated(true)?;
         replica.publish_role(epoch, RoleKind::Follower);
@@ -341,8 +341,8 @@ impl<E: Env> HostedPartition<E> {
         self.watchers().wake_all();
     }
 
-    /// Checks that a broker that fetches as a follower is one. `in_epoch` means that its request had a leader epoch.
-    /// Then an unknown replica may come from a reassignment that this node has not seen yet.
+    /// Checks that a broker that fetches as a follower has a replica of this partition. `in_epoch` means that its request had a
+    /// leader epoch. In that case an unknown replica may come from a reassignment that this node has not seen yet.
     pub(crate) fn judge(
         &self,
         replica: i32,
@@ -412,7 +412,7 @@ impl<E: Env> HostedPartition<E> {
         }
     }
 
-    /// Reads from the leader's machine. `None` unless this node is a leader with followers.
+    /// Calls `read` with the leader's state machine. `None` unless this node is a leader with followers.
     pub(crate) fn with_leader<T>(&self, look: impl FnOnce(&Leader) -> T) -> Option<T> {
         match &*self.replica.role.lock() {
             ReplicaRole::Leader(leader) => Some(look(leader)),

@@ -11,7 +11,7 @@ use super::replica::ReplicaRole;
 use crate::log::{self, LogError, ProgressListener};
 
 impl<E: Env> HostedPartition<E> {
-    /// Makes this partition, a copy, follow this node's own replica.
+    /// Makes this partition, which is the future replica of a move, follow the current replica on this node.
     pub(crate) fn follow_here(&self, me: i32, epoch: i32) -> Result<(), LogError> {
         self.follow(me, epoch).map(|_is_new| ())
     }
@@ -24,8 +24,8 @@ impl<E: Env> HostedPartition<E> {
         }
     }
 
-    /// Returns the same replica with `copy` as its log. Its role and the requests that wait for it stay. Also returns
-    /// the position in the write-ahead log from which on later starts use the copy.
+    /// Returns the same replica with `copy` as its log. The replica keeps its role and its waiting requests. Also returns a
+    /// position in the write-ahead log: once that is durable, a restarted node uses the copy.
     pub(super) fn moved_to(
         &self,
         copy: &Arc<log::PartitionLog<E>>,

@@ -1,5 +1,5 @@
-//! Finds the next record that a consumer at some offset would get, with its timestamp. Passes over deleted and aborted
-//! records, and over markers. Reads the disk.
+//! Finds the next record that a consumer at some offset would get, and its timestamp, from which its lag in seconds follows. Skips
+//! deleted records, aborted records and transaction markers. Reads from the disk.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use super::replica_context::PartitionKey;
 use crate::log::ReadOptions;
 use crate::tier::TierRead;
 
-/// Limit for the remembered searches of one generation.
+/// Limit for the cached searches in each of the cache's two maps.
 const REMEMBERED_MAX: usize = 128 << 10;
 /// The first read is small, because it usually finds the record. Each further one is twice as large.
 const READ_BYTES_MIN: usize = 1024;
@@ -20,28 +20,30 @@ const READ_BYTES_MAX: usize = 1 << 20;
 /// Limit for a decompressed batch.
 const UNPACKED_BYTES_MAX: usize = 8 << 20;
 
-/// Remembers searches, so that a group that stands still costs one read.
+/// Caches the searches, so that a group whose offset does not move costs only one read.
 #[derive(Default)]
 pub(crate) struct RecordTimes {
     newer: RememberedSearches,
     older: RememberedSearches,
 }
 
-/// By partition, leader epoch and offset: an unclean election may give an offset to another record.
+/// The key is partition, leader epoch and offset. It has the epoch because an unclean election may reuse an offset for another
+/// record.
 type RememberedSearches = BTreeMap<(PartitionKey, i32, i64), NextSearch>;
 
 #[derive(Clone, Copy)]
 struct NextSearch {
-    /// The search has passed over all offsets below.
+    /// No record below this offset qualifies.
     offset: i64,
     /// The timestamp of the record at `offset`, if the search has found one there.
     timestamp: Option<i64>,
-    /// The record counts up to this high watermark. Beyond that, its transaction may have been aborted.
+    /// The result is valid while the high watermark is at most this. After that, the record's open transaction may have been
+    /// aborted.
     holds_to: i64,
 }
 
 impl RecordTimes {
-    /// `None` if the log cannot be read, or if `may_read` ends the search. The next call goes on from there.
+    /// `None` if the log cannot be read, or if `may_read` interrupts the search. The next call resumes the search.
     pub(crate) fn find<E: Env>(
         &mut self,
         partition: &HostedPartition<E>,
@@ -75,7 +77,8 @@ impl RecordTimes {
     }
 }
 
-/// The offset and the timestamp of the first record in one read. Without one, the offset behind the read.
+/// Reads once, and returns the offset and the timestamp of the first record that a consumer would get. If there is none, returns
+/// the offset after the batches that were read.
 fn read<E: Env>(
     partition: &HostedPartition<E>,
     from: i64,

@@ -8,9 +8,8 @@
 //! that does not know the producer would even accept the second batch, and reject the first when it is retried. With
 //! the same error for both, the producer retries both in order.
 //!
-//! Limits: the [`KEPT_MAX`] newest rejections, each for [`KEPT_FOR`] after its last retry. That is longer than a
-//! client waits between retries. Later batches do not prolong it. When all have expired, producing costs nothing
-//! extra.
+//! Only the [`KEPT_MAX`] newest rejections are kept, each for [`KEPT_FOR`] after the batch's last retry, which is longer than a
+//! client waits between retries. Later batches do not extend that time. When all have expired, producing costs nothing extra.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -51,7 +50,7 @@ struct Refused {
 /// The rejected batches of this node.
 #[derive(Default)]
 pub(crate) struct Refusals {
-    /// Whether there are any, so that other requests need no lock.
+    /// Whether any rejection is remembered. If not, Produce takes no lock.
     any: AtomicBool,
     known: Mutex<KnownRefusals>,
 }
@@ -120,7 +119,7 @@ impl Refusals {
                     known.remove(&oldest);
                 }
                 let (epoch, sequence) = (batch.producer_epoch, batch.base_sequence);
-                // A name that shares the request's memory would keep all of its records.
+                // Copy the name: a slice of the request would keep the whole request in memory.
                 let place = ProducerPartition { topic: place.topic.detach(), ..place };
                 known.insert(place, Refused { epoch, sequence, end, code, at: now });
             }
@@ -155,7 +154,7 @@ impl Refusals {
         is_before(refused.sequence, batch.base_sequence).then_some(refused.code)
     }
 
-    /// Notes that a batch was appended. The next rejected one must come after it.
+    /// Notes that a batch was appended. If later batches were rejected too, the first of them is now the one to wait for.
     pub(crate) fn appended(&self, place: &ProducerPartition, batch: &BatchHeader) {
         let mut known = self.known.lock();
         let Some(refused) = known.by_place.get_mut(place) else { return };

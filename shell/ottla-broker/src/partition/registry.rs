@@ -32,7 +32,8 @@ use reach::Reach;
 pub(crate) struct HostedTopic<E: Env> {
     pub(crate) name: Str,
     pub(crate) id: Uuid,
-    /// Only brokers write to this topic, or it has a validation. One flag, so that Produce tests only one.
+    /// Whether Produce needs extra checks: the topic is internal, or it validates its records against schemas. This is one flag, so
+    /// that other topics pay for only one test.
     pub(crate) is_guarded: bool,
     pub(crate) validation: Option<Arc<TopicValidation>>,
     pub(crate) meters: Arc<TopicMeters>,
@@ -82,12 +83,12 @@ pub(crate) struct PartitionRegistry<E: Env> {
     data_dirs: DataDirs<E>,
     node_wide: Arc<ReplicaContext<E>>,
     topics: RwLock<HostedTopics<E>>,
-    /// Held during a change of the partitions, or of the log behind one.
+    /// Held while partitions are added or removed, or while the log of one is replaced.
     changing: Mutex<()>,
     /// Replicas that are being moved to another data directory, with that directory.
     bound_for: Mutex<BTreeMap<PartitionKey, Uuid>>,
     reach: Mutex<Reach>,
-    /// Changes when a move has replaced the log of a replica. No new image of the metadata follows that.
+    /// Signals that a move between data directories has replaced the log of a replica. No metadata change announces that.
     swaps: watch::Sender<()>,
 }
 
@@ -137,8 +138,8 @@ impl<E: Env> PartitionRegistry<E> {
         self.topic(topic)?.partition(index).cloned()
     }
 
-    /// Whether this is still the log of its replica. After a move to another data directory, the old log goes on
-    /// reporting the replica's role and epoch.
+    /// Whether `partition` still has the replica's current log. Its role and epoch do not tell: after a move to another data
+    /// directory, the old `HostedPartition` keeps reporting those of the replica.
     pub(crate) fn is_current(&self, partition: &Arc<HostedPartition<E>>) -> bool {
         self.current(partition).is_some_and(|current| Arc::ptr_eq(&current, partition))
     }
@@ -151,7 +152,7 @@ impl<E: Env> PartitionRegistry<E> {
         self.topic_by_id(partition.topic_id())?.partition(partition.index()).cloned()
     }
 
-    /// Tells of each move that has replaced the log of a replica.
+    /// Returns a receiver that is notified whenever a move has replaced the log of a replica.
     pub(crate) fn watch_swaps(&self) -> watch::Receiver<()> {
         self.swaps.subscribe()
     }
@@ -161,8 +162,8 @@ impl<E: Env> PartitionRegistry<E> {
         self.topics.read().by_id.values().cloned().collect()
     }
 
-    /// Gives partitions of a topic the roles that the metadata assigns to this node. Creates or opens their logs, and
-    /// closes replicas that are not on this node. The caller decides about the logs of those. May be repeated.
+    /// Gives partitions of a topic the roles that the metadata assigns to this node. Creates or opens their logs, and closes the
+    /// replicas that no longer belong here. The caller decides whether to delete the logs of closed replicas. Idempotent.
     pub(crate) fn assign(
         &self,
         topic: &image::TopicImage,
@@ -288,7 +289,7 @@ impl<E: Env> PartitionRegistry<E> {
 
     /// Applies changed settings to all partitions of a topic.
     pub(crate) fn configure(&self, topic_id: Uuid, settings: &TopicSettings) {
-        // A copy that replaces its original meanwhile would keep the old settings.
+        // Without this lock, a future replica that replaces the current one right now would keep the old settings.
         let _changing = self.changing.lock();
         let Some(topic) = self.topic_by_id(topic_id) else { return };
         for partition in topic.partitions() {
@@ -300,8 +301,8 @@ impl<E: Env> PartitionRegistry<E> {
         }
     }
 
-    /// Closes the partitions of a deleted topic. Requests that wait for it get an error. The caller decides about the
-    /// logs.
+    /// Closes the partitions of a deleted topic, and fails the requests that wait for them. The caller decides whether to delete
+    /// the logs.
     pub(crate) fn remove_topic(&self, topic_id: Uuid) -> Vec<Assigned<E>> {
         let _changing = self.changing.lock();
         let Some(topic) = self.topics.write().forget(topic_id) else { return Vec::new() };

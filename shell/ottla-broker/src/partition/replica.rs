@@ -80,7 +80,7 @@ pub(crate) struct Replica<E: Env> {
     sends_throttled: AtomicBool,
     fetches_throttled: AtomicBool,
     pub(super) is_reassigning: AtomicBool,
-    /// Whether the next look includes this leader.
+    /// Whether this partition is already in the list for the next slow-replica check.
     pub(super) is_watched: AtomicBool,
     pub(super) whole_copy: WholeCopy,
     pub(super) role: Mutex<ReplicaRole>,
@@ -144,7 +144,7 @@ impl<E: Env> Replica<E> {
         self.has_enough.store(has_enough, Ordering::SeqCst);
     }
 
-    /// Asks for a look at the followers' delays.
+    /// Schedules this partition for the next slow-replica check.
     pub(super) fn watch(&self) {
         if !self.is_watched.load(Ordering::SeqCst) && !self.is_watched.swap(true, Ordering::SeqCst)
         {
@@ -159,7 +159,7 @@ impl<E: Env> Replica<E> {
         }
     }
 
-    /// Carries out the actions of the leader's machine. Call it with the role locked.
+    /// Carries out the actions of the leader's state machine. Call it with the role locked.
     pub(super) fn carry_out(&self, leader: &Leader, actions: &[LeaderAction], raise: &dyn Fn(i64)) {
         self.set_has_enough(leader.has_enough_in_sync());
         for action in actions {

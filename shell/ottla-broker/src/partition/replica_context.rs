@@ -19,7 +19,7 @@ use crate::tier::NodeTier;
 /// A partition: the topic's id and the partition's index.
 pub(crate) type PartitionKey = (Uuid, i32);
 
-/// A limit for replicas that are out of sync.
+/// A rate limit for the replication to replicas that are out of sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReplicationThrottle {
     /// Kafka's throttles, for the replicas that a topic's settings list (KIP-73).
@@ -39,11 +39,12 @@ pub(crate) struct ReplicaContext<E: Env> {
     broker_epoch: AtomicI64,
     proposals: Mutex<BTreeMap<PartitionKey, Proposal>>,
     proposed: Notify,
-    /// Leaders whose replicas the ISR driver must look at, because an acknowledgement waits.
+    /// The partitions that are due for the slow-replica check, because a request waits for a commit or a follower is about to
+    /// rejoin the ISR.
     watched: Mutex<Vec<PartitionKey>>,
     watch_wanted: Notify,
     pub(crate) slow_brokers: Mutex<SlowBrokers>,
-    /// Replicas for which the metadata names another data directory, with their real one.
+    /// The replicas for which the metadata names the wrong data directory, each with the directory that really has it.
     misplaced: Mutex<BTreeMap<PartitionKey, Uuid>>,
     misplacement_noted: Notify,
     /// Kafka's throttles for records sent to followers, and for fetched ones.
@@ -52,9 +53,9 @@ pub(crate) struct ReplicaContext<E: Env> {
     /// The same for partitions that are being reassigned.
     sending_moves: Mutex<Throttle>,
     fetching_moves: Mutex<Throttle>,
-    /// Empty on a node without a store.
+    /// Empty on a node without tiered storage.
     pub(crate) tier: OnceLock<Arc<NodeTier<E>>>,
-    /// Deleted topics that may have objects in the tier, and no mark there yet.
+    /// Deleted topics that may have objects in the tier, and whose deletion mark is not yet written to the bucket.
     pub(crate) deleted_topics: Mutex<BTreeSet<Uuid>>,
 }
 
@@ -129,7 +130,7 @@ impl<E: Env> ReplicaContext<E> {
         self.proposed.notified().await;
     }
 
-    /// Adds a leader to the next look.
+    /// Schedules a partition for the next slow-replica check.
     pub(super) fn watch(&self, key: PartitionKey) {
         let mut watched = self.watched.lock();
         if watched.is_empty() {
@@ -138,12 +139,12 @@ impl<E: Env> ReplicaContext<E> {
         watched.push(key);
     }
 
-    /// Takes the leaders for a look.
+    /// Removes and returns the partitions that are due for the slow-replica check.
     pub(crate) fn take_watched(&self) -> Vec<PartitionKey> {
         std::mem::take(&mut self.watched.lock())
     }
 
-    /// Waits for a leader that needs a look.
+    /// Waits until a partition is due for the slow-replica check.
     pub(crate) async fn watch_wanted(&self) {
         self.watch_wanted.notified().await;
     }
@@ -159,7 +160,7 @@ impl<E: Env> ReplicaContext<E> {
         slow.collect()
     }
 
-    /// Milliseconds until more records may pass a throttle.
+    /// Milliseconds until a throttle allows more records. `None` if it allows them now.
     pub(crate) fn throttled_for(&self, kind: ReplicationThrottle) -> Option<i64> {
         let config = self.config.get();
         let rate = match kind {
@@ -192,19 +193,19 @@ impl<E: Env> ReplicaContext<E> {
         self.misplacement_noted.notify_one();
     }
 
-    /// Takes all replicas that must be reported to the controller.
+    /// Removes and returns the replicas whose data directory must be reported to the controller.
     pub(crate) fn take_misplaced(&self) -> BTreeMap<PartitionKey, Uuid> {
         std::mem::take(&mut self.misplaced.lock())
     }
 
-    /// Returns replicas whose report failed. Newer entries take precedence.
+    /// Queues replicas again after their report has failed. Newer entries take precedence.
     pub(crate) fn put_back(&self, mut misplaced: BTreeMap<PartitionKey, Uuid>) {
         let mut known = self.misplaced.lock();
         misplaced.append(&mut known);
         *known = misplaced;
     }
 
-    /// Waits for a replica that must be reported.
+    /// Waits until the data directory of a replica must be reported.
     pub(crate) async fn misplaced(&self) {
         self.misplacement_noted.notified().await;
     }

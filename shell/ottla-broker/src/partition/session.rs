@@ -24,8 +24,8 @@ const KEPT_MIN: Duration = Duration::from_secs(120);
 const SESSIONS_BYTES_MAX: usize = 128 << 20;
 /// Memory of one partition in a session, without its topic's name: the entry, its hash and its index.
 const ENTRY_BYTES: usize = size_of::<(InterestKey, Interest, [usize; 3])>();
-/// A session may have this many partitions that its client cannot read, or as many as it can read. Topics come and go
-/// while a client runs.
+/// A session may have this many partitions that its client cannot read, or as many as it has readable ones if that is more. Some
+/// are normal, because topics are created and deleted while a client runs.
 const UNREADABLE_MAX: usize = 100;
 /// The id that means no session.
 pub(crate) const NO_SESSION: i32 = 0;
@@ -42,7 +42,7 @@ pub(crate) struct InterestKey {
     pub(crate) partition: i32,
 }
 
-/// A client's request for one partition.
+/// What a client requests of one partition, and what it was last sent. Kafka's class has the same name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Interest {
     pub(crate) fetch_offset: i64,
@@ -70,8 +70,9 @@ pub(crate) struct SentOffsets {
 /// All partitions that a client reads, in the order of its request.
 pub(crate) type Interests = IndexMap<InterestKey, Interest>;
 
-/// Counts the partitions of an answer that do not exist, or that the client may not read. A session cannot drop single
-/// ones, because its client would wait for them for ever. So the node keeps no session that mostly has such partitions.
+/// Counts the partitions of a response that do not exist, or that the client may not read. The broker cannot remove single
+/// partitions from a session, because the client would wait for them forever. Instead it closes a session that consists mostly of
+/// such partitions.
 #[derive(Debug, Default)]
 pub(crate) struct UnreadablePartitions {
     unknown: usize,
@@ -109,11 +110,11 @@ pub(crate) struct SessionRequest {
     pub(crate) forgotten: Vec<InterestKey>,
 }
 
-/// The partitions to answer for, and the kind of request.
+/// The partitions that a fetch reads, and its relation to a fetch session. Kafka's interface has the same name.
 pub(crate) enum Turn {
     /// A request without a session.
     Alone(Interests),
-    /// The first request of a session, if the cache has room for one.
+    /// The first request of a session, which is created if the cache has room. The flag tells whether it names topics by id.
     First(Interests, bool),
     /// A later request of a session.
     Next(Lease),
@@ -127,8 +128,8 @@ impl Turn {
         }
     }
 
-    /// The partition to begin with. It changes, so that a full response does not always leave out the same
-    /// partitions.
+    /// The index of the partition to read first. It rotates, so that responses that reach their size limit do not always omit the
+    /// same partitions.
     pub(crate) fn start(&self) -> usize {
         match self {
             Turn::Alone(_) | Turn::First(..) => 0,
@@ -136,7 +137,7 @@ impl Turn {
         }
     }
 
-    /// The partitions that the client has just left out of its session.
+    /// The partitions that the client has recently removed from its session.
     pub(crate) fn left_out(&self) -> &[LeftOut] {
         match self {
             Turn::Alone(_) | Turn::First(..) => &[],
@@ -157,7 +158,7 @@ pub(crate) struct FetchSession {
     epoch: i32,
     uses_topic_ids: bool,
     pub(crate) interests: Interests,
-    /// Length of the names in `interests`.
+    /// Total length of the topic names in `partitions`.
     names_bytes: usize,
     left_out: LeftOutPartitions,
     /// Index of the partition with which the next response begins.
@@ -226,7 +227,7 @@ impl Drop for Lease {
         slot.size = session.interests.len();
         slot.session = Some(session);
         slots.bytes = slots.bytes - before + bytes;
-        // A session that outgrows the limit evicts no other. Its client asks for a new one.
+        // A session that grows beyond the memory limit is evicted itself, and no other. Its client then asks for a new session.
         if slots.bytes > slots.bytes_max {
             slots.evict(id);
         }
@@ -349,7 +350,7 @@ impl FetchSessions {
         self.slots.lock().capacity = capacity;
     }
 
-    /// The number of sessions that made room for others.
+    /// The number of sessions that were evicted.
     pub(crate) fn evictions(&self) -> u64 {
         self.slots.lock().evictions
     }

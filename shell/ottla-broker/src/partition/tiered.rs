@@ -1,4 +1,4 @@
-//! Reads of a partition that reach into the tier. On a node without a store they fail, and clients retry.
+//! The reads of a partition that may need tiered storage. On a node without an object store they fail with a retriable error.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ impl<E: Env> HostedPartition<E> {
         self.replica.node_wide.tier.get()
     }
 
-    /// Reads below the local start, without waiting.
+    /// Reads records below the local log start offset from the tier's cache. Never waits for the object store.
     pub(crate) fn read_tiered(
         &self,
         from: i64,
@@ -23,7 +23,7 @@ impl<E: Env> HostedPartition<E> {
         self.tier().ok_or(TierDelay::Failed)?.read(&self.log, from, options)
     }
 
-    /// The first offset that is not deleted.
+    /// The log start offset: the first offset that clients can read, from the tier or from the disk.
     pub(crate) fn earliest(&self) -> Result<i64, ErrorCode> {
         if self.log.lacks_start() {
             return Err(ErrorCode::KafkaStorageError);
@@ -31,7 +31,8 @@ impl<E: Env> HostedPartition<E> {
         Ok(self.log.offsets().earliest)
     }
 
-    /// The highest epoch up to `epoch`, and its end. A log that lacks its start in the tier lacks the earlier epochs too.
+    /// The highest leader epoch up to `epoch`, and its end offset. Fails for an epoch that ends in the tier if the log has not
+    /// loaded its state from there yet, because it then does not know those epochs.
     pub(crate) fn end_of_epoch(
         &self,
         epoch: i32,
@@ -44,8 +45,8 @@ impl<E: Env> HostedPartition<E> {
         Ok((found, end))
     }
 
-    /// Finds the first record below `upper` with this timestamp or a later one; without a timestamp, with the largest. Waits
-    /// for the disk and for the store.
+    /// Finds the first record below `upper` whose timestamp is at least `timestamp`, or with `None` the record with the largest
+    /// timestamp. Waits for the disk and for the object store.
     pub(crate) async fn search(
         &self,
         env: &E,
@@ -59,7 +60,7 @@ impl<E: Env> HostedPartition<E> {
                 Some(timestamp) => log.offset_for_timestamp(timestamp, upper),
             });
             let found = found.await.map_err(|_stopped| ErrorCode::KafkaStorageError)?;
-            // Otherwise the first records have left the disk meanwhile.
+            // If the log has tiered records now, its first segments were removed from the disk during the search. Search again.
             if !self.log.offsets().has_tiered() {
                 return found.map_err(|error| error.kafka_code());
             }

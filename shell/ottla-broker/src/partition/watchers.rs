@@ -20,8 +20,8 @@ pub(crate) struct Waiter {
 }
 
 impl Waiter {
-    /// Starts to count again. Call this before reading, and [`Waiter::arrived`] after it with the bytes still
-    /// missing.
+    /// Resets the count of bytes. Call this before reading, and afterwards call [`Waiter::arrived`] with the number of bytes that
+    /// are still missing.
     pub(crate) fn reset(&self) {
         self.expected.store(i64::MAX, Ordering::SeqCst);
         self.arrived.store(0, Ordering::SeqCst);
@@ -53,7 +53,7 @@ impl Waiter {
     }
 }
 
-/// The records that a reader may see.
+/// How far a fetch may read. Kafka's enum has the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sight {
     /// A consumer sees committed records.
@@ -67,7 +67,7 @@ pub(crate) enum Sight {
 pub(crate) struct PartitionWatchers {
     /// Bytes appended since this process began. They are counted before readers can see them.
     appended: AtomicU64,
-    /// Value of `appended` at the last progress. Consumers may not see later bytes yet.
+    /// The value of `appended` when the high watermark last advanced. Consumers may not see later bytes yet.
     visible: AtomicU64,
     waiting: Mutex<Vec<PartitionWatch>>,
     /// Whether `waiting` has entries, so that an append needs no lock if it has none.
@@ -118,7 +118,7 @@ impl PartitionWatchers {
         }
     }
 
-    /// Registers a fetch until the result is dropped. Read after this call, or you may miss progress.
+    /// Registers a fetch until the result is dropped. Read the log only after this call, or an append in between wakes nobody.
     pub(crate) fn watch(self: &Arc<Self>, waiter: &Arc<Waiter>, sight: Sight) -> Registration {
         let reported = match sight {
             Sight::Committed => self.visible.load(Ordering::SeqCst),

@@ -1,5 +1,7 @@
-//! Whether a follower is copying its leader's log from the start. Such a copy has the leader's own records, so holes in a
-//! compacted log do not make it outdated.
+//! Tracks whether a follower is copying its leader's log from the start.
+//!
+//! A follower that extends an old compacted log may have missed tombstones, and holes in the leader's offsets are a sign of that. A
+//! follower that began with an empty log has only the leader's own records, so for it the holes mean nothing.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,14 +14,15 @@ pub(super) struct WholeCopy {
 }
 
 impl WholeCopy {
-    /// Notes the metadata. A copy ends with it too, because a replica may lead before its next response comes.
+    /// Notes whether the metadata has this replica in the ISR. Joining the ISR also ends the copy, because the replica may become
+    /// the leader before its next fetch response.
     pub(super) fn note_in_sync(&self, is_in_sync: bool) {
         self.is_in_sync.store(is_in_sync, Ordering::Relaxed);
         self.is_under_way.fetch_and(!is_in_sync, Ordering::Relaxed);
     }
 
-    /// Notes a response. Returns whether it adds records to a log that is no such copy. The high watermark alone does not
-    /// tell: that of a new leader may be far behind.
+    /// Notes a fetch response. Returns whether it adds records to an old log, as opposed to a copy from the start. The high
+    /// watermark alone cannot tell when a copy has ended, because a new leader's high watermark may lag far behind.
     pub(super) fn extends_old_log(
         &self,
         own: &LogBounds,
@@ -32,7 +35,7 @@ impl WholeCopy {
             self.is_under_way.store(begins, Ordering::Relaxed);
             return false;
         }
-        // A throttled response is empty too.
+        // An empty response alone does not mean that the follower has caught up, because a throttled response is empty too.
         if !has_records && own.log_end == high_watermark {
             self.is_under_way.store(false, Ordering::Relaxed);
         }

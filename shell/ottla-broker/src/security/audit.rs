@@ -16,15 +16,15 @@ use crate::line_limit::LineLimit;
 const WAITING_BYTES_MAX: usize = 8 << 20;
 /// Texts are cut after so many bytes: clients choose them.
 const TEXT_BYTES_MAX: usize = 1024;
-/// Failures in the audit log a second, of logins and of other requests each.
+/// Limit for failures in the audit log per second. Logins and other requests each have this limit.
 const FAILURES_PER_SECOND: u16 = 100;
-/// Lines about rejected clients in the node's own log a second.
+/// Limit for lines about rejected clients in the node's own log per second.
 const COMPLAINTS_PER_SECOND: u16 = 20;
 
 pub(crate) struct AuditLog {
     node_id: i32,
     pub(crate) queues: Vec<Arc<AuditQueue>>,
-    /// Apart from `failures`, so that strangers cannot crowd out the denials of users.
+    /// Separate from `failures`, so that unauthenticated clients cannot crowd out the denials of users.
     failed_logins: LineLimit,
     failures: LineLimit,
     complaints: LineLimit,
@@ -130,7 +130,7 @@ pub(crate) enum AuditDestination {
 /// The lines that wait for one destination.
 pub(crate) struct AuditQueue {
     pub(crate) destination: AuditDestination,
-    /// With the number of events that found no room since the last line.
+    /// The lines, and the number of events that were dropped since the last line because the queue was full.
     lines: Mutex<(String, u64)>,
     /// Bytes that wait or are being written.
     unwritten: watch::Sender<usize>,

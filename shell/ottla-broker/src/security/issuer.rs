@@ -28,13 +28,14 @@ struct KeyFeed {
     pause_min: Duration,
     pause_max: Duration,
     keys: Mutex<Arc<IssuerKeys>>,
-    /// Held during a fetch, so that many logins cause one.
+    /// Held during a fetch of the keys, so that many logins cause only one fetch.
     last: tokio::sync::Mutex<Option<KeyFetch>>,
 }
 
 struct KeyFetch {
     ended_at: MonoTime,
-    /// Doubles with each fetch that brings nothing new, so that strangers cannot make this node flood the issuer.
+    /// The least time until the next fetch. It doubles with each fetch that brings nothing new, so that unauthenticated clients
+    /// cannot make this node flood the issuer.
     pause: Duration,
     fault: Option<String>,
 }
@@ -176,7 +177,8 @@ impl KeyFeed {
     }
 }
 
-/// A wrong file prevents the start. An issuer on the network may start later than this node.
+/// Reads the keys at the start, if they are in a file. A bad file prevents the start. An issuer on the network is not contacted
+/// yet, because it may start later than this node.
 fn first_keys(disk: &impl Disk, url: &IssuerUrl) -> Result<IssuerKeys, String> {
     let IssuerUrl::File(path) = url else { return Ok(IssuerKeys::default()) };
     let keys =

@@ -1,5 +1,5 @@
-//! The certificates of this node's listeners, and its TLS and login towards other nodes. Changed files and settings
-//! hold for new connections. Open connections keep the keys of their handshake.
+//! The certificates of this node's listeners, and the TLS settings and credentials with which it connects to other nodes. Changed
+//! files and settings apply to new connections. Open connections keep the keys of their handshake.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(crate) struct Keyring {
     /// Whether the configuration names peers of that role. A single node starts without a login of its own.
     needs_peer: [bool; 2],
     keys: Mutex<Arc<NodeKeys>>,
-    /// For each listener with SASL. A fault counts only while the listener offers OAUTHBEARER.
+    /// The OAuth issuer of each listener with SASL. An error matters only while the listener offers OAUTHBEARER.
     issuers: BTreeMap<String, Result<TokenIssuer, String>>,
     pub(super) token_keys: TokenKeys,
     /// Held during a refresh, so that older settings never replace newer ones.
@@ -48,7 +48,7 @@ pub(crate) enum PeerRole {
     Controller,
 }
 
-/// Each part has the source that it was made from.
+/// The loaded keys. Each is stored with the settings from which it was made, so that changes can be detected.
 #[derive(Clone)]
 struct NodeKeys {
     listeners: BTreeMap<String, (TlsSettings, Arc<ServerTls>)>,
@@ -65,7 +65,7 @@ struct OwnUser {
 }
 
 impl Keyring {
-    /// Reads the stores. Waits for the disk if there are any.
+    /// Reads the keystores and truststores. Blocks if there are any.
     ///
     /// # Errors
     /// One text for each listener whose settings or stores are wrong.
@@ -117,7 +117,7 @@ impl Keyring {
             || self.peers.iter().any(|peer| peer.protocol != SecurityProtocol::Plaintext)
     }
 
-    /// Takes in changed files and settings. A listener whose new ones are wrong keeps the old ones.
+    /// Reloads changed files and settings. A listener keeps its old keys if the new ones are invalid.
     pub(crate) async fn refresh<E: Env>(
         self: &Arc<Self>,
         env: &E,
@@ -253,7 +253,7 @@ impl Keyring {
         }
     }
 
-    /// Replaces the parts whose source has changed. Returns the faults of those that stay as they were.
+    /// Reloads the keys whose files or settings have changed. Returns the errors of those that could not be reloaded.
     fn load<E: Env>(&self, env: &E, layers: &Layers) -> Vec<String> {
         let mut keys = NodeKeys::clone(&self.keys.lock());
         let mut faults = BTreeMap::new();
@@ -263,7 +263,7 @@ impl Keyring {
             }
         }
         for (at, peer) in self.peers.iter().enumerate() {
-            // The node shows one certificate in both directions.
+            // The node presents the same certificate as a server and as a client, so keep the old one for both.
             if faults.contains_key(&peer.name) {
                 continue;
             }

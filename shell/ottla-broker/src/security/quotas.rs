@@ -1,4 +1,4 @@
-//! The meters of this node's clients. Clients that share a quota share a meter.
+//! Tracks how much of their quotas this node's clients have used. Clients that share a quota share a meter.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,9 +10,9 @@ use ottla_metadata::image::Quotas;
 use ottla_metadata::quota::{self, QuotaKind, QuotaWindow, RateMeter, TokenBucket};
 use parking_lot::Mutex;
 
-/// Limit of meters. Clients choose their ids, so those beyond it share one meter of each kind.
+/// Limit for the number of meters. Clients choose their ids, so all beyond the limit share one meter of each kind.
 const METERS_MAX: usize = 100_000;
-/// Client ids that begin with the same so many bytes share a meter.
+/// Client ids that are equal in this many first bytes share a meter.
 const CLIENT_ID_BYTES_MAX: usize = 256;
 
 /// All meters of a node.
@@ -39,7 +39,7 @@ enum MeterOwner {
     FailuresOf(IpAddr),
     /// `None` stands for all listeners.
     Listener(Option<Arc<str>>),
-    /// All that found the table full.
+    /// All clients that came when the table was full.
     Others,
 }
 
@@ -131,7 +131,7 @@ impl QuotaLedger {
         let mut key = (kind, owner);
         if table.meters.len() >= METERS_MAX && !table.meters.contains_key(&key) {
             match key.1 {
-                // With a shared meter, the failures of strangers would lock users out.
+                // Never share this meter, or the failed logins of an attacker would lock users out.
                 MeterOwner::FailuresOf(_) => {
                     return Allowance { limit, window, meter: Arc::new(Mutex::new(new)) };
                 }
@@ -144,10 +144,10 @@ impl QuotaLedger {
     }
 }
 
-/// A limit with its meter. All methods return the milliseconds that the client has to wait.
+/// A quota with its meter. All methods return the milliseconds that the client has to wait.
 #[derive(Clone)]
 pub(crate) struct Allowance {
-    /// The amount a second.
+    /// The allowed amount per second.
     pub(crate) limit: f64,
     pub(crate) window: QuotaWindow,
     meter: Arc<Mutex<QuotaMeter>>,

@@ -42,14 +42,14 @@ pub(crate) struct LoginRealm<'a, E> {
     pub(crate) keyring: &'a Keyring,
     /// `None` while the node belongs to no cluster.
     pub(crate) image: Option<&'a MetadataImage>,
-    /// Gives an unknown user the same salt each time.
+    /// The secret from which a fake salt is derived, so that an unknown user gets the same salt each time.
     pub(crate) secret: SecretBytes,
 }
 
 impl<E: Env> LoginRealm<'_, E> {
-    /// The keys of a delegation token. An unknown token gets keys that no password fits.
+    /// The SCRAM keys of a delegation token. An unknown token gets fake keys that match no password.
     async fn token_keys(&self, mechanism: ScramMechanism, token_id: &str) -> ScramKeys {
-        // Its salt differs from that of an unknown user of this name. Otherwise the two would tell who exists.
+        // The fake salt must differ from that of an unknown user of this name. Otherwise comparing the two would reveal who exists.
         let secret = SecretBytes([&self.secret.0[..], b"token"].concat());
         let decoy = ScramKeys::decoy(mechanism, &secret, token_id);
         let is_known =
@@ -72,7 +72,8 @@ impl<E: Env> LoginRealm<'_, E> {
         Ok(ProvenUser { name: name.to_owned(), until_ms: Some(token.end_ms()), is_delegated: true })
     }
 
-    /// An unknown user gets keys that no password fits, so that nobody can find out who exists.
+    /// The SCRAM keys of a user. An unknown user gets fake keys that match no password, so that nobody can find out which users
+    /// exist.
     pub(crate) fn scram_keys(
         &self,
         listener: &str,
@@ -81,7 +82,8 @@ impl<E: Env> LoginRealm<'_, E> {
     ) -> ScramKeys {
         let stored = self.image.and_then(|image| users::scram_credential(image, mechanism, user));
         match (self.keyring.own_user(listener, mechanism, user), stored) {
-            // Controllers must elect a leader whatever their metadata says: it may be missing or old.
+            // Between controllers the configured credentials take precedence. They must be able to elect a leader even if their
+            // metadata is missing or old.
             (Some((PeerRole::Controller, keys)), _) | (_, Some(keys)) | (Some((_, keys)), None) => {
                 keys
             }
@@ -262,7 +264,7 @@ impl SaslSession {
         message: &[u8],
     ) -> Result<ProvenUser, LoginRefusal> {
         let login = PlainLogin::parse(message)?;
-        // A change of the configuration is checked before it is stored, so this has users.
+        // This cannot fail, because a change of the configuration is checked before it is stored.
         let users = users::plain_users(realm.config, &self.listener).ok();
         let password = users.as_ref().and_then(|users| users.password(login.user));
         login.check(password)?;

@@ -8,7 +8,7 @@ use ottla_sasl::delegation::TokenHmac;
 use ottla_sasl::scram::{ScramKeys, ScramMechanism};
 use tokio::sync::Mutex;
 
-/// A full table starts anew.
+/// Limit for cached keys. The cache is cleared when it is full.
 const KEYS_MAX: usize = 4096;
 
 /// The lock is held while keys are computed, so that logins use at most one processor for it.

@@ -1,5 +1,4 @@
-//! The users of a node and their passwords. PLAIN users stand in the configuration, SCRAM users in the cluster's
-//! metadata.
+//! The users of a node and their passwords. PLAIN users are in the configuration, SCRAM users in the cluster's metadata.
 
 use ottla_config::providers::NO_USERS;
 use ottla_config::{BrokerConfig, ConfigError, NodeListener};
@@ -11,7 +10,7 @@ use ottla_protocol::messages::UserScramCredentialRecord;
 use ottla_sasl::jaas::{self, LoginModule};
 use ottla_sasl::scram::{ITERATIONS, ScramKeys, ScramMechanism, SecretBytes};
 
-/// The mechanism whose users stand in the configuration.
+/// The mechanism whose users are in the configuration.
 pub(crate) const PLAIN: &str = "PLAIN";
 /// Length of the salts that Kafka's tools make.
 const SALT_BYTES: usize = 25;
@@ -82,7 +81,7 @@ pub(crate) fn new_keys<E: Env>(env: &E, mechanism: ScramMechanism, password: &st
 /// The records of the SCRAM users with which a new cluster begins.
 pub(crate) fn first_records<E: Env>(env: &E, config: &BrokerConfig) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
-    // The start of the node has checked them.
+    // Errors are ignored, because the start of the node has checked these users.
     for (user, password) in first_users(config).iter().flat_map(LoginModule::users) {
         records.extend(ScramMechanism::ALL.map(|mechanism| {
             let keys = new_keys(env, mechanism, password);

@@ -12,7 +12,7 @@ const BYTES_MAX: usize = 256 << 10;
 const LABELS_MAX: usize = 12;
 /// Memory of a series or a label besides its text.
 const ENTRY_BYTES: usize = 96;
-/// The broker sets these labels, and Prometheus the others. A client cannot.
+/// The broker sets these labels, and Prometheus sets `TARGET_LABELS`. A client cannot set either.
 const OWN_LABELS: [&str; 5] =
     ["client_id", "client_instance_id", "client_software_name", "client_software_version", "user"];
 const TARGET_LABELS: [&str; 2] = ["job", "instance"];
@@ -35,7 +35,7 @@ type SeriesLabels = Vec<(String, String)>;
 /// One push of a client.
 #[derive(Default)]
 pub(crate) struct ClientReport {
-    /// Of all its series.
+    /// The labels that all its series have.
     pub(crate) labels: SeriesLabels,
     pub(crate) series: BTreeMap<(String, SeriesLabels), f64>,
     pub(super) bytes: usize,

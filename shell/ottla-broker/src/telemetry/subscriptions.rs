@@ -95,7 +95,7 @@ fn compile(settings: &BTreeMap<String, String>) -> Option<MetricsSubscription> {
     })
 }
 
-/// The sum of the subscriptions that select a client.
+/// What a client must push: the union of the subscriptions that match it.
 pub(crate) struct PushTerms {
     /// The same on every node, so that a client can go on with another broker.
     pub(crate) id: i32,

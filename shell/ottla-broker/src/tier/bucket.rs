@@ -19,7 +19,7 @@ pub(crate) struct TierBucket<E: Env> {
     env: E,
     pub(crate) store: Arc<dyn Store>,
     pub(crate) config: ConfigCell,
-    /// The cause, while the last call has failed.
+    /// The error of the last call, if that call failed.
     pub(crate) fault: Mutex<Option<String>>,
     pub(crate) requests: AtomicU64,
     pub(crate) failures: AtomicU64,
@@ -33,7 +33,7 @@ pub(crate) struct TierBucket<E: Env> {
 pub(crate) enum TierFault {
     /// The store says that it has no such object.
     Missing(String),
-    /// The object has other bytes than were uploaded.
+    /// The object's bytes differ from those that were uploaded.
     Damaged(String),
     Failed(String),
 }
@@ -117,8 +117,8 @@ impl<E: Env> TierBucket<E> {
         Ok(bytes)
     }
 
-    /// Waits until the quota allows a reader's download of `bytes`. The node's own reads are exempt: uploads and removals need
-    /// them, and the disk would fill.
+    /// Waits until the quota allows a reader's download of `bytes`. The node's own downloads are exempt: uploads and local
+    /// retention depend on them, so throttling them would fill the disk.
     pub(super) async fn pace_download(&self, bytes: usize) {
         self.pace(&self.downloading, |config| config.get().remote.fetch_bytes_per_second, bytes)
             .await;
@@ -159,6 +159,6 @@ impl TierFault {
 }
 
 const CALL_MAX: Duration = Duration::from_secs(30);
-/// A call gets a second more for so many bytes.
+/// A call's time limit grows by one second for each such number of bytes.
 const BYTES_PER_SECOND_MIN: usize = 64 << 10;
 pub(crate) const PAGE_NAMES: usize = 1000;

@@ -1,7 +1,7 @@
-//! The chunks and indexes that readers of the tier use, and the loads that bring them.
+//! The cache of the chunks and indexes that were downloaded from the tier, and the downloads ("loads") in progress.
 //!
-//! Readers of one thing share one load. A load reserves its memory before its request, and the reservation lasts until the
-//! last response with these bytes is sent. A failure is kept only for a pause.
+//! Readers of the same chunk or index share one load. A load reserves its memory before it sends its request, and the reservation
+//! lasts until the last response with these bytes is sent. A failure is cached only briefly, as a backoff.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub(crate) struct TierCache<E: Env> {
     env: E,
     capacity: usize,
     room: Arc<Semaphore>,
-    /// Held by the load that waits for memory, so that loads get it in their order.
+    /// Held by the load that is waiting for memory, so that loads get memory first come, first served.
     turn: tokio::sync::Mutex<()>,
     slots: Mutex<BTreeMap<SlotKey, CacheSlot>>,
 }
@@ -30,7 +30,8 @@ pub(super) enum CachedPart {
     Listing,
     Beginning,
     Index,
-    /// Its place in the object. A second upload under the same name has the same batches, but may have other chunks.
+    /// The chunk's byte range in the object. A second upload under the same name has the same batches, but may split them
+    /// differently.
     Chunk(u64, u64),
 }
 
@@ -51,16 +52,16 @@ pub(super) struct Reserved<T> {
     pub(super) _memory: OwnedSemaphorePermit,
 }
 
-/// The end of a load.
+/// The result of a load.
 pub(super) enum LoadEnd {
-    /// The time for which the value stays although another load needs its memory.
+    /// The value, and how long it is protected from eviction when another load needs its memory.
     Value(CachedValue, Duration),
-    /// The load has failed, or has left its result elsewhere. The next one may begin after this time.
+    /// The load has failed, or has stored its result outside the cache. The next load may begin after this time.
     Pause(Duration),
 }
 
 enum CacheSlot {
-    /// `began` is `None` while the load waits for memory or for the quota. It `was_queued` if that took any time.
+    /// `began` is `None` while the load waits for memory or for the quota. `was_queued` tells whether it ever had to wait for them.
     Loading {
         began: Option<MonoTime>,
         was_queued: bool,
@@ -69,7 +70,7 @@ enum CacheSlot {
     Pausing {
         until: MonoTime,
     },
-    /// Others may take its memory once it `is_spent`, or is unused for `kept_for`.
+    /// The value may be evicted once a reader has reached its end (`is_spent`), or once it has been unused for `kept_for`.
     Ready {
         value: CachedValue,
         used: MonoTime,
@@ -84,13 +85,13 @@ pub(crate) enum TierDelay {
     Queued(TierWait),
     /// A load waits for the store.
     Loading(TierWait),
-    /// The same, but for so long that clients shall hear of it.
+    /// A load has waited for the store for so long that clients get an error.
     Slow(TierWait),
     /// The store has failed, or lacks the records. Clients retry.
     Failed,
 }
 
-/// Ends with a load.
+/// A handle for waiting until a load has ended.
 #[derive(Clone)]
 pub(crate) struct TierWait(watch::Receiver<()>);
 
@@ -108,7 +109,7 @@ impl<E: Env> TierCache<E> {
         self.capacity
     }
 
-    /// The value of a slot, or the reason why it has none. `None` if nobody loads it.
+    /// The value of a slot, or the reason why it has none yet. `None` if no load has begun.
     pub(super) fn peek(&self, key: &SlotKey) -> Option<Result<CachedValue, TierDelay>> {
         self.slots.lock().get_mut(key)?.read(self.env.now())
     }
@@ -138,7 +139,7 @@ impl<E: Env> TierCache<E> {
         Err(TierDelay::Loading(wait))
     }
 
-    /// Awaits the memory or the quota for a load. Readers do not take that time for a slow store.
+    /// Awaits the memory or the quota for a load. This time does not count towards [`SLOW_AFTER`].
     pub(super) async fn queued<T>(&self, key: &SlotKey, turn: impl Future<Output = T>) -> T {
         let note = |time: Option<MonoTime>, has_waited: bool| {
             if let Some(CacheSlot::Loading { began, was_queued, .. }) =
@@ -171,7 +172,7 @@ impl<E: Env> TierCache<E> {
         self.slots.lock().contains_key(key)
     }
 
-    /// A reader has reached the end of this chunk, so it goes first.
+    /// Notes that a reader has reached the end of this chunk, so that it is evicted first.
     pub(super) fn note_spent(&self, key: &SlotKey) {
         if let Some(CacheSlot::Ready { is_spent, .. }) = self.slots.lock().get_mut(key) {
             *is_spent = true;
@@ -185,8 +186,8 @@ impl<E: Env> TierCache<E> {
         }
     }
 
-    /// Waits for memory. A chunk stays while its reader comes for more, or else many readers would each lose theirs before
-    /// they have read it.
+    /// Waits for memory. A chunk is not evicted while its reader keeps fetching from it. Otherwise many readers would evict each
+    /// other's chunks before anybody has read them.
     pub(super) async fn reserve(&self, bytes: u64) -> OwnedSemaphorePermit {
         let _turn = self.turn.lock().await;
         let began = self.env.now();
@@ -201,8 +202,8 @@ impl<E: Env> TierCache<E> {
         }
     }
 
-    /// Memory for a chunk that no reader has asked for yet. Such chunks leave half of the cache to those that readers wait for,
-    /// and displace no unread one.
+    /// Reserves memory for read-ahead. Read-ahead leaves half of the cache to the chunks that readers are waiting for, and never
+    /// evicts an unread chunk.
     pub(super) fn reserve_spare(&self, bytes: u64) -> Option<OwnedSemaphorePermit> {
         let _turn = self.turn.try_lock().ok()?;
         let now = self.env.now();
@@ -251,7 +252,7 @@ impl CacheSlot {
                 *used = now;
                 return Some(Ok(value.clone()));
             }
-            // The load's task was ended with the node. Its waiters would wake at once, again and again.
+            // The load's task was aborted because the node stops. Report a failure, or its waiters would spin.
             CacheSlot::Loading { wait, .. } if wait.0.has_changed().is_err() => TierDelay::Failed,
             CacheSlot::Loading { began: Some(began), wait, .. }
                 if now.since(*began) >= SLOW_AFTER =>
@@ -279,7 +280,7 @@ impl CacheSlot {
     }
 }
 
-/// Removes a value that `may_go`, spent ones first. Returns whether there was one.
+/// Evicts one value for which `may_go` is true, preferring those that were read to their end. Returns whether there was one.
 fn remove_oldest(
     slots: &mut BTreeMap<SlotKey, CacheSlot>,
     may_go: impl Fn(&CacheSlot) -> bool,
@@ -307,13 +308,14 @@ impl AsRef<[u8]> for Reserved<Bytes> {
 const SLOTS_MAX: usize = 16_384;
 /// Clients get an error once a load takes so long.
 pub(crate) const SLOW_AFTER: Duration = Duration::from_secs(5);
-/// A consumer whose own buffers are full pauses its fetches, librdkafka for a second. Less than [`SLOW_AFTER`], so that a fetch gets
-/// the memory of a consumer that has left.
+/// How long an unused chunk is kept for its consumer. A consumer with full buffers pauses its fetches, librdkafka for a second.
+/// This is less than [`SLOW_AFTER`], so that a waiting fetch gets the memory of a consumer that has left before it fails.
 pub(super) const KEPT_FOR_CONSUMER: Duration = Duration::from_secs(4);
-/// For a reader that wants a single record, and for an index.
+/// How long an index is kept, or a chunk whose reader wants a single record.
 pub(super) const KEPT_BRIEFLY: Duration = Duration::from_secs(1);
 const SPENT_IDLE_MAX: Duration = Duration::from_secs(30);
-/// Longer than the pause between two scrapes, so that the second finds the record for a group's lag in seconds.
+/// Longer than the interval between two scrapes of the metrics. The second scrape then finds in the cache the record from which a
+/// group's lag in seconds is computed.
 const IDLE_MAX: Duration = Duration::from_secs(360);
 const ROOM_PAUSE: Duration = Duration::from_millis(5);
 

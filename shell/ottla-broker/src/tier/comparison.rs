@@ -1,7 +1,8 @@
-//! Compares an object with the local records before these leave the disk.
+//! Compares an object in the tier with the local records, before those are deleted from the disk.
 //!
-//! The claims cannot reveal every restored node: its copy may be from a release without them, or from a moment after its own last
-//! claim while a peer went on. The name of an object then fits records that it does not have. Its last batch shows that.
+//! A node that was restored from a copy of its disk may have written other records at the offsets of an object. The ownership
+//! claims (`ownership`) do not always reveal such a node: the copy may be from a release without claims, or from after the node's
+//! last claim while another broker kept uploading. The object's name then matches the local log, but its last batch does not.
 
 use std::sync::Arc;
 
@@ -15,7 +16,8 @@ use super::{NodeTier, TierFault};
 use crate::log::{PartitionLog, ReadOptions};
 
 impl<E: Env> NodeTier<E> {
-    /// Reads the end of an object. Returns false, and refuses this node, if the log has other records there.
+    /// Compares the last batch of an object with the log. If they differ, returns false and bars this node from changing the
+    /// bucket.
     pub(crate) async fn agrees_with(
         &self,
         log: &Arc<PartitionLog<E>>,
@@ -32,12 +34,12 @@ impl<E: Env> NodeTier<E> {
             return Ok(true);
         };
         let offset = tiered.last_offset();
-        // The bucket has the records that the disk has lost.
+        // The disk no longer has these records, so there is nothing to compare.
         if offset < facts.log_start || facts.flaws.iter().any(|flaw| flaw.contains(&offset)) {
             return Ok(true);
         }
         let view = log.begin_read();
-        // Only a contradiction needs the batch after it.
+        // Read one batch first. The following batch is needed only if the first seems to differ.
         for max_bytes in [1, SECOND_READ_BYTES] {
             let options = ReadOptions { max_bytes, min_one_batch: true, upper: facts.log_end };
             let own = Arc::clone(log);
@@ -47,7 +49,8 @@ impl<E: Env> NodeTier<E> {
                 return Ok(true);
             }
         }
-        // After a truncation the epochs decide, and the caller's next look has the new ones.
+        // The log may have been truncated during the read. Then the difference proves nothing, and the caller's next check compares
+        // the new leader epochs.
         let is_current = matches!(log.confirm(&view, offset..offset + 1, false), Ok(Some(_)));
         if is_current {
             tracing::error!(partition = %log.id(), offset, "the object {path} has other records than this node");
@@ -58,10 +61,11 @@ impl<E: Env> NodeTier<E> {
     }
 }
 
-/// Whether the first batch of `local` contradicts the last one of an object.
+/// Whether the first batch of `local` contradicts `tiered`, the last batch of an object.
 ///
-/// Replicas may differ where the cleaner has removed records before the topic was tiered, and where a loss was accepted. Damage on
-/// the disk is no contradiction either. No checksum covers a batch's offset, so a damaged one may have that of the next batch.
+/// Replicas may legitimately differ where the cleaner removed records before the topic was tiered, and where a loss was accepted.
+/// Damage on the disk is no contradiction either. The CRC does not cover a batch's base offset, so a damaged batch may show the
+/// offset of the next one.
 fn contradicts(local: &Bytes, tiered: &BatchHeader) -> bool {
     let mut all = batches(local).map_while(Result::ok);
     let Some((local, bytes)) = all.next() else { return false };

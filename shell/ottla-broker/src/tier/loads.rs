@@ -1,4 +1,5 @@
-//! Reads the parts of objects and checks them. Each kind has a form that awaits the store, and one that only starts a load.
+//! Downloads and verifies the parts of an object in the tier. For each kind of part, one function awaits the object store, and
+//! another only starts a download in the background.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,8 +40,8 @@ impl<E: Env> NodeTier<E> {
         Ok(TierFront { start: 0, epochs: index.epochs, producers })
     }
 
-    /// Lists a partition whose catalogue lacks what a reader needs. If it still does afterwards, readers get errors for a
-    /// while.
+    /// Starts a listing of a partition whose catalogue lacks an object that a reader needs. If the object is still missing
+    /// afterwards, readers get errors until the next listing is allowed.
     pub(super) fn await_listing(self: &Arc<Self>, partition: &Arc<PartitionTier>) -> TierDelay {
         let (tier, own) = (Arc::clone(self), Arc::clone(partition));
         let load = async move { tier.list(&own, 0).await.map(|()| LoadEnd::Pause(LISTING_PAUSE)) };
@@ -73,7 +74,7 @@ impl<E: Env> NodeTier<E> {
         }
     }
 
-    /// `memory` is reserved for the chunk already, if there is some.
+    /// Returns a chunk from the cache, or starts its download. `memory` is a reservation that the caller has already made for it.
     pub(super) fn chunk(
         self: &Arc<Self>,
         partition: &Arc<PartitionTier>,
@@ -101,7 +102,7 @@ impl<E: Env> NodeTier<E> {
                 chunk.check(&bytes).map(|()| bytes).map_err(|damage| damaged(&path, &damage))
             });
             partition.note(&object, &read);
-            // A second upload of these records may have other chunks.
+            // On failure, drop the cached index: the object may have been uploaded again with other chunk boundaries.
             let value = read.inspect_err(|_| tier.cache.forget(&(path, CachedPart::Index)))?;
             let chunk = CachedValue::Chunk(Bytes::from_owner(Reserved { value, _memory }));
             Ok(LoadEnd::Value(chunk, kept_for))
@@ -112,7 +113,8 @@ impl<E: Env> NodeTier<E> {
         }
     }
 
-    /// Starts to load the state behind the object with this last offset and epoch, for a follower in `leader_epoch`.
+    /// Starts to download the log's state at the end of the object with this last offset and epoch, for a follower in
+    /// `leader_epoch`.
     pub(crate) fn load_beginning(
         self: &Arc<Self>,
         partition: &Arc<PartitionTier>,
@@ -153,7 +155,7 @@ impl<E: Env> NodeTier<E> {
         })
     }
 
-    /// Reads a whole object again that has been damaged, because somebody may have put it back.
+    /// Reads a damaged object again in full, because the operator may have restored it.
     pub(crate) async fn check_again(&self, partition: &PartitionTier, object: &TierObject) {
         let path = partition.path(object);
         let check = async {
@@ -174,7 +176,7 @@ impl<E: Env> NodeTier<E> {
 }
 
 impl PartitionTier {
-    /// The result of [`NodeTier::load_beginning`]: an offset, and the state before it.
+    /// Takes the result of [`NodeTier::load_beginning`]: the offset at which the follower restarts, and the log's state before it.
     pub(crate) fn take_beginning(&self, leader_epoch: i32) -> Option<(i64, TierFront)> {
         let (epoch, offset, front) = self.known.lock().beginning.take()?;
         (epoch == leader_epoch).then_some((offset, front))

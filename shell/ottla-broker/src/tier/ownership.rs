@@ -1,4 +1,5 @@
-//! Proves this node's right to the bucket, and renews its claim. `ottla_tier::TierClaim` has the rule.
+//! Decides whether this node may change the tier's bucket. Each node keeps a claim, a small object, in the bucket and a note of it
+//! on its disk. A node that was restored or cloned has an outdated note, and is refused. `ottla_tier::TierClaim` has the rule.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -16,17 +17,18 @@ use crate::log::DataDir;
 /// The unfenced brokers, with their incarnation ids.
 pub(crate) type LiveBrokers = Box<dyn Fn() -> Vec<(i32, Uuid)> + Send + Sync>;
 
-/// The directory of the metadata log, while the node exists. Its logs refer to the tier, so the tier must not own it.
+/// Returns the data directory of the metadata log, while the node exists. It is a weak reference, because that directory's logs
+/// refer to the tier.
 pub(crate) type MainDirectory<E> = Box<dyn Fn() -> Option<DataDir<E>> + Send + Sync>;
 
 pub(crate) struct TierOwnership<E: Env> {
     node_id: i32,
     process: Uuid,
-    /// It has the record of the claims.
+    /// The directory that stores which claims this node has issued.
     dir: MainDirectory<E>,
     live_brokers: LiveBrokers,
     began: MonoTime,
-    /// Held while the claims are judged or renewed.
+    /// Held while the claims are checked or renewed.
     records: tokio::sync::Mutex<ClaimRecords>,
     renewals_begun: AtomicU64,
     verdict: Mutex<OwnershipVerdict>,
@@ -44,7 +46,7 @@ struct ClaimRecords {
 
 #[derive(Default)]
 struct OwnershipVerdict {
-    /// The value of `ottla.tier.generations` for which it holds. `None` before the first listing.
+    /// The value of `ottla.tier.generations` for which this verdict holds. `None` before the first listing.
     setting: Option<Vec<String>>,
     trust: TierTrust,
     refusal: Option<ClaimRefusal>,
@@ -83,7 +85,8 @@ impl<E: Env> TierOwnership<E> {
         self.verdict.lock().refusal.is_some()
     }
 
-    /// An object contradicts the local records. Only a new generation ends this refusal while the node runs.
+    /// Notes that an object contradicts the local records, which bars this node from changing the bucket. Only a restart or a new
+    /// value of `ottla.tier.generations` lifts that.
     pub(super) fn note_divergence(&self) {
         let mut verdict = self.verdict.lock();
         verdict.refusal = Some(ClaimRefusal::Diverged);
@@ -98,7 +101,8 @@ impl<E: Env> NodeTier<E> {
         self.ownership.verdict.lock().setting.as_ref() == Some(&config.ottla.tier_generations)
     }
 
-    /// Judges the claims in the bucket, unless that was done. This only reads, so readers need no right to write.
+    /// Checks the claims in the bucket, unless that was already done. This only reads, so a node needs no write permission to serve
+    /// fetches.
     pub(super) async fn judge_once(&self) -> Result<(), TierFault> {
         if self.is_judged() {
             return Ok(());
@@ -107,10 +111,10 @@ impl<E: Env> NodeTier<E> {
         if self.is_judged() { Ok(()) } else { self.judge(&mut records).await }
     }
 
-    /// Writes a new claim, unless the node is refused. Returns the generation for which it has the right.
+    /// Writes a new claim, unless the node is refused. Returns the generation in which the node may write.
     ///
-    /// The claim is noted on the disk after the call began. So each copy of the disk that has this claim also has the records that
-    /// the caller is about to upload. Callers that wait together share one claim.
+    /// The claim is stored on the disk only after this call began. So every copy of the disk that has this claim also has the
+    /// records that the caller is about to upload. Concurrent callers share one claim.
     pub(crate) async fn renew_claim(&self) -> Result<Option<u32>, TierFault> {
         let ownership = &self.ownership;
         let begun_before = ownership.renewals_begun.load(Ordering::Acquire);
@@ -129,7 +133,8 @@ impl<E: Env> NodeTier<E> {
         Ok(trust.has_right.then(|| trust.generation()))
     }
 
-    /// Some stores have no conditional write. So the node writes its claim, and then looks whether it is the newest.
+    /// Some object stores have no conditional write. So the node writes its claim, and then checks whether that claim is the
+    /// newest.
     async fn write_claim(&self, records: &mut ClaimRecords) -> Result<(), TierFault> {
         let ownership = &self.ownership;
         let generations = ownership.trust().generations;
@@ -152,12 +157,12 @@ impl<E: Env> NodeTier<E> {
         self.bucket.put(&path(&claim), Bytes::new()).await?;
         self.judge(records).await?;
         let is_needless = |other: &&TierClaim| match ownership.is_refused() {
-            // It would tie with the claim of the rightful node.
+            // A refused node deletes its new claim, which would otherwise tie with the claim of the rightful owner.
             true => **other == claim,
             false => other.node_id == claim.node_id && other.sequence < claim.sequence,
         };
         let needless: Vec<String> = records.listed.iter().filter(is_needless).map(path).collect();
-        // Keys that may not delete must not hold the uploads up. The next renewal tries again.
+        // Credentials without the permission to delete must not block uploads. The next renewal tries again.
         if !needless.is_empty() && self.bucket.delete(&needless).await.is_err() {
             tracing::debug!("cannot delete the earlier claims of this node");
         }
@@ -176,7 +181,7 @@ impl<E: Env> NodeTier<E> {
         let names = found.iter().filter_map(|one| one.name.rsplit('/').next());
         records.listed = names.filter_map(TierClaim::parse).collect();
         let setting = self.bucket.config.get().ottla.tier_generations.clone();
-        // Generation 0 is invalid in the setting.
+        // An entry that is not a number becomes 0, which is not a valid generation.
         let generations: Vec<u32> = setting.iter().map(|word| word.parse().unwrap_or(0)).collect();
         let mut peers = if self.knows_peers() { (ownership.live_brokers)() } else { Vec::new() };
         peers.retain(|(id, _)| *id != ownership.node_id);
@@ -205,7 +210,8 @@ impl<E: Env> NodeTier<E> {
         Ok(())
     }
 
-    /// In a copy of a running cluster, the original's brokers seem to run until their sessions end.
+    /// Whether the list of live brokers can be trusted. If this cluster was cloned from a running one, the original's brokers
+    /// appear to be alive until their sessions expire.
     fn knows_peers(&self) -> bool {
         self.env.now().since(self.ownership.began) >= self.peers_known_after()
     }
@@ -215,7 +221,8 @@ impl<E: Env> NodeTier<E> {
         Duration::from_millis(u64::from(session_ms.unsigned_abs()) * 3 / 2)
     }
 
-    /// Whether a refusal may end by itself soon, because a peer has not had the time to vouch for this node.
+    /// Whether a refusal may soon end by itself, because no other broker has had the time to confirm that this node belongs to the
+    /// cluster.
     pub(crate) fn awaits_peers(&self) -> bool {
         let ownership = &self.ownership;
         let is_copied = ownership.verdict.lock().refusal == Some(ClaimRefusal::Copied);
@@ -224,7 +231,7 @@ impl<E: Env> NodeTier<E> {
             && (ownership.live_brokers)().iter().any(|(id, _)| *id != ownership.node_id)
     }
 
-    /// The cause of a refusal, and its cure.
+    /// Why this node may not change the bucket, and how to fix that.
     pub(crate) fn refusal(&self) -> Option<String> {
         if self.awaits_peers() {
             return None;

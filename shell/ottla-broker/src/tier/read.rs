@@ -1,4 +1,4 @@
-//! Reads records that a log has given to the tier.
+//! Reads the records of a log that are in tiered storage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,15 +16,15 @@ use crate::log::{PartitionLog, ReadOptions, Slices};
 pub(crate) enum TierRead {
     /// Batches of one chunk, and their aborted transactions.
     Records(Slices, Vec<AbortedTransaction>),
-    /// The tier has no record from the offset on. The log goes on with its local ones, at this offset.
+    /// The tier has no record at or after the requested offset. The local log continues at this offset.
     Local(i64),
     /// The records have been deleted meanwhile.
     Deleted,
 }
 
-/// The result of a look at the cache that starts no download of records.
+/// The result of a cache lookup that starts no download of records.
 pub(crate) struct TierLook {
-    /// `None` if nobody loads the next records.
+    /// `None` if the next records are not cached, and no download has begun.
     pub(crate) read: Option<Result<TierRead, TierDelay>>,
     /// The size of the chunk with the next records. An estimate until the object's index is there.
     pub(crate) chunk_bytes: usize,
@@ -33,8 +33,8 @@ pub(crate) struct TierLook {
 }
 
 impl<E: Env> NodeTier<E> {
-    /// Reads from memory, and starts the loads that this read and the next ones need. A missing object is a failure and no
-    /// deletion: consumers would reset their offsets.
+    /// Reads from the cache, and starts the downloads that this read and the next ones need. A missing object is reported as a
+    /// failure and not as deleted records, because consumers would otherwise reset their offsets.
     pub(crate) fn read(
         self: &Arc<Self>,
         log: &PartitionLog<E>,
@@ -124,7 +124,8 @@ impl<E: Env> NodeTier<E> {
         Ok(Some(TierRead::Local(from)))
     }
 
-    /// Starts the load that a look at `from` has missed. `None` if another look may find more at once.
+    /// Starts the download of the records that [`NodeTier::peek`] did not find at `from`. `None` if there is nothing to wait for,
+    /// so that the caller can try again at once.
     pub(crate) fn load(
         self: &Arc<Self>,
         log: &PartitionLog<E>,
@@ -186,7 +187,7 @@ impl<E: Env> NodeTier<E> {
         Some(())
     }
 
-    /// Repeats a look at the cache until its loads have ended. The caller sets a time limit.
+    /// Repeats a cache lookup until the downloads that it needs have ended. The caller sets a time limit.
     pub(crate) async fn patiently<T>(&self, look: impl Fn() -> Result<T, TierDelay>) -> Option<T> {
         for _ in 0..FAILURES_MAX {
             loop {
@@ -217,10 +218,10 @@ impl<E: Env> NodeTier<E> {
     }
 }
 
-/// The most that is loaded ahead of one reader of one partition.
+/// Limit for the read-ahead of one reader in one partition.
 const READ_AHEAD_BYTES: usize = 16 << 20;
 const OBJECTS_AHEAD: usize = 4;
-/// A reader that asks for less, like a page of the console, usually needs nothing more.
+/// A reader that asks for fewer bytes, such as a page of the console, usually reads no further and gets no read-ahead.
 pub(crate) const CONSUMER_BYTES_MIN: usize = 64 << 10;
 const FAILURES_MAX: usize = 2;
 const FAILURE_WAIT: Duration = Duration::from_millis(600);

@@ -51,14 +51,14 @@ impl<E: Env> NodeTier<E> {
             let own = Arc::clone(log);
             let found = self.env.run_blocking(move || own.offset_for_timestamp(timestamp, upper));
             let found = found.await.map_err(|_stopped| UNAVAILABLE)?;
-            // Otherwise records have left the disk during the search.
+            // If the local log start offset has risen, records were removed from the disk during the search. Search again.
             if log.offsets().log_start <= from {
                 return found.map_err(|error| error.kafka_code());
             }
         }
     }
 
-    /// The first record with the largest timestamp. Kafka looks only at the local ones.
+    /// The first record with the largest timestamp. Unlike Kafka, this also searches the tiered records.
     pub(crate) async fn max_timestamp_offset(
         self: &Arc<Self>,
         log: &Arc<PartitionLog<E>>,
@@ -76,7 +76,7 @@ impl<E: Env> NodeTier<E> {
         }
         times.retain(|time| local.is_none_or(|local| local.timestamp <= *time));
         times.sort_unstable();
-        // The record with the time of the first object may be deleted.
+        // Try the second largest time too: the record with the largest may lie below the log start offset, in the first object.
         for time in times.into_iter().rev().take(2) {
             if let Some(found) = self.offset_for_timestamp(log, time, upper).await? {
                 return Ok(Some(found));
@@ -113,7 +113,7 @@ impl<E: Env> NodeTier<E> {
             }
             let load = || self.chunk(&partition, object, chunk, None, KEPT_BRIEFLY);
             let bytes = self.patiently(load).await.ok_or(UNAVAILABLE)?;
-            // A search of many partitions needs the memory for the next ones.
+            // Let the chunk be evicted, because a search of many partitions needs the memory for the next ones.
             self.cache.note_spent(&(partition.path(object), CachedPart::of(chunk)));
             let search = move || find_timestamp(&bytes[..], 0, timestamp, from, UNPACKED_BYTES_MAX);
             let found = self.env.run_blocking(search).await.map_err(|_stopped| UNAVAILABLE)?;

@@ -1,6 +1,6 @@
-//! Uploads records of one segment as one object. The finished upload is the commit.
+//! Uploads records of one segment as one object. The records count as tiered once the upload is complete; there is no other commit.
 //!
-//! The records come through the log's own read, which checks each batch. So no damage that a disk has done reaches the bucket.
+//! The records are read through the log, which checks each batch. So data that the disk has corrupted never reaches the bucket.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,15 +28,15 @@ struct ObjectSource<'a, E: Env> {
     facts: &'a TieredLog,
     view: ReadView,
     object: &'a TierObject,
-    /// `None` once the index is made.
+    /// `None` once the object's index has been built.
     builder: Option<TierObjectBuilder>,
-    /// Bytes that no part has yet.
+    /// Bytes that were read but are not yet in a part.
     rest: Bytes,
 }
 
 impl<E: Env> NodeTier<E> {
-    /// `view` must be older than `facts`. Uploads nothing if the store turns out to have none of the log's tiered records, or
-    /// this node has lost its right.
+    /// `view` must have been taken before `facts`. Uploads nothing if the bucket turns out to have none of the log's tiered
+    /// records, or if this node may no longer change the bucket.
     pub(crate) async fn upload(
         &self,
         log: &Arc<PartitionLog<E>>,
@@ -61,7 +61,8 @@ impl<E: Env> NodeTier<E> {
         let follows =
             partition.known.lock().catalogue.ending_with(last, facts.epoch_at(last)).is_some();
         if !follows && facts.earliest < facts.whole_start {
-            // All other objects may be gone too, as from a folder that is no longer mounted.
+            // The previous object is missing. All others may be gone too, for example if the bucket is a folder that is no longer
+            // mounted.
             self.list(&partition, 0).await?;
             if partition.known.lock().catalogue.is_elsewhere(facts) {
                 return Ok(());
@@ -82,7 +83,7 @@ impl<E: Env> NodeTier<E> {
         }
     }
 
-    /// The size and the newest time of a part of a segment.
+    /// The size and the largest timestamp of the part of a segment that is due for upload.
     async fn measure(
         &self,
         log: &Arc<PartitionLog<E>>,
@@ -98,7 +99,8 @@ impl<E: Env> NodeTier<E> {
         Ok((bytes, if newest_ms >= 0 { newest_ms } else { due.newest_ms }))
     }
 
-    /// Without the object before, the producers begin anew, as they do on a follower that begins at its leader's log start.
+    /// The producer state before `object`, from the previous object. If there is none, the state starts empty, as it does on a
+    /// follower that starts at its leader's log start offset.
     async fn producers_before(
         &self,
         partition: &PartitionTier,
@@ -119,7 +121,7 @@ impl<E: Env> NodeTier<E> {
             Err(fault) => return Err(fault),
         };
         if object.offsets.start < facts.log_start {
-            // The missing files may have had the markers.
+            // Close the open transactions, because their markers may have been in the missing files.
             producers.close_where(|_, _| true);
         }
         Ok(producers)
@@ -182,7 +184,8 @@ impl<E: Env> NodeTier<E> {
 }
 
 impl<E: Env> ObjectSource<'_, E> {
-    /// All parts but the last have one size, as some stores demand. The one after the last is empty.
+    /// The next part of the upload; empty after the last part. All parts but the last have the same size, as some object stores
+    /// require.
     async fn next_part(&mut self) -> Result<Bytes, TierFault> {
         let expected = usize::try_from(self.object.bytes).unwrap_or(usize::MAX);
         let mut part = BytesMut::with_capacity(PART_BYTES.min(expected.saturating_add(4096)));
@@ -196,7 +199,7 @@ impl<E: Env> ObjectSource<'_, E> {
         Ok(part.freeze())
     }
 
-    /// The next chunk, or the index behind the last one.
+    /// The next chunk, or after the last chunk the object's index.
     async fn next_piece(&mut self) -> Result<Bytes, TierFault> {
         let Some(mut builder) = self.builder.take() else { return Ok(Bytes::new()) };
         let (facts, Range { start, end }) = (self.facts, self.object.offsets.clone());

@@ -1,4 +1,4 @@
-//! Guards of the APIs that need a right on the cluster, or none.
+//! ACL checks of the APIs that need a right on the cluster, or none.
 
 use ottla_metadata::controller::Refusal;
 use ottla_protocol::acl::AclResourceType::Cluster;
@@ -25,7 +25,7 @@ use super::{Admitted, Guarded};
 use crate::api::access::{RequestAccess, message};
 use crate::drivers::controller::ControllerRequest;
 
-/// Requests that the controller's machine decides. They have an answer for every refusal.
+/// Requests that the active controller decides. Each can build a response for any error.
 macro_rules! decided {
     ($($request:ident),*) => {$(
         impl Guarded for $request {

@@ -1,4 +1,4 @@
-//! Guards of the APIs for settings.
+//! ACL checks of the APIs for settings.
 
 use ottla_metadata::image::ResourceType;
 use ottla_protocol::ErrorCode;

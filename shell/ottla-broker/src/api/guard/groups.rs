@@ -1,4 +1,4 @@
-//! Guards of the APIs for groups and their members.
+//! ACL checks of the APIs for groups and their members.
 
 use ottla_protocol::acl::AclResourceType::{Group, Topic, TransactionalId};
 use ottla_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
@@ -61,7 +61,7 @@ impl Guarded for JoinGroupRequest {
     }
 }
 
-/// Guards requests that need only the right on their group.
+/// Implements the check for requests that need only the right on their group.
 macro_rules! guard_by_group {
     ($($request:ty),+) => {$(
         impl Guarded for $request {
@@ -78,7 +78,7 @@ pub(super) use guard_by_group;
 
 guard_by_group!(SyncGroupRequest, HeartbeatRequest, LeaveGroupRequest);
 
-/// The coordinator checks the topics of regular expressions.
+/// The coordinator itself checks the topics that match a regular expression.
 impl Guarded for ConsumerGroupHeartbeatRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let mut topics = self.subscribed_topic_names.iter().flatten();
@@ -114,7 +114,7 @@ impl Guarded for DescribeGroupsRequest {
     }
 }
 
-/// Guards a request for the descriptions of groups. The client must also have the right on all `topics` of a group.
+/// Implements the check for a request that describes groups. The client must also have the right on all `topics` of a group.
 macro_rules! guard_descriptions {
     ($request:ty, $described:ident, |$group:ident| $topics:expr) => {
         impl Guarded for $request {

@@ -1,4 +1,4 @@
-//! Guards of the APIs for committed offsets.
+//! ACL checks of the APIs for committed offsets.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::acl::AclResourceType::{Group, Topic, TransactionalId};

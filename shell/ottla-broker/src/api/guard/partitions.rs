@@ -1,4 +1,4 @@
-//! Guards of the APIs for the logs of partitions.
+//! ACL checks of the APIs for the logs of partitions.
 
 use ottla_protocol::acl::AclResourceType::Topic;
 use ottla_protocol::messages::delete_records_response::{

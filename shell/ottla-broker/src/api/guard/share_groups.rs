@@ -1,4 +1,4 @@
-//! Guards of the APIs for share groups and for the share coordinator.
+//! ACL checks of the APIs for share groups and for the share coordinator.
 
 use ottla_coordinator::share_state::wire::ShareStateRequest;
 use ottla_metadata::controller::Refusal;
@@ -43,7 +43,7 @@ impl Guarded for messages::DescribeShareGroupOffsetsRequest {
                 ..Default::default()
             },
         );
-        // One entry without an error follows for each admitted group, with its denied topics.
+        // For each allowed group, add an entry without an error that lists the group's denied topics.
         for group in &mut self.groups {
             let topics = group.topics.as_mut().map(|topics| {
                 take_denied(

@@ -1,4 +1,4 @@
-//! Guards of the APIs for streams groups.
+//! ACL checks of the APIs for streams groups.
 
 use ottla_coordinator::group::streams::usable_topics;
 use ottla_protocol::acl::AclResourceType::{Group, Topic};
@@ -12,7 +12,7 @@ use super::groups::{guard_by_group, guard_descriptions};
 use super::{Admitted, Guarded};
 use crate::api::access::RequestAccess;
 
-/// The guard of CreateTopics checks the creation of internal topics.
+/// The right to create internal topics is checked later, by the CreateTopics request that creates them.
 impl Guarded for StreamsGroupHeartbeatRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let checked = access.check(Group, &self.group_id).and_then(|()| {

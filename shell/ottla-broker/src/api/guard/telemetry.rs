@@ -1,4 +1,4 @@
-//! Guards of the APIs for client metrics. As in Kafka, they need no rights.
+//! ACL checks of the APIs for client metrics. As in Kafka, they need no rights.
 
 use ottla_protocol::messages::{GetTelemetrySubscriptionsRequest, PushTelemetryRequest};
 

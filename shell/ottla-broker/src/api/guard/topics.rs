@@ -1,4 +1,4 @@
-//! Guards of the APIs that describe, create and delete topics.
+//! ACL checks of the APIs that describe, create and delete topics.
 
 use ottla_metadata::rights::RightCase;
 use ottla_protocol::acl::AclResourceType::{Cluster, Topic};
@@ -16,7 +16,7 @@ use super::{Admitted, Guarded, take_denied};
 use crate::api::access::{RequestAccess, message};
 use crate::api::named_topic::NamedTopic;
 
-/// The handler checks the topics: without the denied ones, the request could be one for all topics.
+/// The handler checks the topics itself. Removing the denied ones here could leave an empty list, which may mean all topics.
 impl Guarded for MetadataRequest {
     fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
         Admitted::All
@@ -31,7 +31,7 @@ impl Guarded for MetadataRequest {
     }
 }
 
-/// The handler checks the topics, so that no cursor names a hidden one.
+/// The handler checks the topics itself, so that a cursor never names a topic that the client may not see.
 impl Guarded for DescribeTopicPartitionsRequest {
     fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
         Admitted::All

@@ -1,4 +1,4 @@
-//! Guards of the APIs for producer ids and transactions.
+//! ACL checks of the APIs for producer ids and transactions.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::acl::AclResourceType::{Group, Topic, TransactionalId};

@@ -56,7 +56,7 @@ async fn alter<E: Env>(
     let unknown = Refusal::new(ErrorCode::UnknownTopicOrPartition, "The partition does not exist.");
     let topics = request.topics.into_iter().map(|topic| {
         let topic_id = image.topics.id_of(&topic.topic_name).unwrap_or_default();
-        // The group counts a topic as changed only if all of its partitions are.
+        // A topic counts as changed only if all of its partitions were changed.
         let failure = failures.get(&topic_id).and_then(Option::as_ref);
         let partitions = topic.partitions.iter().map(|asked| {
             let partition_index = asked.partition_index;

@@ -27,7 +27,8 @@ pub(crate) async fn handle<E: Env>(
     if !is_on || image.features.level("group.version") < 1 {
         return failed(ErrorCode::UnsupportedVersion);
     }
-    // Older releases cannot load the records of such groups. They do not know transactions either.
+    // Wait until all brokers are upgraded: older releases cannot load the records of such groups. They are recognized by not
+    // supporting `transaction.version`.
     if !image.all_know("transaction.version") {
         return failed(ErrorCode::CoordinatorNotAvailable);
     }

@@ -23,7 +23,8 @@ use crate::api::context::RequestContext;
 use crate::api::principal::Principal;
 use crate::node::Node;
 
-/// The times in the answer to a request that did not reach the controller. Its own refusals have 0, as in Kafka.
+/// The timestamps in the response if the request did not reach the controller. When the controller rejects it, they are 0, as in
+/// Kafka.
 const NO_TIME: i64 = -1;
 
 /// One request on the active controller.
@@ -118,7 +119,7 @@ impl<E: Env> TokenCall<'_, E> {
         if !self.context.principal.may_handle_tokens() {
             return Err(ErrorCode::DelegationTokenRequestNotAllowed);
         }
-        // Another node's image may lack a token.
+        // Only the active controller may answer, because another node's image may lack the token.
         let elsewhere = (!self.node.controller.is_active()).then_some(ErrorCode::NotController);
         self.unreachable.or(elsewhere).map_or(Ok(()), Err)
     }
@@ -155,7 +156,7 @@ impl<E: Env> TokenCall<'_, E> {
         }
         let (hmac, config, image) =
             (TokenHmac::from_bytes(hmac), self.node.config.get(), self.node.metadata.image());
-        // Without an index of HMACs, none can outlive its token. The search computes one for each token.
+        // The search computes the HMAC of each token. There is no index of HMACs, so none can outlive its token.
         let search = move || {
             let secret = config.security.token_secret()?;
             let mut ids = image.delegation_tokens.iter().map(|(id, _)| id);
@@ -202,7 +203,7 @@ impl<E: Env> TokenCall<'_, E> {
     fn new_id(&self) -> Str {
         let mut random = [0; 16];
         self.node.env.fill_random(&mut random);
-        // The text then begins with a letter. Command lines would take a dash for a flag.
+        // This makes the id begin with a letter. Command lines would read a leading dash as a flag.
         random[0] &= 0x7f;
         Uuid::from_random(random).to_string().into()
     }

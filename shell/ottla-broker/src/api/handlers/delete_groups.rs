@@ -53,7 +53,7 @@ async fn delete<E: Env>(node: &Arc<Node<E>>, group: Str) -> DeletableGroupResult
     DeletableGroupResult { group_id: group, error_code: error.code(), ..Default::default() }
 }
 
-/// Returns the error if this is a share group whose state stays.
+/// Deletes the state of a share group. Returns the error if that fails.
 async fn delete_share_state<E: Env>(node: &Node<E>, group: &Str) -> Option<Refusal> {
     match node.coordinators.share_groups.change(group, ShareGroupCommand::DeleteOffsets(None)).await
     {

@@ -64,8 +64,8 @@ pub(crate) async fn handle<E: Env>(
     response
 }
 
-/// Waits until the log start offset of every replica that is alive or may lead is at least `log_start`. Returns the
-/// lowest of these offsets. Gaps at a follower's front do not raise its offset.
+/// Waits until the log start offset of every replica that is alive or may become the leader is at least `log_start`. Returns the
+/// lowest of these offsets. Files that are merely missing at the start of a follower's log do not count as deleted.
 async fn low_watermark<E: Env>(
     node: &Node<E>,
     partition: &HostedPartition<E>,
@@ -84,7 +84,8 @@ async fn low_watermark<E: Env>(
         // Such a replica could become leader without another fetch, and would return the deleted records.
         let may_lead = |id: i32| known.is_some_and(|known| known.may_lead(id));
         let least = partition.low_watermark(|id| is_alive(id) || may_lead(id))?;
-        // The leader learns of a change before the image shows it, and does not know the eligible replicas.
+        // Also wait for the image to reach the leader's partition epoch. The leader learns of an ISR change first, but only the
+        // image has the eligible replicas.
         let epoch = partition.with_leader(Leader::partition_epoch);
         if least >= log_start && epoch <= known.map(|known| known.partition_epoch) {
             return Ok(least);

@@ -134,8 +134,8 @@ impl Describer<'_> {
         }
     }
 
-    /// Kafka 4.0 removed `inter.broker.protocol.version`. Without it, kafbat UI takes a metadata.version that it does
-    /// not know for a very old broker, and changes settings with AlterConfigs.
+    /// The broker's settings, with `inter.broker.protocol.version` added although Kafka 4.0 removed it. Without it, kafbat UI
+    /// treats a `metadata.version` that it does not know as a very old broker, and changes settings with AlterConfigs.
     fn broker_keys(&self) -> Vec<Resolved> {
         const VERSION: &str = "inter.broker.protocol.version";
         let mut all = resolve::broker_keys(&self.config.layers);

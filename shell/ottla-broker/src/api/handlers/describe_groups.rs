@@ -2,8 +2,8 @@
 //! authorized operations (KIP-430). A group that does not exist is an error in v6 (KIP-1043), and has the state Dead in
 //! v0-5.
 //!
-//! A request with the tagged field of `QueueCounts` asks for something else: the counts of the partitions that this node
-//! leads for these share groups. One with that of `GroupEvent` also gets the recent rebalances of each group, of any type.
+//! Two tagged fields extend it. With that of `QueueCounts`, the response instead has the record counts of these share groups in the
+//! partitions that this node leads. With that of `GroupEvent`, it also has the recent rebalances of each group, of any type.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

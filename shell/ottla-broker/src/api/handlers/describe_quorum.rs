@@ -73,7 +73,7 @@ mod tests {
             last_fetch_timestamp,
             ..ReplicaState::default()
         };
-        // 4 has just started and is not registered yet.
+        // Observer 4 has just started and is not registered yet.
         let observers = vec![observer(2, 1_000), observer(3, 1_000), observer(4, 9_500)];
         let partition = PartitionData { observers, ..PartitionData::default() };
         let topic = TopicData { partitions: vec![partition], ..TopicData::default() };

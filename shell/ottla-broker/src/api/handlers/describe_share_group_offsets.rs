@@ -85,7 +85,7 @@ async fn describe<E: Env>(
         topics.iter().filter_map(|(name, partitions)| Some((image.topics.get(name)?, partitions)));
     let places =
         known.flat_map(|(topic, partitions)| partitions.iter().map(|index| (topic.id, *index)));
-    // No share group has state before the topic exists, and a look must not create it.
+    // No share group has state before the state topic exists, and a read-only request must not create that topic.
     let has_states = !group.is_empty() && image.topics.contains("__share_group_state");
     let places: BTreeSet<TopicPlace> = places
         .filter(|(id, index)| has_states && image.topics.partition(*id, *index).is_some())

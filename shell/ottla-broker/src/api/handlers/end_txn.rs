@@ -47,7 +47,7 @@ async fn end<E: Env>(
     let client_version = if version >= BUMPING_VERSION { 2 } else { 0 };
     let id = request.transactional_id.clone();
     let producer = TransactionalProducer { id: request.producer_id, epoch: request.producer_epoch };
-    // An abort need not wait for a backup: a restore aborts all that is open.
+    // A commit waits while a backup takes a restore point. An abort need not, because a restore aborts all open transactions.
     let _passed = if request.committed { Some(node.backups.pass(&node.env).await) } else { None };
     let mut fresh_producer_id = None;
     loop {

@@ -11,8 +11,8 @@
 //!   epoch is checked. v11+ (KIP-392): consumers may read from followers. v12+: the answer has the offset where the
 //!   client's log diverges. v13+ (KIP-516): topics are named by id. v16+ (KIP-951): errors come with the leader and its
 //!   address.
-//! - A client that leaves a partition out of its session while it still holds records of it does not wait longer than it
-//!   needs for these records (`fetch/left_out.rs`).
+//! - New records in a partition that the client has just removed from its session complete the fetch early, so that the client can
+//!   ask for them (`fetch/left_out.rs`).
 //! - Consumers read the tier too (`fetch/tiered.rs`). A follower gets OFFSET_MOVED_TO_TIERED_STORAGE there (KIP-405).
 //! - On controller listeners: fetches the metadata log (`ottla-quorum`).
 
@@ -93,7 +93,7 @@ pub(crate) async fn serve<E: Env>(
     if is_throttled
         || throttle.is_some_and(|throttle| !quota::admits(throttle, pass.bytes, node.env.now()))
     {
-        // The session learns nothing, so a later answer has all that this one leaves out.
+        // The session is not updated, so a later response contains all that this one omits.
         let session_id = if let Turn::Next(lease) = turn { lease.id() } else { NO_SESSION };
         return Ok(fetch_response::encode_throttled(context, session_id)?);
     }
@@ -108,7 +108,7 @@ pub(crate) async fn serve<E: Env>(
         }
         Turn::Next(lease) => {
             if !keeps_session {
-                // The client learns it with its next request, as it does after an eviction.
+                // The client finds out with its next request, as it does after an eviction.
                 node.sessions.close(lease.id());
             }
             lease.id()
@@ -143,7 +143,7 @@ async fn metadata_log<E: Env>(
     Ok(PartedAnswer { parts: chunks.into_iter().map(ResponsePart::Bytes).collect(), length })
 }
 
-/// As in Kafka, the versions with names of topics repeat the error in each partition.
+/// The response to a denied fetch. As in Kafka, the versions with topic names repeat the error in each partition.
 fn denied(request: &FetchRequest, version: i16, error: ErrorCode) -> FetchResponse {
     let error_code = error.code();
     let topics = request.topics.iter().filter(|_| version < request::BY_ID).map(|topic| {
@@ -211,8 +211,8 @@ async fn read_until_enough<E: Env>(
         if is_enough(&pass, limits) || is_late && !is_owed(&pass) {
             return pass;
         }
-        // Bytes are counted when they are appended, but they become visible later. If the fetch was woken before all of
-        // them were visible, they are not counted again. Therefore it then reads after any progress.
+        // Bytes are counted when they are appended, but become visible only later. If the fetch was woken before all of them were
+        // visible, the rest is not counted again. So after such a wake-up the fetch reads again after any progress.
         let missing = if woken_early || is_late { 1 } else { limits.min_bytes.max(1) - pass.bytes };
         tokio::select! {
             biased;
@@ -222,7 +222,7 @@ async fn read_until_enough<E: Env>(
                     return pass;
                 }
                 if is_late {
-                    // Its loads may have begun to wait for their turn since.
+                    // Read once more: the downloads may have begun to queue for memory or quota, which changes the response.
                     drop(pass);
                     return pass::read(node, reader, turn).await;
                 }
@@ -248,7 +248,7 @@ fn is_enough<F>(pass: &FetchPass<F>, limits: &FetchWait) -> bool {
     pass.bytes >= limits.min_bytes && !is_owed(pass) || pass.is_urgent
 }
 
-/// Whether the answer would be empty although the tier has records for it.
+/// Whether the response would be empty although records for it are being loaded from the tier.
 fn is_owed<F>(pass: &FetchPass<F>) -> bool {
     pass.bytes == 0 && pass.tier.is_loading()
 }

@@ -38,7 +38,8 @@ pub(crate) async fn handle<E: Env>(
             .into(),
         push_interval_ms: terms.interval_ms.cast_signed(),
         telemetry_max_bytes: node.config.get().node.telemetry_max_bytes,
-        // Kafka asks for differences. Prometheus needs totals, and those survive a client's move to another broker.
+        // Kafka asks for deltas. Ottla asks for cumulative values: Prometheus needs them, and they survive a client's move to
+        // another broker.
         delta_temporality: false,
         requested_metrics: terms.prefixes.into_iter().map(Str::from).collect(),
         ..Default::default()

@@ -113,7 +113,7 @@ enum OffsetAnswer<E: Env> {
     InTier(TierSearch<E>),
 }
 
-/// A question that may have to wait for the store.
+/// An offset search that may have to wait for the object store.
 struct TierSearch<E: Env> {
     partition: Arc<HostedPartition<E>>,
     timestamp: i64,
@@ -226,7 +226,7 @@ async fn find<E: Env>(
     }))
 }
 
-/// An offset with its leader epoch. A log without records there has the epoch of its next record.
+/// An offset with its leader epoch. If the log has no record there, the epoch is the current leader epoch.
 fn position<E: Env>(partition: &HostedPartition<E>, offset: i64) -> TimestampedOffset {
     let leader_epoch = epoch_of(partition, offset).unwrap_or(partition.leader_epoch());
     TimestampedOffset { offset, timestamp: NONE, leader_epoch }

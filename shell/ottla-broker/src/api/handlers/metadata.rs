@@ -2,8 +2,8 @@
 //!
 //! - If a topic does not exist and may be auto-created, the answer waits for the new topic. Kafka answers
 //!   UNKNOWN_TOPIC_OR_PARTITION at first, and the client has to ask again.
-//! - If this node's connection to a leader has just broken, the answer waits up to 0.3 s for a successor. For 3 s, answers
-//!   about named topics keep that leader in the list of brokers (ADR 11).
+//! - If this node's connection to a leader has just broken, the answer waits up to 0.3 s for a new leader. For 3 s, answers about
+//!   named topics keep the old leader in the list of brokers (ADR 11).
 //! - An empty list (v0) or null (v1+) asks for all topics.
 //! - v10+ (KIP-516): answers have topic ids. v12+: requests can name topics by id.
 //! - v8+ (KIP-430): the client can ask for the authorized operations. v13 (KIP-1102): answers have a top-level error.
@@ -39,7 +39,7 @@ use crate::node::Node;
 const BY_ID: i16 = 12;
 /// First version that can return LISTENER_NOT_FOUND.
 const LISTENER_ERROR: i16 = 6;
-/// Pause between two looks at a leader that is in doubt.
+/// Pause between two checks whether an unreachable leader has been replaced.
 const DOUBT_PAUSE: Duration = Duration::from_millis(5);
 const DOUBT_PAUSES_MAX: u32 = 60;
 
@@ -102,13 +102,14 @@ pub(crate) async fn handle<E: Env>(
         }
     };
     if request.include_topic_authorized_operations {
-        // As in Kafka, missing topics get them too.
+        // As in Kafka, topics that do not exist get the authorized operations too.
         let denied = ErrorCode::TopicAuthorizationFailed.code();
         let named =
             topics.iter_mut().filter(|topic| topic.name.is_some() && topic.error_code != denied);
         named.for_each(|topic| topic.topic_authorized_operations = operations::TOPIC);
     }
-    // Producers name their topics and allow their creation. Tools take each listed broker for a running one.
+    // Only producers get dead leaders in the list of brokers, because tools assume that each listed broker runs. Producers are
+    // recognized by naming their topics and allowing their creation.
     let is_producer = may_create && asked.is_some_and(|asked| !asked.is_empty());
     let mut response = answer(node, context, &image, topics, is_producer);
     if request.include_cluster_authorized_operations {
@@ -117,11 +118,11 @@ pub(crate) async fn handle<E: Env>(
     response
 }
 
-/// The image, once it has the successors of a leader that has just died. Clients ask the moment their connection breaks,
-/// and librdkafka waits up to a second if it is told the dead leader again.
+/// Returns the image, after waiting briefly for new leaders if a leader has just died. Clients ask as soon as their connection
+/// breaks, and librdkafka waits up to a second if the response names the dead leader again.
 async fn settled_image<E: Env>(node: &Node<E>) -> Arc<MetadataImage> {
     let doubts = node.replica.doubts();
-    // One doubt may follow another.
+    // The number of pauses is limited, because one leader after the other may become unreachable.
     for _ in 0..DOUBT_PAUSES_MAX {
         let image = node.metadata.image();
         if !doubts.concern(&image, || node.env.now()) {
@@ -142,7 +143,8 @@ fn answer<E: Env>(
     let mut nodes = nodes::live_nodes(node, context, image);
     let controller_id = nodes::controller(node.identity.node_id, nodes.iter().map(|node| node.id));
     if is_producer {
-        // If one answer moves a partition and drops its last leader, librdkafka forgets the new leader for a second.
+        // If one response both changes a partition's leader and omits the old leader's broker, librdkafka forgets the new leader
+        // for a second.
         let dead = node.replica.doubts().just_fenced(image, || node.env.now());
         nodes.extend(dead.into_iter().filter_map(|dead| nodes::address_of(node, context, dead)));
     }
@@ -188,7 +190,7 @@ async fn create_missing<E: Env>(
     let image = node.metadata.image();
     let by_name = asked.iter().filter(|topic| topic.topic_id.is_zero());
     let names = by_name.filter_map(|topic| topic.name.as_ref());
-    // Only the first share group creates its topic, because all brokers must support it by then (ADR 44).
+    // `__share_group_state` is not auto-created. The first share group creates it, once all brokers support share groups (ADR 44).
     let is_wanted =
         |name: &&Str| !image.topics.contains(name) && name.as_str() != ShareStates::TOPIC;
     let mut missing: Vec<Str> = names.filter(is_wanted).cloned().collect();

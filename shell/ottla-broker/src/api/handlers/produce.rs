@@ -77,16 +77,16 @@ pub(crate) struct Append<E: Env> {
     terms: ProduceTerms,
     /// The whole request, if it has a buffer of its own.
     own_buffer: Option<Bytes>,
-    /// Of a producer with transactions.
+    /// `None` unless the producer uses transactions.
     transactional_id: Option<Str>,
-    /// Its partitions, as the transaction coordinator has confirmed them.
+    /// The transaction coordinator's verdict on the request's partitions (KIP-890).
     confirmed: Option<Confirmed>,
     deadline: MonoTime,
     envelope: Envelope,
     topics: std::vec::IntoIter<TopicProduceData>,
     /// The current topic: its answer so far, and the partitions that are not yet appended.
     current: Option<(TopicProduceResponse, std::vec::IntoIter<PartitionProduceData>)>,
-    /// The partition whose append found the log full.
+    /// The partition whose append must be retried, because the write-ahead log was full or the schemas were not read yet.
     waiting: Option<PartitionProduceData>,
     response: ProduceResponse,
     mark: Mark,
@@ -130,19 +130,19 @@ pub(crate) fn begin<E: Env>(
 }
 
 impl<E: Env> Append<E> {
-    /// Whether [`Append::confirm`] must come before the first step.
+    /// Whether [`Append::confirm`] must be called before the first [`Append::step`].
     pub(crate) fn is_transactional(&self) -> bool {
         self.transactional_id.is_some()
     }
 
-    /// Has the transaction coordinator confirm the partitions of the transaction. It never hears of denied topics,
-    /// and is not asked if the transactional id is denied.
+    /// Asks the transaction coordinator to verify the partitions of the transaction. Topics that the client may not write to are
+    /// left out. If the transactional id is denied, the coordinator is not asked at all.
     pub(crate) async fn confirm(&mut self, node: &Node<E>, context: &RequestContext) {
         let Some(id) = &self.transactional_id else { return };
         let mut topics = Cow::from(self.topics.as_slice());
         if let Some(access) = RequestAccess::of(node, context, ApiKey::Produce) {
             let partitions = topics.iter().flat_map(|topic| &topic.partition_data);
-            // As in Kafka, an id without transactional batches needs no right.
+            // As in Kafka, the transactional id is authorized only if the request has a transactional batch.
             if !partitions.filter_map(|data| data.records.as_ref()).any(batch::is_transactional) {
                 self.transactional_id = None;
                 return;
@@ -165,7 +165,8 @@ impl<E: Env> Append<E> {
         self.terms.registry = guarded::wait(node.schemas.get(), self.terms.registry).await;
     }
 
-    /// Appends until all partitions are done or the log is full. The caller then has the log written.
+    /// Appends until all partitions are done or the write-ahead log is full. Afterwards the caller must start the write to the
+    /// disk.
     pub(crate) fn step(&mut self, node: &Node<E>, context: &RequestContext) -> AppendStep {
         let now_ms = node.env.wall_ms();
         let access = RequestAccess::of(node, context, ApiKey::Produce);
@@ -309,7 +310,7 @@ fn wait_for_replicas<E: Env>(awaited: &[Awaited<E>], notify: &Arc<Notify>) -> Re
     ReplicaWait { ticket, places: awaited.iter().map(|one| one.place).collect() }
 }
 
-/// Finds the topic that the answer names, and replaces its name in the answer. A reference to the name in the request
+/// Finds the topic of a response entry, and replaces the entry's name by a copy. The original name is a slice of the request, and
 /// would keep the whole request in memory.
 fn find_topic<E: Env>(
     node: &Node<E>,
@@ -344,7 +345,7 @@ fn check_rights(
 struct FailedAppend {
     error: AppendError,
     log_start_offset: i64,
-    /// The append is busy because of the schema registry, not the log.
+    /// The append must be retried because the schema registry is not up to date, and not because the write-ahead log is full.
     needs_schemas: bool,
 }
 

@@ -5,7 +5,7 @@
 //! - The answer has whole batches, and lists the offsets in them that the member holds.
 //! - v2 can limit the records exactly (KIP-1206), and renew locks (KIP-1222).
 //! - As in Kafka, the leader does not ask whether the member belongs to the group.
-//! - A request with the tagged field of a lease belongs to no session (ADR 45).
+//! - A request with Ottla's tagged field for a lease belongs to no session. HTTP consumers use that (ADR 45).
 
 use bytes::Bytes;
 use indexmap::IndexMap;
@@ -31,7 +31,7 @@ mod gather;
 
 use gather::{ShareWants, SharedPartitionFetch};
 
-/// Under `consumer_byte_rate`, an answer has the bytes of at most this many seconds.
+/// Under `consumer_byte_rate`, a response has at most the bytes that the quota allows in this many seconds.
 const ANSWER_SECONDS: f64 = 0.25;
 
 /// The parts of its connection that a request needs.
@@ -72,7 +72,7 @@ async fn answer<E: Env>(
     };
     let turn = match admitted {
         Err(full @ ErrorCode::ShareSessionLimitReached) => {
-            // The client asks again at once.
+            // Delay the error until the deadline, because the client retries at once.
             tokio::select! {
                 biased;
                 () = node.env.sleep_until(wants.deadline) => return Err(full),

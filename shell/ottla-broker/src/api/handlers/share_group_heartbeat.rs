@@ -66,7 +66,7 @@ async fn beat<E: Env>(
     else {
         return Err(Refusal::bare(ErrorCode::UnknownServerError));
     };
-    // A later heartbeat repeats a job that has failed.
+    // If the initialization of the state fails, a later heartbeat retries it.
     let _ended_or_not = node.env.timeout(STATE_WAIT, ended).await;
     Ok(response)
 }

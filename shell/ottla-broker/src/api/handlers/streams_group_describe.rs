@@ -14,7 +14,7 @@ use crate::api::repeats::RepeatedNames;
 use crate::api::{operations, streams};
 use crate::node::Node;
 
-/// Status of the description of the processors.
+/// The status which says that no description of the topology's processors is stored.
 const NOT_STORED: i8 = 1;
 
 pub(crate) async fn handle<E: Env>(

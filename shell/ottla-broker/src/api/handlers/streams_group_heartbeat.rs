@@ -29,7 +29,7 @@ use crate::node::Node;
 /// Longest wait of a heartbeat for its internal topics. The next one asks for those that are still missing.
 const CREATION_MAX: Duration = Duration::from_secs(2);
 const CREATE_TOPICS_VERSION: i16 = 7;
-/// Topics whose errors a status names, and the length of each error.
+/// Limits for the topics whose errors a status lists, and for the length of each error.
 const NAMED_MAX: usize = 3;
 const ERROR_BYTES_MAX: usize = 1_000;
 
@@ -74,8 +74,8 @@ pub(crate) async fn handle<E: Env>(
     response
 }
 
-/// An earlier release cannot load a partition of the offsets topic that has a streams group, so a new group waits for
-/// the last upgrade. One that exists goes on while a broker does not answer.
+/// Whether a member may join. A new group must wait until all brokers are upgraded, because an earlier release cannot load a
+/// partition of the offsets topic that has a streams group. An existing group continues even if a broker does not answer.
 async fn may_join<E: Env>(node: &Node<E>, group_id: &Str) -> bool {
     let groups = &node.coordinators.groups;
     if groups.all_serve::<StreamsGroupHeartbeatRequest>(node.identity.node_id).await {

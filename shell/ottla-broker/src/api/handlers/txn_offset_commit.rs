@@ -119,7 +119,7 @@ async fn commit<E: Env>(
     let producer = TransactionalProducer { id: request.producer_id, epoch: request.producer_epoch };
     let index =
         node.coordinators.groups.partition_of(&group_id).ok_or(ErrorCode::NotCoordinator)?;
-    // The group's coordinator must be here, before the transaction gets its partition.
+    // Check that this node coordinates the group before the partition is added to the transaction.
     let live = node.coordinators.groups.shard_at(index).await?;
     let participation = match version {
         ..=3 => Participation::Checked { absent: ErrorCode::InvalidTxnState },
@@ -153,8 +153,8 @@ async fn commit<E: Env>(
     }
 }
 
-/// Asks the transaction coordinator whether the group's partition belongs to the open transaction. Returns the rule for
-/// the append: if the transaction ends before it, nobody would end one that the offsets open.
+/// Asks the transaction coordinator whether the group's partition belongs to the open transaction. Returns the rule for the append,
+/// which rejects the offsets if the transaction ends first. They would otherwise open a transaction that nobody ends.
 async fn confirm<E: Env>(
     node: &Node<E>,
     live: &LiveShard<E, GroupShard>,
@@ -165,7 +165,7 @@ async fn confirm<E: Env>(
     let partitions = TransactionPartitions::from([(Str::from(Groups::TOPIC), vec![index])]);
     let mut patience = node.coordinators.membership.patience();
     loop {
-        // The marker of the last transaction ends a guard, so each question has its own.
+        // The marker of the previous transaction invalidates a verification guard, so each attempt takes a new one.
         let Some(guard) = live.guard_transaction(producer) else {
             return Ok(TransactionRule::Open(None));
         };
@@ -179,7 +179,7 @@ async fn confirm<E: Env>(
         live.end_guard(producer);
         match error {
             error if is_too_early(*error) && patience.pause().await => {}
-            // This API's clients retry after another code than producers do.
+            // Translate the code: clients of this API retry after COORDINATOR_NOT_AVAILABLE, not after NOT_ENOUGH_REPLICAS.
             ErrorCode::NotEnoughReplicas => return Err(ErrorCode::CoordinatorNotAvailable),
             error => return Err(*error),
         }

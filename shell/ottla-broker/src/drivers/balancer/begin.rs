@@ -1,4 +1,5 @@
-//! Carries out the decisions of a round: tells brokers the directories, and has the controller reassign the partitions.
+//! Starts the moves that a round of the balancer has planned: tells the brokers the target directories, and submits the
+//! reassignments to the controller.
 
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ use ottla_protocol::{ErrorCode, Str};
 use super::BalancerDriver;
 
 impl<E: Env> BalancerDriver<E> {
-    /// Returns the moves that have begun. The next round plans the others anew. `image` is that of the plan.
+    /// Returns the moves that have begun. The next round plans the others again. `image` is the metadata on which the plan is
+    /// based.
     pub(super) async fn carry_out(
         &self,
         image: &MetadataImage,
@@ -91,7 +93,8 @@ impl<E: Env> BalancerDriver<E> {
         moves.iter().zip(outcomes).map(accepted).collect()
     }
 
-    /// A broker that has the replica begins to move it. One that has none yet remembers the directory.
+    /// Tells each broker the target directory of a move. A broker that has the replica begins to move it. A broker that does not
+    /// have it yet remembers the directory.
     async fn name_directories(&self, one: &ProposedMove) -> bool {
         for (broker, path) in &one.directories {
             if self.config.get().ottla.balance != BalanceMode::On {

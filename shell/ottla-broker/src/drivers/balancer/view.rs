@@ -31,7 +31,8 @@ pub(super) fn of(
         let own = image.configs.topic(name).get("min.insync.replicas");
         let own = own.and_then(|text| text.trim().parse().ok());
         let min_isr: i32 = own.unwrap_or(config.topic_defaults.min_insync_replicas);
-        // The minimum is capped by the number of replicas, and a move raises that number before the copy is in sync.
+        // `min.insync.replicas` is capped by the number of replicas. A reassignment raises that number before the new replica is in
+        // sync, so producers with `acks=all` are rejected until the copy is complete.
         for partition in partitions {
             let is_capped =
                 usize::try_from(min_isr).is_ok_and(|min| partition.replicas.len() < min);

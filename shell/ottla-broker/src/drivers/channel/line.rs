@@ -28,8 +28,8 @@ pub(super) struct Lines<E: Env> {
     pub(super) heartbeats: ControllerConnection<E>,
     /// For this node's other requests.
     pub(super) own: ControllerConnection<E>,
-    /// For clients' requests. Each in progress has its own, because some wait until all brokers have applied a
-    /// change.
+    /// Idle connections for forwarded client requests. Each such request gets a connection of its own, because some wait until all
+    /// brokers have applied a change.
     idle: parking_lot::Mutex<Vec<ControllerConnection<E>>>,
     clients: Semaphore,
 }

@@ -81,11 +81,11 @@ impl<E: Env> ControllerChannel<E> {
         let _ = self.env.timeout(KNOWN_MAX, known).await;
     }
 
-    /// The topic as a request to another node. It names this node's defaults, as the controller's may differ.
+    /// The topic as an entry of CreateTopics. This node's defaults are spelled out, because the controller's may differ.
     fn creatable(&self, topic: &NewInternalTopic) -> CreatableTopic {
         let config = self.config.get();
         let live = self.metadata.image().live_brokers().count();
-        // The controller gives this topic its own shape.
+        // The controller chooses the partitions and replicas of the schemas topic itself.
         let has_defaults = topic.name != topic_name::SCHEMAS;
         let configured = match topic.replication_factor {
             -1 if has_defaults => {

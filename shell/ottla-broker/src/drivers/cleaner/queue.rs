@@ -1,5 +1,4 @@
-//! The logs that wait for the cleaner. Each has the time at which it must be looked at, so nobody has to scan all
-//! partitions. Pure.
+//! The queue of logs for the cleaner. Each log has the time of its next check, so that nobody has to scan all partitions. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,11 +12,11 @@ pub(super) type LogKey = (Uuid, u64);
 /// Waiting logs. Each is in at most one of the two sets.
 #[derive(Debug, Default)]
 pub(super) struct CleaningQueue {
-    /// The place of each log.
+    /// The set in which each log is, and its key there.
     places: BTreeMap<LogKey, Place>,
-    /// By the time of the next look (ms).
+    /// The logs that need no cleaning yet, by the time of their next check (ms).
     later: BTreeSet<(i64, LogKey)>,
-    /// By their dirty part, in billionths.
+    /// The logs to clean now, by their dirty ratio in billionths.
     ready: BTreeSet<(u64, LogKey)>,
     /// Logs that the cleaner must not touch until the next start.
     uncleanable: BTreeSet<LogKey>,
@@ -67,7 +66,7 @@ impl CleaningQueue {
         Some(log)
     }
 
-    /// The time at which the next log must be looked at.
+    /// The time at which the next log must be checked.
     pub(super) fn next_look_ms(&self) -> Option<i64> {
         self.later.first().map(|(at_ms, _)| *at_ms)
     }

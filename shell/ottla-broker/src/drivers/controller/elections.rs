@@ -1,4 +1,4 @@
-//! Decides ElectLeaders. An unclean election compares the replicas' reports, which come with heartbeats.
+//! Handles ElectLeaders. An unclean election compares the log end offsets that the replicas report in their heartbeats.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use ottla_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
 use super::{ControllerDriver, ControllerRequest};
 
-/// Pause before the machine is asked again.
+/// Pause before the command is submitted again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Limit of the wait, whatever timeout the request has. A broker that forwards the request waits for 20 s.
 const WAIT_MAX: Duration = Duration::from_secs(15);
 
 impl<E: Env> ControllerDriver<E> {
-    /// Asks the machine until it has the reports that it needs, or the request's time is over.
+    /// Submits the request repeatedly, until the controller has the reports that it needs or the request times out.
     pub(crate) async fn elect_leaders(
         &self,
         request: ElectLeadersRequest,

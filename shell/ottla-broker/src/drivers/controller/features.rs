@@ -1,4 +1,4 @@
-//! Decides UpdateFeatures. The metadata quorum keeps `kraft.version`, and the controller machine all other levels.
+//! Handles UpdateFeatures. The metadata quorum stores `kraft.version`, and the controller all other feature levels.
 
 use ottla_env::Env;
 use ottla_metadata::controller::Refusal;
@@ -9,7 +9,7 @@ use ottla_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use super::{ControllerDriver, ControllerRequest};
 
 impl<E: Env> ControllerDriver<E> {
-    /// Raises `kraft.version` if the request asks for that, then has the machine decide the other levels.
+    /// Raises `kraft.version` if the request asks for that, and then submits the other feature levels to the controller.
     pub(crate) async fn update_features(
         &self,
         request: UpdateFeaturesRequest,

@@ -96,7 +96,7 @@ impl<E: Env> ControllerDriver<E> {
         decided
     }
 
-    /// Completes at the machine's next deadline; never if there is none.
+    /// Completes at the controller's next deadline; never if there is none.
     fn due(&self, machine: Option<&ControllerMachine>) -> impl Future<Output = ()> + Send + use<E> {
         let deadline = machine.and_then(|running| running.controller.deadline_ms(&running.soft));
         let wait = deadline.map(|deadline_ms| {
@@ -120,8 +120,8 @@ impl<E: Env> ControllerDriver<E> {
         );
     }
 
-    /// Starts to decide once this node has applied all records of earlier leaders. `None` if the leadership ends
-    /// before.
+    /// Becomes the active controller once this node has applied all records of earlier leaders. `None` if the leadership ends
+    /// before that.
     async fn gain(
         self: &Arc<Self>,
         view: &QuorumView,

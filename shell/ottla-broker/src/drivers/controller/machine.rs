@@ -1,4 +1,4 @@
-//! The controller machine of one leadership. Every command passes through [`ControllerDriver::step`].
+//! The controller's state machine during one leadership of the quorum. Every command passes through [`ControllerDriver::step`].
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use ottla_quorum::Unplaced;
 
 use super::{ControllerDriver, Decided};
 
-/// The machine. Its state includes records that are appended but not yet committed.
+/// The state machine. Its state includes records that are appended but not yet committed.
 pub(super) struct ControllerMachine {
     pub(super) epoch: i32,
     pub(super) controller: Controller,
@@ -23,8 +23,8 @@ pub(super) struct ControllerMachine {
     pub(super) is_founder: bool,
 }
 
-/// Logs decisions once they are committed. A leader that was paused may decide although the cluster has another
-/// controller: such decisions are never committed.
+/// Logs decisions only once they are committed. A leader whose process was paused may still decide although the cluster has another
+/// controller, and such decisions are never committed.
 async fn log_once_committed(
     committed: impl Future<Output = Result<(), ErrorCode>>,
     lines: Vec<LogLine>,
@@ -41,8 +41,8 @@ async fn log_once_committed(
 }
 
 impl<E: Env> ControllerDriver<E> {
-    /// Runs one command: decides, replays the records on a copy, appends them, and keeps the copy. It runs in the
-    /// driver's own task, so that no caller can drop it halfway.
+    /// Runs one command: decides, replays the resulting records on a copy of the state, appends them, and keeps the copy. This runs
+    /// in the driver's own task, so that no caller can cancel it halfway.
     pub(super) async fn step(
         &self,
         machine: &mut ControllerMachine,
@@ -81,7 +81,7 @@ impl<E: Env> ControllerDriver<E> {
         if records.is_empty() {
             return Ok(Decided { reply, epoch, last_offset, is_change: false });
         }
-        // The copy shares memory with the original: it costs as much as the records change.
+        // The copy shares memory with the original, so its cost depends only on what the records change.
         let mut next = machine.controller.clone();
         for record in &records {
             if let Err(error) = next.replay(record) {
@@ -117,7 +117,7 @@ impl<E: Env> ControllerDriver<E> {
         Ok(Decided { reply, epoch, last_offset, is_change: true })
     }
 
-    /// The machine's clock: monotonic, because a wall clock may go back.
+    /// The controller's clock. It is monotonic, because a wall clock may go back.
     pub(super) fn now_ms(&self) -> i64 {
         i64::try_from(self.env.now().as_millis()).unwrap_or(i64::MAX)
     }

@@ -1,4 +1,4 @@
-//! Answers ListPartitionReassignments. A request of Ottla may ask for the balancer's report and history too.
+//! Answers ListPartitionReassignments. With a tagged field, Ottla's own tools can also ask for the balancer's report and history.
 
 use ottla_balance::{BalanceHistory, BalanceReport};
 use ottla_config::BalanceMode;

@@ -1,6 +1,6 @@
-//! Finds brokers whose process is gone, so that others take over before the session timeout. The controller checks a
-//! broker when the connection of its heartbeats ends, and all brokers when it becomes active. A broker is gone if its
-//! machine refuses connections at every listener. In all other cases the session timeout decides.
+//! Finds brokers whose process has died, so that other brokers take over before the session timeout. The controller checks a broker
+//! when its heartbeat connection ends, and all brokers when it becomes active. A broker counts as dead if its host refuses
+//! connections on every listener. In all other cases the session timeout decides.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +21,8 @@ fn is_gone(results: &[ProbeResult]) -> bool {
 }
 
 impl<E: Env> ControllerDriver<E> {
-    /// Notes that a heartbeat has arrived. Until its connection ends, another process with this broker's directories
-    /// is a copy.
+    /// Notes that a heartbeat has arrived. As long as its connection is open, any other process that registers with this broker's
+    /// directories must be running on a copy of them.
     pub(super) fn note_connected(&self, broker_id: i32, broker_epoch: i64) {
         let image = self.metadata.image();
         if image.brokers.get(broker_id).is_some_and(|broker| broker.epoch == broker_epoch) {

@@ -7,7 +7,8 @@ use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchBuilder, BatchOptions, Com
 /// Largest overhead of a record beside its key and value, in bytes: four numbers of up to five bytes each, and one
 /// byte each for the timestamp, the attributes and the number of headers.
 const RECORD_OVERHEAD_MAX: usize = 23;
-/// Larger batches stay uncompressed, so that the log rejects them. Every coordinator must be able to decompress them.
+/// Larger batches stay uncompressed, so that the log rejects them as too large. Otherwise a batch could be stored that a
+/// coordinator cannot decompress when it loads the shard.
 const COMPRESSED_INPUT_MAX: usize = 32 << 20;
 
 pub(super) fn batch(

@@ -36,7 +36,7 @@ pub(super) async fn committed<E: Env>(
         return Ok(());
     }
     if led_in(partition) == Some(appends.epoch) && !partition.has_enough_in_sync() {
-        // This may last until a broker is back. Later requests on the same connection must not wait for it.
+        // Fail at once, because the wait could last until a broker is back, and would block later requests on the same connection.
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
     match env.timeout(limit, partition.committed(appends.epoch, appends.offset)).await {

@@ -1,4 +1,4 @@
-//! Has the shards remove their state of deleted topics.
+//! Removes the state that the shards have for deleted topics, such as committed offsets.
 
 use std::sync::Arc;
 use std::time::Duration;

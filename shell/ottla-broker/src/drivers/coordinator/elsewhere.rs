@@ -1,5 +1,5 @@
-//! Shards on other nodes. FindCoordinator may only name a node that can serve the group or transactional id, so this node
-//! asks the other one: once for each leader epoch.
+//! Checks whether another node has loaded a shard. FindCoordinator may only name a node that can serve the group or transactional
+//! id, so this node asks that node, once for each leader epoch.
 
 use std::collections::BTreeMap;
 

@@ -24,7 +24,7 @@ pub(super) async fn follow<E: Env, K: CoordinatedTopic>(driver: Arc<CoordinatorD
                 Some(Ok(slot)) => {
                     let _loaded_or_later = driver.env.timeout(LOAD_WAIT, slot.loaded()).await;
                 }
-                // The leadership has just ended. The next image says so.
+                // The leadership has just ended. Wait for the next image, which will show that.
                 Some(Err(_)) | None => std::future::pending().await,
             }
         };

@@ -1,5 +1,5 @@
-//! A loaded shard and its log, behind one lock that is held briefly. The order of the records in the log is the order
-//! of the machine's decisions.
+//! A loaded coordinator shard: its state machine and its log, under one lock that is held briefly. The records are in the log in
+//! the order in which the state machine made its decisions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use super::marker::{TransactionEnd, marker_error};
 use crate::log::{AppendError, AppendOptions, DataDirs, TransactionGuard, TransactionRule};
 use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
-/// Pause before an append is retried without a notice that the log has space.
+/// Longest wait for a notification that the log has space, before an append is retried anyway.
 const SPACE_PAUSE: Duration = Duration::from_millis(100);
 
 /// The reply, or the error code for the response.
@@ -51,7 +51,7 @@ pub(super) struct ShardWorld<E: Env, M: CoordinatorMachine> {
     pub(super) stopped: watch::Receiver<bool>,
 }
 
-/// Work that the machine has ordered, after the commit of the records that it depends on.
+/// Work that the state machine has requested, and whose records are now committed.
 pub(crate) struct CommittedEffect<E: Env, M: CoordinatorMachine> {
     pub(crate) live: Arc<LiveShard<E, M>>,
     pub(crate) effect: M::Effect,
@@ -79,7 +79,7 @@ struct ShardState<M: CoordinatorMachine> {
     appends: Appends,
     /// This node lost the leadership of this epoch. The shard takes no more commands.
     closed: bool,
-    /// Replies that are still due. The request's task has the receiver.
+    /// The requests that still wait for a reply. Each request's task has the receiver.
     waiting: BTreeMap<RequestToken, oneshot::Sender<Answer<M>>>,
 }
 
@@ -89,7 +89,7 @@ struct StepReplies<M: CoordinatorMachine> {
     appends: Appends,
     answers: Vec<(oneshot::Sender<Answer<M>>, M::Reply)>,
     effects: Vec<M::Effect>,
-    /// The only reply is that to the caller, and there are no effects. So the caller may be dropped.
+    /// The only reply goes to the caller, and there are no effects. So no harm is done if the caller is cancelled.
     is_only_own: bool,
 }
 
@@ -160,8 +160,8 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         self.led.partition.has_enough_in_sync()
     }
 
-    /// Appends and applies the marker that ends a transaction in this partition. Returns its leader epoch and offset.
-    /// The caller has it written.
+    /// Appends and applies the marker that ends a transaction in this partition. Returns its leader epoch and offset. The caller
+    /// must start the write to the disk.
     pub(crate) async fn end_transaction(
         &self,
         end: &TransactionEnd,
@@ -191,8 +191,8 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         read(&state.machine, &state.soft)
     }
 
-    /// Begins the check that a producer's transaction is open, before its first records in this partition. `None` if the
-    /// partition has records of the transaction already.
+    /// Takes the verification guard (KIP-890) for a transaction's first records in this partition. `None` if the partition already
+    /// has records of the transaction.
     pub(crate) fn guard_transaction(
         &self,
         producer: TransactionalProducer,
@@ -200,13 +200,13 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         self.led.partition.log.guard_transaction(producer.id, producer.epoch)
     }
 
-    /// Ends a check that has failed.
+    /// Releases the verification guard after a failed verification.
     pub(crate) fn end_guard(&self, producer: TransactionalProducer) {
         self.led.partition.log.end_guard(producer.id);
     }
 
-    /// Gives the machine a command. The reply arrives at the returned receiver. The offset is the end of the log after
-    /// the command's records. `transaction` is the rule for records that belong to a producer's transaction.
+    /// Gives the state machine a command. The reply arrives at the returned receiver. The offset is the log end offset after the
+    /// command's records. `transaction` is the rule for records that belong to a producer's transaction.
     pub(super) async fn ask(
         self: &Arc<Self>,
         transaction: TransactionRule,
@@ -218,7 +218,7 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         (receiver, log_end)
     }
 
-    /// Gives the machine a command that has no reply.
+    /// Gives the state machine a command that has no reply.
     pub(crate) async fn run(self: &Arc<Self>, command: M::Command) {
         self.step(command, TransactionRule::Any, None).await;
     }
@@ -285,7 +285,7 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
     ) {
         let ShardWorld { env, data_dirs, .. } = &self.world;
         loop {
-            // The notice may have come before this task waited for it. Try again in any case.
+            // The notification may have come before this task began to wait, so retry after a timeout too.
             let _noticed_or_not = env.timeout(SPACE_PAUSE, data_dirs.wait_for_space()).await;
             if self.write_or_revert(&mut state, now(env), cause, &mut decision) {
                 let replies = self.collect_replies(state, decision, None);
@@ -294,8 +294,8 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         }
     }
 
-    /// Writes the decision. If that fails, the machine takes it back and replaces it. Returns false if the log has no
-    /// space, and the decision must wait.
+    /// Appends the decision's records. If that fails, the state machine reverts the decision and replaces it by an error. Returns
+    /// false if the log has no space, so that the decision must wait.
     fn write_or_revert(
         &self,
         state: &mut ShardState<M>,
@@ -387,7 +387,7 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         Ok(())
     }
 
-    /// Appends one batch. [`LiveShard::finish`] has it written to the disk. Returns the offset of its first record.
+    /// Appends one batch, and returns the offset of its first record. [`LiveShard::finish`] starts the write to the disk.
     fn append(
         &self,
         state: &mut ShardState<M>,
@@ -401,7 +401,7 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
             return Err(AppendError::Refused { code, message, record_errors: Vec::new() });
         }
         if !partition.has_enough_in_sync() {
-            // The records could not be committed, and all later answers would have to wait for them.
+            // Reject the records: they could not be committed, and all later replies would have to wait for them.
             if self.few_replicas_warning.is_over(&self.world.env) {
                 tracing::warn!(
                     partition = %partition.log.id(),
@@ -419,13 +419,13 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         Ok(appended.base_offset)
     }
 
-    /// [`LiveShard::finish`] in a task of its own, because others than the caller depend on it.
+    /// Runs [`LiveShard::finish`] in a task of its own, because it must complete even if the caller is cancelled.
     fn finish_later(self: &Arc<Self>, replies: StepReplies<M>) {
         let live = Arc::clone(self);
         self.world.env.spawn("coordinator replies", async move { live.finish(replies).await });
     }
 
-    /// Has the records written, and sends the replies once the records that they depend on are committed.
+    /// Writes the appended records to the disk, and sends the replies once the records that they depend on are committed.
     async fn finish(self: &Arc<Self>, replies: StepReplies<M>) {
         let ShardWorld { env, data_dirs, effects, .. } = &self.world;
         // The write takes everything that was appended meanwhile, on this and other shards.
@@ -446,8 +446,8 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         if replies.effects.is_empty() {
             return;
         }
-        // After a timeout the records may still be committed. The wait ends when this node loses the leadership, and
-        // then the next leader orders the same work.
+        // After a timeout the records may still be committed, so keep waiting. If this node loses the leadership, the wait ends,
+        // and the next leader produces the same effects.
         let Appends { epoch, offset } = replies.appends;
         let is_early = planted(Plant::MarkersBeforeDecision);
         if is_early || waited.is_ok() || partition.committed(epoch, offset).await.is_ok() {
@@ -468,7 +468,7 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         error: &AppendError,
     ) {
         let code = append_error(error);
-        // The next leader takes over, or the producer's transaction has ended.
+        // These errors are normal: another node has become the leader, too few replicas are in sync, or the transaction has ended.
         let is_usual = matches!(
             error.kafka_code(),
             ErrorCode::NotLeaderOrFollower
@@ -513,7 +513,7 @@ fn append_error(error: &AppendError) -> ErrorCode {
             ErrorCode::UnknownTopicOrPartition
             | ErrorCode::NotEnoughReplicas
             | ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
-            // The producer of the transaction is too late.
+            // The transaction has already ended, or its producer is fenced.
             ErrorCode::InvalidTxnState | ErrorCode::InvalidProducerEpoch => *code,
             _ => ErrorCode::UnknownServerError,
         },

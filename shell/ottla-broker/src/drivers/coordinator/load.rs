@@ -1,5 +1,5 @@
-//! Loads a shard from its partition's log. Reads every record; one that cannot be read is an error. The machine learns
-//! where missing files have left accepted gaps.
+//! Loads a coordinator shard by replaying its partition's log. A record that cannot be read is an error. The state machine is told
+//! where records are missing because files were lost and the operator has accepted the loss.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -41,7 +41,7 @@ pub(super) enum LoadError {
         offset: i64,
         log_end: i64,
     },
-    /// Files are missing, and may come back. Decisions without their records would outlast the gap.
+    /// Files of the log are missing, and may still be restored. Decisions made without their records would be wrong afterwards.
     Gap,
     /// This node stops.
     Stopped,
@@ -74,9 +74,9 @@ impl fmt::Display for LoadError {
 
 impl std::error::Error for LoadError {}
 
-/// Loads the shard up to the end of the log at the time when this node became leader. Some of these records may not
-/// be committed yet. They will be, because a leader never truncates its own log. Failed reads are repeated while
-/// `is_needed` returns true. With `skips_damage`, the machine does without the damaged batches.
+/// Loads the shard up to the log end offset at the time when this node became the leader. Some of these records may not be
+/// committed yet. They will be, because a leader never truncates its own log. Failed reads are retried while `is_needed` returns
+/// true. With `skips_damage`, damaged batches are skipped.
 pub(super) async fn load<E: Env, M: CoordinatorMachine>(
     world: ShardWorld<E, M>,
     led: LedPartition<E>,
@@ -148,7 +148,7 @@ fn replay<M: CoordinatorMachine>(
     Ok(())
 }
 
-/// Tells the machine of the gaps that begin up to `offset`.
+/// Tells the state machine of the gaps that begin at or before `offset`.
 fn skip_gaps<M: CoordinatorMachine>(machine: &mut M, gaps: &mut VecDeque<i64>, offset: i64) {
     while gaps.front().is_some_and(|start| *start <= offset) {
         gaps.pop_front();

@@ -58,7 +58,8 @@ where
         let found = found.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable));
         let is_leaderless = matches!(found, Err(ErrorCode::LeaderNotAvailable));
         let found = if is_leaderless { Err(ErrorCode::CoordinatorNotAvailable) } else { found };
-        // An election ends within a pause. A longer wait would hold up the client's fetches from healthy partitions.
+        // If the partition has no leader, wait only briefly. An election is quick, and a longer wait would delay the client's
+        // fetches from healthy partitions.
         let deadline = if is_leaderless { deadline.min(began + FIND_PAUSE) } else { deadline };
         let left = deadline - driver.env.now();
         if found.is_ok() || left.is_zero() {

@@ -10,7 +10,7 @@ use crate::log::{AppendError, AppendOptions, TransactionRule};
 /// From this version on the marker has a newer epoch than the transaction's records.
 const BUMPING_VERSION: i16 = 2;
 
-/// The end of one transaction, as a marker says it.
+/// The content of the marker that ends one transaction.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TransactionEnd {
     pub(crate) producer: TransactionalProducer,
@@ -46,7 +46,7 @@ impl TransactionEnd {
     }
 }
 
-/// The error for the coordinator. It sends the marker again after most of them.
+/// The error code for the coordinator, which sends the marker again after most errors.
 pub(crate) fn marker_error(error: &AppendError) -> ErrorCode {
     match error {
         AppendError::Busy => ErrorCode::RequestTimedOut,

@@ -18,7 +18,7 @@ use crate::partition::replica_context::PartitionKey;
 /// Shards by topic id and partition.
 pub(super) type Shards<E, M> = BTreeMap<PartitionKey, Arc<ShardSlot<E, M>>>;
 
-/// Pause between two looks at a log whose damage has failed a load.
+/// Pause between two checks whether a log is repaired, after its damage has made a load fail.
 const REPAIR_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// A loaded shard. An error is final for its leader epoch, unless the log lacks records.
@@ -29,7 +29,7 @@ pub(super) struct ShardSlot<E: Env, M: CoordinatorMachine> {
     epoch: i32,
     /// The time until which requests wait for the shard to be loaded.
     awaited_until: MonoTime,
-    /// A move to another data directory replaces it.
+    /// The partition with its current log. A move to another data directory creates a new one.
     partition: Arc<HostedPartition<E>>,
     /// `None` until the shard is loaded.
     loaded: watch::Sender<Option<LoadedShard<E, M>>>,
@@ -67,7 +67,7 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         if let Some(live) = slot.live() {
             return Ok(live);
         }
-        // The limit is that of the shard: the groups of a request must not wait for it one after the other.
+        // The deadline belongs to the shard, not to the call. Otherwise the waits for the groups of one request would add up.
         let left = slot.awaited_until - self.env.now();
         let loading = self.env.timeout(left, slot.loaded()).await;
         let live = loading.unwrap_or(Err(ErrorCode::CoordinatorLoadInProgress))?;
@@ -129,7 +129,7 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         }
     }
 
-    /// A repair or the operator may end the cause of a failed load within the same leader epoch.
+    /// Loads the shard again once its log is complete. A repair or the operator may fix a failed load within the same leader epoch.
     async fn load_again_when_whole(
         self: &Arc<Self>,
         key: PartitionKey,
@@ -206,11 +206,12 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         let is_needed = || !self.is_stopped() && led_in(&slot.partition) == Some(epoch);
         let log_start = slot.partition.log.offsets().log_start;
         let log = &slot.partition.log;
-        // Nothing can bring these records back, and an older offset only repeats records. `health` names them meanwhile.
+        // With one replica nothing can restore damaged records, and an older committed offset only makes consumers read records
+        // again. `ottla cluster health` reports the damage meanwhile.
         let skips_damage = K::TOPIC == "__consumer_offsets" && !log.is_replicated();
         let repairs = log.repairs_in_directory();
         let loaded = load::load(world, led, settings, skips_damage, is_needed).await;
-        // The shard of the last epoch has pruned the log meanwhile, or a repair has been quick.
+        // Retry if the shard of the previous epoch has deleted records during the load, or if the damage is already repaired.
         if loaded.is_err()
             && (log.offsets().log_start > log_start || log.repairs_in_directory() > repairs)
         {

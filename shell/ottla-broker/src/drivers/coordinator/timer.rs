@@ -15,7 +15,7 @@ pub(super) async fn run<E: Env, K: CoordinatedTopic>(driver: Arc<CoordinatorDriv
         let live_shards = driver.live_shards();
         let deadline = live_shards.iter().map(|live| live.deadline()).min().unwrap_or(i64::MAX);
         driver.sleeps_until.store(deadline, Ordering::SeqCst);
-        // A deadline set before the store is found here. A later one wakes this task.
+        // This finds a deadline that was set before `sleeps_until` was stored. A deadline that is set later wakes this task.
         let has_earlier = driver.live_shards().iter().any(|live| live.deadline() < deadline);
         if !has_earlier && deadline > now(&driver.env).mono_ms {
             sleep_until_due(&driver, deadline).await;

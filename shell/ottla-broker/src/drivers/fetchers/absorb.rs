@@ -23,8 +23,8 @@ use crate::partition::replica_context::PartitionKey;
 /// First version of Fetch that names topics by id.
 const BY_ID: i16 = 13;
 
-/// Applies the response to a fetch for `plan`. When this returns, all appended records are durable.
-/// Returns the most committed records that a partition lacked before this fetch.
+/// Applies the response to a fetch for `plan`. When this returns, all appended records are durable. Returns the largest lag of a
+/// partition before this fetch, in committed records.
 pub(super) async fn absorb<E: Env>(
     fetchers: &Arc<Fetchers<E>>,
     leader: i32,
@@ -127,7 +127,8 @@ fn found(answer: PartitionData, frame: &Bytes) -> PartitionFetchResponse {
     }
 }
 
-/// Changes the response of a leader with gaps, so that the follower copies no gap that may still be filled.
+/// Adjusts the response of a leader whose log has gaps, so that the follower does not skip offsets whose files may still be
+/// restored.
 async fn face_gaps<E: Env>(
     fetchers: &Fetchers<E>,
     line: &mut LeaderConnection<E>,
@@ -137,7 +138,7 @@ async fn face_gaps<E: Env>(
 ) {
     let (log, end, now_ms) = (&due.partition.log, due.point.offset, fetchers.node_wide.now_ms());
     log.compare_gaps(due.point.leader_epoch, gaps);
-    // A coordinator must not take a gap at the front of its log for a deletion.
+    // The log of an internal topic must not restart after a gap, or its coordinator would treat the lost records as deleted.
     let is_coordinated = log.id().topic.starts_with("__") && log.missing().is_none();
     if let Some(LogGap { offsets, .. }) = found.stop_at_gap(gaps, end, is_coordinated) {
         let why = format!(
@@ -157,7 +158,7 @@ async fn face_gaps<E: Env>(
     let (own, gap_start) = (Arc::clone(log), gap.offsets.start);
     match fetchers.env.run_blocking(move || own.has_records_in(&(gap_start..end))).await {
         Ok(Ok(false)) => {}
-        // Damaged records are records too.
+        // The log has records within the gap. Damaged records count too.
         Ok(Ok(true) | Err(ReadError::Corrupt { .. })) => {
             *found = PartitionFetchResponse::WithinGap { gap_start, log_start };
         }
@@ -199,8 +200,8 @@ async fn take_in<E: Env>(
     }
 }
 
-/// Does the slow part: truncates the log, or asks the leader for its bounds first. Returns the change that it has made,
-/// and the position to wait for.
+/// Does the blocking part: truncates the log, after asking the leader for its start and end offset if needed. Returns the change
+/// that was made, and the position in the write-ahead log to wait for.
 async fn truncate_if_asked<E: Env>(
     fetchers: &Fetchers<E>,
     leader: i32,

@@ -1,4 +1,5 @@
-//! Leaders whose connection has just broken. Their process may be gone, and then they have successors within milliseconds.
+//! Remembers the leaders to which a fetcher has just lost its connection. Their process may have died, in which case the controller
+//! elects new leaders within milliseconds. Metadata responses take that into account.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,15 +10,16 @@ use parking_lot::Mutex;
 
 /// The controller needs less than this to fence a broker whose process is gone, also if it must be elected first.
 const DOUBT_MAX: Duration = Duration::from_millis(300);
-/// librdkafka asks for metadata within a second of the break, and again each second until there is a successor.
+/// How long a dead leader stays in the list of brokers. librdkafka asks for metadata within a second of the disconnect, and again
+/// each second until there is a new leader.
 const LISTED_MAX: Duration = Duration::from_secs(3);
 
-/// For each such leader, the time of the break.
+/// For each such leader, the time at which the connection broke.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderDoubts(Mutex<BTreeMap<i32, MonoTime>>);
 
 impl LeaderDoubts {
-    /// The break is no news if `image` shows that the leader is fenced or about to stop.
+    /// Notes a broken connection, unless `image` already shows that the leader is fenced or shutting down.
     pub(super) fn begin(&self, leader: i32, image: &MetadataImage, now: MonoTime) {
         let is_serving =
             |broker: &BrokerRegistration| !broker.fenced && !broker.in_controlled_shutdown;
@@ -39,7 +41,7 @@ impl LeaderDoubts {
         })
     }
 
-    /// The leaders that have just died, and that `image` has fenced for it.
+    /// The leaders whose connection has just broken, and that are fenced in `image`.
     pub(crate) fn just_fenced<'a>(
         &self,
         image: &'a MetadataImage,

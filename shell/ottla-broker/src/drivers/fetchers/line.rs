@@ -46,7 +46,7 @@ pub(super) struct LeaderConnection<E: Env> {
     connection: Option<Arc<Connection<E>>>,
     pub(super) session: FollowerSession,
     pub(super) trouble: FetchTrouble,
-    /// The partitions that the last response has cut back, and the points from which they were fetched.
+    /// Detects a livelock. It has the partitions that the last response truncated, and the positions from which they were fetched.
     headway: Headway<Vec<(String, FetchPoint)>>,
 }
 
@@ -60,13 +60,13 @@ impl<E: Env> LeaderConnection<E> {
         }
     }
 
-    /// Notes the partitions that a response has cut back. Only after a cut does the next fetch follow without a pause and
-    /// without new records, so it must ask for another point.
+    /// Notes the partitions that a response has truncated. Only after a truncation does the next fetch follow without a pause and
+    /// without new records. So that fetch must use another position, or the fetcher would spin forever.
     pub(super) fn note_cuts(&mut self, env: &E, leader: i32, cuts: Vec<(String, FetchPoint)>) {
         if cuts.is_empty() {
             return self.headway.excuse();
         }
-        // The end of the node also ends this task.
+        // A livelock fails the node, which also ends this task.
         let _goes_on = self.headway.note(env, cuts, || format!("the fetcher from broker {leader}"));
     }
 
@@ -197,8 +197,8 @@ impl<E: Env> LeaderConnection<E> {
     }
 }
 
-/// Longest wait of the leader for new records. It ends when a partition that this fetch leaves out is due,
-/// because acknowledgements may wait for that partition.
+/// The fetch's `max_wait_ms`. It ends no later than the backoff or throttle of a partition that this fetch omits, because producers
+/// may be waiting for that partition to be replicated.
 fn max_wait_ms(usual: i32, wait_ms: Option<i64>) -> i32 {
     let wait_ms = wait_ms.and_then(|wait| i32::try_from(wait).ok());
     wait_ms.map_or(usual, |wait| usual.min(wait.max(1)))

@@ -29,10 +29,10 @@ pub(super) struct DueFetch<E: Env> {
     pub(super) point: FetchPoint,
 }
 
-/// The partitions to fetch now, and the time to look again.
+/// The partitions to fetch now, and the time at which to plan again.
 pub(super) struct FetchSchedule<E: Env> {
     pub(super) due: BTreeMap<PartitionKey, DueFetch<E>>,
-    /// When the first of the others is due: after its backoff, or its throttle (KIP-73).
+    /// When the first of the omitted partitions is due: after its backoff, or its throttle (KIP-73).
     pub(super) next_ms: Option<i64>,
 }
 

@@ -82,6 +82,6 @@ async fn pause<E: Env>(
 ) {
     let next = plan.next_ms.map(|next| u64::try_from(next - now_ms).unwrap_or(0).max(1));
     let limit = next.map_or(PAUSE_MAX, Duration::from_millis).min(PAUSE_MAX);
-    // In both cases the plan is made again.
+    // After a timeout or a change alike, the caller plans again.
     let _woken = fetchers.env.timeout(limit, changes.changed()).await;
 }

@@ -49,7 +49,7 @@ pub(super) struct FollowerSession {
     epoch: i32,
     /// The partitions that the leader remembers, with the topic's name.
     requested: BTreeMap<PartitionKey, (Str, AskedPartition)>,
-    /// The number of responses without a session.
+    /// The number of responses without a session. It rotates the order of the partitions in the requests.
     turn: usize,
 }
 

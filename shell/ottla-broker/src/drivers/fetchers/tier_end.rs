@@ -1,8 +1,8 @@
-//! A follower that needs records which its leader has given to the tier begins anew at the tier's end. The object there has the
-//! producers and the epochs.
+//! Handles OFFSET_MOVED_TO_TIERED_STORAGE on a follower: it restarts its log after the last offset in the tier. The last object
+//! supplies the producer state and the leader epochs.
 //!
-//! The fetcher serves other partitions too, so it never waits for the store. It starts a load and backs off, and a later fetch
-//! finds the result.
+//! The fetcher serves other partitions too, so it never waits for the object store. It starts a download and backs off, and a later
+//! fetch finds the result.
 
 use std::sync::Arc;
 
@@ -65,7 +65,7 @@ async fn attempt<E: Env>(
     }
     let (log, gaps) = (Arc::clone(&partition.log), gaps.to_vec());
     let restarted = fetchers.env.run_blocking(move || {
-        // These may be the only copy of records that the leader has lost.
+        // Save this replica's records within the leader's gaps, because they may be the only copy.
         for gap in gaps.iter().filter(|gap| gap.offsets.start < at) {
             log.copy_aside(gap.offsets.clone())?;
         }

@@ -29,7 +29,7 @@ pub(super) async fn forget_deleted<E: Env>(
         })
         .await;
     let image = driver.metadata.image();
-    // An image from before this leadership may lack topics that the last coordinator knew.
+    // An image that is older than this leadership may lack topics that the previous coordinator knew. They are not deleted.
     if !live.is_led_in(&image) {
         return;
     }

@@ -10,7 +10,8 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::drivers::coordinator::CommittedEffect;
 
-/// Limit for the lines of each level within [`PERIOD_MS`]. Ordinary events must not hide those that need a fix.
+/// Limit for the log lines of each level within [`PERIOD_MS`]. Each level has its own, so that ordinary events do not hide
+/// warnings.
 const LINES_MAX: usize = 30;
 const PERIOD_MS: i64 = 10_000;
 
@@ -18,7 +19,7 @@ type CommittedEvents<E> = UnboundedReceiver<CommittedEffect<E, GroupShard>>;
 
 pub(crate) struct RebalanceLog<E: Env> {
     env: E,
-    /// The task takes it.
+    /// `None` once the task has started.
     events: Mutex<Option<CommittedEvents<E>>>,
     history: Mutex<RebalanceHistory>,
 }
@@ -99,7 +100,7 @@ impl<E: Env> RebalanceLog<E> {
 }
 
 impl LineBudget {
-    /// Returns the number of lines that were left out before this one, or `None` if it is left out too.
+    /// Counts one log line. Returns the number of lines that were suppressed before it, or `None` if it must be suppressed too.
     fn take(&mut self, now_ms: i64) -> Option<usize> {
         if now_ms - self.began_ms >= PERIOD_MS {
             self.began_ms = now_ms;

@@ -1,4 +1,4 @@
-//! Converts the broker's settings to those of the group machine.
+//! Converts the broker's settings to those of the group coordinator's state machine.
 
 use ottla_config::{BrokerConfig, GroupConfig};
 use ottla_coordinator::assignor::ServerAssignor;

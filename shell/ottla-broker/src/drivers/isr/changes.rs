@@ -35,7 +35,7 @@ pub(super) struct IsrChanges {
     /// Number of partitions, and the longest lag in milliseconds.
     left: BTreeMap<(i32, LeaveReason), (usize, i64)>,
     joined: BTreeMap<i32, usize>,
-    /// Partitions by their new leader.
+    /// The number of partitions whose leadership this node has transferred, by new leader.
     handed_over: BTreeMap<i32, usize>,
 }
 
@@ -55,8 +55,8 @@ impl IsrChanges {
         let is_requested = |id: i32| requested.iter().any(|member| member.id == id);
         for (id, lag) in before.0.iter().filter(|(id, _)| !isr.contains(id) && !is_requested(*id)) {
             let Some(lag) = lag else { continue };
-            // A stopped broker was last caught up a little before its last fetch. So its lag reaches the limit first,
-            // while the silence is still shorter.
+            // A stopped broker was last caught up shortly before its last fetch. So when its lag reaches the limit, the time since
+            // that fetch is still a little shorter. Half of the lag is therefore enough to call the broker silent.
             let (reason, for_ms) = match lag.silent_ms * 2 >= lag.behind_ms {
                 _ if lag.is_late => (LeaveReason::Late, 0),
                 true => (LeaveReason::Silent, lag.silent_ms),

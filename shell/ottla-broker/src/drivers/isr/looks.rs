@@ -1,5 +1,5 @@
-//! Looks at the leaders for which acknowledgements wait, so that they find a replica that holds them up. An idle node has
-//! no timer for this, and a produce request only adds its partition to a list.
+//! The slow-replica check (ADR 57). It visits the leaders for which requests wait for a commit, so that each can find a replica
+//! that delays them. An idle node runs no timer for this, and a produce request only adds its partition to a list.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,9 +9,9 @@ use ottla_replica::leader::DelayLook;
 
 use super::IsrDriver;
 
-/// Looks within `ottla.replica.delay.max.ms`.
+/// The number of checks within `ottla.replica.delay.max.ms`.
 const LOOKS: i32 = 12;
-/// Also the pause while the key is off. A look then only lets followers return.
+/// The longest pause between two checks. It also applies while the setting is off; a check then only lets followers rejoin the ISR.
 const PAUSE_MAX_MS: i32 = 1000;
 
 impl<E: Env> IsrDriver<E> {

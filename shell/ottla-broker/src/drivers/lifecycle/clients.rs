@@ -1,4 +1,4 @@
-//! Sends clients away when this broker is fenced for a disk that hangs.
+//! Disconnects clients when this broker is fenced because its disk hangs.
 //!
 //! Such a broker may not learn of the new leaders, because it cannot write its copy of the metadata log. A connection may also
 //! be stuck in a write of its own. Producers and consumers would then wait for their timeouts, although another broker leads. So
@@ -31,7 +31,7 @@ impl ClientConnections {
         self.open.lock().remove(&number);
     }
 
-    /// Whether such a request ends its connection. `ottla cluster health` can still ask this broker about itself.
+    /// Whether a request with this key closes its connection. The requests of `ottla cluster health` are still served.
     pub(crate) fn refuses(&self, key: ApiKey) -> bool {
         self.is_refusing.load(Ordering::Relaxed)
             && !matches!(

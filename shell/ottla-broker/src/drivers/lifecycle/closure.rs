@@ -1,5 +1,5 @@
-//! A decommissioned node gets no new replicas (`cordoned.log.dirs`, KIP-1066). Its heartbeats report the closed data
-//! directories, because controllers may look at those only, and its log warns the operator.
+//! A decommissioned node is cordoned: it gets no new replicas (`cordoned.log.dirs`, KIP-1066). Its heartbeats report the cordoned
+//! data directories, because some controllers consider only those. The node also logs a warning for the operator.
 
 use std::time::Duration;
 
@@ -22,15 +22,15 @@ impl<E: Env> LifecycleDriver<E> {
         self.config.get().log.cordoned_dirs.iter().any(|dir| dir == ALL_LOG_DIRS)
     }
 
-    /// The data directories that take no new replicas, for a heartbeat. Levels below 4.3 do not have this field.
+    /// The data directories that take no new replicas, for a heartbeat. `None` if `metadata.version` is below 4.3.
     pub(super) fn cordoned_log_dirs(&self) -> Option<Vec<Uuid>> {
         let is_known = self.metadata.image().features.has_cordoned_directories();
         let dirs = || if self.is_closed() { self.data_dirs.online() } else { Vec::new() };
         is_known.then(dirs)
     }
 
-    /// Handles a setting that closes this node. A new node that got the id of a decommissioned one deletes the
-    /// setting. Any other logs a warning.
+    /// Handles `cordoned.log.dirs` at the start. A new node that has reused the id of a decommissioned node deletes the setting.
+    /// Any other node logs a warning.
     pub(super) async fn check_closure(&self, is_new: bool) {
         if !self.is_closed() {
             return;

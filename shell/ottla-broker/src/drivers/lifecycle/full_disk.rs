@@ -10,8 +10,9 @@ const COORDINATED_TOPICS: [&str; 3] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
 impl<E: Env> LifecycleDriver<E> {
-    /// Whether to ask for a fence. Not if this broker has the only live in-sync replica of a partition: clients can
-    /// still read that. Nor if a coordinator needs its replica: the reserve takes those records, and commits would stop.
+    /// Whether to ask the controller to fence this broker. It does not if it has the only live in-sync replica of a partition,
+    /// because clients can still read that. Nor does it if a coordinator needs its replica: the reserved disk space still takes
+    /// those records, and fencing would stop commits.
     pub(super) fn wants_fence_for_full_disk(&self) -> bool {
         if !self.data_dirs.iter().any(|dir| dir.takes_no_records()) {
             return false;

@@ -51,7 +51,8 @@ impl<E: Env> LifecycleDriver<E> {
         broker.is_some_and(|broker| broker.epoch == self.broker_epoch() && !broker.fenced)
     }
 
-    /// Whether the controller ignores this broker's failed directories, while others could take over.
+    /// Whether the controller cannot be told of failed directories, because the broker registered without any, although other
+    /// brokers could take over.
     fn hides_failed_dirs(&self) -> bool {
         let brokers = &self.metadata.image().brokers;
         brokers.len() > 1 && brokers.get(self.node.node_id).is_some_and(|me| me.log_dirs.is_empty())
@@ -86,8 +87,8 @@ impl<E: Env> LifecycleDriver<E> {
         Some(answer)
     }
 
-    /// Whether a controller answers this broker. If not, the broker's metadata may be old. With the usual settings this
-    /// turns false two seconds before the controller fences it.
+    /// Whether a controller has answered this broker recently. If not, the broker's metadata may be outdated. With the default
+    /// settings this becomes false two seconds before the controller fences the broker.
     pub(crate) fn hears_controller(&self) -> bool {
         let limit = self.interval() * 2 + self.answer_max();
         self.answered_at.lock().is_some_and(|at| self.env.now() - at <= limit)
@@ -151,7 +152,7 @@ async fn other_broker_stops(images: &mut watch::Receiver<Arc<MetadataImage>>, ow
     }
 }
 
-/// Completes when the controller may need reports that it does not have.
+/// Completes when the controller may need this broker's log end offsets for an election.
 async fn reports_due<E: Env>(driver: &LifecycleDriver<E>) {
     let mut images = driver.metadata.watch_image();
     while !driver.has_reports_due(&driver.metadata.image()) {
@@ -162,7 +163,7 @@ async fn reports_due<E: Env>(driver: &LifecycleDriver<E>) {
     driver.env.sleep(EAGER_PAUSE).await;
 }
 
-/// Completes when more directories have failed than the controller knows. Until it does, it counts on their replicas.
+/// Completes when more directories have failed than were reported. The controller treats their replicas as online until it is told.
 async fn directory_fails<E: Env>(driver: &LifecycleDriver<E>, reported: usize) {
     driver.data_dirs.until_offline(reported).await;
     driver.env.sleep(EAGER_PAUSE).await;

@@ -14,14 +14,14 @@ const LAST_WORD_MAX: Duration = Duration::from_secs(1);
 
 impl<E: Env> LifecycleDriver<E> {
     /// Asks the controller to move this broker's leaderships to others before the broker stops. Waits for at most
-    /// `limit`. Returns `false` if the broker asked in vain.
+    /// `limit`. Returns `false` if the controller has not confirmed the shutdown by then.
     pub(crate) async fn leave(&self, limit: Duration) -> bool {
         let image = self.metadata.image();
         let others = image.live_brokers().any(|broker| broker.id != self.node.node_id);
         let hands_over = self.config.get().node.controlled_shutdown_enable;
         let is_silent = self.broker_epoch() == NO_EPOCH || self.metadata.failed().is_some();
-        // The last broker has nobody to hand over to. But only a controller that knows of the stop can tell a backup of
-        // this process from its crash. The last voter has no quorum to tell.
+        // The last broker has no leaderships to transfer, but it still tells the controller. Only then can the controller later
+        // tell a backup of this running node from its crash. If the last broker is itself a controller, no quorum is left to tell.
         let is_last = !others && image.brokers.len() > 1 && !self.config.get().is_controller();
         let tells = others || (is_last && !planted(Plant::LastBrokerLeavesSilently));
         if !tells || !hands_over || is_silent {

@@ -1,5 +1,5 @@
-//! Tells the controller in heartbeats how far this broker's logs reach, for partitions without a leader. The
-//! controller needs that to elect the replica with the most data (ADR 27).
+//! Reports in heartbeats the log end offsets of this broker's replicas of partitions without a leader. The controller needs them to
+//! elect the replica with the most data (ADR 27).
 
 use ottla_env::Env;
 use ottla_metadata::image::{MetadataImage, NO_LEADER, PartitionId};
@@ -29,7 +29,7 @@ impl<E: Env> LifecycleDriver<E> {
 
     /// The reports for one heartbeat.
     pub(super) fn next_reports(&self) -> Vec<RawTaggedField> {
-        // The node has carried out this image, so these logs accept no records from their last leader.
+        // The node has already applied this image, so these logs accept no more records from their previous leader.
         let image = self.metadata.image();
         let from = self.report_round.lock().next;
         let rest = image.topics.without_leader().filter(|id| Some(*id) >= from);

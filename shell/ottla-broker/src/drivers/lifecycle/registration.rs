@@ -16,7 +16,7 @@ use crate::log::RunStage;
 
 /// Time limit for one attempt.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// Pause after an error that may pass.
+/// Pause after a retriable error.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Pause after the first DUPLICATE_BROKER_REGISTRATION. The controller may be about to notice the end of this node's
 /// previous process.
@@ -49,8 +49,7 @@ fn outcome_of(code: ErrorCode) -> RegistrationOutcome {
 }
 
 impl<E: Env> LifecycleDriver<E> {
-    /// Registers this broker. Retries after errors that may pass, but only for `patience` if another live broker has
-    /// its id.
+    /// Registers this broker. Retries after retriable errors, but only for `patience` if another live broker has its id.
     pub(super) async fn register(&self, patience: Duration) -> Result<(), LifecycleError> {
         let node_id = self.node.node_id;
         let began = self.env.now();
@@ -147,7 +146,7 @@ impl<E: Env> LifecycleDriver<E> {
         let config = self.config.get();
         let image = self.metadata.image();
         let log_dirs = self.data_dirs.online();
-        // A log that survives a crash makes that crash as good as an orderly stop (KIP-966).
+        // If the logs have kept every acknowledged record through a crash, the crash counts as a clean shutdown (KIP-966).
         let previous = self.data_dirs.intact_run();
         let crashed =
             previous.is_some_and(|run| run.stage == RunStage::Running).then(BrokerCrashed::field);
@@ -168,7 +167,7 @@ impl<E: Env> LifecycleDriver<E> {
         }
     }
 
-    /// Reports the logs with a later leader epoch than the metadata's, which may come from a backup.
+    /// Reports the logs whose leader epoch is higher than in the metadata. That happens if the metadata was restored from a backup.
     fn later_logs(&self, image: &MetadataImage) -> Option<RawTaggedField> {
         let logs = self.data_dirs.partitions().into_iter().filter_map(|log| {
             let id = PartitionId { topic_id: log.id().topic_id, partition: log.id().partition };
@@ -223,7 +222,8 @@ pub(super) async fn register_again<E: Env>(driver: &Arc<LifecycleDriver<E>>) {
         "the controller does not know this broker's registration; the broker registers again"
     );
     if let Err(error) = driver.register(driver.patience()).await {
-        // Without a registration it must not serve: the metadata may give its id roles that are another's.
+        // Without a registration the broker must not serve, because the roles in the metadata may be meant for another process with
+        // its id.
         driver.env.fail_node(&format!("this broker cannot register again: {error}"));
         std::future::pending::<()>().await;
     }

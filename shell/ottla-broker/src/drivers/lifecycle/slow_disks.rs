@@ -7,7 +7,7 @@ use ottla_env::{Env, MonoTime};
 
 use crate::log::DataDirs;
 
-/// Pause between two checks. Each judges the writes since the last one.
+/// Pause between two checks. Each check evaluates the writes since the previous one.
 const CHECK_PAUSE: Duration = Duration::from_secs(5);
 /// A disk is slow if the average write takes at least this long, and this many times its usual time.
 const SLOW_MS: u64 = 100;
@@ -16,7 +16,7 @@ const SLOW_TIMES: u64 = 5;
 const VERY_SLOW_MS: u64 = 1_000;
 /// Checks in a row that must agree, so that a short peak is not logged.
 const CHECKS: u32 = 2;
-/// Weight of one check in the usual time: one part in this many.
+/// The usual write time is a moving average, in which each check has the weight 1 / `USUAL_PARTS`.
 const USUAL_PARTS: u64 = 8;
 
 /// Write times of one disk.

@@ -1,5 +1,5 @@
-//! Ends this node if another process serves under its id. The controller accepts that process only while this one is
-//! out of reach. If this one took the id back, the two would evict each other without end.
+//! Stops this node if another process has registered with its id. The controller accepts such a process only while this node is
+//! unreachable. If this node then registered again, the two would fence each other forever.
 
 use ottla_env::Env;
 use ottla_metadata::image::BrokerRegistration;
@@ -7,10 +7,10 @@ use ottla_metadata::image::BrokerRegistration;
 use super::LifecycleDriver;
 
 impl<E: Env> LifecycleDriver<E> {
-    /// Completes after it has failed the node.
+    /// Waits for such a process, and then fails the node.
     pub(super) async fn yield_to_successor(&self) {
         let node_id = self.node.node_id;
-        // A fenced registration may be the late request of a process that is gone.
+        // Ignore a fenced registration, because it may be the delayed request of a process that is gone.
         let succeeds = |broker: &&BrokerRegistration| {
             broker.incarnation_id != self.node.incarnation_id
                 && broker.epoch > self.broker_epoch()

@@ -7,14 +7,15 @@ use ottla_metadata::image::MetadataImage;
 use super::MetadataDriver;
 
 impl<E: Env> MetadataDriver<E> {
-    /// Call before `next` is published. `records` lead to it, and were written at `written_ms`.
+    /// Counts the changes in `records`, which lead to the image `next` and were written at `written_ms`. Call it before `next` is
+    /// published.
     pub(super) fn measure(
         &self,
         next: &MetadataImage,
         records: &[MetadataRecord],
         written_ms: i64,
     ) {
-        // A node that starts reads old changes again.
+        // A node is not monitored while it starts, so the old changes that it replays are not counted.
         if !self.meters.is_monitored() {
             return;
         }

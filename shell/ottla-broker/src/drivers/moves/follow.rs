@@ -139,8 +139,9 @@ impl<E: Env> MoveDriver<E> {
     }
 }
 
-/// Begins a copy again if it has dropped records that its original keeps; it could never replace the original. A power
-/// cut can undo a deletion in the original's directory alone. So does a copy whose last epoch the original has lost.
+/// Restarts a copy that could never replace its original. That is so if the copy has deleted records that the original still has,
+/// because a power failure undid the deletion only in the original's directory. It is also so if the original has lost the copy's
+/// last leader epoch.
 fn restart_if_ahead<E: Env>(
     copy: &log::PartitionLog<E>,
     original: &log::PartitionLog<E>,
@@ -149,7 +150,7 @@ fn restart_if_ahead<E: Env>(
     let restart = AppliedFetch { cut: Some(Cut::Restart { at }), ..AppliedFetch::default() };
     let epoch = |log: &log::PartitionLog<E>| log.last_epoch().map(|last| last.epoch);
     let own = copy.offsets();
-    // The original cannot say where an epoch ends that it lacks, and no uncommitted record is left to cut.
+    // The original cannot say where an epoch ends that it does not have, and the copy has no uncommitted record left to truncate.
     let is_stuck = epoch(copy) > epoch(original) && own.high_watermark >= own.log_end;
     (own.log_start > at || is_stuck).then_some(restart)
 }

@@ -1,5 +1,5 @@
-//! The task of one queue. It loads the stored state, and then does all that no request waits in: timers, writes to the
-//! share coordinator, dead letters, and the watch for new records.
+//! The background task of one queue (share-partition). It loads the stored state, and then does the work that happens outside of
+//! requests: timers, writes to the share coordinator, dead-letter records, and waiting for new records.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -31,7 +31,8 @@ pub(super) async fn keep<E: Env>(
     let mut has_stopped = driver.has_stopped.subscribe();
     let work = async {
         if let Some(mut predecessor) = predecessor {
-            // Its last write must not arrive after this queue has read the state.
+            // Wait for the previous queue of this partition, so that its last write cannot arrive after this queue has read the
+            // state.
             let _closed = predecessor.changed().await;
         }
         match load(&driver, &queue).await {
@@ -52,7 +53,7 @@ pub(super) async fn keep<E: Env>(
     driver.forget(&queue);
 }
 
-/// Builds the machine. Returns the state epoch.
+/// Reads the stored state and builds the queue's state machine. Returns the state epoch.
 async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i32, ErrorCode> {
     let (key, leader_epoch) = (&queue.key, queue.leader_epoch);
     let stored = driver.link.read(key, leader_epoch).await.map_err(|refusal| refusal.code);
@@ -69,7 +70,7 @@ async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i3
     let (state_epoch, mut start_offset) = (stored.state_epoch, stored.start_offset);
     if start_offset < 0 {
         start_offset = first_offset(queue).await?;
-        // Otherwise the next leader would choose a later offset, and skip the records before it.
+        // Store the start offset now. Otherwise the next leader would choose a later one, and skip the records in between.
         if !planted(Plant::ShareStartNotStored) {
             let write = PartitionData {
                 partition: key.partition,
@@ -102,7 +103,7 @@ async fn first_offset<E: Env>(queue: &LedQueue<E>) -> Result<i64, ErrorCode> {
     let (knows_end, offsets) = (partition.knows_committed_end(), partition.log.offsets());
     match queue.settings().offset_reset {
         ShareOffsetReset::Earliest => partition.earliest(),
-        // A new leader's high watermark may lie below records that are older than the group.
+        // Wait for a new leader's high watermark to catch up. Otherwise the group could get records that are older than it is.
         _ if !knows_end => Err(ErrorCode::OffsetNotAvailable),
         ShareOffsetReset::Latest => Ok(offsets.high_watermark),
         ShareOffsetReset::ByDuration { ms } => {
@@ -124,7 +125,7 @@ struct QueueKeeper<'a, E: Env> {
     write: Errand<'a, Result<(), ErrorCode>>,
     acks: Vec<AckSender>,
     has_write_failed: bool,
-    /// Dead letters on their way. Ends with their ranges, and the number that were written.
+    /// The write of dead-letter records that is in progress. It returns their offset ranges, and how many were written.
     letters: Errand<'a, (Vec<DeadRange>, u64)>,
     alarm: Option<E::Sleep>,
     limit_warning: WarningPause,
@@ -188,7 +189,7 @@ impl<'a, E: Env> QueueKeeper<'a, E> {
             self.write = Some(Box::pin(self.send(write, machine.given_up_to_store())));
         }
         if state.ended.is_some() {
-            // The next leader finds them in the stored state.
+            // The next leader finds the pending dead-letter records in the stored state.
             self.letters = None;
         } else if self.letters.is_none() && machine.has_dead_letters() {
             self.letters = Some(Box::pin(letters::insist(driver, queue, machine.dead_letters())));

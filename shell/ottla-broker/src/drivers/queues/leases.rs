@@ -1,5 +1,5 @@
-//! Fetches without a session, for workers that call over HTTP. Their locks outlast the connection, so a group's queues stay
-//! loaded for a while after each such request.
+//! Leases replace share sessions for consumers that call over HTTP. Their record locks outlast the connection, so a group's queues
+//! stay loaded for a while after each such request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,8 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::QueueDriver;
 
-/// The queues stay so long after the last lock can have ended. Loading them again means reading their waiting records.
+/// How long the queues stay loaded after the last lock can have expired. Loading them again is costly, because it reads their
+/// pending records.
 const LINGER: Duration = Duration::from_secs(60);
 
 impl<E: Env> QueueDriver<E> {

@@ -1,7 +1,8 @@
-//! `LedQueue`: the machine of one queue behind a lock, with the fetches and acknowledgements that wait for it.
+//! A queue (share-partition) that this node leads: its state machine under a lock, and the fetches and acknowledgements that wait
+//! for it.
 //!
-//! A step that leaves records to deliver wakes one waiting fetch. That fetch takes what it can, and its own step wakes the
-//! next. So a record wakes one worker, however many wait.
+//! A step after which records are available wakes one waiting fetch. That fetch acquires what it can, and its own step wakes the
+//! next fetch. So a record wakes only one consumer, however many are waiting.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,14 +28,14 @@ pub(crate) struct LedQueue<E: Env> {
     pub(crate) partition: Arc<HostedPartition<E>>,
     pub(super) leader_epoch: i32,
     state: Mutex<LedState>,
-    /// Wakes the keeper.
+    /// Wakes the queue's background task.
     pub(super) keeper: Notify,
-    /// Closed once the keeper has ended.
+    /// Closed once the background task has ended.
     alive: watch::Receiver<()>,
-    /// True once the machine is built, or the queue has ended.
+    /// True once the state is loaded, or the queue has ended.
     pub(super) has_loaded: watch::Sender<bool>,
-    /// Held by the fetch that reads, so that two never read the same offsets. It has the bytes that an offset took in the
-    /// last read.
+    /// Held by the fetch that reads the log, so that two fetches never read the same offsets. The value is the average size of a
+    /// record in the last read.
     pub(super) reader: tokio::sync::Mutex<usize>,
 }
 
@@ -44,49 +45,50 @@ pub(super) struct LedState {
     pub(super) settings: Arc<QueueSettings>,
     /// The end of the records that the group may see.
     pub(super) upper: i64,
-    /// The answer to all further requests.
+    /// Once the queue has ended, the error for all further requests.
     pub(super) ended: Option<QueueRefusal>,
-    /// The group has no session here. The queue lasts only for its writes and dead letters.
+    /// The group has no session on this node any more. The queue stays only to finish its writes and dead-letter records.
     pub(super) is_retired: bool,
     pub(super) trust: QueueTrust,
     /// Waiting fetches, the oldest first.
     pub(super) sleepers: BTreeMap<u64, Arc<Notify>>,
-    /// The fetch that was woken and has not come yet.
+    /// The waiting fetch that was woken and has not run yet.
     pub(super) called: Option<u64>,
     /// Acknowledgements that wait for the next write.
     pub(super) unwritten: Vec<AckSender>,
-    /// A fetch reads. It wakes the next one when it is done.
+    /// A fetch is reading the log. It wakes the next fetch when it is done.
     pub(super) is_read: bool,
     pub(super) keeper: KeeperWaits,
-    /// The cause, while dead letters cannot be written.
+    /// The error, while dead-letter records cannot be written.
     pub(super) letter_fault: Option<String>,
     tracked: TrackedShare,
     ahead_bytes: TrackedShare,
 }
 
-/// Whether the stored state may have changed since the queue was loaded. Only a trusted queue delivers.
+/// Whether the stored state may have been changed by somebody else since the queue was loaded. Only a trusted queue delivers
+/// records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum QueueTrust {
     Trusted,
-    /// The share coordinator has not confirmed it in time.
+    /// The share coordinator has not confirmed the state in time.
     Doubted,
-    /// The write under way began after the doubt, so its success ends that.
+    /// A write that began after the state became doubtful is in progress. If it succeeds, the queue is trusted again.
     Tested,
 }
 
-/// One queue's part in a sum of the node.
+/// One queue's contribution to a node-wide total.
 struct TrackedShare {
     own: usize,
     node: Arc<AtomicUsize>,
 }
 
-/// Queues take in no further records while those of a node track so many ranges and records. Each takes about 100 bytes.
+/// While the queues of a node together track this many ranges and records, they take in no new records. Each takes about 100 bytes.
 const NODE_TRACKED_MAX: usize = 4_000_000;
 /// Limit for the records that the queues of a node keep in memory before they are due.
 const NODE_AHEAD_BYTES_MAX: usize = 32 << 20;
 
 impl TrackedShare {
-    /// Returns the node's sum.
+    /// Sets this queue's contribution, and returns the node's total.
     fn set(&mut self, own: usize) -> usize {
         if own != self.own {
             self.node.fetch_add(own.wrapping_sub(self.own), Ordering::Relaxed);
@@ -102,7 +104,7 @@ impl Drop for TrackedShare {
     }
 }
 
-/// The events for which the keeper waits by itself. It must be woken for all others.
+/// The events for which the background task is already waiting. It must be woken for all others.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct KeeperWaits {
     pub(super) for_records: bool,
@@ -131,7 +133,7 @@ pub(super) const NOT_LEADER: QueueRefusal =
     QueueRefusal::new(ErrorCode::NotLeaderOrFollower, "The partition's leader has changed.");
 
 impl<E: Env> LedQueue<E> {
-    /// The keeper holds the sender.
+    /// Creates a queue that is not loaded yet. Its background task holds the sender of `alive`.
     pub(super) fn new(
         env: E,
         key: ShareStateKey,
@@ -197,7 +199,8 @@ impl<E: Env> LedQueue<E> {
         })
     }
 
-    /// Checks that the stored state is still the one that was loaded. If it is not, the queue ends before the answer.
+    /// Checks with the share coordinator that the stored state is still the one that was loaded. If it is not, the queue ends
+    /// before the result is returned.
     pub(crate) fn confirm(&self) -> PendingAck {
         self.step(|state| {
             let is_over = state.ended.is_some() || state.is_retired;
@@ -211,12 +214,12 @@ impl<E: Env> LedQueue<E> {
         })
     }
 
-    /// Delivers nothing until a new write has succeeded.
+    /// Stops deliveries until a new write to the share coordinator has succeeded.
     pub(crate) fn doubt(&self) {
         self.step(|state| state.doubt());
     }
 
-    /// Has `bell` rung when there may be records for the fetch with this number, or an error.
+    /// Registers the waiting fetch with this number. `bell` is notified when there may be records for it, or an error.
     pub(crate) fn enlist(&self, number: u64, bell: &Arc<Notify>) {
         self.step(|state| {
             state.called.take_if(|called| *called == number);
@@ -232,7 +235,7 @@ impl<E: Env> LedQueue<E> {
         });
     }
 
-    /// Whether requests for this partition in this epoch belong here.
+    /// Whether this queue can serve requests for this partition in this leader epoch.
     pub(super) fn serves(&self, partition: &Arc<HostedPartition<E>>, leader_epoch: i32) -> bool {
         let state = self.state.lock();
         Arc::ptr_eq(&self.partition, partition)
@@ -257,7 +260,8 @@ impl<E: Env> LedQueue<E> {
         QueueRules { delay_max_ms: self.delay_max_ms(&settings.rules), ..settings.rules.clone() }
     }
 
-    /// Retention must not delete a record that still waits.
+    /// The longest delay of a record's delivery. It is below the topic's retention, which must not delete a record that still
+    /// waits.
     fn delay_max_ms(&self, rules: &QueueRules) -> Option<i64> {
         let config = rules.delay.is_on().then(|| self.partition.log.config())?;
         let deletes = config.cleanup_policy.delete && config.retention_ms >= 0;
@@ -279,19 +283,19 @@ impl<E: Env> LedQueue<E> {
         }
     }
 
-    /// The group's last lease has ended.
+    /// Lets the queue end, because the group's last lease has expired.
     pub(super) fn retire(&self) {
         self.step(|state| state.is_retired = true);
         self.keeper.notify_one();
     }
 
-    /// Refuses all further requests. The keeper still stores the changes so far.
+    /// Rejects all further requests. The background task still stores the changes so far.
     pub(super) fn end(&self, refusal: QueueRefusal) {
         self.step(|state| state.ended = state.ended.or(Some(refusal)));
         self.has_loaded.send_replace(true);
     }
 
-    /// Ends this queue for a successor, which must wait until the result is closed.
+    /// Ends this queue so that a new one can replace it. The new queue must wait until the returned channel is closed.
     pub(super) fn replace(&self) -> watch::Receiver<()> {
         self.end(NOT_LEADER);
         self.keeper.notify_one();
@@ -313,7 +317,8 @@ impl<E: Env> LedQueue<E> {
         QueueTime { monotonic_ms, wall_ms: self.env.wall_ms() }
     }
 
-    /// Brings the machine to the present, runs `act`, and wakes those that have work after it.
+    /// Advances the state machine to the present time, runs `act`, and wakes the fetch or the background task if there is work for
+    /// them.
     pub(super) fn step<T>(&self, act: impl FnOnce(&mut LedState) -> T) -> T {
         let mut state = self.state.lock();
         self.advance(&mut state);
@@ -345,13 +350,13 @@ impl<E: Env> LedQueue<E> {
 }
 
 impl LedState {
-    /// The machine, if fetches may use it.
+    /// The queue's state machine, if fetches may use it.
     pub(super) fn serving(&mut self) -> Result<Option<&mut SharedQueue>, QueueRefusal> {
         let is_open = self.is_open();
         self.ended.map_or(Ok(self.machine.as_mut().filter(|_| is_open)), Err)
     }
 
-    /// The bytes that this queue may still read ahead, as far as the node is concerned.
+    /// The bytes that this queue may still read ahead within the node-wide limit.
     pub(super) fn ahead_room(&self) -> usize {
         NODE_AHEAD_BYTES_MAX.saturating_sub(self.ahead_bytes.node.load(Ordering::Relaxed))
     }

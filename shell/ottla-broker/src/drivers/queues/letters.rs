@@ -1,4 +1,5 @@
-//! Writes dead letters. Kafka archives a record after five failures; here it waits until its letter is written.
+//! Writes dead letters: the records in a share group's dead-letter topic for the records that the group has given up. Kafka
+//! archives a record anyway after five failed writes. Here the record waits until its dead letter is written.
 
 use std::time::Duration;
 
@@ -13,12 +14,14 @@ use super::led::LedQueue;
 use super::read::QueueRead;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Limit for a batch of letters, and for the batches that are read for it. Only a single letter may be larger.
+/// Limit for a batch of dead letters, and for the batches that are read for it. Only a single dead letter may be larger.
 const BATCH_BYTES_MAX: usize = 512 << 10;
-/// A topic that this node creates takes batches so much larger than the source's, for the headers of a letter.
+/// A dead-letter topic that this node creates accepts batches this much larger than the source topic, to leave room for added
+/// headers.
 const HEADER_ROOM: i32 = 64 << 10;
 
-/// Writes the letters for the first offsets of `dead`. Returns `dead`, and the number of those offsets.
+/// Writes the dead letters for the first offsets of `dead`, and retries until that succeeds. Returns `dead`, and the number of
+/// those offsets.
 pub(super) async fn insist<E: Env>(
     driver: &QueueDriver<E>,
     queue: &LedQueue<E>,
@@ -53,7 +56,7 @@ async fn write<E: Env>(
 ) -> Result<u64, String> {
     let settings = queue.settings();
     if !settings.rules.has_dead_letters {
-        // The group has switched them off.
+        // The group has turned dead letters off.
         return Ok(u64::MAX);
     }
     let source_bytes_max = queue.partition.log.config().max_message_bytes;
@@ -88,7 +91,7 @@ async fn write<E: Env>(
     Ok(count as u64)
 }
 
-/// Checks the dead-letter topic, and creates it if that is allowed. Returns its partitions and its largest batch.
+/// Checks the dead-letter topic, and creates it if that is allowed. Returns its number of partitions and its batch size limit.
 async fn target<E: Env>(
     driver: &QueueDriver<E>,
     name: &Str,
@@ -124,7 +127,7 @@ async fn target<E: Env>(
     Ok((i32::try_from(partitions).unwrap_or(1).max(1), bytes_max))
 }
 
-/// The batches with the first of the dead records. `None` if retention has removed them all.
+/// Reads the batches that contain the first of the given-up records. `None` if retention has removed them all.
 async fn originals<E: Env>(
     queue: &LedQueue<E>,
     dead: &[DeadRange],

@@ -1,11 +1,11 @@
-//! The back-off of queues that are not loaded.
+//! Remembers the retry delays of a queue's records while the queue is not loaded.
 
 use std::collections::BTreeMap;
 
 use ottla_coordinator::ShareStateKey;
 use ottla_queue::RetryPause;
 
-/// Limit of the kept pauses. One that is dropped begins again when its queue is loaded.
+/// Limit for the remembered delays. A delay that is dropped starts again from zero when its queue is loaded.
 const PAUSES_MAX: usize = 200_000;
 
 #[derive(Default)]

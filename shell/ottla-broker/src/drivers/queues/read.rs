@@ -1,4 +1,4 @@
-//! Reads the log for a queue, and takes records from it for a fetch.
+//! Reads the log for a queue (share-partition), and acquires records for a ShareFetch.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -37,9 +37,10 @@ pub(crate) struct TakeLimits {
 pub(crate) enum TakeOutcome {
     Records(Bytes, Vec<AcquiredRecords>),
     Nothing,
-    /// The queue asks for offsets of which the log returns nothing yet. Waiting for the queue would end at once.
+    /// The queue wants offsets for which the log returns nothing yet. The fetch must not wait for the queue, which would wake it at
+    /// once.
     Stuck,
-    /// The same, because the records are in the tier.
+    /// Like `Stuck`, but because the records are still being loaded from the tier.
     AwaitsTier,
 }
 
@@ -52,7 +53,7 @@ pub(super) enum QueueRead {
 }
 
 impl<E: Env> LedQueue<E> {
-    /// Locks records for a worker. Waits for the disk, but not for records.
+    /// Acquires records for a consumer. Waits for the disk, but not for new records.
     pub(crate) async fn take(
         &self,
         holder: LockHolder,
@@ -96,7 +97,7 @@ impl<E: Env> LedQueue<E> {
                 reading = self.examine(reading, rules, matches!(step, QueueStep::Scan(_))).await?;
             }
             let acquired = self.step(|state| {
-                // A reading under other settings may have aborted records.
+                // Keep nothing that was read under other settings, because it may include aborted records.
                 let room =
                     if Arc::ptr_eq(&state.settings, &settings) { state.ahead_room() } else { 0 };
                 let Some(machine) = state.serving()? else { return Ok(Vec::new()) };
@@ -132,7 +133,7 @@ impl<E: Env> LedQueue<E> {
             .await
         {
             Ok(slices) if slices.next_offset >= upper => slices.bytes,
-            // The fetch meets an error again, and reports it.
+            // Report enough bytes, so that the fetch runs, meets the same error and returns it.
             _ => enough,
         }
     }
@@ -149,8 +150,9 @@ impl<E: Env> LedQueue<E> {
         })
     }
 
-    /// Completes a reading. `offset_bytes` is the usual size of a record: a read from the disk costs by its bytes, so it asks
-    /// for little more than it needs. A fetch has other queues, and so `waits_for_tier` only to end a reading that has begun.
+    /// Reads the offsets that `reading` still needs. `offset_bytes` is the usual size of a record, so that little more than
+    /// necessary is read from the disk. A fetch has other queues to serve, so it sets `waits_for_tier` only to finish a read that
+    /// has begun.
     pub(super) async fn read(
         &self,
         reading: LogReading,
@@ -168,7 +170,8 @@ impl<E: Env> LedQueue<E> {
                 ReadsEnd::Complete => return Ok(QueueRead::Complete(reads.reading)),
                 ReadsEnd::LogChanged => return Ok(QueueRead::LogChanged),
                 ReadsEnd::NeedsDisk => {
-                    // Scattered records need many reads, and a change of thread may take longer than each.
+                    // Do all remaining reads in one blocking call: scattered records need many, and a thread switch may cost more
+                    // than a read.
                     let rest =
                         self.env.run_blocking(move || reads.run(true).map(|end| (reads, end)));
                     (reads, end) = rest.await.map_err(|_| ErrorCode::KafkaStorageError)??;
@@ -218,7 +221,7 @@ impl<E: Env> LedQueue<E> {
     }
 }
 
-/// The reads of the log that one reading needs.
+/// The reads of the log that are needed to complete one [`LogReading`].
 struct QueueReads<E: Env> {
     partition: Arc<HostedPartition<E>>,
     reading: LogReading,
@@ -292,7 +295,7 @@ fn absorb(
     Ok(())
 }
 
-/// Keeps waiting fetches asleep while one reads. They would only queue up behind it.
+/// While this exists, waiting fetches are not woken, because they would only queue for the fetch that is reading.
 struct ReadMark<'a, E: Env>(&'a LedQueue<E>);
 
 impl<'a, E: Env> ReadMark<'a, E> {

@@ -1,4 +1,5 @@
-//! Tells people of records that will never run, or not at their time: in the node's log, and in `ottla cluster health`.
+//! Reports records of a share group that will never be delivered, or not at their scheduled time, in the node's log and in `ottla
+//! cluster health`.
 
 use ottla_env::{Env, WarningPause};
 use ottla_queue::{DeathCause, NoticeKind, QueueLimit, QueueNotice};

@@ -17,7 +17,7 @@ pub(super) struct QueueSettings {
     pub(super) keeps_headers: bool,
 }
 
-/// The settings of the groups that were asked for since the metadata or the broker's settings last changed.
+/// Caches the queue settings of groups until the metadata or the broker's settings change.
 #[derive(Default)]
 pub(super) struct QueueSettingsCache {
     source: Option<(i64, Arc<BrokerConfig>)>,
@@ -72,7 +72,7 @@ fn convert(group: &GroupConfig, image: &MetadataImage) -> QueueSettings {
                 && image.features.has_dead_letters(),
             backoff: Some(backoff).filter(|backoff| backoff.first_ms > 0),
             delay: time_rule(&group.delay_header, group.delay_ms),
-            // Each queue takes it from its topic.
+            // Each queue computes this limit from its topic's retention.
             delay_max_ms: None,
             time_to_live: time_rule(&group.ttl_header, group.ttl_ms),
             orders_by_key: group.order_by_key,

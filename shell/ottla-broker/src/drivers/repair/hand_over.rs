@@ -1,5 +1,5 @@
-//! Gives the leadership of a damaged or incomplete log to a replica that has shown those records and knows of no
-//! fault of its own. So the leadership never goes back and forth.
+//! Transfers the leadership of a partition whose log is damaged or has gaps. The new leader must have served the affected records,
+//! and must know of no damage or gap in its own log. So the leadership never goes back and forth.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,15 +14,16 @@ use ottla_protocol::private_fields::LeadershipOffer;
 use super::source::SourceQuestion;
 use super::{DirRepairs, RepairedLog};
 
-/// Pause between two looks at the gaps.
+/// Pause between two checks for gaps.
 const LOOK_PAUSE: Duration = Duration::from_secs(2);
-/// The repair goes on without the controller's answer.
+/// How long to wait for the controller's response. After that the repair continues without it.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// The controller does not compare the broker's epoch with this one. All members are in the ISR already.
+/// The broker epoch that the controller does not check. That is safe here, because all members are in the ISR already.
 const ANY_EPOCH: i64 = -1;
 
 impl<E: Env> DirRepairs<E> {
-    /// Runs until it is aborted. Only a follower can fill a gap, because it is cut back for that.
+    /// Transfers the leadership of logs with gaps. Only a follower can fill a gap, because it must truncate its log to do so. Runs
+    /// until it is aborted.
     pub(super) async fn hand_over_gaps(self: Arc<Self>) {
         loop {
             self.handles.env.sleep(LOOK_PAUSE).await;
@@ -69,8 +70,9 @@ impl<E: Env> DirRepairs<E> {
         is_done
     }
 
-    /// For damaged records that are not committed and that no replica supplies. No follower could ever pass them, so nothing
-    /// would be committed again. Any replica that may lead has all committed records, and this one cuts off the others.
+    /// Transfers the leadership because of damaged records that are not committed and that no replica can supply. No follower could
+    /// ever fetch past them, so nothing would be committed again. This is safe: every eligible replica has all committed records,
+    /// and this replica truncates the others as a follower.
     pub(super) async fn give_up_uncommitted(&self, log: &RepairedLog<E>) {
         for successor in self.sources(log) {
             if let Some(request) =
@@ -93,7 +95,8 @@ impl<E: Env> DirRepairs<E> {
         answers.any(|one| one.error_code == ErrorCode::NewLeaderElected.code())
     }
 
-    /// `None` unless this node leads, and the successor is in sync or eligible. The request fails if the partition changes meanwhile.
+    /// The AlterPartition request that transfers the leadership. `None` unless this node is the leader, and the successor is in
+    /// sync or eligible. The request fails if the partition changes meanwhile.
     fn offer(&self, log: &RepairedLog<E>, offer: LeadershipOffer) -> Option<AlterPartitionRequest> {
         let (image, id, me) = (self.metadata.image(), log.id(), self.replicas.me());
         let state = image.topics.partition(id.topic_id, id.partition)?;

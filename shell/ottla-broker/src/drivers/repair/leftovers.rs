@@ -1,5 +1,6 @@
-//! Removes a set-aside log once its partition provably has its records: all replicas are in sync, and the leader has committed
-//! its last batch and names no gap in it. Two logs with the same batch of the same epoch are equal up to there.
+//! Deletes a set-aside log (a `-stray` folder) once its partition provably has its records: all replicas are in sync, and the
+//! leader has committed the log's last batch and reports no gap in its range. Two logs that have the same batch in the same leader
+//! epoch are equal up to that batch.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,11 +16,11 @@ use super::source::{DELETED, SourceQuestion};
 use super::{DirRepairs, blocking};
 use crate::log::{AsideLog, AsideReason, RepairError, TopicIdPartition};
 
-/// Limits for the pause between two looks at a log. It doubles after each proof that fails.
+/// Limits for the pause between two checks of a log. The pause doubles after each check that fails.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
-/// The knowledge about one set-aside log.
+/// The last batch of one set-aside log, and when to check the log again.
 struct Leftover {
     last: Option<BatchHeader>,
     due: MonoTime,
@@ -77,7 +78,8 @@ impl<E: Env> DirRepairs<E> {
         Some(Leftover { last, due: env.now() + pause, pause })
     }
 
-    /// Without a whole batch, the folder has only damaged bytes. The leader must have those offsets then.
+    /// Whether `leader` has all records of a set-aside log. Without a `last` batch the folder has only damaged bytes, and it is
+    /// enough that the leader has those offsets.
     async fn is_redundant(&self, aside: &AsideLog, last: Option<BatchHeader>, leader: i32) -> bool {
         let id = TopicIdPartition {
             topic: aside.topic.clone().into(),
@@ -105,7 +107,7 @@ impl<E: Env> DirRepairs<E> {
         match (self.ask(leader, &id, &question).await, last) {
             (Ok(answer), _) if answer.high_watermark < end => false,
             (Ok(_), None) => true,
-            // A leader forgets the epochs below its start.
+            // A leader forgets the epochs below its log start offset, so its answer counts only if the batch is not below that.
             (Ok(answer), Some(last)) if last_epoch >= 0 => answer.log_start <= last.base_offset,
             (Ok(answer), Some(last)) => BatchHeader::parse(&answer.records) == Ok(last),
             // Retention would have removed these records from any replica.

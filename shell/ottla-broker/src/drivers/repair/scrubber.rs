@@ -1,5 +1,5 @@
-//! Reads all segments of a directory and its own files once in `ottla.scrub.interval.ms`. It gives way to appends, and goes on
-//! with the same segment after a restart. It only marks damage.
+//! The scrubber reads all segments of a data directory, and the directory's own files, once per `ottla.scrub.interval.ms`. It marks
+//! damage and repairs nothing. It pauses for appends, and resumes at the same segment after a restart.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +11,11 @@ use super::{DirRepairs, RepairedLog, blocking};
 use crate::drivers::disk::milliseconds;
 use crate::log::{RepairError, ScrubPlace, WorkPiece};
 
-/// Longest pause between two looks at the clock and the setting. The place is stored at most so often too.
+/// Longest pause between two checks of the clock and the setting. The scrubber also stores its position at most this often.
 const LOOK_PAUSE: Duration = Duration::from_secs(10);
 /// Pause before each segment. The pacer counts bytes, and many small segments would keep a thread busy.
 const SEGMENT_PAUSE: Duration = Duration::from_millis(6);
-/// Pause before a segment is tried again, and the number of attempts. A round that skips a segment does not count as whole.
+/// Pause before a segment is tried again, and the number of attempts. A round that skips a segment does not count as complete.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const ATTEMPTS: u32 = 20;
 
@@ -35,7 +35,7 @@ impl<E: Env> DirRepairs<E> {
             match place.began_ms {
                 _ if interval_ms <= 0 || self.dir.failed().is_some() => continue,
                 _ if place.next.is_some() => self.scrub_round().await,
-                // A clock that was set back must not put the next round off for good.
+                // Use the absolute difference, so that a clock that was set back does not postpone the next round forever.
                 Some(began_ms)
                     if now_ms.saturating_sub(began_ms).saturating_abs() < interval_ms =>
                 {
@@ -57,13 +57,13 @@ impl<E: Env> DirRepairs<E> {
         }
     }
 
-    /// Goes on from the stored place. After a failure it returns, and the place stays there.
+    /// Scrubs from the stored position on. After a failure it returns, and the next call resumes at that position.
     async fn scrub_round(&self) {
         let (env, place) = (&self.handles.env, self.dir.scrub_place());
         let (first, from) = place.next.unwrap_or_default();
         let mut saved = env.now();
         for log in self.dir.partitions().into_iter().filter(|log| log.number() >= first) {
-            // Later records would keep the round from ending.
+            // Stop at the present log end offset, or new appends could keep the round from ever ending.
             let (mut offset, end) =
                 (if log.number() == first { from } else { 0 }, log.offsets().log_end);
             while offset < end {
@@ -139,7 +139,7 @@ pub(super) async fn scrub_segment<E: Env>(
             return Ok(Some(rest.end()));
         }
         scrub = rest;
-        // Unlike the cleaner, it need not keep up with the appends.
+        // Take the longest pause: unlike the cleaner, the scrubber need not keep up with the appends.
         log.give_way(WorkPiece { began, bytes: u64::MAX }).await;
     }
 }

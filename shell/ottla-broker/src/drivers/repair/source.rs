@@ -1,4 +1,4 @@
-//! Reads the records of another replica.
+//! Fetches records from another replica, for a repair.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -14,26 +14,26 @@ use super::DirRepairs;
 use crate::log::{RepairError, TopicIdPartition};
 use crate::partition::gap_field;
 
-/// Kafka's replica id for a reader that may ask any replica. A broker of Ottla takes the right of a follower for it too, and
-/// names its gaps.
+/// Kafka's debugging replica id, with which a client may fetch from any replica. An Ottla broker also accepts a follower's
+/// permission (ClusterAction) for it, and lists its gaps in the response.
 pub(crate) const REPAIRING_REPLICA: i32 = -2;
 /// First version of Fetch that names topics by id. Another topic of the same name may have other records in the same epoch.
 const BY_ID: i16 = 13;
 /// First version that has the replica's id in `replica_state`.
 const WITH_REPLICA_STATE: i16 = 15;
-/// Time for a piece, beside that for any answer.
+/// The extra time that a fetch for a repair may take, in addition to the usual request timeout.
 const ANSWER_MAX: Duration = Duration::from_secs(8);
 
 pub(super) const DELETED: &str = "it has deleted these records, or has yet to get them";
 
 pub(super) struct SourceQuestion {
-    /// The replica must have no gap in these. It answers from `from` on.
+    /// The replica must have no gap in these offsets. The fetch begins at `from`.
     pub(super) offsets: Range<i64>,
     pub(super) from: i64,
     pub(super) max_bytes: u64,
     /// The leader epoch that the replica must have for the record before `from`, or -1.
     pub(super) last_epoch: i32,
-    /// A broker of Ottla then answers up to its log end.
+    /// Asks an Ottla broker to return records up to its log end offset, and not only up to the high watermark.
     pub(super) takes_uncommitted: bool,
 }
 

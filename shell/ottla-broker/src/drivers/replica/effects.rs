@@ -91,7 +91,8 @@ impl<E: Env> ReplicaDriver<E> {
                 assigned.extend(self.assign(image, topic, indexes.iter().copied()).await?);
             }
         }
-        // Settings come after roles. A deposed leader would commit by a lower `min.insync.replicas` and its old ISR.
+        // Settings are applied after roles. Otherwise a leader that has just been replaced could commit records with a lowered
+        // `min.insync.replicas` and its old ISR.
         if effects.broker_settings {
             self.configure_topics(image.topics.iter().map(|topic| &**topic), image);
         }

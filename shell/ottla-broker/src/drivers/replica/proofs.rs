@@ -1,7 +1,8 @@
 //! Decides from the committed metadata whether a log of this node may be deleted (ADR 25).
 //!
-//! A replica's log needs two proofs: a record has removed the replica, and the other replicas have its committed
-//! records. They have them unless an unclean election has passed the log over. A snapshot may hide either event.
+//! A log is deleted only if two things are proven: a metadata record has removed the replica, and the other replicas have all its
+//! committed records. They have them unless an unclean election chose another replica while this one was out of sync. A snapshot
+//! may hide either event. Without both proofs the log is set aside: moved to a `-stray` folder.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,12 +14,12 @@ use ottla_protocol::messages::PartitionChangeRecord;
 use crate::log::{AsideReason, LogDoubt, RemovalReason};
 use crate::partition::replica_context::PartitionKey;
 
-/// The facts about this node's logs that it has read in the metadata.
+/// What this node has learned from the metadata about its own logs.
 #[derive(Debug)]
 pub(super) struct RemovalProofs {
     node_id: i32,
-    /// The last directory that the metadata had for a replica, if its log was in another one then. While a disk was not
-    /// mounted, another log may have taken the place of the one on it.
+    /// The last directory that the metadata named for a replica, if the log was in a different directory at that time. While a disk
+    /// was not mounted, a new log may have replaced the one on that disk.
     elsewhere: BTreeMap<PartitionKey, Uuid>,
     /// Deleted topics whose logs may still be here.
     topics: BTreeSet<Uuid>,
@@ -52,7 +53,8 @@ impl RemovalProofs {
                 MetadataRecord::RemoveTopic(record) => {
                     self.topics.insert(record.topic_id);
                 }
-                // The controller replaces a whole partition if a log shows that the metadata has gone back in time.
+                // The controller rewrites a partition's whole record when a log shows that the metadata was restored from an older
+                // state. That hides the history as a snapshot does.
                 MetadataRecord::Partition(record) if record.leader_epoch > 0 => {
                     let key = (record.topic_id, record.partition_id);
                     if let Some(home) = home(key) {
@@ -94,7 +96,7 @@ impl RemovalProofs {
         }
     }
 
-    /// Notes the directory of this node's replica. Returns false if it is another one than `home`, which has the log.
+    /// Notes the directory that the metadata names for this node's replica. Returns false if that is not `home`, where the log is.
     fn is_here(
         &mut self,
         key: PartitionKey,
@@ -109,8 +111,8 @@ impl RemovalProofs {
         !self.elsewhere.contains_key(&key)
     }
 
-    /// Whether a log may have committed records that the leader lacks. `last_epoch` is the leader epoch at its end. A
-    /// log that has reached the epoch of the doubt has been compared with a leader since.
+    /// Whether a log may have committed records that the leader lacks. `last_epoch` is the leader epoch at the log's end. If it has
+    /// reached the epoch in `doubted_since`, the log has been reconciled with a leader since, and has no such records.
     pub(super) fn doubt(
         &self,
         key: PartitionKey,
@@ -122,7 +124,7 @@ impl RemovalProofs {
         known.map(|(_, doubt)| *doubt).or(is_replaced.then_some(LogDoubt::Unknown))
     }
 
-    /// `None` if the log is a replica of this node.
+    /// Whether to delete a log or to set it aside. `None` if the log is still a replica of this node.
     pub(super) fn fate(
         &self,
         image: &MetadataImage,
@@ -130,7 +132,8 @@ impl RemovalProofs {
         last_epoch: Option<i32>,
         home: Uuid,
     ) -> Option<StrayFate> {
-        // A log with a later epoch was a replica again, which this metadata does not know.
+        // If the log has a later epoch than its removal, it became a replica again afterwards, which this metadata does not know
+        // yet.
         let is_removed = self.replicas.get(&key).is_some_and(|epoch| last_epoch <= Some(*epoch));
         Some(match image.topics.partition(key.0, key.1) {
             Some(state) if state.replicas.contains(&self.node_id) => return None,
@@ -149,14 +152,14 @@ impl RemovalProofs {
         self.doubted_since.remove(&key);
     }
 
-    /// Call this when the removals are carried out. They prove nothing about later logs.
+    /// Call this when the removals have been carried out. They must not justify the deletion of logs that are created later.
     pub(super) fn forget_removals(&mut self) {
         self.topics.clear();
         self.replicas.clear();
     }
 }
 
-/// The record has no recovery state if the partition still has that of an earlier unclean election.
+/// A change record omits the recovery state if the partition is still RECOVERING from an earlier unclean election.
 fn is_unclean_election(record: &PartitionChangeRecord, now: &PartitionRegistration) -> bool {
     let replaces_isr = record.leader >= 0 && record.isr.is_some();
     record.leader_recovery_state == RECOVERING

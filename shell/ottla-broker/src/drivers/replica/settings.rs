@@ -1,5 +1,5 @@
-//! Puts the cluster's dynamic settings into force. A key that is invalid on this node leaves the others in force, and
-//! no record is removed by settings that were not read whole.
+//! Applies the cluster's dynamic settings. If a key is invalid on this node, the other keys still apply. Retention and compaction
+//! are then suspended for the affected topics, so that no record is removed because of a setting that could not be read.
 
 use std::sync::Arc;
 
@@ -76,7 +76,7 @@ impl<E: Env> ReplicaDriver<E> {
         let broker = self.config.get();
         let config = broker.topic_config(overrides);
         let mut log = log_config(&config, &broker);
-        // Kafka's sample configuration names the default of the broker's key, so that value counts as unset.
+        // Kafka's sample configuration sets `log.segment.bytes` to its default, so that value counts as not set.
         log.adapts_segment_bytes = !overrides.contains_key("segment.bytes")
             && log.segment_bytes == ottla_log::LogConfig::default().segment_bytes;
         let lacks_default = self.invalid_keys.lock().iter().any(|key| key.starts_with("log."));
@@ -84,7 +84,7 @@ impl<E: Env> ReplicaDriver<E> {
             (log.retention_ms, log.retention_bytes, log.min_compaction_lag_ms) = (-1, -1, i64::MAX);
             log.tier.deletes_when_off = false;
         }
-        // Coordinators load their logs from the disk.
+        // Internal topics are never tiered, because coordinators load their logs from the disk.
         log.tier.is_on &= !is_internal(&topic.name);
         if broker.ottla.retention_paused {
             (log.retention_ms, log.retention_bytes) = (-1, -1);

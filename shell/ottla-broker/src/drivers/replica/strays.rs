@@ -11,7 +11,7 @@ use crate::log::{AsideReason, LogError, PartitionLog, RemovalReason};
 use crate::partition::registry::Assigned;
 
 impl<E: Env> ReplicaDriver<E> {
-    /// Clears every log that is no replica in `image`, which must be current.
+    /// Deletes or sets aside every log that is not a replica of this node in `image`, which must be current.
     pub(super) async fn clear_strays(&self, image: &MetadataImage) -> Result<(), LogError> {
         for log in self.data_dirs.partitions().iter().filter(|log| log.id().topic_id != Uuid::ONE) {
             self.clear_if_stray(image, log).await?;
@@ -19,7 +19,7 @@ impl<E: Env> ReplicaDriver<E> {
         Ok(())
     }
 
-    /// Clears the logs of the partitions that the registry has closed.
+    /// Deletes or sets aside the logs of the partitions that the registry has closed.
     pub(super) async fn clear_gone(
         &self,
         image: &MetadataImage,
@@ -33,7 +33,8 @@ impl<E: Env> ReplicaDriver<E> {
         Ok(())
     }
 
-    /// Lets the logs in doubt set aside every record that their leader makes them cut off.
+    /// Marks the logs that may have committed records which the leader lacks. Such a log saves every record that it truncates in a
+    /// `-stray` folder.
     pub(super) fn guard_doubted(&self, topic_id: Uuid, indexes: &[i32]) {
         let proofs = self.proofs.lock();
         // At the end of a move, two directories have a log of the partition.

@@ -1,4 +1,4 @@
-//! Converts a topic's settings to its demands on the schemas of records.
+//! Converts a topic's settings to the rules by which its records are validated against schemas.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use ottla_validation::{SchemaDemand, TopicValidation};
 
 /// `None` if the topic takes any record.
 pub(super) fn validation(name: &str, topic: &TopicConfig) -> Option<Arc<TopicValidation>> {
-    // The registry could not write its own topic otherwise.
+    // These topics are never validated. The schema registry could otherwise not write to its own topic.
     if name == topic_name::SCHEMAS || topic_name::is_internal(name) {
         return None;
     }

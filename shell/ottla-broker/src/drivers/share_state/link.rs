@@ -1,4 +1,5 @@
-//! Takes questions to the share coordinators of their keys, on this node or another one, which may be Kafka's.
+//! The client for share coordinators, like Kafka's `Persister`. It sends each request to the coordinator of its key, on this node
+//! or on another broker, which may run Apache Kafka.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,8 +31,7 @@ const RETRIES_MAX: Duration = Duration::from_secs(10);
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
-/// The way from this node to all share coordinators. A future of it may be dropped. An operation that has failed may
-/// still take effect.
+/// Sends requests to all share coordinators. Its futures may be cancelled. An operation that has failed may still take effect.
 pub(crate) struct ShareStateLink<E: Env> {
     own_id: i32,
     shares: Arc<ShareCoordinator<E>>,
@@ -42,7 +42,7 @@ pub(crate) struct ShareStateLink<E: Env> {
 pub(crate) struct RestoredShare {
     pub(crate) state: read_share_group_state_response::PartitionResult,
     pub(crate) given_up: u64,
-    /// The ranges that its coordinator stores at most.
+    /// The most offset ranges that the share coordinator stores for it.
     pub(crate) ranges_max: usize,
 }
 
@@ -70,7 +70,7 @@ impl<E: Env> ShareStateLink<E> {
         })
     }
 
-    /// Returns when the write is committed. The caller has read the state.
+    /// Writes the state, and returns when that is committed. The caller must have read the state before.
     pub(crate) async fn write(
         &self,
         key: &ShareStateKey,
@@ -89,8 +89,8 @@ impl<E: Env> ShareStateLink<E> {
         answers.pop_first().map_or_else(|| Err(unavailable()), |(_, answer)| answer)
     }
 
-    /// Returns an answer for each question. All are of one group and one kind, and about different keys. They are
-    /// repeated while their coordinator moves, loads or cannot be reached.
+    /// Returns a response for each request. All requests must be of one group and one kind, and about different keys. They are
+    /// retried while their coordinator moves, loads or cannot be reached.
     pub(crate) async fn ask(&self, mut open: Vec<StateQuestion>) -> StateAnswers {
         let (env, metadata) = (&self.shares.env, &self.shares.metadata);
         let (deadline, mut pause) = (env.now() + RETRIES_MAX, FIRST_PAUSE);

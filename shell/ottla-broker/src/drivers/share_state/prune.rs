@@ -11,7 +11,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use super::ShareCoordinator;
 use crate::drivers::coordinator::CommittedEffect;
 
-/// Each shard orders one removal in each interval.
+/// The shards' requests to delete old records. Each shard sends one per interval.
 type Prunes<E> = UnboundedReceiver<CommittedEffect<E, ShareStateShard>>;
 
 pub(crate) struct ShareStatePruner<E: Env> {

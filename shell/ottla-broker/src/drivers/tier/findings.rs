@@ -54,7 +54,7 @@ impl<E: Env> TierDriver<E> {
         found
     }
 
-    /// The age of the oldest segment that is due, and its partition.
+    /// How long the oldest segment has been waiting for its upload, and its partition.
     pub(crate) fn oldest_waiting(&self) -> Option<(Duration, String)> {
         let led = self.tiered().filter(|(partition, _)| partition.is_leader());
         let ages = led.filter_map(|(partition, log)| {
@@ -110,7 +110,7 @@ impl<E: Env> TierDriver<E> {
                 format!("{id} (offset {last})"),
             );
         }
-        // One segment may wait for good, because the leader's segment with its last records is still open.
+        // One segment may wait forever without a fault, because the leader's segment with its last records is still active.
         let wanted = log.wanted_start();
         let due = log.spans().filter(|(_, span)| log.log_start < span.end && span.end <= wanted);
         if !partition.is_leader()

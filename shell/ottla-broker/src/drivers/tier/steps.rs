@@ -1,4 +1,4 @@
-//! Carries out the steps of one replica.
+//! Carries out the steps of tiered storage for one replica, such as uploads, local retention and the deletion of objects.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,7 +50,7 @@ impl<E: Env> TierDriver<E> {
                 if tier.renew_claim().await?.is_none() {
                     return Ok(false);
                 }
-                // First, or the next leader would take the deleted objects for lost ones.
+                // Record the new log start offset first, or the next leader would report the deleted objects as lost.
                 if let Some(start) = start {
                     tier.bucket
                         .put(&objects.path(&TierObject::start_name(start)), Bytes::new())
@@ -71,12 +71,14 @@ impl<E: Env> TierDriver<E> {
         Ok(true)
     }
 
-    /// A log that begins at 0 needs no store for this.
+    /// Makes a log tiered, with the state that it has at its local log start offset. If that offset is 0, the object store is not
+    /// called.
     async fn attach(&self, log: &Arc<PartitionLog<E>>, facts: &TieredLog) -> Result<(), TierFault> {
         let (objects, log_start) = (self.tier.of(log.id()), facts.log_start);
         let mut front = TierFront { start: log.whole_start(), ..TierFront::default() };
         if log_start > 0 {
-            // A restart that mends the store's URL would forget that the log expects no objects.
+            // Try the listing even if it may fail: a restart with a corrected store URL would forget that the log expects no
+            // objects.
             let listed = self.tier.list(&objects, 0).await;
             if !facts.was_untiered {
                 listed?;
@@ -99,7 +101,8 @@ impl<E: Env> TierDriver<E> {
         self.change(log, move |log| log.attach(log_start, &front)).await
     }
 
-    /// The proof is a listing of this very moment, and a read: the keys may allow only writes.
+    /// Deletes local segments whose records are in the tier. First it proves that they are, with a fresh listing and with a read,
+    /// because the credentials may allow only writes.
     async fn evict(&self, log: &Arc<PartitionLog<E>>, from: i64) -> Result<bool, TierFault> {
         let objects = self.tier.of(log.id());
         self.tier.list(&objects, from).await?;
@@ -118,7 +121,7 @@ impl<E: Env> TierDriver<E> {
                 Ok(true) => {}
                 Ok(false) => return Ok(false),
                 Err(fault @ TierFault::Failed(_)) => return Err(fault),
-                // The leader uploads these records again.
+                // Forget the object, so that the leader uploads these records again.
                 Err(fault) => {
                     objects.known.lock().catalogue.forget(object);
                     return Err(fault);
@@ -151,7 +154,7 @@ impl<E: Env> TierDriver<E> {
         changed.map_err(TierFault::of)?.map_err(TierFault::of)
     }
 
-    /// Ends the findings of damaged objects that somebody has put back.
+    /// Reads damaged objects again from time to time, so that the health finding ends once the operator has restored them.
     pub(super) async fn check_damaged(&self) {
         loop {
             self.tier.env.sleep(CHECK_PAUSE_MIN).await;
@@ -179,7 +182,7 @@ impl<E: Env> TierDriver<E> {
     }
 }
 
-/// Objects whose records one step removes from the disk.
+/// Limit for the objects whose records one step removes from the disk.
 const EVICTIONS_MAX: usize = 32;
 const CHECK_PAUSE_MIN: Duration = Duration::from_secs(10);
 const CHECK_PAUSE_MAX: Duration = Duration::from_secs(3600);

@@ -1,7 +1,7 @@
-//! Removes the objects of deleted topics. A node that reads the record of a deletion writes a mark, and every node removes the
-//! objects of marked topics. A topic that is merely unknown keeps its objects.
+//! Removes the objects of deleted topics. A node that reads a topic's deletion in the metadata log writes a deletion mark to the
+//! bucket, and every node removes the objects of marked topics. A topic that is merely unknown keeps its objects.
 //!
-//! Each sweep also renews the node's claim, so that a snapshot of its disk is soon older than the bucket.
+//! Each sweep also renews the node's ownership claim, so that a snapshot of the node's disk can soon be recognized as outdated.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use super::{RETRY_PAUSE_MAX, TierBackoff, TierDriver};
 use crate::tier::{PAGE_NAMES, TierFault};
 
 impl<E: Env> TierDriver<E> {
-    /// The first sweep also shows at once whether the keys and the bucket are right. While the store fails, the sweeps find
-    /// out when it is back.
+    /// The first sweep also shows at once whether the credentials and the bucket are right. While the object store is failing, the
+    /// sweeps detect when it has recovered.
     pub(super) async fn sweep_all(&self) {
         let (env, bucket) = (&self.tier.env, &self.tier.bucket);
         let (mut due, mut retry) = (env.now(), TierBackoff::default());
@@ -68,7 +68,7 @@ impl<E: Env> TierDriver<E> {
             (&self.registry.node_wide().deleted_topics, format!("{root}/deleted"));
         let unmarked = deleted.lock().clone();
         for id in unmarked {
-            // An upload under way may still bring the topic's first object.
+            // An upload in progress may still create the topic's first object.
             let is_busy =
                 self.replicas.lock().range((id, 0)..=(id, i32::MAX)).any(|(_, one)| one.is_busy);
             if is_busy || self.registry.topic_by_id(id).is_some() {
@@ -81,7 +81,7 @@ impl<E: Env> TierDriver<E> {
         }
         for mark in bucket.list_all(&marks, None).await? {
             let id = mark.name.rsplit('/').next().and_then(|id| id.parse().ok());
-            // The metadata may have come back from a backup.
+            // Spare a marked topic that exists: the metadata may have been restored from a backup.
             let Some(id) = id.filter(|id| self.registry.topic_by_id(*id).is_none()) else {
                 continue;
             };
@@ -93,7 +93,7 @@ impl<E: Env> TierDriver<E> {
         Ok(())
     }
 
-    /// Lists each name once, because a name may outlast its deletion, as the marker of a folder does.
+    /// Lists each name only once, because some names are still listed after their deletion, such as the placeholder of a folder.
     async fn delete_folder(&self, folder: &str) -> Result<(), TierFault> {
         let mut after = None;
         loop {
@@ -112,5 +112,5 @@ impl<E: Env> TierDriver<E> {
 
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 const SWEEP_PAUSE: Duration = Duration::from_secs(600);
-/// An upload whose answer was lost may take effect late.
+/// How long a deletion mark is kept, because an upload whose response was lost may take effect late.
 const MARK_KEPT_MS: i64 = 3_600_000;

@@ -1,5 +1,5 @@
-//! Writes the markers that end transactions. The coordinator's node asks the leader of each partition, until all have
-//! accepted, and tells the shard. The leader's node appends the markers.
+//! Writes the markers that end transactions. The coordinator's node sends WriteTxnMarkers to the leader of each partition until all
+//! have accepted, and then tells the coordinator's shard. The leader's node appends the markers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -111,7 +111,7 @@ impl<E: Env> MarkerDriver<E> {
         if join_all(writes).await.contains(&false) {
             return;
         }
-        // Until then the shard could not note that the markers are written.
+        // Wait for enough in-sync replicas, because the shard could not record that the markers are written without them.
         while self.is_in_charge(&live) && !live.has_enough_in_sync() {
             self.handles.env.sleep(RETRY_PAUSE_MAX).await;
         }
@@ -126,8 +126,9 @@ impl<E: Env> MarkerDriver<E> {
         mut partitions: MarkersByLeader,
     ) -> bool {
         let mut pause = RETRY_PAUSE;
-        // After a move to another data directory, a new shard ends the transaction in the same coordinator epoch. No
-        // partition would fence a late marker from here, and in the older protocol it would end the next transaction.
+        // Stop when the shard is replaced. After a move to another data directory, a new shard ends the transaction in the same
+        // coordinator epoch. No partition would then fence a late marker from this task, and in the older protocol that marker
+        // would end the producer's next transaction.
         while self.is_in_charge(live) {
             let left = self.write(end, partitions).await;
             if left.is_empty() {
@@ -176,7 +177,7 @@ impl<E: Env> MarkerDriver<E> {
         leaders_in(&image, live.is_led_in(&image), partitions)
     }
 
-    /// Has another node write markers.
+    /// Sends markers to another node.
     async fn write_there(
         &self,
         end: &TransactionEnd,
@@ -271,8 +272,8 @@ impl<E: Env> MarkerDriver<E> {
             return Err(ErrorCode::NotEnoughReplicas);
         }
         if topic.as_str() == Groups::TOPIC {
-            // The coordinator's own error codes mean something else to the sender. A shard that is being loaded must not
-            // delay the markers for other partitions.
+            // Map every error to NOT_LEADER_OR_FOLLOWER, because the group coordinator's codes mean something else to the sender.
+            // Do not wait for a shard that is loading, which would delay the markers for other partitions.
             let live = self.groups.loaded_shard_at(index);
             let live = live.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
             let (epoch, offset) = live.end_transaction(end).await?;
@@ -288,7 +289,8 @@ impl<E: Env> MarkerDriver<E> {
 
     async fn committed(&self, marker: &AppendedMarker<E>, left: Duration) -> Result<(), ErrorCode> {
         let AppendedMarker { partition, epoch, offset } = marker;
-        // After a change of the leader, another record may have this offset.
+        // The high watermark counts only in the same leader epoch. After a change of the leader, another record may have this
+        // offset.
         if planted(Plant::MarkerAnsweredEarly) {
             return Ok(());
         }
@@ -301,7 +303,7 @@ impl<E: Env> MarkerDriver<E> {
     }
 }
 
-/// Groups partitions by their leader. Deleted ones need no marker, but only a current image proves a deletion: a node
+/// Groups partitions by their leader. Deleted partitions need no marker, but only a current image proves a deletion, because a node
 /// takes its roles before it publishes the image that has them.
 fn leaders_in(
     image: &MetadataImage,

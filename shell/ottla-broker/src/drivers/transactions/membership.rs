@@ -21,9 +21,9 @@ use super::{TransactionCoordinator, Transactions};
 use crate::drivers::coordinator::CoordinatedTopic;
 use crate::drivers::peers::BrokerConnections;
 
-/// The version of the protocol in which this node adds partitions for clients.
+/// The `transaction.version` in which the partition's leader adds partitions to the transaction for the client.
 const ADDS_VERSION: i16 = 2;
-/// The version in which clients add them.
+/// The `transaction.version` in which clients add the partitions themselves.
 const KEEPS_VERSION: i16 = 0;
 
 /// Time for which a producer of the older protocol waits here for the markers of its last transaction. It covers slow
@@ -42,8 +42,8 @@ pub(crate) enum Participation {
 /// The outcome for each partition.
 pub(crate) type PartitionOutcomes = Vec<(Str, i32, ErrorCode)>;
 
-/// How long the broker waits for the end of the producer's last transaction, instead of the client. This is common right
-/// after a commit.
+/// A backoff with a deadline, during which the broker retries for the client while the producer's previous transaction is being
+/// completed. That is common right after a commit.
 pub(crate) struct Patience<E: Env> {
     env: E,
     deadline: MonoTime,
@@ -51,13 +51,13 @@ pub(crate) struct Patience<E: Env> {
     pause_max: Duration,
 }
 
-/// The first pause is this part of the longest one. A transaction is mostly complete after one or two writes to the disk.
+/// The first pause is the longest pause divided by this. A transaction is usually complete after one or two writes to the disk.
 const FIRST_PAUSE_PART: u32 = 16;
 /// The pauses grow to at least this, so that no setting makes a request spin.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
 impl<E: Env> Patience<E> {
-    /// Waits before the next question. Returns false if the client has to ask again.
+    /// Waits before the next attempt. Returns false after the deadline, when the client has to retry itself.
     pub(crate) async fn pause(&mut self) -> bool {
         if self.env.now() >= self.deadline {
             return false;
@@ -68,7 +68,7 @@ impl<E: Env> Patience<E> {
     }
 }
 
-/// Whether the producer's last transaction is still being completed, according to the answer for a client.
+/// Whether this error for a client means that the producer's previous transaction is still being completed.
 pub(crate) fn is_too_early(error: ErrorCode) -> bool {
     error == ErrorCode::ConcurrentTransactions
 }
@@ -138,7 +138,7 @@ impl<E: Env> TransactionMembership<E> {
         }
     }
 
-    /// The patience for one request.
+    /// The backoff for one request.
     pub(crate) fn patience(&self) -> Patience<E> {
         self.patience_of_at_least(Duration::ZERO)
     }
@@ -233,7 +233,8 @@ impl<E: Env> TransactionMembership<E> {
     }
 }
 
-/// Whether this node knows all partitions. A marker for an unknown partition would be taken for one of a deleted topic.
+/// Whether this node knows all these partitions. Otherwise it would later skip the marker for an unknown one, as for a deleted
+/// topic.
 pub(crate) fn all_known(image: &MetadataImage, partitions: &TransactionPartitions) -> bool {
     partitions.iter().all(|(topic, indexes)| {
         let known = image.topics.get(topic);
@@ -241,7 +242,7 @@ pub(crate) fn all_known(image: &MetadataImage, partitions: &TransactionPartition
     })
 }
 
-/// The outcomes by partition, for answers to requests that may have very many.
+/// Indexes the outcomes by partition, because a request may have very many.
 pub(crate) fn by_partition(outcomes: &[(Str, i32, ErrorCode)]) -> BTreeMap<(&str, i32), ErrorCode> {
     outcomes.iter().map(|(topic, index, error)| ((topic.as_str(), *index), *error)).collect()
 }

@@ -19,7 +19,7 @@ const PARTITIONS_MAX: usize = 2000;
 /// Time that a scrape may spend on reading records of one broker. Later scrapes go on where it stopped.
 const READ_MAX: Duration = Duration::from_millis(300);
 
-/// The log start offsets and high watermarks, by place.
+/// The log start offsets and high watermarks, by the partition's index in the survey.
 pub(super) async fn bounds<E: Env>(
     monitor: &Monitor<E>,
     survey: &ClusterSurvey,
@@ -52,7 +52,7 @@ pub(super) async fn bounds<E: Env>(
     found
 }
 
-/// The times of the records at these places and offsets, as far as the broker finds them in time.
+/// The timestamps of the records at these offsets, as far as the broker finds them in time.
 pub(super) async fn times<E: Env>(
     monitor: &Monitor<E>,
     survey: &ClusterSurvey,
@@ -101,7 +101,7 @@ fn request(
     ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() }
 }
 
-/// The answers without an error, by place. This node is asked only for times.
+/// The responses without an error, by the partition's index in the survey. This node asks itself only for timestamps.
 async fn ask<E: Env>(
     monitor: &Monitor<E>,
     survey: &ClusterSurvey,

@@ -26,7 +26,7 @@ pub(super) struct ConnectionQuotas {
 }
 
 impl ConnectionQuotas {
-    /// The allowance that pays for receiving and sending.
+    /// The request-time quota to which receiving and sending are charged.
     pub(super) fn socket_time(&self) -> Option<Allowance> {
         self.time.clone().filter(|_| !self.is_exempt)
     }
@@ -70,9 +70,10 @@ impl<E: Env> ClientConnection<E> {
         served
     }
 
-    /// Sends answers and receives requests at the client's expense: with TLS that costs more than most handlers.
+    /// Sends answers and receives requests, and charges the time to the client's quota. With TLS this costs more than most
+    /// handlers.
     pub(super) async fn wait_limited(&mut self, time: Allowance) -> Result<(), ConnectionEnd> {
-        // A group commit also writes the records of other clients.
+        // This is not charged, because a group commit also writes the records of other clients.
         self.commit().await;
         let env = self.node.env.clone();
         let (waited, busy) = busy_time(&env, self.acknowledge_and_wait()).await;

@@ -145,7 +145,7 @@ impl<E: Env> ClientConnection<E> {
         if login.session.chosen().is_some_and(|chosen| chosen.is_bare) {
             let (message, failure) = match self.log_in(&frame).await {
                 Ok((message, _)) => (message, None),
-                // No answer of the oldest protocol tells of a failure.
+                // The oldest SASL protocol has no response for a failure, so the connection is just closed.
                 Err(failure) => return Err(ConnectionEnd::LoginFailed(failure)),
             };
             let answer = EncodedResponse { length: message.len(), chunks: vec![message] };

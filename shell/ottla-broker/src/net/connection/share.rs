@@ -1,4 +1,5 @@
-//! ShareFetch and ShareAcknowledge. A fetch ends as soon as its client leaves, so that it locks no records for it.
+//! Serves ShareFetch and ShareAcknowledge on a connection. A fetch ends as soon as its client disconnects, so that no records are
+//! locked for a client that is gone.
 
 use std::pin::pin;
 

@@ -20,10 +20,10 @@ impl<E: Env> ClientConnection<E> {
         let was_full = !self.has_room();
         self.commit().await;
         self.acknowledge()?;
-        // Sent before the wait, which then begins at once. Otherwise each burst of answers would take two rounds.
+        // Send before the wait, so that the wait can begin at once. Otherwise each burst of answers would take two loop iterations.
         let sent = self.socket.send().map_err(ConnectionEnd::Io)?;
         self.note(Moved { received: 0, sent });
-        // Requests that the limits have held back have arrived before, so the socket will not report them.
+        // Requests that the limits have held back are already in the buffer, so the socket will not become readable for them.
         if was_full && self.may_serve() && self.socket.is_mid_frame() {
             return Ok(());
         }
@@ -90,15 +90,15 @@ impl<E: Env> ClientConnection<E> {
         Ok(())
     }
 
-    /// Has the records written that were appended since the last wait.
+    /// Starts the group commit for the records that were appended since the last wait.
     pub(super) async fn commit(&mut self) {
         if std::mem::take(&mut self.uncommitted) {
-            // The append has woken the fetches of followers, and one of them can only run on this thread. If this thread wrote
-            // the group first, that follower's write would come after the leader's instead of beside it.
+            // Yield first. The append has woken the fetches of followers, and one of them may have to run on this thread. If this
+            // thread wrote to the disk first, that follower's write would come after the leader's instead of in parallel.
             if self.unacknowledged.back().is_some_and(|newest| !newest.is_replicated()) {
                 tokio::task::yield_now().await;
             }
-            // This thread may write the group itself.
+            // This thread may do the disk write itself, so time it as a wait for the disk.
             let is_watched = self.node.meters.waits.is_watched(self.active_at);
             let _wait = if is_watched { self.socket.meter.begin_disk_wait() } else { None };
             self.node.data_dirs.commit().await;

@@ -1,5 +1,5 @@
-//! Moves of replicas to other data directories of this node (KIP-113), as far as the registry is concerned: the new
-//! directory of each, and the swap of the replica with its copy.
+//! The registry's part in moving replicas between the data directories of this node (KIP-113). It tracks the destination of each
+//! move, and swaps a replica with its copy, which Kafka calls the future replica.
 
 use std::sync::Arc;
 
@@ -19,8 +19,8 @@ pub(crate) struct Replaced<E: Env> {
 }
 
 impl<E: Env> PartitionRegistry<E> {
-    /// Creates a partition for a copy, which follows the original as a follower does its leader. Requests cannot find
-    /// it.
+    /// Creates a partition for a copy, which fetches from the original as a follower does from its leader. It is not registered, so
+    /// requests cannot find it.
     pub(crate) fn host_copy(&self, copy: Arc<log::PartitionLog<E>>) -> Arc<HostedPartition<E>> {
         HostedPartition::new(copy, Arc::clone(&self.node_wide))
     }

@@ -13,10 +13,10 @@ use crate::partition::replica_context::PartitionKey;
 /// Replicas that this node did not find.
 #[derive(Default)]
 pub(super) struct Reach {
-    /// The node has opened all partitions that existed when it registered.
+    /// Whether the node has opened all partitions that existed when it registered.
     is_open: bool,
-    /// Replicas that were not found during the start. While a disk is offline, they remain offline until the next
-    /// start. Otherwise they do until their partition has an election.
+    /// The replicas that were not found during the start. If a disk is offline, they stay offline until the next start. Otherwise
+    /// they stay offline until their partition has a leader election.
     missed: BTreeSet<PartitionKey>,
 }
 
@@ -28,11 +28,11 @@ impl<E: Env> PartitionRegistry<E> {
 
     /// Whether a replica may be on a missing disk, so that an empty log must not take its place.
     ///
-    /// While a disk is offline, the directory in the metadata may be wrong: it may be unreported, unsupported (levels
-    /// below 3.7), or that of a move that was not complete. Then only a replica that is new can be created.
+    /// While a disk is offline, the directory in the metadata may be wrong: it may not be reported yet, `metadata.version` may be
+    /// below 3.7, or a move may have been interrupted. Then only the replicas of new partitions are created.
     ///
-    /// Otherwise a replica in a directory that this node lacks begins again once there is a leader to fetch from,
-    /// or an unclean election has chosen it. Until then the controller counts it as offline.
+    /// If no disk is offline, a replica in a directory that this node no longer has starts with an empty log once there is a leader
+    /// to fetch from, or once an unclean election has chosen it. Until then the controller counts the replica as offline.
     pub(super) fn may_be_on_missing_disk(
         &self,
         key: PartitionKey,
@@ -45,7 +45,8 @@ impl<E: Env> PartitionRegistry<E> {
         let is_elsewhere = self.absent_directory(state).is_some();
         let mut reach = self.reach.lock();
         if !self.data_dirs.has_offline_dirs() {
-            // The only replica on the controller's own node stays the leader in a restart, without an election.
+            // If the controller runs on this node and this is the only replica, it stays the leader across a restart without an
+            // election. So being the leader does not prove that an unclean election has chosen it.
             let was_missed = reach.missed.remove(&key) || !reach.is_open;
             let is_absent = is_elsewhere && !has_log;
             if is_absent && was_missed && state.leader == self.node_wide.node_id() {
@@ -63,7 +64,7 @@ impl<E: Env> PartitionRegistry<E> {
         reach.missed.contains(&key)
     }
 
-    /// The replicas that wait for a directory, as `topic-0`, each with the id of that directory.
+    /// The replicas whose data directory is missing, as `topic-0`, each with the id of that directory.
     pub(crate) fn absent(&self, image: &MetadataImage) -> Vec<(String, Uuid)> {
         let mut absent = Vec::new();
         for topic in image.topics.iter() {
@@ -77,7 +78,7 @@ impl<E: Env> PartitionRegistry<E> {
         absent
     }
 
-    /// The directory that the metadata names for this node's replica, if the node lacks it and nobody has given it up.
+    /// The directory that the metadata names for this node's replica, if it has failed, or is missing and not declared lost.
     fn absent_directory(&self, state: &image::PartitionRegistration) -> Option<Uuid> {
         let id = state.directory(self.node_wide.node_id())?;
         let mut own = self.data_dirs.iter();

@@ -1,4 +1,5 @@
-//! Ends the roles of replicas that the metadata lacks, without a record that removes them. It never touches their logs.
+//! Closes the replicas that a metadata snapshot no longer assigns to this node. A snapshot hides the records that removed them.
+//! Their logs are not touched here.
 
 use ottla_env::Env;
 use ottla_metadata::image::MetadataImage;

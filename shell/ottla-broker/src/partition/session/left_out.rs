@@ -1,12 +1,12 @@
-//! Partitions that a client has just left out of its fetch session.
+//! Remembers the partitions that a client has recently removed from its fetch session.
 //!
-//! Java consumers before 4.0, and others that work like them, leave out a partition while they still hold records of it.
-//! After the last of these records they want more, but they have to wait for the answer to their current fetch. So new
-//! records in such a partition end the wait of that fetch, although its answer cannot contain them.
+//! Java consumers before 4.0, and similar clients, omit a partition from their fetches while they still have buffered records of
+//! it. When they have processed those, they want more, but must first wait for the response to their current fetch. So new records
+//! in such a partition complete that fetch early, although its response cannot contain them.
 //!
-//! The client may be busy with its records for longer, or may have given up the partition. So each early answer comes
-//! only after the partition has been left out for twice as long as at the one before. A client that takes 10 ms for its
-//! records gets the next ones after 20 ms at most, and one that gave up the partition gets about ten early answers.
+//! The client may need longer for its records, or may no longer be assigned the partition. So the delay doubles: each early
+//! response comes only when the partition has been omitted twice as long as at the previous one. A client that needs 10 ms for its
+//! records gets the next ones after 20 ms at most. A client that has lost the partition gets about ten early responses.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use super::{InterestKey, Interests};
 const FIRST_ANSWER: Duration = Duration::from_millis(1);
 /// A partition is forgotten after this time. Clients seldom wait for so long, so early answers would not help them.
 const REMEMBERED_FOR: Duration = Duration::from_secs(5);
-/// Partitions that a session remembers.
+/// Limit for the omitted partitions that one session remembers.
 const PARTITIONS_MAX: usize = 1_000;
 
 /// A partition that was left out.

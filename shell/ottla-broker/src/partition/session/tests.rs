@@ -131,7 +131,7 @@ fn a_client_closes_its_session() {
     }
 }
 
-/// The partitions that a session remembers after `request`, and when they may end that fetch.
+/// The omitted partitions that a session remembers after `request`, each with the delay after which it may complete that fetch.
 fn left_out(
     sessions: &Arc<FetchSessions>,
     request: SessionRequest,

@@ -11,7 +11,8 @@ use ottla_protocol::{ErrorCode, RawTaggedField, Str};
 use crate::api::named_topic::NamedTopic;
 use crate::node::Node;
 
-/// Pause between two looks at the marks, and the number of looks. The answer then says that the work goes on.
+/// Pause between two checks whether the damaged ranges are resolved, and the number of checks. After the last, the response says
+/// that the work continues.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 const LOOKS: usize = 200;
 
@@ -44,7 +45,8 @@ pub(super) async fn accept<E: Env>(
         let outcome = match () {
             () if damage.iter().any(|one| overlaps(&one.offsets)) => LossOutcome::Pending,
             () if gaps.iter().any(|gap| overlaps(&gap.offsets)) => LossOutcome::Lost,
-            // A move or retention may have taken the log's note of the loss already.
+            // The log's own note of the loss may be gone already, after a move or retention. So also check that a repair has
+            // happened.
             () if has_repaired && offsets.start >= log.offsets().log_start => LossOutcome::Repaired,
             () => LossOutcome::Lost,
         };

@@ -1,4 +1,5 @@
-//! The part of this node's report for the balancer that Kafka's message has no fields for.
+//! Adds the load figures for the balancer to DescribeLogDirs. They go into a tagged field, because Kafka's message has no place for
+//! them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -19,8 +19,8 @@ struct Refillable<E: Env> {
     early_answer_at: MonoTime,
 }
 
-/// Completes when a partition in `left_out` has records that the consumer has not got, but gives the consumer time to
-/// process those that it holds. Never completes for a follower. `began` is the time at which the fetch began.
+/// Completes when a partition in `left_out` has records that the consumer has not received, but not before the consumer has had
+/// time to process its buffered records. Never completes for a follower. `began` is the time at which the fetch began.
 pub(super) fn refilled<'a, E: Env>(
     node: &'a Node<E>,
     reader: &'a FetchTerms,

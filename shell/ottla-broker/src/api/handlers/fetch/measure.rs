@@ -18,7 +18,7 @@ pub(super) fn count<E: Env, F>(
 ) {
     let sight = reader.sight();
     context.traits.set_follower(sight == Sight::All);
-    // The console reads a few records and stops, and so does a broker that repairs a log.
+    // Only applications count as catching up. The console reads a few records and stops, and so does a broker that repairs a log.
     let has_backlog = reader.is_application() && fetched.iter().any(|one| one.has_backlog);
     context.traits.set_backlog(has_backlog && context.client_id() != HTTP_CLIENT_ID);
     for run in

@@ -28,18 +28,19 @@ use crate::partition::registry::HostedPartition;
 use crate::partition::session::{Interest, InterestKey, Turn};
 use crate::partition::watchers::Sight;
 
-/// The client, and the parts of its request that hold for all partitions.
+/// The client, and the parts of its request that apply to all partitions. Kafka's class has the same name.
 pub(super) struct FetchTerms {
     pub(super) max_bytes: usize,
     reads_committed: bool,
-    /// The request's version has leaders in its answers. As in Kafka, they always come with their addresses.
+    /// Whether the request's version can name the current leader in the response. As in Kafka, the leader's address is always
+    /// included.
     wants_leaders: bool,
-    /// Consumers may read from this follower, so it shall know at once which records are committed.
+    /// The client is a follower from which consumers may read (KIP-392), so it must learn of a new high watermark at once.
     pub(super) informs_follower: bool,
     client: FetchingClient,
     /// A broker reads as a consumer, to repair its own replica.
     is_repair: bool,
-    /// That broker checks each batch against its own leader epochs, so it may read as far as a follower.
+    /// The repairing broker checks each batch against its own leader epochs, so it may read up to the log end offset.
     takes_uncommitted: bool,
     /// `None` if the client may read everything.
     access: Option<Box<RequestAccess>>,
@@ -109,7 +110,7 @@ impl FetchTerms {
         }
     }
 
-    /// Whether the client is a consumer, and no broker.
+    /// Whether the client is an ordinary consumer, and not a broker.
     pub(super) fn is_application(&self) -> bool {
         self.sight() == Sight::Committed && !self.is_repair
     }
@@ -132,11 +133,12 @@ pub(super) struct FetchPass<F> {
     /// In the order in which they were read. In a fetch session only those that changed.
     pub(super) fetched: Vec<FetchedPartition<F>>,
     pub(super) bytes: usize,
-    /// The answer must not wait: it has an error or similar news, or there are more records than it can hold.
+    /// The response must not wait: it has an error, a diverging epoch, a preferred replica or a new high watermark for a follower,
+    /// or there are more records than it can hold.
     pub(super) is_urgent: bool,
     /// Milliseconds until a throttled follower may get more records (KIP-73).
     pub(super) throttled_for: Option<i64>,
-    /// Index of the partition with which the next pass begins. All partitions get their turn, even if answers are full.
+    /// Index of the partition that the next fetch reads first, so that every partition is served even if responses are full.
     pub(super) next_start: usize,
     pub(super) tier: TierPass,
 }
@@ -200,13 +202,14 @@ fn is_news<F>(fetched: &FetchedPartition<F>, interest: &Interest) -> bool {
         || fetched.diverging.is_some()
         || fetched.preferred_replica >= 0
         || sent_offsets(fetched) != interest.sent
-        // A deletion within a gap moves no offset of this log, but a follower may have kept those records.
+        // A deletion that ends within a gap changes no offset of this log. The follower must hear of it anyway, because it may
+        // still have those records.
         || (0..LogGap::deleted_to(&fetched.gaps, fetched.log_start_offset))
             .contains(&interest.gaps.map_or(interest.log_start_offset, |gaps| gaps.deleted_to))
 }
 
-/// Reads from the disk. A consumer with a backlog gives way to appends. A follower does not, because acknowledgements may
-/// wait for the other partitions of its fetch.
+/// Reads from the disk. A consumer that is catching up pauses afterwards, so that appends get the disk. A follower does not pause,
+/// because producers may be waiting for the other partitions of its fetch.
 async fn read_cold<E: Env>(
     env: &E,
     reader: &FetchTerms,
@@ -219,7 +222,7 @@ async fn read_cold<E: Env>(
     let read = match read.map_err(|_| ErrorCode::KafkaStorageError)? {
         Ok(ColdRecords::Memory(slices)) => PartitionRead::of(slices),
         Ok(ColdRecords::File(run)) => PartitionRead::in_file(run),
-        // Clients retry this error and not CORRUPT_MESSAGE, and another replica is about to bring the records.
+        // Clients retry KAFKA_STORAGE_ERROR but not CORRUPT_MESSAGE, and the records are about to be repaired from another replica.
         Err(ReadError::Corrupt { .. }) if partition.log.is_replicated() => {
             return Err(ErrorCode::KafkaStorageError);
         }
@@ -355,7 +358,7 @@ impl<F: File> PartitionRead<F> {
 /// A partition with records that the client may read.
 struct Visible<E: Env> {
     partition: Arc<HostedPartition<E>>,
-    /// The log before the checks of the request.
+    /// The state of the log before the request was checked against it.
     view: ReadView,
     /// End of the records that the client may read.
     upper: i64,
@@ -378,7 +381,7 @@ fn look<E: Env>(
     let view = partition.log.begin_read();
     let mut offsets = view.offsets;
     if reader.is_repair {
-        // A repair compares what the disks have.
+        // A repair compares only the records on the replicas' disks, so hide the tier.
         offsets.earliest = offsets.log_start;
     }
     note_offsets(fetched, offsets);
@@ -423,7 +426,7 @@ fn look<E: Env>(
     Ok((interest.fetch_offset < upper).then_some(Visible { partition, view, upper }))
 }
 
-/// Checks that this replica serves the client. Other replicas also learn of its gaps.
+/// Checks that this replica may serve the client. If the client is another replica, adds this log's gaps to the response.
 fn check_role<E: Env>(
     node: &Node<E>,
     reader: &FetchTerms,
@@ -452,7 +455,7 @@ fn check_role<E: Env>(
     Ok(())
 }
 
-/// The error for an offset outside the local log. `None` for a consumer of the tier.
+/// The error for an offset outside the local log. `None` if the client is a consumer and the offset is in the tier.
 fn outside_log<E: Env>(
     partition: &HostedPartition<E>,
     reader: &FetchTerms,
@@ -465,8 +468,9 @@ fn outside_log<E: Env>(
     (reader.sight() == Sight::All).then_some(ErrorCode::OffsetMovedToTieredStorage)
 }
 
-/// The error for an offset outside this log. A consumer without a rack and an epoch takes this node for the leader, and
-/// would reset its position, although a follower may only be behind.
+/// The error for an offset outside this log. A consumer that sends neither a rack nor a leader epoch believes that this node is the
+/// leader. After OFFSET_OUT_OF_RANGE it would reset its position, although a follower may merely lag. So a follower answers it with
+/// NOT_LEADER_OR_FOLLOWER.
 fn out_of_range<E: Env>(
     partition: &HostedPartition<E>,
     reader: &FetchTerms,
@@ -575,7 +579,7 @@ fn fill<E: Env>(
     if run.bytes > 0 {
         let confirmed = partition.log.confirm(view, from..run.next_offset, reader.reads_committed);
         let Some(aborted) = confirmed.map_err(|error| error.kafka_code())? else {
-            // The answer goes out at once, and the client asks again.
+            // The log has changed during the read. Respond at once without the records, so that the client fetches again.
             fetched.has_backlog = true;
             return Ok(());
         };

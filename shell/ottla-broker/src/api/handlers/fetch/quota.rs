@@ -1,4 +1,4 @@
-//! `consumer_byte_rate`. A consumer beyond it gets an empty answer, which does not count.
+//! Applies the quota `consumer_byte_rate` to a fetch. A consumer over its quota gets an empty response, which is not charged.
 
 use ottla_env::MonoTime;
 
@@ -7,10 +7,10 @@ use crate::api::throttle::RequestThrottle;
 use crate::partition::watchers::Sight;
 use crate::security::quotas::throttle_time;
 
-/// An answer has the bytes of at most this many seconds. Larger ones would leave a part of the quota unused.
+/// A response has at most the bytes that the quota allows in this many seconds. Larger responses would leave quota unused.
 const ANSWER_SECONDS: f64 = 0.25;
 
-/// Exempts a follower, and limits the answer of a consumer.
+/// Exempts a follower from quotas, and limits the size of a consumer's response.
 pub(super) fn limit(throttle: &mut RequestThrottle, reader: &mut FetchTerms) {
     if matches!(reader.sight(), Sight::All) {
         *throttle = RequestThrottle { is_exempt: true, ..RequestThrottle::default() };
@@ -20,7 +20,7 @@ pub(super) fn limit(throttle: &mut RequestThrottle, reader: &mut FetchTerms) {
     }
 }
 
-/// Whether the consumer may get so many bytes of records.
+/// Charges `bytes` of records to the consumer's quota. Returns false if the quota does not allow them.
 pub(super) fn admits(throttle: &mut RequestThrottle, bytes: usize, now: MonoTime) -> bool {
     let Some(allowance) = throttle.fetch.as_ref().filter(|_| bytes > 0) else { return true };
     let spent = allowance.try_spend(now, bytes as f64);

@@ -11,7 +11,7 @@ pub(super) const BY_ID: i16 = 13;
 /// First version in which consumers may read from followers (KIP-392).
 pub(super) const FROM_FOLLOWERS: i16 = 11;
 
-/// Copies the names of new partitions: a reference to them would keep the whole request in memory.
+/// Copies the names of added topics, because a slice of the request would keep the whole request in memory.
 pub(super) fn session_request(request: FetchRequest, version: i16) -> SessionRequest {
     let mut added = Interests::new();
     for topic in &request.topics {
@@ -54,7 +54,7 @@ fn interest(partition: &FetchPartition) -> Interest {
     }
 }
 
-/// The follower's id and broker epoch. The id is negative for consumers, the epoch in requests that have none.
+/// The follower's id and broker epoch. The id is negative for consumers. The epoch is -1 if the request has none.
 pub(super) fn replica(request: &FetchRequest, version: i16) -> (i32, i64) {
     if version < 15 {
         return (request.replica_id, -1);

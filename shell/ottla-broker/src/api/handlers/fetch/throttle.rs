@@ -23,8 +23,8 @@ pub(super) fn wait_ms<E: Env>(
     listed_ms.max(moving_ms)
 }
 
-/// Counts the bytes of an answer. Kafka's throttle also counts those for in-sync replicas (KIP-73). That for moves does not, so
-/// a move needs only the rate of its own partition.
+/// Charges the bytes of a response to the throttles. Kafka's throttle also counts the bytes for in-sync replicas (KIP-73). The
+/// throttle for reassignments does not, so a reassignment only has to outpace the writes to its own partition.
 pub(super) fn count<E: Env>(
     node: &Node<E>,
     partition: &HostedPartition<E>,

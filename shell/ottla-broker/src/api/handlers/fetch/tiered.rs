@@ -1,13 +1,13 @@
-//! The part of a fetch that lies in the tier. It never waits for the store: the fetch goes on with its other partitions, and
-//! reads again when a load has ended.
+//! The part of a fetch that reads from tiered storage. It never waits for the object store: the fetch continues with its other
+//! partitions, and reads again when a download has ended.
 //!
-//! A fetch may name a thousand tiered partitions. If each began a load, the chunks would displace each other before the consumer
-//! has read them. So a pass first looks at all partitions, and then begins only as many loads as fit into the fetch's budget,
-//! beside the chunks that it has not read to their end.
+//! A fetch may name a thousand tiered partitions. If each began a download, the chunks would evict each other from the cache before
+//! the consumer has read them. So a pass first checks the cache for all partitions. Then it begins only as many downloads as fit
+//! into the fetch's memory budget, together with the chunks that the fetch has not finished reading.
 //!
-//! Tools take an answer without any record for proof that compaction has removed the rest. So such an answer waits for the tier
-//! beyond its deadline. If it has waited for the store, it then has an error for each partition that still waits. If it has waited
-//! for memory or for the quota, it has no partitions and a throttle time, like that of a consumer beyond its own quota.
+//! Some tools conclude from a response without any record that compaction has removed the remaining records. So such a response
+//! waits for the tier beyond its deadline. If the object store is the cause, each partition that still waits then gets an error. If
+//! memory or the download quota is the cause, the response has no partitions and a throttle time, as for a consumer over its quota.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub(super) struct TierReads<E: Env> {
     held_bytes: usize,
     /// The size of the chunks in the answer. They stay in memory until the client has read it.
     served_bytes: usize,
-    /// The answer was full before the pass had looked at all partitions.
+    /// The response was full before the pass had visited all partitions.
     is_full: bool,
     unloaded: Vec<UnloadedRecords<E>>,
     /// The partitions whose consumer will come for more, with the next offset.
@@ -39,7 +39,7 @@ pub(super) struct TierReads<E: Env> {
     pass: TierPass,
 }
 
-/// Records that nobody loads yet.
+/// Tiered records that are not in the cache, and whose download has not begun.
 struct UnloadedRecords<E: Env> {
     partition: Arc<HostedPartition<E>>,
     from: i64,
@@ -52,9 +52,9 @@ struct UnloadedRecords<E: Env> {
 pub(super) struct TierPass {
     /// The loads that would bring records.
     waits: Vec<TierWait>,
-    /// The partitions that have no error yet, and no records.
+    /// The number of partitions that have neither records nor an error yet.
     waiting: usize,
-    /// Those of them for which the budget has no room.
+    /// The number of waiting partitions whose download does not fit into the budget.
     unadmitted: usize,
     /// A load waits for memory or for the quota, or has done so.
     is_queued: bool,
@@ -73,7 +73,8 @@ impl<E: Env> TierReads<E> {
         }
     }
 
-    /// Adds the records from `from` on. Returns the offset at which the local log goes on, if the tier has none.
+    /// Adds the cached records from offset `from` on. If the tier has no more records, returns the offset at which the local log
+    /// continues.
     pub(super) fn read<F>(
         &mut self,
         partition: &Arc<HostedPartition<E>>,
@@ -136,14 +137,15 @@ impl<E: Env> TierReads<E> {
         self.pass.waiting += usize::from(fetched.awaits_tier && fetched.error.is_none());
     }
 
-    /// Begins the loads that fit into the budget. The rest of it goes to the chunks ahead of the served partitions.
+    /// Begins the downloads that fit into the budget. The rest of the budget is used to read ahead for the partitions that got
+    /// records.
     pub(super) fn admit(mut self) -> TierPass {
         for UnloadedRecords { partition, from, options, chunk_bytes } in &self.unloaded {
             let Some(tier) = partition.tier() else { continue };
             let fits = self.held_bytes + chunk_bytes <= tier.fetch_budget(self.fetch_max_bytes)
                 && self.pass.waits.len() < LOADS_MAX;
             let is_first = self.pass.waits.is_empty() && self.served_bytes == 0;
-            // A full answer leaves at once, and the partitions after its end may hold chunks too.
+            // Begin no download for a full response: it is sent at once, and the partitions that were skipped may hold chunks too.
             if self.is_full || !(fits || is_first) {
                 self.pass.unadmitted += 1;
                 continue;
@@ -167,14 +169,15 @@ impl TierPass {
         self.waiting > 0
     }
 
-    /// Whether the partitions without records have waited for their turn, and the store has failed none.
+    /// Whether the response is empty only because downloads have queued for memory or quota, and no partition has an error.
     pub(super) fn is_throttled<F>(&self, fetched: &[FetchedPartition<F>]) -> bool {
         self.is_queued && fetched.iter().all(|one| one.error.is_none())
     }
 
     /// Waits until another pass may find more. Waits forever if no partition waits for the tier.
     pub(super) async fn loaded(&self, env: &impl Env) {
-        // These records have left the disk during the pass, or their load has ended meanwhile.
+        // Some partitions have no download to wait for: their records left the disk during the pass, or the download has just
+        // ended.
         if self.waiting > self.waits.len() + self.unadmitted {
             return env.sleep(Duration::from_millis(1)).await;
         }

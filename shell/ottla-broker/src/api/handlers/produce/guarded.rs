@@ -1,5 +1,5 @@
-//! The part of Produce for topics that do not take every record: Kafka's internal ones, and those that validate their
-//! records against the schema registry. Other topics pay nothing for this.
+//! The extra checks of Produce for restricted topics: Kafka's internal topics, and topics that validate their records against the
+//! schema registry. Other topics pay nothing for this.
 
 use std::sync::Weak;
 
@@ -20,7 +20,7 @@ use crate::partition::registry::{HostedPartition, HostedTopic};
 /// Client id of Kafka's own tools. They may write to internal topics.
 const ADMIN_CLIENT: &str = "__admin_client";
 
-/// Checks a batch for a topic that [`HostedTopic::is_guarded`].
+/// Checks a batch for a topic with [`HostedTopic::is_restricted`].
 #[cold]
 pub(super) fn check<E: Env>(
     node: &Node<E>,
@@ -78,7 +78,7 @@ fn validate(
     }
 }
 
-/// Lets the registry read its topic: briefly if its state is only old, and to the end if that was not enough.
+/// Waits for the schema registry to read its topic: first for a quick refresh, and if that was not enough, up to the topic's end.
 pub(super) async fn wait(
     registry: Option<&Weak<dyn SchemaJudge>>,
     waited: RegistryWait,

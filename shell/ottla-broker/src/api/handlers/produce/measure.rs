@@ -28,7 +28,7 @@ pub(super) fn count<E: Env>(
                 let (names, counts) = (context.quota_names(), (records, batch.records.len()));
                 meters.writers.count(&node.meters.writers, names, counts, now_ms);
             }
-            // Only old message formats are appended without the header of a batch.
+            // Only message sets of magic 0 and 1 can be appended although they have no batch header.
             if batch.header.is_err() {
                 meters.converted.add(records);
             }

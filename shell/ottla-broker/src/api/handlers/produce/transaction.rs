@@ -1,5 +1,5 @@
-//! The part of transactions in Produce. Before the first records of a transaction in a partition, the coordinator must
-//! confirm that the partition belongs to it (KIP-890). Other requests pay nothing for this.
+//! Transaction verification in Produce (KIP-890). Before a transaction's first records in a partition are appended, the coordinator
+//! must confirm that the partition belongs to the transaction. Other requests pay nothing for this.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ const ABORTABLE_VERSION: i16 = 11;
 /// First version that adds partitions to the transaction.
 const ADDING_VERSION: i16 = 12;
 
-/// For each partition that this node led: the guard if the partition was new in the transaction, or the error for the
+/// For each partition that this node led: the verification guard if the partition was new in the transaction, or the error for the
 /// client.
 type GuardOutcomes = BTreeMap<PartitionKey, Result<Option<TransactionGuard>, ErrorCode>>;
 
@@ -54,8 +54,9 @@ struct NewPartition {
     guard: TransactionGuard,
 }
 
-/// Asks the coordinator about the partitions in which the transaction has no records yet. While the producer's last
-/// transaction is being completed, its markers end the guards, so each question has guards of its own.
+/// Asks the coordinator about the partitions in which the transaction has no records yet. Retries while the producer's previous
+/// transaction is being completed. The markers of that transaction invalidate the verification guards, so each attempt takes new
+/// ones.
 pub(super) async fn confirm<E: Env>(
     node: &Node<E>,
     context: &RequestContext,
@@ -124,8 +125,8 @@ async fn confirm_once<E: Env>(
     Confirmed { outcomes, version: context.version }
 }
 
-/// The partitions on this node in which a transaction begins with this request. The others that this node leads need no
-/// question, which is their outcome.
+/// Returns the partitions on this node in which a transaction begins with this request. The other partitions that this node leads
+/// need no verification, and get that outcome in `outcomes`.
 fn new_partitions<E: Env>(
     node: &Node<E>,
     context: &RequestContext,

@@ -36,7 +36,7 @@ impl Unacknowledged {
         self.awaited.as_ref().is_none_or(|awaited| awaited.ticket.is_done())
     }
 
-    /// The thing that holds up the answer.
+    /// What the response is waiting for: other replicas, or this node's disk.
     pub(crate) fn awaited_thing(&self) -> AwaitedThing {
         match self.awaited.as_ref().filter(|awaited| !awaited.ticket.is_done()) {
             Some(awaited) => AwaitedThing::Replicas(Arc::<Ticket>::clone(&awaited.ticket)),
@@ -48,14 +48,14 @@ impl Unacknowledged {
         self.response.throttle_time_ms = wait_ms;
     }
 
-    /// Writes the answer. With `error`, all partitions get it whose records are not known to be committed.
+    /// Writes the response. If there is an `error`, every partition gets it whose records are not known to be committed.
     pub(crate) fn answer(
         mut self,
         error: Option<ErrorCode>,
         meters: &NodeMeters,
         encoder: &mut Encoder,
     ) -> Result<(), RequestError> {
-        // In the order of the answer.
+        // The positions of the committed partitions, in the order of the response.
         let mut committed = Vec::new();
         if let Some(ReplicaWait { ticket, places }) = &self.awaited {
             for (place, (topic, partition)) in places.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Takes records from the queues of a session, and waits while they have none.
+//! Acquires records for a ShareFetch from the queues (share-partitions) of its session, and waits while they have none.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,16 +19,18 @@ use crate::phase::{NodePhase, PhaseWatch, reached};
 
 /// `ShareAcquireMode` for an exact number of records.
 const RECORD_LIMIT: i8 = 1;
-/// Long waits end on a multiple of this time, so that one turn of the event loop answers many idle workers.
+/// Long waits end on a multiple of this time, so that one wake-up of the event loop answers many idle consumers.
 const WAIT_STEP_NANOS: u64 = 25_000_000;
 const LONG_WAIT: Duration = Duration::from_millis(400);
 /// Pause of a fetch whose queue asks for offsets that the log does not return.
 const STUCK_PAUSE: Duration = Duration::from_millis(100);
-/// A fetch waits this long for the tier, also beyond its deadline. Workers take an empty answer for an empty queue.
+/// A fetch waits this long for the tier, even beyond its deadline, because consumers conclude from an empty response that the queue
+/// is empty.
 const TIER_PATIENCE: Duration = Duration::from_secs(2);
 const TIER_SILENT: QueueRefusal =
     QueueRefusal::new(ErrorCode::KafkaStorageError, "The tier does not return the next records.");
-/// A fetch waits this long for the share coordinator to confirm its queues. Then they deliver nothing until it has.
+/// A fetch waits this long for the share coordinator to confirm that its queues' state is current. After that the queues deliver
+/// nothing until they are confirmed.
 const CONFIRM_MAX: Duration = Duration::from_secs(2);
 
 /// The limits of one request.
@@ -83,7 +85,8 @@ pub(super) struct SharedPartitionFetch<E: Env> {
     pub(super) acquired: Vec<AcquiredRecords>,
 }
 
-/// Ends the queues whose offsets were changed before this worker came, so that its fetch loads them again.
+/// For a consumer that has just arrived, checks that the loaded queues are current. Those whose offsets were reset meanwhile end,
+/// so that the fetch loads them again.
 pub(super) async fn confirm_arrivals<E: Env>(call: &ShareCall<'_, E>) {
     let node = call.node;
     let now_ms = i64::try_from(node.env.now().as_millis()).unwrap_or(i64::MAX);
@@ -93,7 +96,8 @@ pub(super) async fn confirm_arrivals<E: Env>(call: &ShareCall<'_, E>) {
     confirm(call, arrivals).await;
 }
 
-/// Confirms the queues of a lease, and loads those that are missing. A take without a wait would find nothing in them.
+/// For a request without a session, confirms the loaded queues and loads the missing ones. Otherwise a fetch that does not wait
+/// would find no records.
 pub(super) async fn prepare_queues<E: Env>(
     call: &ShareCall<'_, E>,
     partitions: &[SessionPartition],
@@ -127,8 +131,8 @@ async fn confirm<E: Env>(call: &ShareCall<'_, E>, arrivals: Vec<SessionPartition
     }
 }
 
-/// Returns all partitions of the session. A partition that fails from the start does not end the wait for the others:
-/// the client would ask in a loop.
+/// Acquires records, and returns all partitions of the session. A partition that has an error from the start does not end the wait
+/// for the others, or the client would retry in a tight loop.
 pub(super) async fn gather<E: Env>(
     call: &ShareCall<'_, E>,
     turn: &ShareTurn,
@@ -222,7 +226,7 @@ async fn take_all<E: Env>(
     pass
 }
 
-/// A fetch among those that wait for some queues. It leaves all their lists when it is dropped.
+/// A fetch that waits for several queues. It is unregistered from all of them when this is dropped.
 struct QueueSleeper<E: Env> {
     queues: Vec<Arc<LedQueue<E>>>,
     number: u64,

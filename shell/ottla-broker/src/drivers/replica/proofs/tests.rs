@@ -18,10 +18,10 @@ enum Step {
     Unclean(i32),
     /// An unclean election while the partition has not recovered from the one before.
     UncleanAgain(i32),
-    /// The log of this broker is later than the metadata, so it becomes the only replica in sync.
+    /// This broker's log is newer than the restored metadata, so it becomes the only replica in sync.
     Later(i32),
     Rejoins,
-    /// The node has run with an empty directory, and the replica is there.
+    /// The node has run with a new, empty data directory, and the metadata now has the replica there.
     OtherDisk,
     OwnDisk,
     Removed,
