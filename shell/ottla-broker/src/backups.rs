@@ -115,7 +115,8 @@ impl NodeBackups {
             let mut add = |problem: &str, place: String| {
                 found.push(NodeFinding { problem: problem.to_owned(), place });
             };
-            let (age, is_regular) = (known.age(now), !known.every.is_zero());
+            let age = known.age(now);
+            let is_regular = !known.every.is_zero();
             let late_after = known.every.saturating_mul(2).saturating_add(LATE_AFTER);
             if is_regular && !known.fault.is_empty() {
                 add("a backup has failed", format!("{url}: {}", known.fault));

@@ -172,7 +172,8 @@ impl<E: Env> Broker<E> {
         tasks.drivers.extend([isr_driver(&node).start(), directory_driver(&node).start()]);
         tasks.drivers.extend([node.moves.start(), node.queues.start()]);
         tasks.drivers.extend(cleaner::start(&node.handles()));
-        let (handles, replicas) = (node.handles(), node.partitions.node_wide());
+        let handles = node.handles();
+        let replicas = node.partitions.node_wide();
         tasks.drivers.extend(repair::start(&handles, &node.metadata, &node.channel, replicas));
         // The dynamic settings may name other keystores and truststores than the static ones.
         node.config.refresh_keyring(&env).await;
@@ -220,10 +221,11 @@ impl<E: Env> Broker<E> {
     /// Gives this node the store of `ottla.tier.url`. Until then, readers of the tier are asked to retry. Only the first
     /// call has an effect.
     pub fn attach_tier(&mut self, store: Arc<dyn Store>) {
-        let (node, config) = (&self.node, self.node.config.get());
+        let node = &self.node;
+        let config = self.node.config.get();
         // The tier gets as much memory as requests do: a quarter of `ottla.memory.budget`.
         let memory_bytes = resource_limits(&node.env, &config).requests;
-        let own = (&node.identity, node.config.clone());
+
         let metadata = Arc::downgrade(&node.metadata);
         let live_brokers = Box::new(move || {
             let image = metadata.upgrade().map(|metadata| metadata.image()).unwrap_or_default();
@@ -232,7 +234,14 @@ impl<E: Env> Broker<E> {
         let weak = Arc::downgrade(node);
         let main = Box::new(move || Some(weak.upgrade()?.data_dirs.main().clone()));
         let ownership = TierOwnership::new(&node.env, &node.identity, main, live_brokers);
-        let tier = NodeTier::new(node.env.clone(), store, own, ownership, memory_bytes);
+        let tier = NodeTier::new(
+            node.env.clone(),
+            store,
+            &node.identity,
+            node.config.clone(),
+            ownership,
+            memory_bytes,
+        );
         if config.is_broker() && node.partitions.node_wide().tier.set(Arc::clone(&tier)).is_ok() {
             let driver = || TierDriver::new(tier, Arc::clone(&node.partitions));
             self.tasks.drivers.push(node.tier.get_or_init(driver).start());
@@ -299,7 +308,8 @@ impl<E: Env> Broker<E> {
 
 impl<E: Env> Broker<E> {
     async fn finish_audit(&self) {
-        let (env, audit) = (&self.node.env, &self.node.security.audit);
+        let env = &self.node.env;
+        let audit = &self.node.security.audit;
         if audit.is_on() && env.timeout(AUDIT_MAX, audit.written()).await.is_err() {
             tracing::warn!("the node stops, and the last lines of its audit log are not written");
         }
@@ -397,7 +407,8 @@ pub(crate) async fn open_stopped<E: Env>(
     cluster_id: Option<&str>,
 ) -> Result<DataDirs<E>, String> {
     let options = data_dir_options(env.disk(), config, cluster_id, &resource_limits(env, config));
-    let (opening, is_apart) = (env.clone(), config.is_data_dir_apart);
+    let opening = env.clone();
+    let is_apart = config.is_data_dir_apart;
     let opened = env.run_blocking(move || DataDirs::open(&opening, options, is_apart)).await;
     opened.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
 }
@@ -413,7 +424,8 @@ fn controller_limits() -> GateLimits {
 
 /// Divides the machine's memory and open files among the parts of this node.
 fn resource_limits<E: Env>(env: &E, config: &BrokerConfig) -> ResourceLimits {
-    let (memory, files) = (env.memory_bytes(), env.open_files_max());
+    let memory = env.memory_bytes();
+    let files = env.open_files_max();
     let limits = ResourceLimits::new(config.ottla.memory_budget, memory, files, config.is_broker());
     tracing::debug!(memory, files, ?limits, "limits for the memory and open files of this node");
     limits

@@ -162,9 +162,11 @@ impl<E: Env> CallerGateway<E> {
         operation: AclOperation,
         (resource_type, name): (AclResourceType, &str),
     ) {
-        let (node, context) = (self.node(), self.context(caller));
+        let node = self.node();
+        let context = self.context(caller);
         let name = &name[..name.floor_char_boundary(LOGGED_NAME_BYTES_MAX)];
-        let (resource, operation) = (format!("{resource_type}:{name}"), operation.to_string());
+        let resource = format!("{resource_type}:{name}");
+        let operation = operation.to_string();
         let details = [("api", api), ("operation", &operation), ("resource", &resource)];
         node.security.audit.record(AuditEvent::Denied, &context.audit_source(&node.env), &details);
         if node.security.audit.may_complain(node.env.now()) {
@@ -193,7 +195,8 @@ impl<E: Env> CallerGateway<E> {
         if !node.metadata.has_quotas() {
             return Duration::ZERO;
         }
-        let (names, now) = ((caller.name(), CLIENT_ID), node.env.now());
+        let names = (caller.name(), CLIENT_ID);
+        let now = node.env.now();
         let allowance =
             node.security.quotas.of_client(&self.image().quotas, QuotaKind::Fetch, names, now);
         Duration::from_millis(allowance.map_or(0, |allowance| allowance.spend(now, bytes as f64)))

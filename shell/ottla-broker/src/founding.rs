@@ -96,14 +96,15 @@ pub(crate) struct Beginning {
     pub(crate) founds_quorum: bool,
 }
 
-/// Waits until the cluster id can be chosen. Meanwhile answers other controllers on the listeners `doors`, so that they see that
+/// Waits until the cluster id can be chosen. Meanwhile answers other controllers on `listeners`, so that they see that
 /// this node is up.
 pub(crate) async fn begin<E: Env>(
     env: &E,
     cell: &ConfigCell,
-    doors: &[(&str, &E::Listener)],
+    listeners: &[(&str, &E::Listener)],
 ) -> Result<Beginning, FormatError> {
-    let (config, keyring) = (&*cell.get(), cell.keyring());
+    let config = &*cell.get();
+    let keyring = cell.keyring();
     let deciding = async {
         let has_peers = config.has_peers();
         if config.founds_quorum() && has_peers && !remembers(env, &config.data_dir) {
@@ -122,7 +123,7 @@ pub(crate) async fn begin<E: Env>(
     tokio::select! {
         biased;
         begun = deciding => prefer_disk(env, config, begun?),
-        never = listener::answer(env, cell, doors) => match never {},
+        never = listener::answer(env, cell, listeners) => match never {},
     }
 }
 
@@ -172,7 +173,8 @@ async fn cluster_id<E: Env>(
     }
     let asked = controllers(config);
     let limit = config.node.initial_broker_registration_timeout_ms.try_into().unwrap_or(0);
-    let (mut began, waited) = (env.now(), Duration::from_millis(limit));
+    let mut began = env.now();
+    let waited = Duration::from_millis(limit);
     for round in 1_u32.. {
         match ask_all(env, keyring, &asked).await {
             QuorumFindings::Cluster(found) => return Ok(Some(found)),
@@ -238,7 +240,9 @@ async fn ask_all<E: Env>(env: &E, keyring: &Arc<Keyring>, addresses: &[String]) 
     let (tell, mut answers) = mpsc::channel(addresses.len().max(1));
     for address in addresses {
         let keyring = Arc::clone(keyring);
-        let (env_of_task, address, tell) = (env.clone(), address.clone(), tell.clone());
+        let env_of_task = env.clone();
+        let address = address.clone();
+        let tell = tell.clone();
         let asking = async move {
             if let Some(id) = ask(&env_of_task, &keyring, &address).await {
                 // Fails if another controller has answered before.

@@ -17,7 +17,7 @@ use crate::api::principal::Principal;
 use crate::net::budget::Budget;
 use crate::net::intake::Intake;
 use crate::net::pool::BufferPool;
-use crate::telemetry::{ClientReport, PushTerms, TelemetryClient};
+use crate::telemetry::{ClientReport, ClientSubscription, TelemetryClient};
 
 /// `socket.request.max.bytes` of the connections made here.
 const FRAME_MAX: usize = 1 << 20;
@@ -33,7 +33,7 @@ pub fn telemetry(payload: &[u8]) -> Option<Vec<(String, Vec<String>)>> {
         peer: SocketAddr::from((Ipv4Addr::LOCALHOST, 1)),
         user: "ANONYMOUS",
     };
-    let terms = PushTerms { id: 0, prefixes: ["*".to_owned()].into(), interval_ms: 1 };
+    let terms = ClientSubscription { id: 0, prefixes: ["*".to_owned()].into(), interval_ms: 1 };
     let series = ClientReport::parse(payload, &client, &terms)?.series.into_keys();
     let names = |labels: Vec<(String, String)>| labels.into_iter().map(|(name, _)| name).collect();
     Some(series.map(|(name, labels)| (name, names(labels))).collect())

@@ -61,7 +61,8 @@ impl ConfigCell {
 
     /// Starts the task that keeps the keyring current, if the node has keys.
     pub(crate) fn follow_keyring<E: Env>(&self, env: &E) -> Option<Task> {
-        let (cell, env_of_task) = (self.clone(), env.clone());
+        let cell = self.clone();
+        let env_of_task = env.clone();
         let following = async move {
             let mut changes = cell.watch();
             loop {

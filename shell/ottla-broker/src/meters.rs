@@ -69,7 +69,8 @@ impl NodeMeters {
     }
 
     pub(crate) fn new_fetcher(&self) -> Arc<FetcherMeter> {
-        let (meter, mut fetchers) = (Arc::default(), self.fetchers.lock());
+        let meter = Arc::default();
+        let mut fetchers = self.fetchers.lock();
         fetchers.retain(|fetcher| fetcher.strong_count() > 0);
         fetchers.push(Arc::downgrade(&meter));
         meter

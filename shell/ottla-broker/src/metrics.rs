@@ -83,7 +83,8 @@ impl<E: Env> Monitor<E> {
         if self.has_caught_up.load(Ordering::Relaxed) {
             return 0;
         }
-        let (image, id) = (self.node.metadata.image(), self.node.identity.node_id);
+        let image = self.node.metadata.image();
+        let id = self.node.identity.node_id;
         let partitions = image.topics.iter().flat_map(|topic| topic.partitions.iter());
         let behind = partitions.filter(|(_, partition)| {
             partition.leader >= 0

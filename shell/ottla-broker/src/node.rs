@@ -25,8 +25,8 @@ use crate::log::DataDirs;
 use crate::loggers::Loggers;
 use crate::meters::NodeMeters;
 use crate::partition::record_times::RecordTimes;
-use crate::partition::refused::Refusals;
 use crate::partition::registry::PartitionRegistry;
+use crate::partition::rejected::RejectedBatches;
 use crate::partition::session::FetchSessions;
 use crate::security::audit::AuditLog;
 use crate::security::quotas::QuotaLedger;
@@ -53,7 +53,7 @@ pub(crate) struct Node<E: Env> {
     pub(crate) telemetry: ClientTelemetry,
     pub(crate) record_times: tokio::sync::Mutex<RecordTimes>,
     /// Rejected batches of idempotent producers. Later batches must wait until these have been retried.
-    pub(crate) refusals: Refusals,
+    pub(crate) rejected_batches: RejectedBatches,
     pub(crate) security: NodeSecurity,
     /// The metadata quorum.
     pub(crate) raft: Arc<RaftDriver<E>>,

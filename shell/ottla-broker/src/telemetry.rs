@@ -18,7 +18,7 @@ mod subscriptions;
 
 pub(crate) use report::ClientReport;
 use subscriptions::SubscriptionCache;
-pub(crate) use subscriptions::{PushTerms, TelemetryClient, selectors};
+pub(crate) use subscriptions::{ClientSubscription, TelemetryClient, selectors};
 
 /// Limits for the clients of one node, and for the memory of their reports.
 const CLIENTS_MAX: usize = 10_000;
@@ -60,16 +60,20 @@ impl ClientTelemetry {
         !self.subscriptions.lock().current(image).is_empty()
     }
 
-    pub(crate) fn terms(&self, image: &MetadataImage, client: &TelemetryClient<'_>) -> PushTerms {
+    pub(crate) fn terms(
+        &self,
+        image: &MetadataImage,
+        client: &TelemetryClient<'_>,
+    ) -> ClientSubscription {
         let subscriptions = self.subscriptions.lock().current(image);
-        PushTerms::of(&subscriptions, client)
+        ClientSubscription::of(&subscriptions, client)
     }
 
     /// Notes that the client has asked for its subscription. It may ask once per interval.
     pub(crate) fn subscribe(
         &self,
         client: &TelemetryClient<'_>,
-        terms: &PushTerms,
+        terms: &ClientSubscription,
         now: MonoTime,
     ) -> Result<(), ErrorCode> {
         let mut clients = self.clients.lock();
@@ -92,7 +96,7 @@ impl ClientTelemetry {
     pub(crate) fn admit_push(
         &self,
         client: &TelemetryClient<'_>,
-        terms: &PushTerms,
+        terms: &ClientSubscription,
         is_last: bool,
         now: MonoTime,
     ) -> Result<(), ErrorCode> {
@@ -143,7 +147,7 @@ impl PushingClients {
     fn enter(
         &mut self,
         client: &TelemetryClient<'_>,
-        terms: &PushTerms,
+        terms: &ClientSubscription,
         now: MonoTime,
     ) -> Option<&mut PushingClient> {
         self.sweep(now);

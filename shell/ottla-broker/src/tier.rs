@@ -71,7 +71,8 @@ impl<E: Env> NodeTier<E> {
     pub(crate) fn new(
         env: E,
         store: Arc<dyn Store>,
-        (identity, config): (&NodeIdentity, ConfigCell),
+        identity: &NodeIdentity,
+        config: ConfigCell,
         ownership: TierOwnership<E>,
         memory_bytes: usize,
     ) -> Arc<NodeTier<E>> {
@@ -117,7 +118,7 @@ impl<E: Env> NodeTier<E> {
 
     /// Updates the catalogue with the objects that end after offset `from`. The first listing covers all objects.
     pub(crate) async fn list(&self, partition: &PartitionTier, from: i64) -> Result<(), TierFault> {
-        self.judge_once().await?;
+        self.check_claims_once().await?;
         let _alone = partition.listing.lock().await;
         let from = if partition.known.lock().is_listed { from } else { 0 };
         let after = partition.path(&TierObject::before(from));

@@ -54,7 +54,8 @@ impl RequestAccess {
         if requester.is_super_user() {
             return None;
         }
-        let (image, denials) = (node.metadata.image(), AtomicUsize::new(0));
+        let image = node.metadata.image();
+        let denials = AtomicUsize::new(0);
         Some(Box::new(Self {
             requester,
             image,
@@ -163,10 +164,12 @@ impl RequestAccess {
 }
 
 fn reporter<E: Env>(node: &Node<E>, context: &RequestContext) -> ReportDenial {
-    let (env, audit, context) =
-        (node.env.clone(), Arc::clone(&node.security.audit), context.clone());
+    let env = node.env.clone();
+    let audit = Arc::clone(&node.security.audit);
+    let context = context.clone();
     Box::new(move |key, Right { operation, resource_type, .. }, name, cause| {
-        let (resource, operation) = (format!("{resource_type}:{name}"), operation.to_string());
+        let resource = format!("{resource_type}:{name}");
+        let operation = operation.to_string();
         let details = [("api", key.name()), ("operation", &operation), ("resource", &resource)];
         audit.record(AuditEvent::Denied, &context.audit_source(&env), &details);
         if audit.may_complain(env.now()) {

@@ -22,7 +22,8 @@ pub(super) async fn answer<E: Env>(
     let Some(call) = BackupCall::among(fields) else { return Ok(None) };
     let is_allowed =
         RequestAccess::of(node, context, ApiKey::DescribeCluster).is_none_or(|access| {
-            let (operation, resource) = (AclOperation::ClusterAction, AclResourceType::Cluster);
+            let operation = AclOperation::ClusterAction;
+            let resource = AclResourceType::Cluster;
             access.requester.may(&access.image, operation, resource, CLUSTER_NAME)
         });
     if !is_allowed {

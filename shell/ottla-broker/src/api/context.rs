@@ -47,7 +47,7 @@ impl RequestContext {
     /// The client as the audit log names it.
     pub(crate) fn audit_source(&self, env: &impl Env) -> AuditSource {
         let principal = format!("{}:{}", self.principal.kind, self.principal.name);
-        AuditSource::new(env, &principal, (self.peer, &self.listener), self.client_id())
+        AuditSource::new(env, &principal, self.peer, &self.listener, self.client_id())
     }
 
     /// The client as subscriptions to its metrics see it.

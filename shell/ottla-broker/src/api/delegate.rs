@@ -45,7 +45,10 @@ pub(crate) fn serve<E: Env>(
     let principal = request.request_principal.and_then(Principal::from_bytes);
     let principal = principal.filter(|principal| principal.kind == "User");
     let host = envelope::address(&request.client_host_address);
-    let (principal, host) = principal.zip(host).filter(|_| is_known).ok_or_else(unknown)?;
+    if !is_known {
+        return Err(unknown());
+    }
+    let (principal, host) = principal.zip(host).ok_or_else(unknown)?;
     (context.version, context.correlation_id) = (0, header.correlation_id);
     let allowed = match RequestAccess::of(node, context, KEY) {
         // A client that logged in with a delegation token must not use this to escape the restrictions on tokens.
@@ -55,12 +58,13 @@ pub(crate) fn serve<E: Env>(
     };
     if allowed.is_ok() {
         let detail = if node.security.authorizer.is_some() || is_like_this_node(node, context) {
-            let (sender, peer) = (context.principal.text(), context.peer.ip());
+            let sender = context.principal.text();
+            let peer = context.peer.ip();
             (context.principal, context.peer) = (principal, SocketAddr::new(host, 0));
             format!("over HTTP, through {sender} at {peer}")
         } else {
-            // Without an authorizer all users have the same rights, so refusing costs a broker nothing. Accepting would let a user
-            // appear as another in quotas and in the audit log.
+            // Without an authorizer all users have the same rights, so ignoring the claim costs a broker nothing. Honouring it
+            // would let a user appear as another in quotas and in the audit log.
             format!("claims to act for the HTTP caller {} at {host}", principal.text())
         };
         if node.security.audit.is_on() {

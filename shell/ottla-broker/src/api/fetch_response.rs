@@ -12,7 +12,7 @@ use super::context::RequestContext;
 use super::nodes::NodeAddress;
 use crate::log::{FileRange, LogGap};
 use crate::partition::gap_field;
-use crate::partition::session::InterestKey;
+use crate::partition::session::CachedPartitionKey;
 
 /// Records of one partition, as slices of memory.
 pub(crate) type Chunks = SmallVec<[Bytes; 4]>;
@@ -92,7 +92,7 @@ pub(crate) struct CurrentLeader {
 
 impl<F: File> FetchedPartition<F> {
     /// A partition before it is read.
-    pub(crate) fn empty(key: &InterestKey) -> FetchedPartition<F> {
+    pub(crate) fn empty(key: &CachedPartitionKey) -> FetchedPartition<F> {
         FetchedPartition {
             topic: key.topic.clone(),
             topic_id: key.topic_id,
@@ -185,7 +185,8 @@ struct FetchResponseWriter<F> {
 
 impl<F: File> FetchResponseWriter<F> {
     fn topic(&mut self, partitions: &[FetchedPartition<F>]) -> Result<(), EncodeError> {
-        let (e, flexible) = (&mut self.encoder, self.flexible);
+        let e = &mut self.encoder;
+        let flexible = self.flexible;
         if self.version >= 13 {
             e.put_uuid(partitions[0].topic_id);
         } else {
@@ -200,7 +201,8 @@ impl<F: File> FetchResponseWriter<F> {
     }
 
     fn partition(&mut self, fetched: &FetchedPartition<F>) -> Result<(), EncodeError> {
-        let (e, flexible) = (&mut self.encoder, self.flexible);
+        let e = &mut self.encoder;
+        let flexible = self.flexible;
         e.put_i32(fetched.partition);
         e.put_i16(fetched.error_code());
         e.put_i64(fetched.high_watermark);
@@ -228,7 +230,8 @@ impl<F: File> FetchResponseWriter<F> {
             }
         }
         if flexible {
-            let (diverging, leader) = (fetched.diverging, fetched.current_leader);
+            let diverging = fetched.diverging;
+            let leader = fetched.current_leader;
             let tags = [
                 diverging.is_some(),
                 leader.is_some(),

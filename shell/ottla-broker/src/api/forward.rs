@@ -18,9 +18,9 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, EncodeError, Encoder, ErrorCode, Message};
 
 use super::answer::{self, ControllerAnswer, EncodedResponse, RequestError};
+use super::authorization::{self, Authorize};
 use super::body;
 use super::context::RequestContext;
-use super::guard::{self, Guarded};
 use super::handlers::delegation_tokens;
 use super::local_configs;
 use super::security_changes;
@@ -94,7 +94,9 @@ async fn from_active_controller<E: Env>(
             // This node became the active controller meanwhile.
             Err(ErrorCode::NotController) => {}
             Err(code) => {
-                let (client, api, error) = (context.client_id(), key.name(), code.name());
+                let client = context.client_id();
+                let api = key.name();
+                let error = code.name();
                 tracing::info!(
                     client,
                     api,
@@ -109,7 +111,7 @@ async fn from_active_controller<E: Env>(
 
 /// Submits a request to the controller on this node. If `unreachable` is set, responds with that error instead.
 pub(super) async fn decide<
-    R: ControllerRequest + Guarded,
+    R: ControllerRequest + Authorize,
     E: Env,
     F: Future<Output = R::Response>,
 >(
@@ -123,13 +125,13 @@ pub(super) async fn decide<
     let heartbeat_of = request.heartbeat_of();
     let response = match unreachable {
         Some(code) => request.refused(&Refusal::bare(code), context.version),
-        None => guard::serve(node, context, request, handle).await,
+        None => authorization::serve(node, context, request, handle).await,
     };
     let outcome = R::outcome(&response);
     Ok(ControllerAnswer {
         response: answer::encode(R::KEY, context, &response)?,
         not_controller: outcome == ErrorCode::NotController,
-        heartbeat_of: heartbeat_of.filter(|_| outcome == ErrorCode::None),
+        heartbeat_of: if outcome == ErrorCode::None { heartbeat_of } else { None },
     })
 }
 

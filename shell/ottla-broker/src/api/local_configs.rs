@@ -104,7 +104,8 @@ fn take_own<E: Env>(
         let is_left = outcome.is_none();
         answers.push(outcome.map(|outcome| {
             let (error, error_message) = outcome.err().unwrap_or((ErrorCode::None, None));
-            let (resource_type, resource_name) = (asked.resource_type, asked.resource_name.clone());
+            let resource_type = asked.resource_type;
+            let resource_name = asked.resource_name.clone();
             AlterConfigsResourceResponse {
                 error_code: error.code(),
                 error_message,
@@ -143,7 +144,8 @@ fn set_levels<E: Env>(
     if !asked.configs.iter().all(|one| seen.insert(&one.name)) {
         return invalid("Error due to duplicate config keys".into());
     }
-    let (own, name) = (node.identity.node_id, &asked.resource_name);
+    let own = node.identity.node_id;
+    let name = &asked.resource_name;
     match name.parse::<i32>() {
         Ok(id) if id == own => {}
         Ok(id) => return invalid(format!("Unexpected node id. Expected {own}, but received {id}")),
@@ -157,8 +159,12 @@ fn set_levels<E: Env>(
     let known = loggers.levels();
     let changes =
         asked.configs.iter().map(|one| change(one, &known)).collect::<LocalOutcome<Vec<_>>>()?;
-    for (logger, level) in changes.into_iter().filter(|_| !validate_only) {
-        let (user, to) = (context.principal.name.as_str(), level.unwrap_or("its default"));
+    if validate_only {
+        return Ok(());
+    }
+    for (logger, level) in changes {
+        let user = context.principal.name.as_str();
+        let to = level.unwrap_or("its default");
         tracing::info!(user, "a client sets the log level of {logger} to {to}");
         loggers.set_level(logger, level);
     }

@@ -34,7 +34,7 @@ mod share_call;
 mod security_changes;
 
 pub(crate) mod handlers;
-mod guard;
+mod authorization;
 
 pub(crate) mod table;
 

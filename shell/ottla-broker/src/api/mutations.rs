@@ -51,8 +51,10 @@ pub(super) async fn answer<R: TopicMutation, E: Env>(
     let Some(allowance) = allowance(node, context) else {
         return node.controller.answer(request, version).await;
     };
-    let (default, now) = (node.config.get().topic.num_partitions, node.env.now());
-    let (mut charged, mut is_throttled) = (0, version < R::REJECTS_SINCE);
+    let default = node.config.get().topic.num_partitions;
+    let now = node.env.now();
+    let mut charged = 0;
+    let mut is_throttled = version < R::REJECTS_SINCE;
     let rejected = request.split(&node.metadata.image(), default, |partitions| {
         if version < R::REJECTS_SINCE || partitions == 0 {
             allowance.spend(now, partitions as f64);
@@ -117,7 +119,7 @@ impl TopicMutation for CreatePartitionsRequest {
         mut admit: impl FnMut(usize) -> bool,
     ) -> Self {
         let rejected = self.topics.extract_if(.., |asked| {
-            let topic = image.topics.get(&asked.name).filter(|_| !self.validate_only);
+            let topic = if self.validate_only { None } else { image.topics.get(&asked.name) };
             !admit(
                 topic.map_or(0, |topic| count(asked.count).saturating_sub(topic.partitions.len())),
             )

@@ -8,7 +8,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::node::Node;
 use crate::partition::registry::{HostedPartition, HostedTopic};
-use crate::partition::session::InterestKey;
+use crate::partition::session::CachedPartitionKey;
 
 /// Leader epoch sent by clients that do not track epochs.
 pub(super) const ANY_EPOCH: i32 = -1;
@@ -20,8 +20,8 @@ pub(super) enum NamedTopic<'a> {
     Id(Uuid),
 }
 
-impl<'a> From<&'a InterestKey> for NamedTopic<'a> {
-    fn from(key: &'a InterestKey) -> Self {
+impl<'a> From<&'a CachedPartitionKey> for NamedTopic<'a> {
+    fn from(key: &'a CachedPartitionKey) -> Self {
         match key.topic_id.is_zero() && !key.topic.is_empty() {
             true => NamedTopic::Name(&key.topic),
             false => NamedTopic::Id(key.topic_id),

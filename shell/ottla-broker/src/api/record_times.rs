@@ -31,8 +31,9 @@ pub(crate) async fn answer<E: Env>(
     // One request at a time, so that the other blocking threads stay free for consumers.
     let mut known = node.record_times.lock().await;
     let limit = Duration::from_millis(request.timeout_ms.clamp(0, TIMEOUT_MAX_MS) as u64);
-    let (mut times, reader, deadline) =
-        (std::mem::take(&mut *known), Arc::clone(node), node.env.now() + limit);
+    let mut times = std::mem::take(&mut *known);
+    let reader = Arc::clone(node);
+    let deadline = node.env.now() + limit;
     let reading = node.env.run_blocking(move || {
         let topics =
             request.topics.into_iter().map(|topic| of_topic(&reader, &mut times, topic, deadline));
@@ -51,7 +52,8 @@ fn of_topic<E: Env>(
 ) -> ListOffsetsTopicResponse {
     let hosted = node.partitions.topic(&topic.name);
     let partitions = topic.partitions.iter().filter_map(|asked| {
-        let (partition_index, offset) = (asked.partition_index, reflected(asked.timestamp));
+        let partition_index = asked.partition_index;
+        let offset = reflected(asked.timestamp);
         let partition = hosted.as_ref()?.partition(partition_index)?;
         let next = times.find(partition, offset, || node.env.now() < deadline)?;
         Some(next.answer(partition_index, offset))

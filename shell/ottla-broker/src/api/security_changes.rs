@@ -93,7 +93,8 @@ async fn fault<R: SettingsRequest, E: Env>(
     let settings = alter::altered(Scope::Broker, kept, &alterations).ok()?;
     let changed = alterations.iter().map(|one| one.name.to_owned()).collect();
     let trial = SettingsTrial { of_all, settings, changed, secured, provided };
-    let (keyring, env) = (Arc::clone(node.config.keyring()), node.env.clone());
+    let keyring = Arc::clone(node.config.keyring());
+    let env = node.env.clone();
     let tried = node.env.run_blocking(move || trial.run(&env, &keyring, &config)).await;
     tried.unwrap_or_else(|_| Err("the broker is stopping".to_owned())).err()
 }
@@ -113,7 +114,8 @@ struct SettingsTrial {
 impl SettingsTrial {
     /// Tries the settings without applying them. Blocks, because it reads files.
     fn run<E: Env>(&self, env: &E, keyring: &Keyring, config: &BrokerConfig) -> Result<(), String> {
-        let (layers, settings) = (&config.layers, self.settings.clone());
+        let layers = &config.layers;
+        let settings = self.settings.clone();
         let found = match self.of_all {
             true => look_up_dynamic(layers, layers.dynamic_broker().clone(), settings),
             false => look_up_dynamic(layers, settings, layers.dynamic_default().clone()),

@@ -89,7 +89,8 @@ macro_rules! plain {
                 Box::pin(async move {
                     let request = body::read::<messages::$request>(body, context.version)?;
                     let handle = |request| super::handlers::$module::handle(node, context, request);
-                    let response = super::guard::serve(node, context, request, handle).await;
+                    let response =
+                        super::authorization::serve(node, context, request, handle).await;
                     answer::encode(messages::$request::KEY, context, &response)
                 })
             }),
@@ -109,7 +110,8 @@ macro_rules! quorum {
                 Box::pin(async move {
                     let request = body::read::<messages::$request>(body, context.version)?;
                     let handle = |request| super::handlers::$module::handle(node, context, request);
-                    let response = super::guard::serve(node, context, request, handle).await;
+                    let response =
+                        super::authorization::serve(node, context, request, handle).await;
                     Ok(answer::encode(messages::$request::KEY, context, &response)?.into())
                 })
             }),

@@ -74,7 +74,7 @@ mod tests {
             ResponseHeader::decode(&mut decoder, R::KEY.response_header_version(version)).unwrap();
             let mut expected = response.to_json(version);
             let is_at_end = matches!(R::KEY.code(), 0 | 18 | 38..=41);
-            if let Some(field) = expected.get_mut("throttleTimeMs").filter(|_| !is_at_end) {
+            if !is_at_end && let Some(field) = expected.get_mut("throttleTimeMs") {
                 *field = 77.into();
             }
             let found = R::Response::decode(&mut decoder, version).unwrap().to_json(version);

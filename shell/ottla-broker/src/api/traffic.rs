@@ -13,8 +13,8 @@ use crate::node::Node;
 /// The client sees the topics that it may describe. It sees their writers if it may read the topic, as for
 /// DescribeProducers, or describe the cluster.
 pub(super) fn report<E: Env>(node: &Node<E>, context: &RequestContext) -> TrafficReport {
-    let (access, now_ms) =
-        (RequestAccess::of(node, context, ApiKey::ListOffsets), node.env.wall_ms());
+    let access = RequestAccess::of(node, context, ApiKey::ListOffsets);
+    let now_ms = node.env.wall_ms();
     node.meters.writers.prolong(now_ms);
     let hosted = node.partitions.topics();
     let topics = hosted
@@ -35,7 +35,8 @@ fn counts(
     let may = |operation, kind, name: &str| {
         access.is_none_or(|access| access.requester.may(&access.image, operation, kind, name))
     };
-    let (bytes_in, bytes_out) = (meters.bytes_in.get(), meters.bytes_out.get());
+    let bytes_in = meters.bytes_in.get();
+    let bytes_out = meters.bytes_out.get();
     if (bytes_in, bytes_out) == (0, 0) || !may(Describe, Topic, name) {
         return None;
     }

@@ -29,8 +29,8 @@ use crate::drivers::replica::ReplicaDriver;
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::DataDirs;
 use crate::node::{Node, NodeSecurity};
-use crate::partition::refused::Refusals;
 use crate::partition::registry::PartitionRegistry;
+use crate::partition::rejected::RejectedBatches;
 use crate::partition::replica_context::ReplicaContext;
 use crate::partition::session::FetchSessions;
 use crate::security::audit::AuditLog;
@@ -100,7 +100,7 @@ pub(super) async fn create_parts<E: Env>(
         tier: Default::default(),
         telemetry: Default::default(),
         record_times: Default::default(),
-        refusals: Refusals::default(),
+        rejected_batches: RejectedBatches::default(),
         raft,
         replica,
         moves,
@@ -151,9 +151,11 @@ pub(super) fn start_coordinators<E: Env>(node: &Node<E>) -> Vec<Task> {
 
 /// Creates the driver that asks the controller to change ISRs.
 pub(super) fn isr_driver<E: Env>(node: &Node<E>) -> Arc<IsrDriver<E>> {
-    let (channel, metadata) = (Arc::clone(&node.channel), Arc::clone(&node.metadata));
+    let channel = Arc::clone(&node.channel);
+    let metadata = Arc::clone(&node.metadata);
     let ask: Ask = Arc::new(move |request| {
-        let (channel, metadata) = (Arc::clone(&channel), Arc::clone(&metadata));
+        let channel = Arc::clone(&channel);
+        let metadata = Arc::clone(&metadata);
         Box::pin(async move {
             let is_no_broker = |id| metadata.image().brokers.get(id).is_none();
             if planted(Plant::DedicatedControllerMissed)
@@ -164,13 +166,15 @@ pub(super) fn isr_driver<E: Env>(node: &Node<E>) -> Arc<IsrDriver<E>> {
             channel.call_noting_retries(request, ISR_ANSWER_MAX).await
         })
     });
-    let (env, config) = (node.env.clone(), node.config.clone());
+    let env = node.env.clone();
+    let config = node.config.clone();
     IsrDriver::new(env, Arc::clone(&node.partitions), config, ask)
 }
 
 /// Creates the driver that reports the replicas' data directories to the controller.
 pub(super) fn directory_driver<E: Env>(node: &Node<E>) -> Arc<DirectoryDriver<E>> {
     let node_wide = Arc::clone(node.partitions.node_wide());
-    let (metadata, channel) = (Arc::clone(&node.metadata), Arc::clone(&node.channel));
+    let metadata = Arc::clone(&node.metadata);
+    let channel = Arc::clone(&node.channel);
     DirectoryDriver::new(node.env.clone(), node_wide, metadata, channel)
 }

@@ -28,7 +28,8 @@ type StreamPair<E> = fn() -> io::Result<(<E as Env>::Stream, <E as Env>::Stream)
 impl<E: Env> CallerGateway<E> {
     /// A client that acts as `caller` on every broker. It connects at its first request.
     pub fn client(&self, caller: &HttpCaller, pair: StreamPair<E>) -> Client<E> {
-        let (listening, context) = (Arc::clone(&self.listening), self.context(caller));
+        let listening = Arc::clone(&self.listening);
+        let context = self.context(caller);
         let is_node = *caller == HttpCaller::node();
         let dial = move |broker: Option<(i32, String)>| {
             let listening = Arc::clone(&listening);

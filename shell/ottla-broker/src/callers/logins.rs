@@ -136,7 +136,8 @@ impl<E: Env> CallerGateway<E> {
         peer: SocketAddr,
         credentials: Credentials<'_>,
     ) -> Result<CallerLogin, CallerRefusal> {
-        let (node, host) = (self.node(), peer.ip().to_canonical());
+        let node = self.node();
+        let host = peer.ip().to_canonical();
         let found = self.find(host, credentials).await;
         match &found {
             Ok(login) => report::login(node, &self.login_context(&login.caller)),
@@ -150,7 +151,8 @@ impl<E: Env> CallerGateway<E> {
 
     /// False once the password has changed, the user is gone or the token has expired.
     pub fn holds(&self, login: &CallerLogin) -> bool {
-        let (config, user) = (self.config(), login.caller.name());
+        let config = self.config();
+        let user = login.caller.name();
         let listener = || login_listener(&config).map_or("", |listener| &listener.name);
         match &login.proof {
             LoginProof::Plain(known, _) if known.as_ptr() == Arc::as_ptr(&config) => true,
@@ -251,7 +253,8 @@ impl<E: Env> CallerGateway<E> {
         host: IpAddr,
         credentials: Credentials<'_>,
     ) -> Result<CallerLogin, LoginRefusal> {
-        let (node, config) = (self.node(), self.config());
+        let node = self.node();
+        let config = self.config();
         let listener = login_listener(&config);
         let listener = &listener
             .ok_or(LoginRefusal::Malformed("no listener has SASL, so there are no users"))?
@@ -274,7 +277,8 @@ impl<E: Env> CallerGateway<E> {
             }
             _ => return Err(LoginRefusal::Token("cannot be checked: OAUTHBEARER is not enabled")),
         };
-        let (message, caller) = (plain::message(user, password), HttpCaller::user(user, host));
+        let message = plain::message(user, password);
+        let caller = HttpCaller::user(user, host);
         let asked = PlainLogin::parse(&message)?;
         let users = offers(PLAIN).then(|| users::plain_users(&config, listener).ok()).flatten();
         if asked.check(users.as_ref().and_then(|users| users.password(user))).is_ok() {
@@ -282,9 +286,10 @@ impl<E: Env> CallerGateway<E> {
             return Ok(CallerLogin { caller, proof });
         }
         for mechanism in ScramMechanism::ALL.into_iter().filter(|one| offers(one.name())) {
-            let (known, password) =
-                (self.scram_keys(listener, mechanism, user), password.to_owned());
-            let (salt, iterations) = (known.salt, known.iterations);
+            let known = self.scram_keys(listener, mechanism, user);
+            let password = password.to_owned();
+            let salt = known.salt;
+            let iterations = known.iterations;
             let derive = move || ScramKeys::of_password(mechanism, &password, &salt, iterations);
             let derived =
                 node.env.run_blocking(derive).await.map_err(|_| LoginRefusal::WrongPassword)?;
@@ -300,8 +305,11 @@ impl<E: Env> CallerGateway<E> {
     }
 
     fn scram_keys(&self, listener: &str, mechanism: ScramMechanism, user: &str) -> ScramKeys {
-        let (node, config, image) = (self.node(), self.config(), self.image());
-        let (keyring, secret) = (node.config.keyring(), SecretBytes(self.logins.secret.to_vec()));
+        let node = self.node();
+        let config = self.config();
+        let image = self.image();
+        let keyring = node.config.keyring();
+        let secret = SecretBytes(self.logins.secret.to_vec());
         let realm =
             LoginRealm { env: &node.env, config: &config, keyring, image: Some(&image), secret };
         realm.scram_keys(listener, mechanism, user)

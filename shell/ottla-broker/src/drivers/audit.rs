@@ -142,7 +142,9 @@ impl<E: Env> AuditWriter<E> {
         match destination {
             AuditDestination::Topic(name) => self.produce(Str::copy_from(name), lines).await,
             AuditDestination::File(path) => {
-                let (env, path, lines) = (self.env.clone(), path.clone(), lines.to_owned());
+                let env = self.env.clone();
+                let path = path.clone();
+                let lines = lines.to_owned();
                 let written = self.env.run_blocking(move || append(&env, &path, &lines)).await;
                 written.map_err(|_| "the node stops")?.map_err(|error| error.to_string())
             }
@@ -161,7 +163,8 @@ impl<E: Env> AuditWriter<E> {
                 .collect::<Result<(), _>>()
                 .map_err(|refusal| refusal.code.name())?;
         }
-        let (mut batch, now_ms) = (BatchBuilder::new(BatchOptions::default()), self.env.wall_ms());
+        let mut batch = BatchBuilder::new(BatchOptions::default());
+        let now_ms = self.env.wall_ms();
         for line in lines.lines() {
             batch.push(now_ms, None, Some(line.as_bytes()), &[]);
         }
@@ -173,7 +176,8 @@ impl<E: Env> AuditWriter<E> {
 fn append<E: Env>(env: &E, path: &str, lines: &str) -> io::Result<()> {
     let path = Path::new(path);
     let file = env.disk().open(path, &OpenOptions::read_write_create())?;
-    let (length, mut last) = (file.len()?, [b'\n']);
+    let length = file.len()?;
+    let mut last = [b'\n'];
     if length > 0 {
         file.read_exact_at(&mut last, length - 1)?;
     } else {

@@ -43,9 +43,11 @@ pub(crate) fn start<E: Env>(
     metadata: &Arc<MetadataDriver<E>>,
     controller: &Arc<ControllerDriver<E>>,
 ) -> Task {
-    let (env, config) = (handles.env.clone(), handles.config.clone());
+    let env = handles.env.clone();
+    let config = handles.config.clone();
     let peers = BrokerConnections::with_lanes(env.clone(), config.clone(), Arc::clone(metadata), 1);
-    let (metadata, controller) = (Arc::clone(metadata), Arc::clone(controller));
+    let metadata = Arc::clone(metadata);
+    let controller = Arc::clone(controller);
     let driver = BalancerDriver { env, config, metadata, controller, peers };
     handles.env.spawn_lasting("balancer", driver.run())
 }
@@ -68,9 +70,11 @@ impl<E: Env> BalancerDriver<E> {
 
     /// Watches the brokers, and runs a round of balancing when one is due. Returns only if the node stops.
     async fn lead(&self) {
-        let (mut images, mut configs) = (self.metadata.watch_image(), self.config.watch());
+        let mut images = self.metadata.watch_image();
+        let mut configs = self.config.watch();
         let mut balancer = Balancer::default();
-        let (mut last, mut pause) = (self.env.now(), Duration::MAX);
+        let mut last = self.env.now();
+        let mut pause = Duration::MAX;
         let mut mode = self.config.get().ottla.balance;
         loop {
             let image = Arc::clone(&images.borrow_and_update());
@@ -122,15 +126,17 @@ impl<E: Env> BalancerDriver<E> {
         let (loads, failures) = self.loads().await;
         let slow = self.controller.slow_brokers().await;
         // The image is taken after the reports, so that it contains every move that they may show.
-        let (image, config) = (self.metadata.image(), self.config.get());
+        let image = self.metadata.image();
+        let config = self.config.get();
         self.observe(balancer, &image);
         let pace = BalancePace {
             acts: config.ottla.balance == BalanceMode::On,
             interval_ms: config.ottla.balance_interval_ms,
             absent_ms: config.ottla.balance_absent_ms,
         };
-        let (mut lent, planned, now_ms) =
-            (std::mem::take(balancer), Arc::clone(&image), self.now_ms());
+        let mut lent = std::mem::take(balancer);
+        let planned = Arc::clone(&image);
+        let now_ms = self.now_ms();
         let planning = self.env.run_blocking(move || {
             let view = view::of(&planned, &config, &loads, &slow);
             let notes = loads.into_iter().map(|(id, load)| (id, load.notes)).collect();
@@ -156,7 +162,8 @@ impl<E: Env> BalancerDriver<E> {
     async fn loads(&self) -> (BTreeMap<i32, BrokerLoad>, Vec<String>) {
         let ids: Vec<i32> = self.metadata.image().live_brokers().map(|broker| broker.id).collect();
         let answers = join_all(ids.clone().into_iter().map(|id| self.load(id))).await;
-        let (mut loads, mut failures) = (BTreeMap::new(), Vec::new());
+        let mut loads = BTreeMap::new();
+        let mut failures = Vec::new();
         for (id, answer) in ids.into_iter().zip(answers) {
             match answer {
                 Ok(load) => drop(loads.insert(id, load)),
@@ -179,7 +186,7 @@ impl<E: Env> BalancerDriver<E> {
     fn publish(&self, report: BalanceReport, pace: BalancePace) {
         let mut last = self.controller.balance_report.lock();
         let is_new = pace.acts && last.hindrances.is_empty();
-        if let Some(first) = report.hindrances.first().filter(|_| is_new) {
+        if is_new && let Some(first) = report.hindrances.first() {
             tracing::warn!(cases = report.hindrances_total, "the balancer cannot help: {first}");
         }
         *last = report;

@@ -19,10 +19,10 @@ use super::controller::{ControllerDriver, ControllerRequest};
 use super::metadata::MetadataDriver;
 use crate::identity::{ConfigCell, NodeIdentity};
 
-mod line;
+mod connections;
 mod new_topics;
 
-use line::{ControllerConnection, Lines, leader_moved};
+use connections::{ControllerConnection, ControllerConnections, leader_moved};
 
 /// Pause before the first retry. It doubles with each further one, up to `BACK_OFF_MAX`.
 const BACK_OFF_MIN: Duration = Duration::from_millis(20);
@@ -40,7 +40,7 @@ pub(crate) struct ControllerChannel<E: Env> {
     raft: Arc<RaftDriver<E>>,
     metadata: Arc<MetadataDriver<E>>,
     controller: Arc<ControllerDriver<E>>,
-    lines: Lines<E>,
+    lines: ControllerConnections<E>,
 }
 
 /// The controller's response.
@@ -66,7 +66,7 @@ impl<E: Env> ControllerChannel<E> {
         controller: Arc<ControllerDriver<E>>,
     ) -> Arc<Self> {
         let NodeHandles { env, identity: node, config, .. } = handles.clone();
-        let lines = Lines::new();
+        let lines = ControllerConnections::new();
         Arc::new(Self { env, node, config, raft, metadata, controller, lines })
     }
 
@@ -92,7 +92,8 @@ impl<E: Env> ControllerChannel<E> {
         limit: Duration,
     ) -> Result<RetriedResponse<R::Response>, ErrorCode> {
         let deadline = self.env.now() + limit;
-        let (mut back_off, mut follows_silence) = (BACK_OFF_MIN, false);
+        let mut back_off = BACK_OFF_MIN;
+        let mut follows_silence = false;
         let is_heartbeat = request.heartbeat_of().is_some();
         let line = if is_heartbeat { &self.lines.heartbeats } else { &self.lines.own };
         loop {
@@ -179,7 +180,8 @@ impl<E: Env> ControllerChannel<E> {
         if !self.controller.is_active() {
             return None;
         }
-        let (request, version) = (request.clone(), *BrokerRegistrationRequest::VERSIONS.end());
+        let request = request.clone();
+        let version = *BrokerRegistrationRequest::VERSIONS.end();
         let command = ControllerCommand::RegisterBroker { request, version, unfence: true };
         match self.controller.submit(command, false).await {
             Ok(ControllerReply::Registered { broker_epoch }) => Some(Ok(broker_epoch)),

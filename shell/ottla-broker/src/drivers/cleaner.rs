@@ -118,38 +118,39 @@ impl<E: Env> Cleaner<E> {
 
     /// How long there is nothing to do.
     fn pause(&self) -> Duration {
-        let next_ms = self.queue.lock().next_look_ms();
+        let next_ms = self.queue.lock().next_check_ms();
         let until_ms = next_ms.map(|at_ms| at_ms.saturating_sub(self.handles.env.wall_ms()));
         until_ms.map_or(Duration::MAX, milliseconds).clamp(PAUSE_MIN, self.backoff())
     }
 
     async fn clean(&self, log: &Arc<PartitionLog<E>>) {
-        let look_again = |pause: Duration| {
+        let check_again = |pause: Duration| {
             let pause_ms = i64::try_from(pause.as_millis()).unwrap_or(i64::MAX);
             let at_ms = self.handles.env.wall_ms().saturating_add(pause_ms);
             self.queue.lock().put(key(log), CleaningNeed::LookAt(at_ms));
         };
-        let (own, limits) = (Arc::clone(log), self.limits());
+        let own = Arc::clone(log);
+        let limits = self.limits();
         let begun = self.handles.env.run_blocking(move || own.clean(&limits)).await;
         // No round can begin while the segments of the previous round are not in use yet.
-        let Ok(Some(cleaning)) = begun else { return look_again(self.backoff()) };
+        let Ok(Some(cleaning)) = begun else { return check_again(self.backoff()) };
         let mut round = Some(cleaning);
         let outcome = self.run(&mut round).await;
         let _stopping = self.handles.env.run_blocking(move || drop(round)).await;
         match outcome {
             // The log asks for the next round itself, once the cleaned segments are in use.
             Ok(()) => {}
-            Err(CleaningError::Outdated) => look_again(self.backoff()),
+            Err(CleaningError::Outdated) => check_again(self.backoff()),
             Err(error @ CleaningError::NoRoom(_)) => {
                 tracing::warn!(
                     partition = %log.id(), %error,
                     "cannot compact a log: free some disk space; retries in five minutes"
                 );
-                look_again(ROOM_PAUSE);
+                check_again(ROOM_PAUSE);
             }
             Err(CleaningError::Disk(error)) if error.passes() => {
                 tracing::warn!(partition = %log.id(), %error, "cannot compact a log now; retries later");
-                look_again(self.backoff());
+                check_again(self.backoff());
             }
             Err(error) => {
                 // Compare the count of repairs too, because the damage may be repaired before the scrub of the other segments ends.
@@ -158,7 +159,7 @@ impl<E: Env> Cleaner<E> {
                     || log.is_damaged()
                     || log.repairs_in_directory() > before
                 {
-                    return look_again(self.backoff());
+                    return check_again(self.backoff());
                 }
                 tracing::error!(
                     partition = %log.id(), %error,

@@ -51,7 +51,7 @@ mod leadership;
 
 mod deletions;
 
-mod elsewhere;
+mod remote_shards;
 
 mod locate;
 
@@ -60,7 +60,7 @@ pub(crate) use live_shard::{CommittedEffect, LiveShard};
 pub(crate) use marker::{TransactionEnd, marker_error};
 
 use committed::led_in;
-use elsewhere::Elsewhere;
+use remote_shards::RemoteShards;
 use shards::Shards;
 
 /// Requests wait for a shard until this time after it began to load. The loading itself continues.
@@ -132,7 +132,7 @@ pub(crate) struct CoordinatorDriver<E: Env, K: CoordinatedTopic> {
     /// The shards. Each is loaded when this node becomes leader of its partition, or by the first request. A topic
     /// that was deleted and created again has new shards.
     shards: Mutex<Shards<E, K::Machine>>,
-    elsewhere: Elsewhere,
+    remote_shards: RemoteShards,
     peers: Arc<BrokerConnections<E>>,
     /// Wakes the timer task, because there is an earlier deadline.
     timer: Notify,
@@ -169,7 +169,7 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
             channel,
             config,
             shards: Mutex::default(),
-            elsewhere: Elsewhere::default(),
+            remote_shards: RemoteShards::default(),
             peers,
             timer: Notify::new(),
             sleeps_until: AtomicI64::new(i64::MAX),

@@ -25,20 +25,20 @@ mod session;
 
 mod members;
 
-mod trouble;
+mod problems;
 
-mod doubts;
+mod unreachable_leaders;
 
-mod line;
+mod connection;
 
 mod tier_end;
 
-mod absorb;
+mod response;
 
 mod run;
 
-pub(crate) use doubts::LeaderDoubts;
 use members::Members;
+pub(crate) use unreachable_leaders::UnreachableLeaders;
 
 /// The fetchers of this node.
 pub(crate) struct Fetchers<E: Env> {
@@ -50,7 +50,7 @@ pub(crate) struct Fetchers<E: Env> {
     registry: Arc<PartitionRegistry<E>>,
     image: Mutex<Arc<MetadataImage>>,
     state: Mutex<FetcherState<E>>,
-    pub(crate) doubts: LeaderDoubts,
+    pub(crate) unreachable_leaders: UnreachableLeaders,
 }
 
 /// Identifies a fetcher.
@@ -90,9 +90,20 @@ impl<E: Env> Fetchers<E> {
             tasks: Vec::new(),
             stopped: false,
         };
-        let (image, state) = (Mutex::default(), Mutex::new(state));
-        let doubts = LeaderDoubts::default();
-        Arc::new(Self { env, data_dirs, config, node_wide, meters, registry, image, state, doubts })
+        let image = Mutex::default();
+        let state = Mutex::new(state);
+        let unreachable_leaders = UnreachableLeaders::default();
+        Arc::new(Self {
+            env,
+            data_dirs,
+            config,
+            node_wide,
+            meters,
+            registry,
+            image,
+            state,
+            unreachable_leaders,
+        })
     }
 
     /// Applies a new image: leaders' addresses, changed partitions, and the number of fetchers.
@@ -197,7 +208,10 @@ impl<E: Env> Fetchers<E> {
         {
             members.remove(key);
         }
-        let Some(fetcher_key) = fetcher_key.filter(|_| !state.stopped) else { return };
+        if state.stopped {
+            return;
+        }
+        let Some(fetcher_key) = fetcher_key else { return };
         let members = match state.by_leader.get(&fetcher_key) {
             Some(members) => Arc::clone(members),
             None => {

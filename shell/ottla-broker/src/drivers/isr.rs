@@ -24,7 +24,7 @@ use crate::partition::registry::{HostedPartition, PartitionRegistry};
 use crate::partition::replica_context::PartitionKey;
 
 mod changes;
-mod looks;
+mod slow_replicas;
 
 use changes::{IsrBefore, IsrChanges};
 
@@ -70,7 +70,7 @@ impl<E: Env> IsrDriver<E> {
             tokio::select! {
                 biased;
                 () = driver.run() => {}
-                () = driver.look_at_delays() => {}
+                () = driver.run_slow_replica_checks() => {}
             }
         })
     }
@@ -166,7 +166,8 @@ impl<E: Env> IsrDriver<E> {
             match request.topics.last_mut().filter(|topic| topic.topic_id == *topic_id) {
                 Some(topic) => topic.partitions.push(partition),
                 None => {
-                    let (topic_id, partitions) = (*topic_id, vec![partition]);
+                    let topic_id = *topic_id;
+                    let partitions = vec![partition];
                     request.topics.push(TopicData { topic_id, partitions, ..Default::default() });
                 }
             }
@@ -216,7 +217,7 @@ impl<E: Env> IsrDriver<E> {
             if let Some(successor) = proposal.successor
                 && code == Some(ErrorCode::NewLeaderElected.code())
             {
-                changes.add_hand_over(successor);
+                changes.add_leadership_transfer(successor);
             }
             partition.altered(Altered {
                 leader_epoch: proposal.leader_epoch,

@@ -20,7 +20,7 @@ use crate::log::{DataDirs, RunStage};
 use crate::partition::replica_context::ReplicaContext;
 
 mod clients;
-mod closure;
+mod cordon;
 mod controllers;
 mod endpoints;
 mod full_disk;
@@ -168,7 +168,7 @@ impl<E: Env> LifecycleDriver<E> {
             self.register(patience).await?;
             self.unfence().await?;
             // `patience` is zero only if the node has chosen a free id itself, which means that it is new.
-            self.check_closure(patience.is_zero()).await;
+            self.check_cordon(patience.is_zero()).await;
             self.renew_leader_epochs().await
         };
         tokio::select! {
@@ -182,7 +182,8 @@ impl<E: Env> LifecycleDriver<E> {
 
     /// Records on the disks that this broker runs in its broker epoch. The next start reports that to the controller.
     async fn note_run(&self, stage: RunStage) {
-        let (data_dirs, epoch) = (self.data_dirs.clone(), self.broker_epoch());
+        let data_dirs = self.data_dirs.clone();
+        let epoch = self.broker_epoch();
         let _stopped = self.env.run_blocking(move || data_dirs.note_run(epoch, stage)).await;
     }
 

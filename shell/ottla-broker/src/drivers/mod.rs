@@ -9,7 +9,7 @@ use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::DataDirs;
 use crate::meters::NodeMeters;
 
-mod patient_read;
+mod retrying_read;
 
 pub(crate) mod quorum_host;
 

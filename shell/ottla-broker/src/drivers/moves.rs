@@ -179,7 +179,8 @@ impl<E: Env> MoveDriver<E> {
             return false;
         }
         let bytes = usize::try_from(rate / STEPS_A_SECOND).unwrap_or(usize::MAX);
-        let (began, bytes) = (self.env.now(), bytes.clamp(READ_MIN, READ_MAX));
+        let began = self.env.now();
+        let bytes = bytes.clamp(READ_MIN, READ_MAX);
         let step = match progress.uncompared {
             Some(from) => self.compare(&original.log, progress, from, bytes).await,
             None => self.follow(original, copy, bytes).await,
@@ -224,7 +225,8 @@ impl<E: Env> MoveDriver<E> {
         from: i64,
         max_bytes: usize,
     ) -> CopyStep {
-        let (copy, original) = (Arc::clone(&progress.copy.log), Arc::clone(original));
+        let copy = Arc::clone(&progress.copy.log);
+        let original = Arc::clone(original);
         let compared = self.env.run_blocking(move || copy.keep_shared(&original, from, max_bytes));
         let next = match compared.await {
             Ok(Ok(next)) => next,
@@ -301,7 +303,8 @@ impl<E: Env> MoveDriver<E> {
                 return false;
             }
         };
-        let (partition, directory) = (moved.log.id(), moved.log.directory_id());
+        let partition = moved.log.id();
+        let directory = moved.log.directory_id();
         tracing::info!(%partition, %directory, "moved the replica to another data directory");
         self.replica.refetch(&moved);
         if planted(Plant::MovedLogGoesEarly) {

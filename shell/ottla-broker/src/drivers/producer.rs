@@ -77,7 +77,7 @@ impl<E: Env> NodeProducer<E> {
         partition: &HostedPartition<E>,
         batch: Bytes,
     ) -> Result<(), ErrorCode> {
-        let epoch = partition.term()?.epoch;
+        let epoch = partition.leadership()?.epoch;
         if !partition.has_enough_in_sync() {
             return Err(ErrorCode::NotEnoughReplicas);
         }

@@ -30,7 +30,8 @@ impl<E: Env> ProducerIds<E> {
         channel: Arc<ControllerChannel<E>>,
         lifecycle: Arc<LifecycleDriver<E>>,
     ) -> Arc<Self> {
-        let (block, failures) = (Mutex::new(0..0), AtomicU64::new(0));
+        let block = Mutex::new(0..0);
+        let failures = AtomicU64::new(0);
         Arc::new(Self { channel, lifecycle, block, failures })
     }
 

@@ -30,10 +30,10 @@ use crate::identity::ConfigCell;
 use crate::meters::Counter;
 use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
-mod keeper;
+mod task;
 mod leases;
 mod led;
-mod letters;
+mod dead_letters;
 mod pauses;
 mod read;
 mod reports;
@@ -124,8 +124,10 @@ impl<E: Env> QueueDriver<E> {
 
     /// Starts the task that passes changed settings on to the queues. The queues' own tasks end with it.
     pub(crate) fn start(self: &Arc<Self>) -> Task {
-        let (driver, stop) = (Arc::clone(self), KeeperStop(self.has_stopped.clone()));
-        let (mut image, mut config) = (self.metadata.watch_image(), self.config.watch());
+        let driver = Arc::clone(self);
+        let stop = TaskStop(self.has_stopped.clone());
+        let mut image = self.metadata.watch_image();
+        let mut config = self.config.watch();
         self.env.spawn_lasting("queues", async move {
             let _stop = stop;
             loop {
@@ -190,7 +192,7 @@ impl<E: Env> QueueDriver<E> {
         group: &Str,
         partition: &Arc<HostedPartition<E>>,
     ) -> Result<Option<Arc<LedQueue<E>>>, QueueRefusal> {
-        let epoch = partition.term()?.epoch;
+        let epoch = partition.leadership()?.epoch;
         let table = &mut *self.table.lock();
         let settings = table.settings.of(group, &self.metadata.image(), self.config.get());
         let known = table.get(group, partition).filter(|queue| queue.serves(partition, epoch));
@@ -203,7 +205,7 @@ impl<E: Env> QueueDriver<E> {
         group: &Str,
         partition: &Arc<HostedPartition<E>>,
     ) -> Result<Arc<LedQueue<E>>, QueueRefusal> {
-        let epoch = partition.term()?.epoch;
+        let epoch = partition.leadership()?.epoch;
         let table = &mut *self.table.lock();
         let settings = table.settings.of(group, &self.metadata.image(), self.config.get());
         let known = table.get(group, partition);
@@ -222,7 +224,8 @@ impl<E: Env> QueueDriver<E> {
         }
         self.warn_of_dropped_letters(group, &settings);
         let predecessor = known.map(|old| old.replace());
-        let (topic_id, index) = (partition.topic_id(), partition.index());
+        let topic_id = partition.topic_id();
+        let index = partition.index();
         let key = ShareStateKey { group: group.detach(), topic_id, partition: index };
         let (queue, alive) = LedQueue::new(
             self.env.clone(),
@@ -230,12 +233,13 @@ impl<E: Env> QueueDriver<E> {
             partition,
             epoch,
             settings,
-            (Arc::clone(&self.tracked), Arc::clone(&self.ahead_bytes)),
+            Arc::clone(&self.tracked),
+            Arc::clone(&self.ahead_bytes),
         );
         let queues = table.by_group.entry(queue.key.group.clone()).or_default();
         queues.insert((topic_id, index), Arc::clone(&queue));
         table.count += 1;
-        let keeping = keeper::keep(Arc::clone(self), Arc::clone(&queue), predecessor, alive);
+        let keeping = task::run_queue(Arc::clone(self), Arc::clone(&queue), predecessor, alive);
         drop(self.env.spawn("queue", keeping));
         Ok(queue)
     }
@@ -248,8 +252,9 @@ impl<E: Env> QueueDriver<E> {
     /// The queues whose dead-letter records cannot be written, each with the cause.
     pub(crate) fn letter_faults(&self) -> Vec<String> {
         let fault = |queue: &Arc<LedQueue<E>>| {
-            let cause = queue.look(|state| state.letter_fault.clone())?;
-            let (group, partition) = (&queue.key.group, queue.partition.log.id());
+            let cause = queue.with_state(|state| state.letter_fault.clone())?;
+            let group = &queue.key.group;
+            let partition = queue.partition.log.id();
             Some(format!(
                 "{partition} of {group} to {} ({cause})",
                 queue.settings().dead_letter_topic
@@ -273,10 +278,10 @@ impl<E: Env> QueueDriver<E> {
 
     /// Removes a queue whose task has ended.
     fn forget(&self, queue: &Arc<LedQueue<E>>) {
-        let pauses = queue.look(|state| state.machine.as_ref().map(SharedQueue::pauses));
+        let pauses = queue.with_state(|state| state.machine.as_ref().map(SharedQueue::pauses));
         let table = &mut *self.table.lock();
         if let Some(pauses) = pauses {
-            table.pauses.keep(&queue.key, pauses);
+            table.pauses.run_queue(&queue.key, pauses);
         }
         table.count -= 1;
         table.totals += queue.take_totals();
@@ -308,8 +313,11 @@ impl<E: Env> QueueTable<E> {
     }
 
     fn retire_if_unused(&self, group: &Str) {
-        let queues = self.by_group.get(group).filter(|_| !self.is_used(group));
-        queues.into_iter().flat_map(BTreeMap::values).for_each(|queue| queue.retire());
+        if let Some(queues) = self.by_group.get(group)
+            && !self.is_used(group)
+        {
+            queues.values().for_each(|queue| queue.retire());
+        }
     }
 }
 
@@ -323,9 +331,9 @@ impl<E: Env> Drop for ShareConnection<E> {
 }
 
 /// Stops the tasks of all queues when it is dropped.
-struct KeeperStop(watch::Sender<bool>);
+struct TaskStop(watch::Sender<bool>);
 
-impl Drop for KeeperStop {
+impl Drop for TaskStop {
     fn drop(&mut self) {
         self.0.send_replace(true);
     }

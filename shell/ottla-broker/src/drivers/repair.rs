@@ -18,14 +18,14 @@ use super::peers::BrokerConnections;
 use crate::log::{Damage, DataDir, PartitionLog, RepairError, SegmentPatch, WorkPiece};
 use crate::partition::replica_context::ReplicaContext;
 
-mod hand_over;
-mod leftovers;
+mod leadership_transfer;
+mod redundant_strays;
 mod scrubber;
 mod source;
 
 pub(crate) use scrubber::scrub_log;
 pub(crate) use source::REPAIRING_REPLICA;
-use source::SourceQuestion;
+use source::RepairFetch;
 
 /// Limits for the pause after an attempt that has repaired nothing. It doubles each time.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -57,14 +57,16 @@ pub(crate) fn start<E: Env>(
         BrokerConnections::by_topic_id(env.clone(), handles.config.clone(), Arc::clone(metadata));
     let mut tasks = Vec::new();
     for dir in handles.data_dirs.iter().cloned() {
-        let (handles, metadata, peers) =
-            (handles.clone(), Arc::clone(metadata), Arc::clone(&peers));
-        let (channel, replicas) = (Arc::clone(channel), Arc::clone(replicas));
+        let handles = handles.clone();
+        let metadata = Arc::clone(metadata);
+        let peers = Arc::clone(&peers);
+        let channel = Arc::clone(channel);
+        let replicas = Arc::clone(replicas);
         let repairs = Arc::new(DirRepairs { handles, dir, metadata, peers, channel, replicas });
-        tasks.push(env.spawn_lasting("hand-over", Arc::clone(&repairs).hand_over_gaps()));
+        tasks.push(env.spawn_lasting("hand-over", Arc::clone(&repairs).transfer_logs_with_gaps()));
         tasks.push(env.spawn_lasting("repair", Arc::clone(&repairs).repair_all()));
         tasks.push(env.spawn_lasting("scrubber", Arc::clone(&repairs).scrub_all()));
-        tasks.push(env.spawn_lasting("leftovers", repairs.drop_leftovers()));
+        tasks.push(env.spawn_lasting("leftovers", repairs.delete_redundant_strays()));
     }
     tasks
 }
@@ -80,11 +82,15 @@ async fn blocking<E: Env, T: Send + 'static>(
 impl<E: Env> DirRepairs<E> {
     /// Runs until it is aborted.
     async fn repair_all(self: Arc<Self>) {
-        let (env, mut pause, mut known) = (&self.handles.env, PAUSE_MIN, Vec::new());
+        let env = &self.handles.env;
+        let mut pause = PAUSE_MIN;
+        let mut known = Vec::new();
         loop {
             let logs =
                 if self.dir.failed().is_none() { self.dir.damaged_logs() } else { Vec::new() };
-            let (began, mut stuck, mut has_repaired) = (env.now(), Vec::new(), false);
+            let began = env.now();
+            let mut stuck = Vec::new();
+            let mut has_repaired = false;
             for log in &logs {
                 for damage in log.damage() {
                     match self.repair(log, &damage).await {
@@ -154,9 +160,10 @@ impl<E: Env> DirRepairs<E> {
             self.metadata.renew_snapshot().await;
             return Err(RepairError::Outdated);
         }
-        let (offset, mut patch) = (patch.wanted().start, Some(patch));
-        let (mut failure, mut differing) =
-            (RepairError::Unfit("the partition has no other replica"), Vec::new());
+        let offset = patch.wanted().start;
+        let mut patch = Some(patch);
+        let mut failure = RepairError::Unfit("the partition has no other replica");
+        let mut differing = Vec::new();
         for source in self.sources(log) {
             let patch = match patch.take() {
                 Some(patch) => patch,
@@ -172,8 +179,14 @@ impl<E: Env> DirRepairs<E> {
         }
         let offset = offset.max(damage.offsets.start);
         for source in differing {
-            self.hand_over(log, source, offset..damage.offsets.end.max(offset + 1), false).await;
-            match self.fetch_anew(log, source, offset).await {
+            self.transfer_leadership(
+                log,
+                source,
+                offset..damage.offsets.end.max(offset + 1),
+                false,
+            )
+            .await;
+            match self.refetch_segment(log, source, offset).await {
                 Ok(()) | Err(RepairError::Outdated) => return Err(RepairError::Outdated),
                 Err(error) => failure = error,
             }
@@ -195,7 +208,8 @@ impl<E: Env> DirRepairs<E> {
         log: &RepairedLog<E>,
         damage: &Damage,
     ) -> Result<Option<SegmentPatch<E>>, RepairError> {
-        let (log, offsets) = (Arc::clone(log), damage.offsets.clone());
+        let log = Arc::clone(log);
+        let offsets = damage.offsets.clone();
         blocking(&self.handles.env, move || log.begin_patch(&offsets)).await
     }
 
@@ -227,13 +241,13 @@ impl<E: Env> DirRepairs<E> {
             return Err(RepairError::Differs);
         }
         if patch.wanted_bytes() > PIECE_BYTES {
-            self.hand_over(log, source, patch.wanted(), false).await;
+            self.transfer_leadership(log, source, patch.wanted(), false).await;
         }
         loop {
             // The patch accepts only batches with this log's leader epochs, so the batches need not be committed.
-            let question = SourceQuestion {
+            let question = RepairFetch {
                 takes_uncommitted: true,
-                ..SourceQuestion::records(patch.wanted(), patch.wanted_bytes().min(PIECE_BYTES))
+                ..RepairFetch::records(patch.wanted(), patch.wanted_bytes().min(PIECE_BYTES))
             };
             let records = self.ask(source, log.id(), &question).await?.records;
             let taken =
@@ -245,20 +259,21 @@ impl<E: Env> DirRepairs<E> {
 
     /// Fetches the segment with `offset` again from `source`; in a compacted log, all closed segments. The new files come into use
     /// with the next checkpoint.
-    async fn fetch_anew(
+    async fn refetch_segment(
         &self,
         log: &RepairedLog<E>,
         source: i32,
         offset: i64,
     ) -> Result<(), RepairError> {
-        let (env, own) = (&self.handles.env, Arc::clone(log));
+        let env = &self.handles.env;
+        let own = Arc::clone(log);
         let mut rewrite = blocking(env, move || own.begin_rewrite(offset, true)).await?;
         loop {
             let answer = self
-                .ask(source, log.id(), &SourceQuestion::records(rewrite.wanted(), PIECE_BYTES))
+                .ask(source, log.id(), &RepairFetch::records(rewrite.wanted(), PIECE_BYTES))
                 .await;
-            let (began, bytes) =
-                (env.now(), answer.as_ref().map_or(0, |answer| answer.records.len() as u64));
+            let began = env.now();
+            let bytes = answer.as_ref().map_or(0, |answer| answer.records.len() as u64);
             // `rewrite` is also dropped on the blocking pool, because dropping it deletes its files.
             let step = move || {
                 let answer = answer?;

@@ -13,7 +13,7 @@ use ottla_metadata::image::MetadataImage;
 use parking_lot::Mutex;
 
 use super::NodeHandles;
-use super::fetchers::{Fetchers, LeaderDoubts};
+use super::fetchers::{Fetchers, UnreachableLeaders};
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::{DataDirs, LogError};
 use crate::partition::registry::{Assigned, HostedPartition, PartitionRegistry};
@@ -65,8 +65,8 @@ impl<E: Env> ReplicaDriver<E> {
         })
     }
 
-    pub(crate) fn doubts(&self) -> &LeaderDoubts {
-        &self.fetchers.doubts
+    pub(crate) fn unreachable_leaders(&self) -> &UnreachableLeaders {
+        &self.fetchers.unreachable_leaders
     }
 
     /// Stops all fetchers.
@@ -80,8 +80,10 @@ impl<E: Env> ReplicaDriver<E> {
             let home =
                 |(topic_id, index)| Some(self.data_dirs.partition(topic_id, index)?.directory_id());
             self.proofs.lock().note(image, records, &home);
-            for record in records.iter().filter(|_| self.config.get().ottla.tier_url.is_some()) {
-                if let MetadataRecord::RemoveTopic(removed) = record {
+            for record in records {
+                if let MetadataRecord::RemoveTopic(removed) = record
+                    && self.config.get().ottla.tier_url.is_some()
+                {
                     self.registry.node_wide().deleted_topics.lock().insert(removed.topic_id);
                 }
             }
@@ -91,7 +93,7 @@ impl<E: Env> ReplicaDriver<E> {
     /// Notes a metadata snapshot, and sets aside the logs that it does not assign to this node. They cannot simply be deleted: a
     /// snapshot hides the records that removed them, and it may come from a backup, unless it continues this node's own metadata
     /// (`continues_own`). Call this before [`ReplicaDriver::apply`], also before the first image.
-    pub(crate) async fn doubt_snapshot(
+    pub(crate) async fn note_snapshot(
         &self,
         image: &Arc<MetadataImage>,
         continues_own: bool,

@@ -49,7 +49,8 @@ impl<E: Env> ShareGroupDriver<E> {
     ) -> Result<(ShareGroupAnswer, StateJobEnd), Refusal> {
         let live = self.groups.shard_of(group).await.map_err(Refusal::bare)?;
         let ((answer, answered), (end, ended)) = (oneshot::channel(), oneshot::channel());
-        let (driver, group) = (Arc::clone(self), group.clone());
+        let driver = Arc::clone(self);
+        let group = group.clone();
         self.groups.env.spawn("share group", async move {
             let (token, reply) = driver.step(&live, &group, command).await;
             let mut is_unsure = reply.is_err();
@@ -115,8 +116,9 @@ impl<E: Env> ShareGroupDriver<E> {
         group: &Str,
         command: ShareGroupCommand,
     ) -> (RequestToken, Result<Answered, ErrorCode>) {
-        let (image, group, mut own) =
-            (self.groups.metadata.image(), group.clone(), RequestToken(0));
+        let image = self.groups.metadata.image();
+        let group = group.clone();
+        let mut own = RequestToken(0);
         let command = |token| {
             own = token;
             ShardCommand::Share { token, image, group, command }
@@ -125,7 +127,8 @@ impl<E: Env> ShareGroupDriver<E> {
         let reply = match asked.await {
             Ok((GroupReply::Share(reply), offset)) => {
                 // The stamp orders jobs: a later job with other work writes a record first, so its offset is higher.
-                let (topic_id, leader_epoch) = (live.partition().topic_id(), live.epoch());
+                let topic_id = live.partition().topic_id();
+                let leader_epoch = live.epoch();
                 let stamp = JobStamp { topic_id, leader_epoch, offset };
                 Ok(reply.map(|(answer, job)| (answer, job.map(|job| (job, stamp)))))
             }
@@ -156,7 +159,8 @@ impl<E: Env> ShareGroupDriver<E> {
         };
         let deleted = job.delete.keys().filter(|id| !has_failed(&answers, id)).copied().collect();
 
-        let (state_epoch, mut questions) = (job.state_epoch, Vec::new());
+        let state_epoch = job.state_epoch;
+        let mut questions = Vec::new();
         for (id, starts) in job.initialize.iter().filter(|(id, _)| !has_failed(&answers, id)) {
             questions.extend(starts.iter().map(|(index, start_offset)| {
                 (
@@ -190,7 +194,9 @@ impl<E: Env> ShareGroupDriver<E> {
             .map(|stored| stored.state_epoch)
             .max();
         let failure = failures().next().map(|(_, code)| code.name());
-        if let Some(error) = failure.filter(|_| self.failure_warning.is_over(&self.groups.env)) {
+        if let Some(error) = failure
+            && self.failure_warning.is_over(&self.groups.env)
+        {
             tracing::warn!(
                 %group, error,
                 "cannot change the state of a share group; its members get no new partitions until that succeeds"

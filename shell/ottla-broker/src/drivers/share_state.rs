@@ -42,10 +42,8 @@ impl CoordinatedTopic for ShareStates {
     /// If a small cluster has lowered the replication factor of the older internal topics, this topic follows them, so that share
     /// groups work without more settings.
     fn new_topic(config: &BrokerConfig) -> NewInternalTopic {
-        let (mut replicas, mut min_isr) = (
-            config.share.state_topic_replication_factor,
-            i32::from(config.share.state_topic_min_isr),
-        );
+        let mut replicas = config.share.state_topic_replication_factor;
+        let mut min_isr = i32::from(config.share.state_topic_min_isr);
         if !config.layers.is_set(Self::REPLICATION_KEY) {
             replicas = replicas.min(config.group.offsets_topic_replication_factor);
         }

@@ -44,7 +44,7 @@ struct ReplicaSchedule {
     moved: MonoTime,
     work: TierBackoff,
     deletions: TierBackoff,
-    looks: FollowerLooks,
+    follower_checks: FollowerChecks,
     /// The last upload, if it was small, and the pause that must follow it.
     small_upload: Option<(MonoTime, Duration)>,
     checks: TierBackoff,
@@ -53,7 +53,7 @@ struct ReplicaSchedule {
 /// When a follower next checks whether the leader has uploaded the records that local retention wants to delete. Each check costs a
 /// listing of the bucket.
 #[derive(Default)]
-struct FollowerLooks {
+struct FollowerChecks {
     wanted_start: i64,
     /// The end of the last closed segment below `wanted_start`.
     closed_end: i64,
@@ -86,15 +86,16 @@ impl<E: Env> TierDriver<E> {
 
     async fn run(&self) {
         let env = &self.tier.env;
-        let (mut waiting, mut running) = (VecDeque::new(), FuturesUnordered::new());
+        let mut waiting = VecDeque::new();
+        let mut running = FuturesUnordered::new();
         let mut next_look = env.sleep_until(env.now());
         loop {
             tokio::select! {
                 biased;
                 () = &mut next_look => {
                     let began = env.now();
-                    waiting.extend(self.look_at_all());
-                    next_look = env.sleep(LOOK_PAUSE.max(env.now().since(began) * LOOK_SHARE));
+                    waiting.extend(self.take_due_replicas());
+                    next_look = env.sleep(CHECK_PAUSE.max(env.now().since(began) * CHECK_SHARE));
                 }
                 Some(again) = running.next() => waiting.extend::<Option<_>>(again),
             }
@@ -107,8 +108,9 @@ impl<E: Env> TierDriver<E> {
     }
 
     /// Returns the replicas for which a step is due and none is running, and marks them as busy.
-    fn look_at_all(&self) -> Vec<Arc<HostedPartition<E>>> {
-        let (mut due, mut seen) = (Vec::new(), BTreeSet::new());
+    fn take_due_replicas(&self) -> Vec<Arc<HostedPartition<E>>> {
+        let mut due = Vec::new();
+        let mut seen = BTreeSet::new();
         for (partition, log) in self.tiered() {
             seen.insert(key_of(&partition));
             partition.log.hasten_flush(&log);
@@ -145,11 +147,11 @@ impl<E: Env> TierDriver<E> {
         let mut has_moved = false;
         if let Some((log, step)) = next {
             let is_deletion = matches!(step, TierStep::Delete { .. });
-            let outcome = self.carry_out(&partition, (view, &log), step).await;
+            let outcome = self.carry_out(&partition, view, &log, step).await;
             has_moved = outcome == Ok(true);
             // A failure is not reported if the log is deleted, or is being swapped with its copy in another data directory.
             let is_excused = partition.log.is_deleted() || partition.log.is_frozen();
-            let fault = outcome.err().filter(|_| !is_excused);
+            let fault = if is_excused { None } else { outcome.err() };
             self.note(&partition, is_deletion, has_moved, fault);
         }
         self.with_schedule(&partition, |schedule| schedule.is_busy = has_moved);
@@ -163,11 +165,11 @@ impl<E: Env> TierDriver<E> {
         schedule: &mut ReplicaSchedule,
     ) -> Option<TierStep> {
         let now = self.tier.env.now();
-        let leads_in = partition.term().ok().map(|term| term.epoch);
+        let leads_in = partition.leadership().ok().map(|leadership| leadership.epoch);
         let scrub_ms = self.tier.bucket.config.get().ottla.scrub_interval_ms;
         let is_fresh = |at| scrub_ms <= 0 || now.since(at) < milliseconds(scrub_ms);
         let wanted = log.wanted_start();
-        schedule.looks.follow(log, wanted, now, self.small_upload_pause_max());
+        schedule.follower_checks.follow(log, wanted, now, self.small_upload_pause_max());
         let objects = self.tier.of(partition.log.id());
         // Only a listing can show that missing objects are back, so list more often while some are missing.
         let has_hole = objects.known.lock().catalogue.has_hole(log);
@@ -177,7 +179,8 @@ impl<E: Env> TierDriver<E> {
             is_listed: schedule
                 .listed
                 .is_some_and(|(epoch, at)| leads_in == Some(epoch) && holds(at)),
-            may_look: schedule.looks.backoff.until <= now && !self.tier.ownership.is_refused(),
+            may_look: schedule.follower_checks.backoff.until <= now
+                && !self.tier.ownership.is_refused(),
             may_delete: schedule.deletions.until <= now,
             may_upload_small: schedule
                 .small_upload
@@ -212,9 +215,9 @@ impl<E: Env> TierDriver<E> {
                 match has_moved {
                     true => {
                         schedule.moved = now;
-                        schedule.looks.backoff.shorten(now);
+                        schedule.follower_checks.backoff.shorten(now);
                     }
-                    false => schedule.looks.note_miss(now, upload_pause),
+                    false => schedule.follower_checks.note_miss(now, upload_pause),
                 }
                 return false;
             };
@@ -226,7 +229,10 @@ impl<E: Env> TierDriver<E> {
         });
         let is_alone =
             || self.replicas.lock().values().filter(|one| one.fault().is_some()).count() == 1;
-        if let Some(fault) = fault.filter(|_| is_first && is_alone()) {
+        if let Some(fault) = fault
+            && is_first
+            && is_alone()
+        {
             tracing::error!(partition = %partition.log.id(), "tiered storage fails, and is retried: {fault}");
         }
     }
@@ -263,7 +269,7 @@ impl ReplicaSchedule {
     }
 }
 
-impl FollowerLooks {
+impl FollowerChecks {
     /// Schedules the next check by when the upload is expected: the leader uploads a closed segment at once, and the records of the
     /// active segment within `upload_pause`.
     fn follow(
@@ -291,7 +297,7 @@ impl FollowerLooks {
     /// upload could go unnoticed for a day.
     fn note_miss(&mut self, now: MonoTime, upload_pause: Duration) {
         let idle = now.since(self.changed);
-        self.backoff.lengthen(now, (idle / 2).max(upload_pause).min(LOOK_PAUSE_MAX));
+        self.backoff.lengthen(now, (idle / 2).max(upload_pause).min(FOLLOWER_CHECK_PAUSE_MAX));
     }
 }
 
@@ -312,14 +318,14 @@ fn key_of<E: Env>(partition: &HostedPartition<E>) -> PartitionKey {
     (partition.topic_id(), partition.index())
 }
 
-const LOOK_PAUSE: Duration = Duration::from_millis(500);
+const CHECK_PAUSE: Duration = Duration::from_millis(500);
 /// With very many partitions, the pause between two checks of all replicas is this many times as long as the check took.
-const LOOK_SHARE: u32 = 50;
+const CHECK_SHARE: u32 = 50;
 const STEPS_AT_ONCE: usize = 32;
 const PAUSE_MIN: Duration = Duration::from_millis(400);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The leader's active segment may never be closed, so the follower of an idle partition checks only once a day in the end.
-const LOOK_PAUSE_MAX: Duration = Duration::from_secs(86_400);
+const FOLLOWER_CHECK_PAUSE_MAX: Duration = Duration::from_secs(86_400);
 /// So many doublings make a pause of about five minutes.
 const SHORTENED_MAX: u32 = 10;
 const SMALL_UPLOAD_PAUSE_MIN: Duration = Duration::from_secs(45);

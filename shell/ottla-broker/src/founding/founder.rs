@@ -36,7 +36,8 @@ pub(super) async fn decide<E: Env>(
     let configured = config.ottla.cluster_id.clone();
     let others = controllers(config);
     let is_excluded = |address: &String| config.ottla.begin_without.contains(address);
-    let (mut could_found, mut next_line) = (false, env.now() + FIRST_LINE);
+    let mut could_found = false;
+    let mut next_line = env.now() + FIRST_LINE;
     loop {
         let reports = ask_all(env, keyring, config.node_id, &others).await;
         if let Some(one) = reports.iter().find(|report| report.memory == VoterMemory::Kept) {
@@ -92,7 +93,8 @@ async fn ask_all<E: Env>(
     for address in addresses {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let keyring = Arc::clone(keyring);
-        let (env_of_task, address) = (env.clone(), address.clone());
+        let env_of_task = env.clone();
+        let address = address.clone();
         drop(env.spawn("founder", async move {
             // Fails if the round is over.
             let _ = sender.send(ask(&env_of_task, &keyring, node_id, &address).await);

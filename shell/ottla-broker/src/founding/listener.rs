@@ -214,7 +214,8 @@ impl<E: Env> FoundingListener<E> {
         message: &[u8],
         login: &mut FoundingLogin,
     ) -> Option<SaslAuthenticateResponse> {
-        let (config, keyring) = (&*self.cell.get(), self.cell.keyring());
+        let config = &*self.cell.get();
+        let keyring = self.cell.keyring();
         let realm = LoginRealm {
             env: &self.env,
             config,

@@ -140,7 +140,8 @@ impl NodeMeters {
     }
 
     pub(crate) fn new_connection(self: &Arc<Self>, listener: &str) -> ConnectionMeter {
-        let (meters, listener) = (Arc::clone(self), self.connections.listener(listener));
+        let meters = Arc::clone(self);
+        let listener = self.connections.listener(listener);
         listener.opened.add(1);
         ConnectionMeter {
             meters,
@@ -233,7 +234,7 @@ impl ConnectionMeter {
     /// Begins or ends the time for which a quota keeps the connection unread.
     pub(crate) fn set_muted(&mut self, is_muted: bool) {
         self.quota_wait =
-            self.side.filter(|_| is_muted).and_then(|_| self.begin_wait(WaitCause::Quota));
+            if is_muted && self.side.is_some() { self.begin_wait(WaitCause::Quota) } else { None };
     }
 
     /// Begins to time a wait for the client: its socket is full, or it is a consumer that has more to read and has not fetched
@@ -311,7 +312,8 @@ mod tests {
 
     #[test]
     fn each_part_of_a_pipelined_request_is_timed() {
-        let (meters, time) = (Arc::new(NodeMeters::default()), Arc::new(AtomicU64::new(0)));
+        let meters = Arc::new(NodeMeters::default());
+        let time = Arc::new(AtomicU64::new(0));
         let clock = Arc::clone(&time);
         meters.clock.get_or_init(|| Box::new(move || MonoTime(clock.load(Relaxed))));
         let pass = |micros: u64| time.fetch_add(micros * 1000, Relaxed);

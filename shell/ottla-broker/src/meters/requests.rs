@@ -136,7 +136,8 @@ impl TimedRequest {
 
     pub(super) fn finish(&self, kind: RequestKind) {
         let now = self.now();
-        let (answered, sending) = (self.answered.unwrap_or(now), self.sending.unwrap_or(now));
+        let answered = self.answered.unwrap_or(now);
+        let sending = self.sending.unwrap_or(now);
         let waited = (answered - self.began).saturating_sub(self.worked);
         let queued = self.began - self.arrived;
         let times =

@@ -109,7 +109,8 @@ impl NodeMeters {
                 _ => continue,
             };
             let [_, work, ..] = &api.times;
-            let (work, all) = (work.read(), api.by_version.iter().map(|count| count.get()).sum());
+            let work = work.read();
+            let all = api.by_version.iter().map(|count| count.get()).sum();
             let sums = report.requests[side as usize].iter_mut();
             sums.zip([all, work.count(), work.sum]).for_each(|(sum, more)| *sum += more);
         }

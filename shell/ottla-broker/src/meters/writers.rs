@@ -50,10 +50,12 @@ impl TopicWriters {
         &self,
         watch: &WriterWatch,
         (user, client_id): (&str, &str),
-        (records, bytes): (usize, usize),
+        records: usize,
+        bytes: usize,
         now_ms: i64,
     ) {
-        let (user, client_id) = (shortened(user), shortened(client_id));
+        let user = shortened(user);
+        let client_id = shortened(client_id);
         let mut writers = self.0.lock();
         let found = writers.binary_search_by(|CountedWriter { counts, .. }| {
             let known = (counts.user.as_bytes(), counts.client_id.as_bytes());
@@ -66,7 +68,8 @@ impl TopicWriters {
             {
                 return;
             }
-            let (user, client_id) = (Str::copy_from(user), Str::copy_from(client_id));
+            let user = Str::copy_from(user);
+            let client_id = Str::copy_from(client_id);
             let counts = WriterCounts { user, client_id, ..WriterCounts::default() };
             writers.insert(
                 at,
@@ -99,15 +102,15 @@ mod tests {
         let watch = WriterWatch::default();
         let topics: [TopicWriters; 22] = Default::default();
         for topic in &topics {
-            (0..1010).for_each(|id| topic.count(&watch, ("u", &format!("{id:04}")), (1, 1), 0));
+            (0..1010).for_each(|id| topic.count(&watch, ("u", &format!("{id:04}")), 1, 1, 0));
         }
         let counts = topics.each_ref().map(|topic| topic.read(0).len());
         assert_eq!((counts[0], counts.iter().sum()), (TOPIC_WRITERS_MAX, NODE_WRITERS_MAX));
-        topics[0].count(&watch, ("u", "0007"), (2, 3), 1);
+        topics[0].count(&watch, ("u", "0007"), 2, 3, 1);
         let kept =
             WriterCounts { user: "u".into(), client_id: "0007".into(), records: 3, bytes: 4 };
         assert_eq!(topics[0].read(WATCH_MS), [kept]);
-        topics[21].count(&watch, ("u", "late"), (1, 1), WATCH_MS);
+        topics[21].count(&watch, ("u", "late"), 1, 1, WATCH_MS);
         assert_eq!(topics[21].read(WATCH_MS).len(), 1);
     }
 }

@@ -14,7 +14,8 @@ use crate::node::Node;
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 pub(super) async fn write<E: Env>(node: &Node<E>, page: &mut MetricsPage<'_>) {
-    let (mut states, mut offsets) = (Vec::new(), 0);
+    let mut states = Vec::new();
+    let mut offsets = 0;
     let counting = async {
         for live in node.coordinators.groups.live_shards() {
             let counted = live.inspect(|shard, soft| {

@@ -16,7 +16,8 @@ impl<E: Env> Monitor<E> {
 
     /// Adds a sample to the node's history. It reads three counters of each topic.
     pub fn sample(&self, at_ms: i64) {
-        let (meters, now) = (&self.node.meters, self.node.env.now());
+        let meters = &self.node.meters;
+        let now = self.node.env.now();
         let mut history = meters.history.lock();
         let seconds =
             (now - std::mem::replace(&mut history.sampled_at, now)).as_secs_f32().max(1e-3);

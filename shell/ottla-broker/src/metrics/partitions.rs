@@ -51,7 +51,8 @@ const OF_REPLICAS: [ReplicaColumn; 13] = [
 
 pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     write_replication(monitor, page);
-    let (image, mut topics) = (monitor.node.metadata.image(), monitor.node.partitions.topics());
+    let image = monitor.node.metadata.image();
+    let mut topics = monitor.node.partitions.topics();
     // For a moment a deleted topic may be here beside a new one of the same name.
     topics.retain(|topic| image.topics.by_id(topic.id).is_some());
     topics.sort_by(|one, other| one.name.cmp(&other.name));
@@ -90,7 +91,8 @@ fn write_replication<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     page.single(m::ISR_EXPANDS, node.meters.isr_expands.get());
     page.single(m::REPLICATED_IN, node.meters.replicated_in.get());
     page.single(m::REPLICATED_OUT, node.meters.replicated_out.get());
-    let (fetchers, now) = (node.meters.fetchers(), node.env.now());
+    let fetchers = node.meters.fetchers();
+    let now = node.env.now();
     let lag = fetchers.iter().map(|(_, fetcher)| fetcher.lag.get()).fold(0, i64::max);
     page.family(m::FETCHER_LAG, |page| page.row(&[&"Replica"], lag));
     let rates = fetchers.iter().map(|(number, fetcher)| {
@@ -98,7 +100,8 @@ fn write_replication<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     });
     let slowest = rates.reduce(f64::min).unwrap_or(0.0);
     page.family(m::FETCHER_RATE, |page| page.row(&[&"Replica"], slowest));
-    let (mut strays, image) = (node.data_dirs.partitions(), node.metadata.image());
+    let mut strays = node.data_dirs.partitions();
+    let image = node.metadata.image();
     strays.retain(|log| {
         log.id().topic_id != Uuid::ONE && image.topics.by_id(log.id().topic_id).is_none()
     });

@@ -13,8 +13,10 @@ use super::page::MetricsPage;
 use crate::meters::micros;
 
 pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
-    let (node, usage) = (&monitor.node, monitor.node.env.usage());
-    let (id, is_ready) = (&node.identity, monitor.check_ready().is_ok());
+    let node = &monitor.node;
+    let usage = monitor.node.env.usage();
+    let id = &node.identity;
+    let is_ready = monitor.check_ready().is_ok();
     page.family(m::BUILD, |page| {
         let NodeBuild { version, commit, .. } = NodeBuild::own();
         let commit = commit.unwrap_or_default();

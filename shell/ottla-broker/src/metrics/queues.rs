@@ -11,8 +11,9 @@ use crate::node::Node;
 const STATES: [&str; 5] = ["held", "delayed", "backing_off", "blocked", "dead"];
 
 pub(super) fn write<E: Env>(node: &Node<E>, page: &mut MetricsPage<'_>) {
-    let (counts, totals, image) =
-        (node.queues.counts(), node.queues.totals(), node.metadata.image());
+    let counts = node.queues.counts();
+    let totals = node.queues.totals();
+    let image = node.metadata.image();
     let mut sums: BTreeMap<(&str, &str), ([u64; 5], u64, u64)> = BTreeMap::new();
     for one in &counts {
         let Some(topic) = image.topics.by_id(one.topic_id) else { continue };

@@ -8,7 +8,8 @@ use super::page::MetricsPage;
 
 pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     let Monitor { node, recent, .. } = monitor;
-    let (meters, now) = (&node.meters.quorum, node.env.now());
+    let meters = &node.meters.quorum;
+    let now = node.env.now();
     let view = node.raft.watch().borrow().clone();
     let (role, is_voter, vote) = node.raft.part();
     let state = if is_voter { format!("{role:?}").to_lowercase() } else { "observer".to_owned() };
@@ -45,7 +46,8 @@ pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
 /// As in Kafka, the controllers that stand by report the cluster's counts too.
 fn write_controller<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     let node = &monitor.node;
-    let (image, meters) = (node.metadata.image(), &node.meters);
+    let image = node.metadata.image();
+    let meters = &node.meters;
     let fenced = image.brokers.iter().filter(|broker| broker.fenced).count();
     page.single(m::ACTIVE_CONTROLLER, node.controller.is_active());
     page.single(m::ACTIVE_BROKERS, image.brokers.len() - fenced);

@@ -16,7 +16,8 @@ pub fn metrics_reference() -> String {
     for (title, metrics) in SECTIONS {
         page += &format!("\n## {title}\n\n| name | type | labels | meaning |\n|--|--|--|--|\n");
         for metric in *metrics {
-            let (names, labels) = (metric.names.join("`<br>`"), metric.labels.join(", "));
+            let names = metric.names.join("`<br>`");
+            let labels = metric.labels.join(", ");
             let kind = format!("{:?}", metric.kind).to_lowercase();
             page += &format!("| `{names}` | {kind} | {labels} | {} |\n", metric.help);
         }

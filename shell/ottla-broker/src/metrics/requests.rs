@@ -19,7 +19,8 @@ const TIMES: [&m::Metric; 6] = [
 
 pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     let node = &monitor.node;
-    let (apis, now) = (node.meters.requests.used(), node.env.now());
+    let apis = node.meters.requests.used();
+    let now = node.env.now();
     page.family(m::REQUESTS, |page| {
         for (name, api) in &apis {
             let counts = api.by_version.iter().map(Counter::get).enumerate();
@@ -50,11 +51,15 @@ pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
 
 fn write_connections<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     let Monitor { node, recent, .. } = monitor;
-    let (connections, config, now) = (&node.meters.connections, node.config.get(), node.env.now());
+    let connections = &node.meters.connections;
+    let config = node.config.get();
+    let now = node.env.now();
     let mut listeners = Vec::new();
     for listener in config.served_listeners() {
-        let (name, meter) = (&listener.name, connections.listener(&listener.name));
-        let (closed, opened) = (meter.closed.get(), meter.opened.get());
+        let name = &listener.name;
+        let meter = connections.listener(&listener.name);
+        let closed = meter.closed.get();
+        let opened = meter.opened.get();
         let values = [
             opened.saturating_sub(closed) as f64,
             opened as f64,

@@ -14,7 +14,8 @@ impl<E: Env> Monitor<E> {
     /// # Errors
     /// The reason why no other node should stop now.
     pub fn check_synced(&self) -> Result<(), String> {
-        let (node, id) = (&self.node, self.node.identity.node_id);
+        let node = &self.node;
+        let id = self.node.identity.node_id;
         if let Some(lost) = self.lost_disks() {
             return Err(lost);
         }
@@ -43,7 +44,8 @@ impl<E: Env> Monitor<E> {
 
     /// A message that says what to do, if partitions of this broker have no leader because all their disks are gone.
     pub fn lost_disks(&self) -> Option<String> {
-        let (image, id) = (self.node.metadata.image(), self.node.identity.node_id);
+        let image = self.node.metadata.image();
+        let id = self.node.identity.node_id;
         let leaderless = image.topics.without_leader();
         let leaderless =
             leaderless.filter_map(|at| image.topics.partition(at.topic_id, at.partition));
@@ -54,7 +56,8 @@ impl<E: Env> Monitor<E> {
             };
             partition.replicas.contains(&id) && partition.replicas.iter().all(lacks_disk)
         });
-        let (count, cure) = (lost.count(), health::LOST_DISKS_CURE);
+        let count = lost.count();
+        let cure = health::LOST_DISKS_CURE;
         (count > 0)
             .then(|| format!("{count} partitions have lost their disks and have no leader: {cure}"))
     }
@@ -67,7 +70,8 @@ fn missed_replicas(image: &MetadataImage, layers: &Layers) -> BTreeMap<i32, usiz
     for topic in image.topics.iter() {
         let mut min_insync = None;
         for (_, partition) in topic.partitions.iter() {
-            let (in_sync, replicas) = (partition.isr.len(), partition.replicas.len());
+            let in_sync = partition.isr.len();
+            let replicas = partition.replicas.len();
             if !partition.has_leader() || in_sync == replicas {
                 continue;
             }

@@ -86,7 +86,8 @@ pub(crate) struct RequestFrame {
 
 impl Intake {
     pub(crate) fn new(pool: Arc<BufferPool>, budget: Arc<Budget>) -> Intake {
-        let (bytes, reservation) = (BytesMut::new(), budget.reserve());
+        let bytes = BytesMut::new();
+        let reservation = budget.reserve();
         Intake {
             bytes,
             reservation,
@@ -169,7 +170,10 @@ impl Intake {
 
     /// The bytes that the first request lacks, if it has a buffer of its own. Otherwise 0.
     pub(crate) fn missing_bytes(&self) -> usize {
-        let length = self.announced(usize::MAX).ok().flatten().filter(|_| self.is_own_buffer);
+        if !self.is_own_buffer {
+            return 0;
+        }
+        let length = self.announced(usize::MAX).ok().flatten();
         length.map_or(0, |length| (PREFIX + length).saturating_sub(self.bytes.len()))
     }
 

@@ -108,7 +108,8 @@ async fn accept_loop<E: Env>(
     let name = &kind.name;
     let mut phase = listening.phase.clone();
     let mut back_off = BACK_OFF_MIN;
-    let (node, mut pause) = (&listening.node, None);
+    let node = &listening.node;
+    let mut pause = None;
     loop {
         let accepted = tokio::select! {
             biased;
@@ -200,7 +201,8 @@ fn admit<E: Env>(
         principal: Principal::anonymous(),
     };
     let newcomer = AcceptedClient { stream, context, wants_login: kind.wants_login, permit };
-    let (node, env) = (&listening.node, &listening.node.env);
+    let node = &listening.node;
+    let env = &listening.node.env;
     let tls = node.config.keyring().tls(&kind.name);
     let slot = || {
         listening.pending_logins.enter(peer.ip(), listening.gate.capacity(&kind.name), env.now())
@@ -212,7 +214,8 @@ fn admit<E: Env>(
         if node.security.audit.may_complain(env.now()) {
             tracing::info!(%peer, "connection closed: its address has exceeded {limit}");
         }
-        let (mut slot, env) = (slot(), env.clone());
+        let mut slot = slot();
+        let env = env.clone();
         return drop(node.env.spawn("held", async move {
             let _either = slot.during(&env, env.sleep(held)).await;
             drop(newcomer);
@@ -252,7 +255,8 @@ async fn encrypt<E: Env>(
     mut client: AcceptedClient<E>,
     mut slot: PendingLogin,
 ) {
-    let (env, mut phase) = (&listening.node.env, listening.phase.clone());
+    let env = &listening.node.env;
+    let mut phase = listening.phase.clone();
     // With SASL the login names the user, and the certificate is only checked.
     let handshake = tls::handshake(env, &tls, &mut client.stream, !client.wants_login);
     let outcome = tokio::select! {
@@ -260,7 +264,8 @@ async fn encrypt<E: Env>(
         () = reached(&mut phase, NodePhase::Draining) => return,
         outcome = slot.during(env, handshake) => outcome,
     };
-    let (peer, port) = (client.context.peer, client.context.local.port());
+    let peer = client.context.peer;
+    let port = client.context.local.port();
     let outcome = match outcome {
         Ok(outcome) => outcome,
         Err(loss) => return log_end(&listening.node, peer, ConnectionEnd::SlotLost(loss)),
@@ -299,7 +304,8 @@ fn start<E: Env>(
     let disconnector = if context.is_controller { None } else { stream.disconnector() };
     let number =
         disconnector.map(|disconnector| listening.node.lifecycle.clients.add(disconnector));
-    let (peer, local) = (context.peer, context.local);
+    let peer = context.peer;
+    let local = context.local;
     let meter = listening.node.meters.new_connection(&context.listener);
     let socket = Socket::new(
         stream,

@@ -18,9 +18,11 @@ pub(super) fn of_listener<E: Env>(
 ) -> Option<Duration> {
     let config = node.config.get();
     let own = config.listener_limit(name, "max.connection.creation.rate");
-    let of_node = Some(config.listener.max_connection_creation_rate).filter(|_| !is_protected);
+    let of_node =
+        if is_protected { None } else { Some(config.listener.max_connection_creation_rate) };
     let pauses = [(Some(name), own), (None, of_node)].into_iter().filter_map(|(name, limit)| {
-        let (limit, now) = (limit.filter(|limit| *limit < i32::MAX)?, node.env.now());
+        let limit = limit.filter(|limit| *limit < i32::MAX)?;
+        let now = node.env.now();
         let allowance = node.security.quotas.of_listener(name.cloned(), limit, now);
         pause(&allowance, allowance.spend(now, 1.0))
     });

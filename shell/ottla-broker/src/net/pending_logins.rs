@@ -63,7 +63,8 @@ impl PendingLogins {
         connections: usize,
         now: MonoTime,
     ) -> PendingLogin {
-        let (mut table, ip) = (self.table.lock(), ip.to_canonical());
+        let mut table = self.table.lock();
+        let ip = ip.to_canonical();
         if table.count >= self.slots_for_memory.min(connections / 2).max(SLOTS_MIN)
             && let Some(&(_, Reverse(oldest), most)) = table.ranking.last()
         {

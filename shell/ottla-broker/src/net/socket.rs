@@ -233,7 +233,8 @@ impl<S: Stream> Socket<S> {
     /// Reads the bytes that have arrived. Waits if the node's budget has no memory for them.
     async fn receive(&mut self, frame_max: usize) -> Result<usize, SocketError> {
         let room = {
-            let (mut buffer, mut wait) = (pin!(self.intake.buffer(frame_max)), None);
+            let mut buffer = pin!(self.intake.buffer(frame_max));
+            let mut wait = None;
             let timed = poll_fn(|cx| {
                 let polled = buffer.as_mut().poll(cx);
                 if polled.is_pending() && wait.is_none() {

@@ -76,7 +76,7 @@ impl Ticket {
 }
 
 /// All waits for one partition.
-pub(crate) struct Commits {
+pub(crate) struct CommitWaits {
     waiting: Mutex<PartitionWaits>,
     /// Whether anybody waits. If not, the high watermark can advance without taking the lock.
     is_awaited: AtomicBool,
@@ -101,17 +101,18 @@ struct CommitWait {
     place: usize,
 }
 
-impl Default for Commits {
-    fn default() -> Commits {
+impl Default for CommitWaits {
+    fn default() -> CommitWaits {
         let waiting = PartitionWaits { epoch: NO_EPOCH, waits: None };
-        let (is_awaited, raised_by) = (AtomicBool::new(false), AtomicI32::new(NO_REPLICA));
-        Commits { waiting: Mutex::new(waiting), is_awaited, raised_by }
+        let is_awaited = AtomicBool::new(false);
+        let raised_by = AtomicI32::new(NO_REPLICA);
+        CommitWaits { waiting: Mutex::new(waiting), is_awaited, raised_by }
     }
 }
 
-impl Commits {
+impl CommitWaits {
     /// Adds a wait for the high watermark to pass `offset`, which was appended in `epoch`. Afterwards, call
-    /// [`Commits::passed`] with the current high watermark: it may have moved before the wait was added.
+    /// [`CommitWaits::passed`] with the current high watermark: it may have moved before the wait was added.
     pub(crate) fn wait(&self, epoch: i32, offset: i64, ticket: &Arc<Ticket>, place: usize) {
         {
             let mut waiting = self.waiting.lock();

@@ -79,7 +79,7 @@ impl PartitionFetchResponse {
 pub(crate) struct AppliedFetch {
     /// Position in the write-ahead log that makes the appended records durable.
     pub(crate) lsn: Option<u64>,
-    pub(crate) cut: Option<Cut>,
+    pub(crate) change: Option<LogChange>,
     /// The follower needs the start and end offset of the leader's log.
     pub(crate) asks_for_bounds: bool,
     pub(crate) begins_at_tier_end: bool,
@@ -87,10 +87,10 @@ pub(crate) struct AppliedFetch {
 
 /// A change of the log that blocks, because it reads or deletes files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Cut {
+pub(crate) enum LogChange {
     Truncate { to: i64, below_high_watermark: bool },
     Restart { at: i64 },
-    LogStart(i64),
+    RaiseLogStart(i64),
 }
 
 impl<E: Env> HostedPartition<E> {
@@ -132,7 +132,7 @@ impl<E: Env> HostedPartition<E> {
 
     /// Applies the response to a fetch from `point`, with the leader's `gaps`. After
     /// [`AppendError::Busy`] nothing has changed: retry when the log has room.
-    pub(crate) fn take_in(
+    pub(crate) fn apply_response(
         &self,
         point: FetchPoint,
         found: &PartitionFetchResponse,
@@ -157,11 +157,11 @@ impl<E: Env> HostedPartition<E> {
             answer => answer,
         };
         follower.handle(now_ms, &bounds, FollowerEvent::Answered { point, answer }, &mut actions);
-        let mut taken = AppliedFetch::default();
+        let mut applied = AppliedFetch::default();
         let frees_space =
             actions.iter().any(|action| matches!(action, FollowerAction::RaiseLogStart(_)));
         for action in actions {
-            let Err(error) = self.carry_out_follower(action, found, follower, &mut taken) else {
+            let Err(error) = self.carry_out_follower(action, found, follower, &mut applied) else {
                 continue;
             };
             *follower = before.clone();
@@ -181,29 +181,30 @@ impl<E: Env> HostedPartition<E> {
             self.log.forget_deleted(deleted_to.min(own).min(bounds.log_start));
             // A deletion that ends within a gap changes no offset of this log. It must be stored nevertheless, or the deleted
             // records would reappear when the missing files are restored.
-            let is_in_gap = is_current && own < bounds.log_start && taken.cut.is_none();
-            if is_in_gap || matches!(taken.cut, Some(Cut::LogStart(_))) {
-                taken.cut = (deleted_to > own).then_some(Cut::LogStart(deleted_to));
+            let is_in_gap = is_current && own < bounds.log_start && applied.change.is_none();
+            if is_in_gap || matches!(applied.change, Some(LogChange::RaiseLogStart(_))) {
+                applied.change = (deleted_to > own).then_some(LogChange::RaiseLogStart(deleted_to));
             }
         }
-        if matches!(answer, LeaderResponse::Outdated { .. }) && taken.cut.is_some() {
+        if matches!(answer, LeaderResponse::Outdated { .. }) && applied.change.is_some() {
             tracing::info!(
                 partition = %self.log.id(),
                 "this replica fetches its compacted log anew: its last record is older than \
                  delete.retention.ms, so the leader may have dropped tombstones that it needs"
             );
         }
-        Ok(taken)
+        Ok(applied)
     }
 
     /// Applies the start and end offset of the leader's log, which [`AppliedFetch::asks_for_bounds`] has asked for.
     pub(crate) fn take_bounds(
         &self,
         leader_epoch: i32,
-        (log_start, log_end): (i64, i64),
+        log_start: i64,
+        log_end: i64,
         gaps: &[LogGap],
         now_ms: i64,
-    ) -> Option<Cut> {
+    ) -> Option<LogChange> {
         let mut role = self.replica.role.lock();
         let ReplicaRole::Follower(follower) = &mut *role else { return None };
         let mut actions = Vec::new();
@@ -227,15 +228,23 @@ impl<E: Env> HostedPartition<E> {
         // because the leader has not yet checked this log for divergence.
         let deleted_to = LogGap::deleted_to(gaps, log_start).min(self.log.offsets().log_start);
         let ends_gaps = self.log.missing() != lacked.0 && self.log.deleted_to() < deleted_to;
-        actions.into_iter().find_map(cut_of).or(ends_gaps.then_some(Cut::LogStart(deleted_to)))
+        actions
+            .into_iter()
+            .find_map(log_change_of)
+            .or(ends_gaps.then_some(LogChange::RaiseLogStart(deleted_to)))
     }
 
     /// Carries out a change that the follower asked for in `epoch`. `gaps` are those of the leader's log. Blocks, because it reads
     /// and deletes files. Returns the position in the write-ahead log to wait for.
-    pub(crate) fn cut(&self, epoch: i32, cut: Cut, gaps: &[LogGap]) -> Result<u64, LogError> {
+    pub(crate) fn change_log(
+        &self,
+        epoch: i32,
+        change: LogChange,
+        gaps: &[LogGap],
+    ) -> Result<u64, LogError> {
         let partition = self.log.id();
-        match cut {
-            Cut::Truncate { to, below_high_watermark } => {
+        match change {
+            LogChange::Truncate { to, below_high_watermark } => {
                 if below_high_watermark {
                     let high_watermark = self.log.offsets().high_watermark;
                     tracing::warn!(
@@ -252,7 +261,7 @@ impl<E: Env> HostedPartition<E> {
                 }
                 self.log.truncate_following(epoch, to)
             }
-            Cut::Restart { at } => {
+            LogChange::Restart { at } => {
                 // The simulator knows this line by its name and fields.
                 tracing::debug!(
                     name: "log_restart", %partition, at, epoch, is_copy = self.log.is_copy(),
@@ -263,7 +272,7 @@ impl<E: Env> HostedPartition<E> {
                 self.log.copy_aside(LogGap::deleted_to(gaps, at)..at)?;
                 self.log.restart_following(epoch, at)
             }
-            Cut::LogStart(offset) => {
+            LogChange::RaiseLogStart(offset) => {
                 let offset = offset.min(self.log.offsets().high_watermark);
                 self.log.delete_records_before(offset).map(|deleted| deleted.lsn)
             }
@@ -276,7 +285,7 @@ impl<E: Env> HostedPartition<E> {
     }
 
     /// Tells the follower's state machine that the [`LogChange`] that it asked for in `epoch` has failed.
-    pub(crate) fn cut_failed(&self, epoch: i32, now_ms: i64) {
+    pub(crate) fn log_change_failed(&self, epoch: i32, now_ms: i64) {
         self.as_follower(epoch, now_ms, FollowerEvent::CutFailed);
     }
 
@@ -323,7 +332,7 @@ impl<E: Env> HostedPartition<E> {
                 let gap = EpochEnd { epoch: 0, end_offset: own.log_end };
                 match own.log_start < own.log_end {
                     true => LeaderResponse::Diverging { leaders: gap, own: gap },
-                    false => LeaderResponse::Overlapping { log_start: self.start_of_anew(own) },
+                    false => LeaderResponse::Overlapping { log_start: self.restart_offset(own) },
                 }
             }
             PartitionFetchResponse::Records { records, log_start, .. }
@@ -364,7 +373,7 @@ impl<E: Env> HostedPartition<E> {
 
     /// The offset at which a log restarts if it begins with a gap. A restart declares all earlier records deleted, so it must not
     /// lie above records that are still in the tier.
-    fn start_of_anew(&self, own: &LogBounds) -> i64 {
+    fn restart_offset(&self, own: &LogBounds) -> i64 {
         let offsets = self.log.offsets();
         if offsets.has_tiered() { offsets.earliest.min(own.log_end) } else { own.log_end }
     }
@@ -381,7 +390,7 @@ impl<E: Env> HostedPartition<E> {
         action: FollowerAction,
         found: &PartitionFetchResponse,
         follower: &Follower,
-        taken: &mut AppliedFetch,
+        applied: &mut AppliedFetch,
     ) -> Result<(), AppendError> {
         match action {
             FollowerAction::Append => {
@@ -397,15 +406,15 @@ impl<E: Env> HostedPartition<E> {
                     transaction: TransactionRule::Any,
                 };
                 let buffer = frame.as_ref().map_or(RecordsBuffer::Pooled, RecordsBuffer::Request);
-                taken.lsn = Some(self.log.append_from(buffer, records.clone(), &options)?.lsn);
+                applied.lsn = Some(self.log.append_from(buffer, records.clone(), &options)?.lsn);
             }
             FollowerAction::RaiseHighWatermark(offset) => self.log.advance_high_watermark(offset),
-            FollowerAction::AskBounds => taken.asks_for_bounds = true,
-            FollowerAction::BeginAtTierEnd => taken.begins_at_tier_end = true,
+            FollowerAction::AskBounds => applied.asks_for_bounds = true,
+            FollowerAction::BeginAtTierEnd => applied.begins_at_tier_end = true,
             FollowerAction::Truncate { .. }
             | FollowerAction::Restart { .. }
             | FollowerAction::RaiseLogStart(_) => {
-                taken.cut = cut_of(action);
+                applied.change = log_change_of(action);
             }
         }
         Ok(())
@@ -458,13 +467,13 @@ fn has_holes(records: &Bytes, mut from: i64) -> bool {
     })
 }
 
-fn cut_of(action: FollowerAction) -> Option<Cut> {
+fn log_change_of(action: FollowerAction) -> Option<LogChange> {
     match action {
         FollowerAction::Truncate { to, below_high_watermark } => {
-            Some(Cut::Truncate { to, below_high_watermark })
+            Some(LogChange::Truncate { to, below_high_watermark })
         }
-        FollowerAction::Restart { at } => Some(Cut::Restart { at }),
-        FollowerAction::RaiseLogStart(offset) => Some(Cut::LogStart(offset)),
+        FollowerAction::Restart { at } => Some(LogChange::Restart { at }),
+        FollowerAction::RaiseLogStart(offset) => Some(LogChange::RaiseLogStart(offset)),
         FollowerAction::Append
         | FollowerAction::RaiseHighWatermark(_)
         | FollowerAction::AskBounds

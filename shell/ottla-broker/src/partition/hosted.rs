@@ -31,7 +31,7 @@ pub(crate) struct TopicSettings {
 
 /// The leadership of this node in one epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Term {
+pub(crate) struct Leadership {
     pub(crate) epoch: i32,
     /// Whether the partition has followers. If so, their fetch offsets determine which records are committed.
     pub(crate) with_others: bool,
@@ -79,17 +79,17 @@ impl<E: Env> HostedPartition<E> {
 
     /// The leader epoch in which this node leads or follows.
     pub(crate) fn leader_epoch(&self) -> i32 {
-        self.replica.standing().epoch
+        self.replica.role_and_epoch().epoch
     }
 
     /// Whether this node is the leader, with or without followers.
     pub(crate) fn is_leader(&self) -> bool {
-        matches!(self.replica.standing().role, RoleKind::Alone | RoleKind::Leader)
+        matches!(self.replica.role_and_epoch().role, RoleKind::Alone | RoleKind::Leader)
     }
 
     /// Whether this node is the leader and there are followers.
     pub(crate) fn leads_others(&self) -> bool {
-        self.replica.standing().role == RoleKind::Leader
+        self.replica.role_and_epoch().role == RoleKind::Leader
     }
 
     /// NOT_LEADER_OR_FOLLOWER unless this node is the leader.
@@ -98,18 +98,18 @@ impl<E: Env> HostedPartition<E> {
     }
 
     /// This node's leadership. Epoch and role are read together, because they may change between two reads.
-    pub(crate) fn term(&self) -> Result<Term, ErrorCode> {
-        let standing = self.replica.standing();
-        match standing.role {
-            RoleKind::Alone => Ok(Term { epoch: standing.epoch, with_others: false }),
-            RoleKind::Leader => Ok(Term { epoch: standing.epoch, with_others: true }),
+    pub(crate) fn leadership(&self) -> Result<Leadership, ErrorCode> {
+        let role_and_epoch = self.replica.role_and_epoch();
+        match role_and_epoch.role {
+            RoleKind::Alone => Ok(Leadership { epoch: role_and_epoch.epoch, with_others: false }),
+            RoleKind::Leader => Ok(Leadership { epoch: role_and_epoch.epoch, with_others: true }),
             RoleKind::Follower | RoleKind::Nothing => Err(ErrorCode::NotLeaderOrFollower),
         }
     }
 
     /// NOT_LEADER_OR_FOLLOWER unless this node has a role. Consumers may fetch from followers too (KIP-392).
     pub(crate) fn check_replica(&self) -> Result<(), ErrorCode> {
-        match self.replica.standing().role {
+        match self.replica.role_and_epoch().role {
             RoleKind::Nothing => Err(ErrorCode::NotLeaderOrFollower),
             RoleKind::Alone | RoleKind::Leader | RoleKind::Follower => Ok(()),
         }
@@ -159,18 +159,22 @@ impl<E: Env> HostedPartition<E> {
         // The high watermark may have passed the offset before the wait was added.
         commits.passed(self.log.offsets().high_watermark, Ok(()));
         if self.leads_others() {
-            self.replica.watch();
+            self.replica.schedule_check();
         }
     }
 
     /// The first phase of the slow-replica check. Adds the followers that have advanced since the last check to `advancing`, and
     /// reports the stalls that have ended to the node's record of slow brokers.
-    pub(crate) fn prepare_look(&self, look: DelayLook<'_>, advancing: &mut BTreeSet<i32>) {
+    pub(crate) fn prepare_slow_replica_check(
+        &self,
+        check: DelayLook<'_>,
+        advancing: &mut BTreeSet<i32>,
+    ) {
         let node_wide = &self.replica.node_wide;
-        let look = DelayLook { is_lag_expected: self.is_lag_expected(), ..look };
+        let check = DelayLook { is_lag_expected: self.is_lag_expected(), ..check };
         self.with_leader(|leader| {
             advancing.extend(leader.advancing());
-            leader.report_stalls(node_wide.now_ms(), &look, &mut node_wide.slow_brokers.lock());
+            leader.report_stalls(node_wide.now_ms(), &check, &mut node_wide.slow_brokers.lock());
         });
     }
 
@@ -179,19 +183,19 @@ impl<E: Env> HostedPartition<E> {
     }
 
     /// Lets the leader check whether a replica delays commits, and schedules another check if one is needed.
-    pub(crate) fn look(&self, look: DelayLook<'_>) {
+    pub(crate) fn check_slow_replicas(&self, check: DelayLook<'_>) {
         // Clear the flag first, so that a request that begins to wait during this check schedules the next check.
-        self.replica.is_watched.store(false, Ordering::SeqCst);
+        self.replica.is_check_due.store(false, Ordering::SeqCst);
         let is_awaited = self.replica.commits.is_awaited();
-        let look = DelayLook { is_awaited, is_lag_expected: self.is_lag_expected(), ..look };
+        let check = DelayLook { is_awaited, is_lag_expected: self.is_lag_expected(), ..check };
         let mut is_changing = false;
         self.as_leader(|leader| {
             if leader.has_returning_follower() {
                 leader.note_deleted(self.log.deleted_to());
             }
-            self.step(leader, leader::LeaderEvent::Look(look));
+            self.step(leader, leader::LeaderEvent::Look(check));
             if is_awaited || leader.has_returning_follower() {
-                self.replica.watch();
+                self.replica.schedule_check();
             }
             is_changing = leader.isr().is_pending();
         });
@@ -221,7 +225,7 @@ impl<E: Env> HostedPartition<E> {
         let replica = &*self.replica;
         let node_wide = &replica.node_wide;
         let alone = state.replicas.iter().all(|id| *id == node_wide.node_id());
-        let before = replica.standing();
+        let before = replica.role_and_epoch();
         let mut role = replica.role.lock();
         let is_newer = before.epoch != state.leader_epoch || !self.is_leader();
         if !is_newer {
@@ -247,7 +251,8 @@ impl<E: Env> HostedPartition<E> {
             let mut leader = Box::new(self.new_leader(state, config));
             // The log may have reported durable records while there was no leader yet.
             let offsets = self.log.offsets();
-            let (durable_end, log_end) = (offsets.durable_end, offsets.log_end);
+            let durable_end = offsets.durable_end;
+            let log_end = offsets.log_end;
             self.step(&mut leader, leader::LeaderEvent::Durable { durable_end, log_end });
             *role = ReplicaRole::Leader(leader);
         }
@@ -343,7 +348,7 @@ impl<E: Env> HostedPartition<E> {
 
     /// Checks that a broker that fetches as a follower has a replica of this partition. `in_epoch` means that its request had a
     /// leader epoch. In that case an unknown replica may come from a reassignment that this node has not seen yet.
-    pub(crate) fn judge(
+    pub(crate) fn check_follower(
         &self,
         replica: i32,
         broker_epoch: i64,
@@ -369,7 +374,7 @@ impl<E: Env> HostedPartition<E> {
         self.as_leader(|leader| {
             self.step(leader, leader::LeaderEvent::Fetched(fetch));
             if leader.has_returning_follower() {
-                self.replica.watch();
+                self.replica.schedule_check();
             }
         });
         self.replica.followers_moved();
@@ -413,9 +418,9 @@ impl<E: Env> HostedPartition<E> {
     }
 
     /// Calls `read` with the leader's state machine. `None` unless this node is a leader with followers.
-    pub(crate) fn with_leader<T>(&self, look: impl FnOnce(&Leader) -> T) -> Option<T> {
+    pub(crate) fn with_leader<T>(&self, read: impl FnOnce(&Leader) -> T) -> Option<T> {
         match &*self.replica.role.lock() {
-            ReplicaRole::Leader(leader) => Some(look(leader)),
+            ReplicaRole::Leader(leader) => Some(read(leader)),
             _ => None,
         }
     }

@@ -21,7 +21,7 @@ pub(crate) mod follow;
 
 mod moving;
 
-pub(crate) mod refused;
+pub(crate) mod rejected;
 
 pub(crate) mod registry;
 

@@ -32,7 +32,7 @@ impl<E: Env> HostedPartition<E> {
     ) -> Result<(Arc<HostedPartition<E>>, u64), LogError> {
         let replica = &self.replica;
         let mut role = replica.role.lock();
-        let epoch = replica.standing().epoch;
+        let epoch = replica.role_and_epoch().epoch;
         copy.advance_high_watermark(self.log.offsets().high_watermark);
         let lsn = copy.become_replica(&self.log)?;
         copy.set_config(self.log.config());
@@ -48,7 +48,8 @@ impl<E: Env> HostedPartition<E> {
             ReplicaRole::Leader(leader) => {
                 copy.lead(epoch)?;
                 let offsets = copy.offsets();
-                let (durable_end, log_end) = (offsets.durable_end, offsets.log_end);
+                let durable_end = offsets.durable_end;
+                let log_end = offsets.log_end;
                 moved.step(leader, leader::LeaderEvent::Durable { durable_end, log_end });
             }
             ReplicaRole::Follower(follower) => {

@@ -51,7 +51,8 @@ impl RecordTimes {
         may_read: impl Fn() -> bool,
     ) -> Option<NextRecord> {
         let offsets = partition.log.offsets();
-        let (from, end) = (offset.max(offsets.earliest), offsets.high_watermark);
+        let from = offset.max(offsets.earliest);
+        let end = offsets.high_watermark;
         let key = ((partition.topic_id(), partition.index()), partition.leader_epoch(), from);
         let known = self.newer.get(&key).copied().or_else(|| self.older.remove(&key));
         let mut search = known.unwrap_or(NextSearch { offset: from, timestamp: None, holds_to: 0 });
@@ -99,7 +100,8 @@ fn read<E: Env>(
         aborted.iter().map(|one| ((one.producer_id, one.first_offset), one.last_offset)).collect();
     for batch in batches(&slices.into_bytes()) {
         let (header, batch) = batch.ok()?;
-        let (producer, base) = (header.producer_id, header.base_offset);
+        let producer = header.producer_id;
+        let base = header.base_offset;
         let begun = aborted.range((producer, i64::MIN)..=(producer, base)).next_back();
         let is_aborted = header.is_transactional() && begun.is_some_and(|(_, last)| base < *last);
         if header.is_control() || is_aborted {

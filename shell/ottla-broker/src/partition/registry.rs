@@ -22,11 +22,11 @@ use crate::meters::TopicMeters;
 pub(crate) use super::hosted::{HostedPartition, TopicSettings};
 
 mod moving;
-mod reach;
+mod missing;
 mod release;
 
+use missing::MissingReplicas;
 pub(crate) use moving::Replaced;
-use reach::Reach;
 
 /// A topic and its partitions on this node.
 pub(crate) struct HostedTopic<E: Env> {
@@ -34,7 +34,7 @@ pub(crate) struct HostedTopic<E: Env> {
     pub(crate) id: Uuid,
     /// Whether Produce needs extra checks: the topic is internal, or it validates its records against schemas. This is one flag, so
     /// that other topics pay for only one test.
-    pub(crate) is_guarded: bool,
+    pub(crate) is_restricted: bool,
     pub(crate) validation: Option<Arc<TopicValidation>>,
     pub(crate) meters: Arc<TopicMeters>,
     /// By index. `None` for partitions without a replica here.
@@ -48,8 +48,8 @@ impl<E: Env> HostedTopic<E> {
         partitions: Vec<Option<Arc<HostedPartition<E>>>>,
         validation: Option<Arc<TopicValidation>>,
     ) -> HostedTopic<E> {
-        let is_guarded = is_internal(&name) || validation.is_some();
-        HostedTopic { name, id, is_guarded, validation, meters: Arc::default(), partitions }
+        let is_restricted = is_internal(&name) || validation.is_some();
+        HostedTopic { name, id, is_restricted, validation, meters: Arc::default(), partitions }
     }
 
     /// A partition by its index, which may be any number that a client sent.
@@ -87,7 +87,7 @@ pub(crate) struct PartitionRegistry<E: Env> {
     changing: Mutex<()>,
     /// Replicas that are being moved to another data directory, with that directory.
     bound_for: Mutex<BTreeMap<PartitionKey, Uuid>>,
-    reach: Mutex<Reach>,
+    missing: Mutex<MissingReplicas>,
     /// Signals that a move between data directories has replaced the log of a replica. No metadata change announces that.
     swaps: watch::Sender<()>,
 }
@@ -104,8 +104,11 @@ impl<E: Env> PartitionRegistry<E> {
         node_wide: ReplicaContext<E>,
     ) -> Arc<PartitionRegistry<E>> {
         let topics = HostedTopics { by_name: HashMap::new(), by_id: HashMap::default() };
-        let (node_wide, topics) = (Arc::new(node_wide), RwLock::new(topics));
-        let (changing, bound_for, reach) = (Mutex::default(), Mutex::default(), Mutex::default());
+        let node_wide = Arc::new(node_wide);
+        let topics = RwLock::new(topics);
+        let changing = Mutex::default();
+        let bound_for = Mutex::default();
+        let missing = Mutex::default();
         let swaps = watch::Sender::new(());
         Arc::new(PartitionRegistry {
             data_dirs,
@@ -113,7 +116,7 @@ impl<E: Env> PartitionRegistry<E> {
             topics,
             changing,
             bound_for,
-            reach,
+            missing,
             swaps,
         })
     }
@@ -296,7 +299,8 @@ impl<E: Env> PartitionRegistry<E> {
             partition.configure(settings);
         }
         if topic.validation != settings.validation {
-            let (name, partitions) = (topic.name.clone(), topic.partitions.clone());
+            let name = topic.name.clone();
+            let partitions = topic.partitions.clone();
             self.publish(HostedTopic::new(name, topic_id, partitions, settings.validation.clone()));
         }
     }

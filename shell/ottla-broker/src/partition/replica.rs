@@ -15,7 +15,7 @@ use ottla_replica::{Follower, Leader};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::commits::Commits;
+use super::commits::CommitWaits;
 use super::replica_context::{PartitionKey, ReplicaContext};
 use super::watchers::PartitionWatchers;
 use super::whole_copy::WholeCopy;
@@ -33,7 +33,7 @@ pub(super) enum ReplicaRole {
 
 /// Role and epoch, packed in one word that can be read without a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Standing {
+pub(super) struct RoleAndEpoch {
     pub(super) epoch: i32,
     pub(super) role: RoleKind,
 }
@@ -46,7 +46,7 @@ pub(super) enum RoleKind {
     Follower,
 }
 
-impl Standing {
+impl RoleAndEpoch {
     fn pack(self) -> u64 {
         let role = match self.role {
             RoleKind::Nothing => 0,
@@ -57,7 +57,7 @@ impl Standing {
         u64::from(self.epoch.cast_unsigned()) << 2 | role
     }
 
-    fn unpack(word: u64) -> Standing {
+    fn unpack(word: u64) -> RoleAndEpoch {
         let role = match word & 3 {
             0 => RoleKind::Nothing,
             1 => RoleKind::Alone,
@@ -65,7 +65,7 @@ impl Standing {
             _ => RoleKind::Follower,
         };
         let epoch = u32::try_from(word >> 2).expect("a packed epoch has 32 bits").cast_signed();
-        Standing { epoch, role }
+        RoleAndEpoch { epoch, role }
     }
 }
 
@@ -73,7 +73,7 @@ impl Standing {
 pub(crate) struct Replica<E: Env> {
     pub(super) key: PartitionKey,
     pub(super) node_wide: Arc<ReplicaContext<E>>,
-    standing: AtomicU64,
+    role_and_epoch: AtomicU64,
     /// Whether enough replicas are in sync for `acks=all`.
     has_enough: AtomicBool,
     /// Whether this replica is throttled as a leader, and as a follower (KIP-73).
@@ -81,42 +81,42 @@ pub(crate) struct Replica<E: Env> {
     fetches_throttled: AtomicBool,
     pub(super) is_reassigning: AtomicBool,
     /// Whether this partition is already in the list for the next slow-replica check.
-    pub(super) is_watched: AtomicBool,
+    pub(super) is_check_due: AtomicBool,
     pub(super) whole_copy: WholeCopy,
     pub(super) role: Mutex<ReplicaRole>,
     pub(super) watchers: Arc<PartitionWatchers>,
-    pub(super) commits: Commits,
+    pub(super) commits: CommitWaits,
     /// Notified when a follower fetches. Created by the first request that waits for that.
     pub(super) followers: OnceLock<Box<Notify>>,
 }
 
 impl<E: Env> Replica<E> {
     pub(super) fn new(key: PartitionKey, node_wide: Arc<ReplicaContext<E>>) -> Arc<Replica<E>> {
-        let standing = Standing { epoch: -1, role: RoleKind::Nothing };
+        let role_and_epoch = RoleAndEpoch { epoch: -1, role: RoleKind::Nothing };
         Arc::new(Replica {
             key,
             node_wide,
-            standing: AtomicU64::new(standing.pack()),
+            role_and_epoch: AtomicU64::new(role_and_epoch.pack()),
             has_enough: AtomicBool::new(true),
             sends_throttled: AtomicBool::new(false),
             fetches_throttled: AtomicBool::new(false),
             is_reassigning: AtomicBool::new(false),
-            is_watched: AtomicBool::new(false),
+            is_check_due: AtomicBool::new(false),
             whole_copy: WholeCopy::default(),
             role: Mutex::new(ReplicaRole::Nothing),
             watchers: Arc::default(),
-            commits: Commits::default(),
+            commits: CommitWaits::default(),
             followers: OnceLock::new(),
         })
     }
 
-    pub(super) fn standing(&self) -> Standing {
-        Standing::unpack(self.standing.load(Ordering::SeqCst))
+    pub(super) fn role_and_epoch(&self) -> RoleAndEpoch {
+        RoleAndEpoch::unpack(self.role_and_epoch.load(Ordering::SeqCst))
     }
 
     /// Publishes the role. Call it with the role locked.
     pub(super) fn publish_role(&self, epoch: i32, role: RoleKind) {
-        self.standing.store(Standing { epoch, role }.pack(), Ordering::SeqCst);
+        self.role_and_epoch.store(RoleAndEpoch { epoch, role }.pack(), Ordering::SeqCst);
     }
 
     pub(super) fn has_enough_in_sync(&self) -> bool {
@@ -145,10 +145,11 @@ impl<E: Env> Replica<E> {
     }
 
     /// Schedules this partition for the next slow-replica check.
-    pub(super) fn watch(&self) {
-        if !self.is_watched.load(Ordering::SeqCst) && !self.is_watched.swap(true, Ordering::SeqCst)
+    pub(super) fn schedule_check(&self) {
+        if !self.is_check_due.load(Ordering::SeqCst)
+            && !self.is_check_due.swap(true, Ordering::SeqCst)
         {
-            self.node_wide.watch(self.key);
+            self.node_wide.schedule_check(self.key);
         }
     }
 
@@ -197,7 +198,7 @@ impl<E: Env> ProgressListener for Replica<E> {
     }
 
     fn on_durable(&self, offsets: Offsets, raise: &dyn Fn(i64)) {
-        if self.standing().role != RoleKind::Leader {
+        if self.role_and_epoch().role != RoleKind::Leader {
             return;
         }
         let mut role = self.role.lock();
@@ -215,14 +216,14 @@ impl<E: Env> ProgressListener for Replica<E> {
 
 #[cfg(test)]
 mod tests {
-    use super::{RoleKind, Standing};
+    use super::{RoleAndEpoch, RoleKind};
 
     #[test]
-    fn a_standing_survives_packing() {
+    fn role_and_epoch_survive_packing() {
         for epoch in [-1, 0, 7, i32::MAX] {
             for role in [RoleKind::Nothing, RoleKind::Alone, RoleKind::Leader, RoleKind::Follower] {
-                let standing = Standing { epoch, role };
-                assert_eq!(Standing::unpack(standing.pack()), standing);
+                let role_and_epoch = RoleAndEpoch { epoch, role };
+                assert_eq!(RoleAndEpoch::unpack(role_and_epoch.pack()), role_and_epoch);
             }
         }
     }

@@ -41,8 +41,8 @@ pub(crate) struct ReplicaContext<E: Env> {
     proposed: Notify,
     /// The partitions that are due for the slow-replica check, because a request waits for a commit or a follower is about to
     /// rejoin the ISR.
-    watched: Mutex<Vec<PartitionKey>>,
-    watch_wanted: Notify,
+    due_for_check: Mutex<Vec<PartitionKey>>,
+    check_wanted: Notify,
     pub(crate) slow_brokers: Mutex<SlowBrokers>,
     /// The replicas for which the metadata names the wrong data directory, each with the directory that really has it.
     misplaced: Mutex<BTreeMap<PartitionKey, Uuid>>,
@@ -68,8 +68,8 @@ impl<E: Env> ReplicaContext<E> {
             broker_epoch: AtomicI64::new(-1),
             proposals: Mutex::default(),
             proposed: Notify::new(),
-            watched: Mutex::default(),
-            watch_wanted: Notify::new(),
+            due_for_check: Mutex::default(),
+            check_wanted: Notify::new(),
             slow_brokers: Mutex::default(),
             misplaced: Mutex::default(),
             misplacement_noted: Notify::new(),
@@ -131,22 +131,22 @@ impl<E: Env> ReplicaContext<E> {
     }
 
     /// Schedules a partition for the next slow-replica check.
-    pub(super) fn watch(&self, key: PartitionKey) {
-        let mut watched = self.watched.lock();
-        if watched.is_empty() {
-            self.watch_wanted.notify_one();
+    pub(super) fn schedule_check(&self, key: PartitionKey) {
+        let mut due_for_check = self.due_for_check.lock();
+        if due_for_check.is_empty() {
+            self.check_wanted.notify_one();
         }
-        watched.push(key);
+        due_for_check.push(key);
     }
 
     /// Removes and returns the partitions that are due for the slow-replica check.
-    pub(crate) fn take_watched(&self) -> Vec<PartitionKey> {
-        std::mem::take(&mut self.watched.lock())
+    pub(crate) fn take_due_for_check(&self) -> Vec<PartitionKey> {
+        std::mem::take(&mut self.due_for_check.lock())
     }
 
     /// Waits until a partition is due for the slow-replica check.
-    pub(crate) async fn watch_wanted(&self) {
-        self.watch_wanted.notified().await;
+    pub(crate) async fn check_wanted(&self) {
+        self.check_wanted.notified().await;
     }
 
     /// The brokers that this node has found slow, for the controller.

@@ -23,7 +23,7 @@ const KEPT_MIN: Duration = Duration::from_secs(120);
 /// Limit for the memory of all sessions of a node. It has room for about 700,000 partitions.
 const SESSIONS_BYTES_MAX: usize = 128 << 20;
 /// Memory of one partition in a session, without its topic's name: the entry, its hash and its index.
-const ENTRY_BYTES: usize = size_of::<(InterestKey, Interest, [usize; 3])>();
+const ENTRY_BYTES: usize = size_of::<(CachedPartitionKey, CachedPartition, [usize; 3])>();
 /// A session may have this many partitions that its client cannot read, or as many as it has readable ones if that is more. Some
 /// are normal, because topics are created and deleted while a client runs.
 const UNREADABLE_MAX: usize = 100;
@@ -36,7 +36,7 @@ const INITIAL_EPOCH: i32 = 0;
 
 /// Identifies a partition: by topic name before v13, by topic id since then.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct InterestKey {
+pub(crate) struct CachedPartitionKey {
     pub(crate) topic: Str,
     pub(crate) topic_id: Uuid,
     pub(crate) partition: i32,
@@ -44,7 +44,7 @@ pub(crate) struct InterestKey {
 
 /// What a client requests of one partition, and what it was last sent. Kafka's class has the same name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Interest {
+pub(crate) struct CachedPartition {
     pub(crate) fetch_offset: i64,
     pub(crate) max_bytes: i32,
     /// -1 where the client does not say.
@@ -68,7 +68,7 @@ pub(crate) struct SentOffsets {
 }
 
 /// All partitions that a client reads, in the order of its request.
-pub(crate) type Interests = IndexMap<InterestKey, Interest>;
+pub(crate) type CachedPartitions = IndexMap<CachedPartitionKey, CachedPartition>;
 
 /// Counts the partitions of a response that do not exist, or that the client may not read. The broker cannot remove single
 /// partitions from a session, because the client would wait for them forever. Instead it closes a session that consists mostly of
@@ -81,7 +81,7 @@ pub(crate) struct UnreadablePartitions {
 }
 
 impl UnreadablePartitions {
-    pub(crate) fn count(&mut self, key: &InterestKey, error: ErrorCode) {
+    pub(crate) fn count(&mut self, key: &CachedPartitionKey, error: ErrorCode) {
         match error {
             ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => self.unknown += 1,
             ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
@@ -106,25 +106,25 @@ pub(crate) struct SessionRequest {
     pub(crate) epoch: i32,
     /// Since v13 requests name topics by id. A session cannot change between names and ids.
     pub(crate) uses_topic_ids: bool,
-    pub(crate) added: Interests,
-    pub(crate) forgotten: Vec<InterestKey>,
+    pub(crate) added: CachedPartitions,
+    pub(crate) forgotten: Vec<CachedPartitionKey>,
 }
 
 /// The partitions that a fetch reads, and its relation to a fetch session. Kafka's interface has the same name.
-pub(crate) enum Turn {
+pub(crate) enum FetchContext {
     /// A request without a session.
-    Alone(Interests),
+    Sessionless(CachedPartitions),
     /// The first request of a session, which is created if the cache has room. The flag tells whether it names topics by id.
-    First(Interests, bool),
+    Full(CachedPartitions, bool),
     /// A later request of a session.
-    Next(Lease),
+    Incremental(SessionLease),
 }
 
-impl Turn {
-    pub(crate) fn interests(&mut self) -> &mut Interests {
+impl FetchContext {
+    pub(crate) fn partitions(&mut self) -> &mut CachedPartitions {
         match self {
-            Turn::Alone(interests) | Turn::First(interests, _) => interests,
-            Turn::Next(lease) => &mut lease.interests,
+            FetchContext::Sessionless(partitions) | FetchContext::Full(partitions, _) => partitions,
+            FetchContext::Incremental(lease) => &mut lease.partitions,
         }
     }
 
@@ -132,22 +132,24 @@ impl Turn {
     /// same partitions.
     pub(crate) fn start(&self) -> usize {
         match self {
-            Turn::Alone(_) | Turn::First(..) => 0,
-            Turn::Next(lease) => lease.start.min(lease.interests.len().saturating_sub(1)),
+            FetchContext::Sessionless(_) | FetchContext::Full(..) => 0,
+            FetchContext::Incremental(lease) => {
+                lease.start.min(lease.partitions.len().saturating_sub(1))
+            }
         }
     }
 
     /// The partitions that the client has recently removed from its session.
     pub(crate) fn left_out(&self) -> &[LeftOut] {
         match self {
-            Turn::Alone(_) | Turn::First(..) => &[],
-            Turn::Next(lease) => lease.left_out.all(),
+            FetchContext::Sessionless(_) | FetchContext::Full(..) => &[],
+            FetchContext::Incremental(lease) => lease.left_out.all(),
         }
     }
 
     /// Whether the response only has changed partitions.
     pub(crate) fn is_incremental(&self) -> bool {
-        matches!(self, Turn::Next(_))
+        matches!(self, FetchContext::Incremental(_))
     }
 }
 
@@ -157,7 +159,7 @@ pub(crate) struct FetchSession {
     /// The epoch that the next request must have.
     epoch: i32,
     uses_topic_ids: bool,
-    pub(crate) interests: Interests,
+    pub(crate) partitions: CachedPartitions,
     /// Total length of the topic names in `partitions`.
     names_bytes: usize,
     left_out: LeftOutPartitions,
@@ -172,24 +174,24 @@ impl FetchSession {
 
     /// Upper bound of the session's memory.
     fn bytes(&self) -> usize {
-        self.interests.capacity() * ENTRY_BYTES + self.names_bytes + self.left_out.bytes()
+        self.partitions.capacity() * ENTRY_BYTES + self.names_bytes + self.left_out.bytes()
     }
 
     /// Removes partitions in one pass, however many they are.
-    fn forget(&mut self, keys: &[InterestKey], now: MonoTime) {
+    fn forget(&mut self, keys: &[CachedPartitionKey], now: MonoTime) {
         let mut places: Vec<usize> =
-            keys.iter().filter_map(|key| self.interests.get_index_of(key)).collect();
+            keys.iter().filter_map(|key| self.partitions.get_index_of(key)).collect();
         if places.is_empty() {
             return;
         }
         places.sort_unstable();
         let mut next = 0;
-        self.interests.retain(|key, interest| {
+        self.partitions.retain(|key, cached| {
             let stays = places.binary_search(&next).is_err();
             next += 1;
             if !stays {
                 self.names_bytes -= key.topic.len();
-                self.left_out.add(key.clone(), interest.next_offset, now);
+                self.left_out.add(key.clone(), cached.next_offset, now);
             }
             stays
         });
@@ -197,12 +199,12 @@ impl FetchSession {
 }
 
 /// A session that is in use by a request. It returns to the cache when this is dropped. No lock is held in between.
-pub(crate) struct Lease {
+pub(crate) struct SessionLease {
     sessions: Arc<FetchSessions>,
     session: Option<Box<FetchSession>>,
 }
 
-impl Deref for Lease {
+impl Deref for SessionLease {
     type Target = FetchSession;
 
     fn deref(&self) -> &FetchSession {
@@ -210,21 +212,22 @@ impl Deref for Lease {
     }
 }
 
-impl DerefMut for Lease {
+impl DerefMut for SessionLease {
     fn deref_mut(&mut self) -> &mut FetchSession {
         self.session.as_mut().expect("a lease has its session until it is dropped")
     }
 }
 
-impl Drop for Lease {
+impl Drop for SessionLease {
     fn drop(&mut self) {
         let Some(session) = self.session.take() else { return };
         let mut slots = self.sessions.slots.lock();
         // The session may have been closed or evicted in the meantime.
         let Some(slot) = slots.by_id.get_mut(&session.id) else { return };
-        let (id, bytes) = (session.id, session.bytes());
+        let id = session.id;
+        let bytes = session.bytes();
         let before = std::mem::replace(&mut slot.bytes, bytes);
-        slot.size = session.interests.len();
+        slot.size = session.partitions.len();
         slot.session = Some(session);
         slots.bytes = slots.bytes - before + bytes;
         // A session that grows beyond the memory limit is evicted itself, and no other. Its client then asks for a new session.
@@ -273,56 +276,59 @@ impl FetchSessions {
     }
 
     /// Finds the partitions that a request asks for. An error applies to the whole request.
-    pub(crate) fn turn(
+    pub(crate) fn new_context(
         self: &Arc<Self>,
         request: SessionRequest,
         now: MonoTime,
-    ) -> Result<Turn, ErrorCode> {
+    ) -> Result<FetchContext, ErrorCode> {
         if request.epoch == FINAL_EPOCH || request.epoch == INITIAL_EPOCH {
             if request.id != NO_SESSION {
                 self.close(request.id);
             }
             return Ok(match request.epoch {
-                FINAL_EPOCH => Turn::Alone(request.added),
-                _ => Turn::First(request.added, request.uses_topic_ids),
+                FINAL_EPOCH => FetchContext::Sessionless(request.added),
+                _ => FetchContext::Full(request.added, request.uses_topic_ids),
             });
         }
         let mut session = self.take(&request, now)?;
         session.epoch = if session.epoch == i32::MAX { 1 } else { session.epoch + 1 };
         session.left_out.forget(now, &request.added);
-        for (key, interest) in request.added {
-            match session.interests.get_mut(&key) {
-                Some(known) => *known = Interest { sent: known.sent, ..interest },
+        for (key, cached) in request.added {
+            match session.partitions.get_mut(&key) {
+                Some(known) => *known = CachedPartition { sent: known.sent, ..cached },
                 None => {
                     session.names_bytes += key.topic.len();
-                    session.interests.insert(key, interest);
+                    session.partitions.insert(key, cached);
                 }
             }
         }
         session.forget(&request.forgotten, now);
-        if session.interests.is_empty() {
+        if session.partitions.is_empty() {
             self.close(session.id);
-            return Ok(Turn::Alone(Interests::new()));
+            return Ok(FetchContext::Sessionless(CachedPartitions::new()));
         }
-        Ok(Turn::Next(Lease { sessions: Arc::clone(self), session: Some(session) }))
+        Ok(FetchContext::Incremental(SessionLease {
+            sessions: Arc::clone(self),
+            session: Some(session),
+        }))
     }
 
     /// Creates a session and returns its id; [`NO_SESSION`] if the cache is full.
     pub(crate) fn create(
         &self,
-        interests: Interests,
+        partitions: CachedPartitions,
         uses_topic_ids: bool,
         is_follower: bool,
         now: MonoTime,
         random: impl Fn() -> u64,
     ) -> i32 {
-        let size = interests.len();
+        let size = partitions.len();
         let mut session = Box::new(FetchSession {
             id: NO_SESSION,
             epoch: 1,
             uses_topic_ids,
-            names_bytes: interests.keys().map(|key| key.topic.len()).sum(),
-            interests,
+            names_bytes: partitions.keys().map(|key| key.topic.len()).sum(),
+            partitions,
             left_out: LeftOutPartitions::default(),
             start: 0,
         });

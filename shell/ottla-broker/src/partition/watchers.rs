@@ -55,11 +55,11 @@ impl Waiter {
 
 /// How far a fetch may read. Kafka's enum has the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sight {
+pub(crate) enum FetchIsolation {
     /// A consumer sees committed records.
-    Committed,
+    HighWatermark,
     /// A follower sees all records.
-    All,
+    LogEnd,
 }
 
 /// The fetches that wait for one partition.
@@ -76,7 +76,7 @@ pub(crate) struct PartitionWatchers {
 
 struct PartitionWatch {
     waiter: Arc<Waiter>,
-    sight: Sight,
+    isolation: FetchIsolation,
     /// Value of `appended` up to which the bytes were reported to the waiter.
     reported: u64,
 }
@@ -91,19 +91,19 @@ impl PartitionWatchers {
     pub(crate) fn progressed(&self) {
         let appended = self.appended.load(Ordering::SeqCst);
         self.visible.store(appended, Ordering::SeqCst);
-        self.tell(Sight::Committed, appended);
+        self.tell(FetchIsolation::HighWatermark, appended);
     }
 
     /// Call this when followers may see more records.
     pub(crate) fn extended(&self) {
-        self.tell(Sight::All, self.appended.load(Ordering::SeqCst));
+        self.tell(FetchIsolation::LogEnd, self.appended.load(Ordering::SeqCst));
     }
 
-    fn tell(&self, sight: Sight, appended: u64) {
+    fn tell(&self, isolation: FetchIsolation, appended: u64) {
         if !self.is_watched.load(Ordering::SeqCst) {
             return;
         }
-        for watch in self.waiting.lock().iter_mut().filter(|watch| watch.sight == sight) {
+        for watch in self.waiting.lock().iter_mut().filter(|watch| watch.isolation == isolation) {
             // Progress without counted bytes, for example from a control batch, counts as one byte.
             let bytes = appended.saturating_sub(watch.reported).max(1);
             watch.reported = appended;
@@ -119,13 +119,17 @@ impl PartitionWatchers {
     }
 
     /// Registers a fetch until the result is dropped. Read the log only after this call, or an append in between wakes nobody.
-    pub(crate) fn watch(self: &Arc<Self>, waiter: &Arc<Waiter>, sight: Sight) -> Registration {
-        let reported = match sight {
-            Sight::Committed => self.visible.load(Ordering::SeqCst),
-            Sight::All => self.appended.load(Ordering::SeqCst),
+    pub(crate) fn watch(
+        self: &Arc<Self>,
+        waiter: &Arc<Waiter>,
+        isolation: FetchIsolation,
+    ) -> Registration {
+        let reported = match isolation {
+            FetchIsolation::HighWatermark => self.visible.load(Ordering::SeqCst),
+            FetchIsolation::LogEnd => self.appended.load(Ordering::SeqCst),
         };
         let mut waiting = self.waiting.lock();
-        waiting.push(PartitionWatch { waiter: Arc::clone(waiter), sight, reported });
+        waiting.push(PartitionWatch { waiter: Arc::clone(waiter), isolation, reported });
         self.is_watched.store(true, Ordering::SeqCst);
         Registration { watchers: Arc::clone(self), waiter: Arc::clone(waiter) }
     }

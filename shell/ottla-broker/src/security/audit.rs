@@ -49,7 +49,8 @@ impl AuditSource {
     pub(crate) fn new(
         env: &impl Env,
         principal: &str,
-        (peer, listener): (SocketAddr, &str),
+        peer: SocketAddr,
+        listener: &str,
         client_id: &str,
     ) -> AuditSource {
         let fields = json!({

@@ -127,7 +127,9 @@ impl Keyring {
             return;
         }
         let _alone = self.refreshing.lock().await;
-        let (keyring, env_of_work, layers) = (Arc::clone(self), env.clone(), layers());
+        let keyring = Arc::clone(self);
+        let env_of_work = env.clone();
+        let layers = layers();
         let faults = env.run_blocking(move || keyring.load(&env_of_work, &layers)).await;
         for fault in faults.unwrap_or_default() {
             self.warn(
@@ -245,7 +247,8 @@ impl Keyring {
 
     /// Logs a warning, unless it was logged in the last [`WARNED_FOR`].
     pub(crate) fn warn<E: Env>(&self, env: &E, text: String) {
-        let (mut warned, now) = (self.warned.lock(), env.now());
+        let mut warned = self.warned.lock();
+        let now = env.now();
         warned.retain(|_, at| now < *at + WARNED_FOR);
         if warned.len() < WARNINGS_MAX && !warned.contains_key(&text) {
             tracing::warn!("{text}");
@@ -331,7 +334,8 @@ impl NodeKeys {
 
     /// [`NodeKeys::load_peer`] reports the faults of the login.
     fn load_user<E: Env>(&mut self, env: &E, layers: &Layers, peer: &PeerListener, at: usize) {
-        let login = sources::own_login(layers, peer).ok().filter(|_| peer.protocol.has_login());
+        let login =
+            if peer.protocol.has_login() { sources::own_login(layers, peer).ok() } else { None };
         if login.as_ref() == self.users[at].as_ref().map(|own| &own.login) {
             return;
         }

@@ -113,7 +113,8 @@ impl QuotaLedger {
         limit: f64,
         now: MonoTime,
     ) -> Allowance {
-        let (mut table, now_ms) = (self.table.lock(), now.as_millis());
+        let mut table = self.table.lock();
+        let now_ms = now.as_millis();
         if now_ms.saturating_sub(table.swept_ms) >= self.window.whole_ms() {
             table.swept_ms = now_ms;
             table.meters.retain(|_, meter| match Arc::get_mut(meter).map(Mutex::get_mut) {

@@ -54,7 +54,10 @@ impl<E: Env> LoginRealm<'_, E> {
         let decoy = ScramKeys::decoy(mechanism, &secret, token_id);
         let is_known =
             self.image.is_some_and(|image| image.delegation_tokens.get(token_id).is_some());
-        let Some(secret) = self.config.security.token_secret().filter(|_| is_known) else {
+        if !is_known {
+            return decoy;
+        }
+        let Some(secret) = self.config.security.token_secret() else {
             return decoy;
         };
         let keys =
@@ -232,7 +235,8 @@ impl SaslSession {
                 MechanismKind::Bearer => (chosen, self.bearer(realm, message).await?, Vec::new()),
                 MechanismKind::Scram(mechanism) => {
                     let first = ClientFirst::parse(mechanism, message)?;
-                    let (mut random, is_token) = ([0; NONCE_BYTES], first.is_token);
+                    let mut random = [0; NONCE_BYTES];
+                    let is_token = first.is_token;
                     realm.env.fill_random(&mut random);
                     let known = match is_token {
                         true => realm.token_keys(mechanism, &first.user).await,

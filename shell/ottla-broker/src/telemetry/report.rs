@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::protobuf::{ProtobufValue, each, fields, text};
-use super::subscriptions::{PushTerms, TelemetryClient};
+use super::subscriptions::{ClientSubscription, TelemetryClient};
 use crate::meters::shortened;
 
 /// Limits for the memory of one report, and for the labels that a client gives to one series.
@@ -47,7 +47,7 @@ impl ClientReport {
     pub(crate) fn parse(
         payload: &[u8],
         client: &TelemetryClient<'_>,
-        terms: &PushTerms,
+        terms: &ClientSubscription,
     ) -> Option<Self> {
         let own =
             |name: &&str| Some(((*name).to_owned(), shortened(&client.property(name)?).to_owned()));
@@ -77,7 +77,8 @@ impl ClientReport {
             self.dropped += 1;
             return Some(());
         }
-        let (mut labels, mut value) = (labels.clone(), None);
+        let mut labels = labels.clone();
+        let mut value = None;
         each(point, POINT_ATTRIBUTES, &mut |attribute| add_label(&mut labels, attribute))?;
         fields(point, |number, field| {
             match (number, field) {
@@ -98,7 +99,8 @@ impl ClientReport {
 }
 
 fn add_label(labels: &mut SeriesLabels, attribute: &[u8]) -> Option<()> {
-    let (name, mut value) = (plain_name(text(attribute, NAME)?), String::new());
+    let name = plain_name(text(attribute, NAME)?);
+    let mut value = String::new();
     each(attribute, ATTRIBUTE_VALUE, &mut |any| {
         fields(any, |number, field| {
             match (number, field) {

@@ -96,19 +96,20 @@ fn compile(settings: &BTreeMap<String, String>) -> Option<MetricsSubscription> {
 }
 
 /// What a client must push: the union of the subscriptions that match it.
-pub(crate) struct PushTerms {
+pub(crate) struct ClientSubscription {
     /// The same on every node, so that a client can go on with another broker.
     pub(crate) id: i32,
     pub(crate) prefixes: BTreeSet<String>,
     pub(crate) interval_ms: u32,
 }
 
-impl PushTerms {
+impl ClientSubscription {
     pub(super) fn of(subscriptions: &[MetricsSubscription], client: &TelemetryClient<'_>) -> Self {
         let selects = |(property, pattern): &(String, JavaPattern)| {
             client.property(property).is_some_and(|value| pattern.matches(&value) == Ok(true))
         };
-        let (mut prefixes, mut interval_ms) = (BTreeSet::new(), INTERVAL_MS);
+        let mut prefixes = BTreeSet::new();
+        let mut interval_ms = INTERVAL_MS;
         for subscription in subscriptions.iter().filter(|one| one.selectors.iter().all(selects)) {
             prefixes.extend(subscription.prefixes.iter().cloned());
             interval_ms = interval_ms.min(subscription.interval_ms);

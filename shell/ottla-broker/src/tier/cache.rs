@@ -121,7 +121,8 @@ impl<E: Env> TierCache<E> {
         key: SlotKey,
         begin: impl FnOnce(SlotKey, watch::Sender<()>),
     ) -> Result<CachedValue, TierDelay> {
-        let (now, mut slots) = (self.env.now(), self.slots.lock());
+        let now = self.env.now();
+        let mut slots = self.slots.lock();
         if let Some(found) = slots.get_mut(&key).and_then(|slot| slot.read(now)) {
             return found;
         }
@@ -328,7 +329,8 @@ mod tests {
     #[test]
     fn nobody_waits_for_a_load_whose_task_is_gone() {
         let sim = Sim::new(1);
-        let (cache, key) = (TierCache::new(sim.node("n"), 1), (String::new(), CachedPart::Index));
+        let cache = TierCache::new(sim.node("n"), 1);
+        let key = (String::new(), CachedPart::Index);
         let mut load = None;
         let first = cache.get(key.clone(), |_, waiters| load = Some(waiters));
         assert!(matches!(first, Err(TierDelay::Loading(_))));

@@ -19,7 +19,8 @@ impl<E: Env> NodeTier<E> {
         partition: &PartitionTier,
         object: &TierObject,
     ) -> Result<TierIndex, TierFault> {
-        let (path, at) = (partition.path(object), object.bytes);
+        let path = partition.path(object);
+        let at = object.bytes;
         let mut bytes = self.bucket.get(&path, at..at + INDEX_GUESS_BYTES).await?;
         let size = TierIndex::size(&bytes).map_err(|damage| damaged(&path, &damage.what))?;
         if size > bytes.len() && size <= INDEX_BYTES_MAX {
@@ -34,7 +35,8 @@ impl<E: Env> NodeTier<E> {
         partition: &PartitionTier,
         object: &TierObject,
     ) -> Result<TierFront, TierFault> {
-        let (index, path) = (self.read_index(partition, object).await?, partition.path(object));
+        let index = self.read_index(partition, object).await?;
+        let path = partition.path(object);
         let bytes = self.bucket.get(&path, index.producers.clone()).await?;
         let producers = index.decode_producers(bytes).map_err(|why| damaged(&path, &why.what))?;
         Ok(TierFront { start: 0, epochs: index.epochs, producers })
@@ -43,7 +45,8 @@ impl<E: Env> NodeTier<E> {
     /// Starts a listing of a partition whose catalogue lacks an object that a reader needs. If the object is still missing
     /// afterwards, readers get errors until the next listing is allowed.
     pub(super) fn await_listing(self: &Arc<Self>, partition: &Arc<PartitionTier>) -> TierDelay {
-        let (tier, own) = (Arc::clone(self), Arc::clone(partition));
+        let tier = Arc::clone(self);
+        let own = Arc::clone(partition);
         let load = async move { tier.list(&own, 0).await.map(|()| LoadEnd::Pause(LISTING_PAUSE)) };
         let key = (partition.folder.clone(), CachedPart::Listing);
         self.cached(key, load).err().unwrap_or(TierDelay::Failed)
@@ -55,7 +58,9 @@ impl<E: Env> NodeTier<E> {
         object: &TierObject,
     ) -> Result<Arc<Reserved<TierIndex>>, TierDelay> {
         let key = (partition.path(object), CachedPart::Index);
-        let (tier, partition, object) = (Arc::clone(self), Arc::clone(partition), object.clone());
+        let tier = Arc::clone(self);
+        let partition = Arc::clone(partition);
+        let object = object.clone();
         let slot = key.clone();
         let load = async move {
             let guess = tier.cache.queued(&slot, tier.cache.reserve(INDEX_GUESS_BYTES)).await;
@@ -83,9 +88,12 @@ impl<E: Env> NodeTier<E> {
         memory: Option<OwnedSemaphorePermit>,
         kept_for: Duration,
     ) -> Result<Bytes, TierDelay> {
-        let (path, chunk) = (partition.path(object), chunk.clone());
+        let path = partition.path(object);
+        let chunk = chunk.clone();
         let key = (path.clone(), CachedPart::of(&chunk));
-        let (tier, partition, object) = (Arc::clone(self), Arc::clone(partition), object.clone());
+        let tier = Arc::clone(self);
+        let partition = Arc::clone(partition);
+        let object = object.clone();
         let slot = key.clone();
         let load = async move {
             let bytes = chunk.bytes.end - chunk.bytes.start;
@@ -119,10 +127,12 @@ impl<E: Env> NodeTier<E> {
         self: &Arc<Self>,
         partition: &Arc<PartitionTier>,
         leader_epoch: i32,
-        (last_offset, epoch): (i64, i32),
+        last_offset: i64,
+        epoch: i32,
     ) {
         let key = (partition.folder.clone(), CachedPart::Beginning);
-        let (tier, partition) = (Arc::clone(self), Arc::clone(partition));
+        let tier = Arc::clone(self);
+        let partition = Arc::clone(partition);
         let load = async move {
             tier.list(&partition, 0).await?;
             let found = partition.known.lock().catalogue.ending_with(last_offset, epoch).cloned();

@@ -96,19 +96,19 @@ impl<E: Env> TierOwnership<E> {
 
 impl<E: Env> NodeTier<E> {
     /// Whether the verdict is for the current setting.
-    pub(crate) fn is_judged(&self) -> bool {
+    pub(crate) fn are_claims_checked(&self) -> bool {
         let config = self.bucket.config.get();
         self.ownership.verdict.lock().setting.as_ref() == Some(&config.ottla.tier_generations)
     }
 
     /// Checks the claims in the bucket, unless that was already done. This only reads, so a node needs no write permission to serve
     /// fetches.
-    pub(super) async fn judge_once(&self) -> Result<(), TierFault> {
-        if self.is_judged() {
+    pub(super) async fn check_claims_once(&self) -> Result<(), TierFault> {
+        if self.are_claims_checked() {
             return Ok(());
         }
         let mut records = self.ownership.records.lock().await;
-        if self.is_judged() { Ok(()) } else { self.judge(&mut records).await }
+        if self.are_claims_checked() { Ok(()) } else { self.check_claims(&mut records).await }
     }
 
     /// Writes a new claim, unless the node is refused. Returns the generation in which the node may write.
@@ -119,10 +119,10 @@ impl<E: Env> NodeTier<E> {
         let ownership = &self.ownership;
         let begun_before = ownership.renewals_begun.load(Ordering::Acquire);
         let mut records = ownership.records.lock().await;
-        if records.renewed <= begun_before || !self.is_judged() {
+        if records.renewed <= begun_before || !self.are_claims_checked() {
             let number = ownership.renewals_begun.fetch_add(1, Ordering::AcqRel) + 1;
-            if records.renewed == 0 || ownership.is_refused() || !self.is_judged() {
-                self.judge(&mut records).await?;
+            if records.renewed == 0 || ownership.is_refused() || !self.are_claims_checked() {
+                self.check_claims(&mut records).await?;
             }
             if !ownership.is_refused() {
                 self.write_claim(&mut records).await?;
@@ -155,7 +155,7 @@ impl<E: Env> NodeTier<E> {
         records.issued = Some(issued);
         let path = |claim: &TierClaim| format!("{}/{claim}", self.claims_folder());
         self.bucket.put(&path(&claim), Bytes::new()).await?;
-        self.judge(records).await?;
+        self.check_claims(records).await?;
         let is_needless = |other: &&TierClaim| match ownership.is_refused() {
             // A refused node deletes its new claim, which would otherwise tie with the claim of the rightful owner.
             true => **other == claim,
@@ -169,7 +169,7 @@ impl<E: Env> NodeTier<E> {
         Ok(())
     }
 
-    async fn judge(&self, records: &mut ClaimRecords) -> Result<(), TierFault> {
+    async fn check_claims(&self, records: &mut ClaimRecords) -> Result<(), TierFault> {
         let ownership = &self.ownership;
         if !records.is_read {
             let dir = ownership.directory()?;
@@ -197,8 +197,10 @@ impl<E: Env> NodeTier<E> {
             *refusal == ClaimRefusal::Diverged && verdict.setting.as_ref() == Some(&setting)
         });
         let refusal = diverged.or(terms.judge(&records.listed).err());
-        let known = issued.filter(|_| refusal.is_some()).map(|issued| issued.generations.clone());
-        let generations = known.unwrap_or(generations);
+        let generations = match issued {
+            Some(issued) if refusal.is_some() => issued.generations.clone(),
+            _ => generations,
+        };
         let claimed = records.listed.iter().map(|claim| claim.generation);
         let latest = claimed.chain(generations.iter().copied()).max().unwrap_or(0);
         *verdict = OwnershipVerdict {

@@ -23,7 +23,7 @@ pub(crate) enum TierRead {
 }
 
 /// The result of a cache lookup that starts no download of records.
-pub(crate) struct TierLook {
+pub(crate) struct CacheLookup {
     /// `None` if the next records are not cached, and no download has begun.
     pub(crate) read: Option<Result<TierRead, TierDelay>>,
     /// The size of the chunk with the next records. An estimate until the object's index is there.
@@ -41,10 +41,10 @@ impl<E: Env> NodeTier<E> {
         from: i64,
         options: &ReadOptions,
     ) -> Result<TierRead, TierDelay> {
-        let look = self.look(log, from, options);
-        match look.read {
+        let lookup = self.peek(log, from, options);
+        match lookup.read {
             Some(Ok(TierRead::Records(slices, aborted))) => {
-                if look.is_spent || slices.bytes >= look.chunk_bytes / 16 {
+                if lookup.is_spent || slices.bytes >= lookup.chunk_bytes / 16 {
                     self.load_ahead(
                         log,
                         slices.next_offset,
@@ -66,15 +66,15 @@ impl<E: Env> NodeTier<E> {
     }
 
     /// Like [`NodeTier::read`], but leaves the loads to the caller.
-    pub(crate) fn look(
+    pub(crate) fn peek(
         self: &Arc<Self>,
         log: &PartitionLog<E>,
         from: i64,
         options: &ReadOptions,
-    ) -> TierLook {
-        let mut look = TierLook { read: None, chunk_bytes: 0, is_spent: false };
-        look.read = self.read_cached(log, from, options, &mut look).transpose();
-        look
+    ) -> CacheLookup {
+        let mut lookup = CacheLookup { read: None, chunk_bytes: 0, is_spent: false };
+        lookup.read = self.read_cached(log, from, options, &mut lookup).transpose();
+        lookup
     }
 
     fn read_cached(
@@ -82,16 +82,17 @@ impl<E: Env> NodeTier<E> {
         log: &PartitionLog<E>,
         mut from: i64,
         options: &ReadOptions,
-        look: &mut TierLook,
+        lookup: &mut CacheLookup,
     ) -> Result<Option<TierRead>, TierDelay> {
-        let (partition, log) = (self.of(log.id()), log.tiered().ok_or(TierDelay::Failed)?);
+        let partition = self.of(log.id());
+        let log = log.tiered().ok_or(TierDelay::Failed)?;
         if from < log.earliest {
             return Ok(Some(TierRead::Deleted));
         }
         while from < log.log_start {
             let object = self.holding(&partition, &log, from)?;
             let path = partition.path(&object);
-            look.chunk_bytes =
+            lookup.chunk_bytes =
                 usize::try_from(object.bytes).unwrap_or(usize::MAX).min(CHUNK_BYTES_MAX);
             let index = self.cache.peek(&(path.clone(), CachedPart::Index)).transpose()?;
             let Some(CachedValue::Index(index)) = index else { return Ok(None) };
@@ -100,7 +101,7 @@ impl<E: Env> NodeTier<E> {
                 continue;
             };
             let listed = &index.value.chunks[number];
-            look.chunk_bytes =
+            lookup.chunk_bytes =
                 usize::try_from(listed.bytes.end - listed.bytes.start).unwrap_or(usize::MAX);
             let key = (path, CachedPart::of(listed));
             let Some(CachedValue::Chunk(chunk)) = self.cache.peek(&key).transpose()? else {
@@ -109,8 +110,8 @@ impl<E: Env> NodeTier<E> {
             let ReadOptions { max_bytes, min_one_batch, upper } = *options;
             let (place, next_offset) =
                 TierChunk::select(&chunk, from..upper, max_bytes, min_one_batch);
-            look.is_spent = place.end == chunk.len();
-            if look.is_spent {
+            lookup.is_spent = place.end == chunk.len();
+            if lookup.is_spent {
                 self.cache.note_spent(&key);
             }
             let mut aborted = Vec::new();
@@ -168,7 +169,10 @@ impl<E: Env> NodeTier<E> {
         let mut left = bytes.min(READ_AHEAD_BYTES) as u64;
         for _ in 0..OBJECTS_AHEAD {
             let object = partition.known.lock().catalogue.holding(&log, from).cloned();
-            let object = object.filter(|_| from < log.log_start)?;
+            if from >= log.log_start {
+                return None;
+            }
+            let object = object?;
             let Ok(index) = self.index(&partition, &object) else {
                 left = left.checked_sub(object.bytes)?;
                 from = object.offsets.end;
@@ -188,10 +192,13 @@ impl<E: Env> NodeTier<E> {
     }
 
     /// Repeats a cache lookup until the downloads that it needs have ended. The caller sets a time limit.
-    pub(crate) async fn patiently<T>(&self, look: impl Fn() -> Result<T, TierDelay>) -> Option<T> {
+    pub(crate) async fn retry_until_loaded<T>(
+        &self,
+        lookup: impl Fn() -> Result<T, TierDelay>,
+    ) -> Option<T> {
         for _ in 0..FAILURES_MAX {
             loop {
-                match look() {
+                match lookup() {
                     Ok(found) => return Some(found),
                     Err(
                         TierDelay::Queued(wait) | TierDelay::Loading(wait) | TierDelay::Slow(wait),

@@ -68,7 +68,8 @@ impl<E: Env> NodeTier<E> {
         let local = self.env.run_blocking(move || own.max_timestamp_offset(upper)).await;
         let local = local.map_err(|_stopped| UNAVAILABLE)?.map_err(|error| error.kafka_code())?;
         let facts = log.tiered().ok_or(UNAVAILABLE)?;
-        let (mut from, mut times) = (facts.earliest, Vec::new());
+        let mut from = facts.earliest;
+        let mut times = Vec::new();
         while from < facts.log_start {
             let object = self.object_at(log, &facts, from).await?;
             times.extend((object.bytes > 0).then_some(object.newest_ms));
@@ -92,7 +93,7 @@ impl<E: Env> NodeTier<E> {
         offset: i64,
     ) -> SearchResult<TierObject> {
         let partition = self.of(log.id());
-        self.patiently(|| self.holding(&partition, facts, offset)).await.ok_or(UNAVAILABLE)
+        self.retry_until_loaded(|| self.holding(&partition, facts, offset)).await.ok_or(UNAVAILABLE)
     }
 
     async fn find_in(
@@ -106,13 +107,14 @@ impl<E: Env> NodeTier<E> {
             return Ok(None);
         }
         let partition = self.of(log.id());
-        let index = self.patiently(|| self.index(&partition, object)).await.ok_or(UNAVAILABLE)?;
+        let index =
+            self.retry_until_loaded(|| self.index(&partition, object)).await.ok_or(UNAVAILABLE)?;
         for chunk in &index.value.chunks {
             if chunk.end_offset <= from || chunk.max_timestamp < timestamp {
                 continue;
             }
             let load = || self.chunk(&partition, object, chunk, None, KEPT_BRIEFLY);
-            let bytes = self.patiently(load).await.ok_or(UNAVAILABLE)?;
+            let bytes = self.retry_until_loaded(load).await.ok_or(UNAVAILABLE)?;
             // Let the chunk be evicted, because a search of many partitions needs the memory for the next ones.
             self.cache.note_spent(&(partition.path(object), CachedPart::of(chunk)));
             let search = move || find_timestamp(&bytes[..], 0, timestamp, from, UNPACKED_BYTES_MAX);

@@ -40,7 +40,8 @@ impl<E: Env> NodeTier<E> {
     pub(crate) async fn upload(
         &self,
         log: &Arc<PartitionLog<E>>,
-        (view, facts): (ReadView, &TieredLog),
+        view: ReadView,
+        facts: &TieredLog,
         due: TierUpload,
     ) -> Result<(), TierFault> {
         let partition = self.of(log.id());
@@ -70,7 +71,8 @@ impl<E: Env> NodeTier<E> {
             producers = self.producers_before(&partition, facts, &object).await?;
         }
         let builder = Some(TierObjectBuilder::new(object.clone(), producers));
-        let (env, rest) = (&self.env, Bytes::new());
+        let env = &self.env;
+        let rest = Bytes::new();
         let mut source = ObjectSource { env, log, facts, view, object: &object, builder, rest };
         self.send(&partition.path(&object), &mut source).await?;
         self.bucket.uploaded_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -90,7 +92,9 @@ impl<E: Env> NodeTier<E> {
         facts: &TieredLog,
         due: &TierUpload,
     ) -> Result<(u64, i64), TierFault> {
-        let (mut rest, mut bytes, mut newest_ms) = (due.offsets.clone(), 0, -1);
+        let mut rest = due.offsets.clone();
+        let mut bytes = 0;
+        let mut newest_ms = -1;
         while let Some((chunk, next)) = read_chunk(&self.env, log, facts, rest.clone()).await? {
             let times = batches(&chunk).map_while(Result::ok).map(|(one, _)| one.max_timestamp);
             newest_ms = times.fold(newest_ms, i64::max);
@@ -110,7 +114,8 @@ impl<E: Env> NodeTier<E> {
         let last = object.offsets.start - 1;
         let before =
             partition.known.lock().catalogue.ending_with(last, facts.epoch_at(last)).cloned();
-        let Some(before) = before.filter(|_| last >= facts.earliest) else {
+        let before = if last >= facts.earliest { before } else { None };
+        let Some(before) = before else {
             return Ok(Producers::new());
         };
         let read = self.read_front(partition, &before).await;
@@ -128,7 +133,8 @@ impl<E: Env> NodeTier<E> {
     }
 
     async fn send(&self, name: &str, source: &mut ObjectSource<'_, E>) -> Result<(), TierFault> {
-        let (bucket, first) = (&self.bucket, source.next_part().await?);
+        let bucket = &self.bucket;
+        let first = source.next_part().await?;
         if first.len() < PART_BYTES {
             bucket.pace_upload(first.len()).await;
             return bucket.put(name, first).await;
@@ -229,7 +235,8 @@ async fn read_chunk<E: Env>(
     }
     let max_bytes = CHUNK_BYTES_MAX.min(facts.config.segment_bytes as usize / 2);
     let options = ReadOptions { max_bytes, min_one_batch: true, upper: offsets.end };
-    let (own, began) = (Arc::clone(log), env.now());
+    let own = Arc::clone(log);
+    let began = env.now();
     let read = env.run_blocking(move || {
         own.read_blocking(offsets.start, &options).map(|read| (read.next_offset, read.into_bytes()))
     });

@@ -84,7 +84,8 @@ async fn add_for_broker<E: Env>(
 ) -> Vec<AddPartitionsToTxnTopicResult> {
     let AddPartitionsToTxnTransaction { transactional_id: id, verify_only, topics, .. } =
         transaction;
-    let (epoch, producer_id) = (transaction.producer_epoch, transaction.producer_id);
+    let epoch = transaction.producer_epoch;
+    let producer_id = transaction.producer_id;
     let producer = TransactionalProducer { id: producer_id, epoch };
     let partitions = by_topic(&topics);
     if !verify_only && !all_known(&node.metadata.image(), &partitions) {

@@ -28,7 +28,7 @@ mod accept_loss;
 
 /// Pause between two checks for files of an earlier move, and the number of checks.
 const FORMER_PAUSE: Duration = Duration::from_millis(2);
-const FORMER_LOOKS: usize = 500;
+const FORMER_CHECKS: usize = 500;
 
 pub(crate) async fn handle<E: Env>(
     node: &Arc<Node<E>>,
@@ -92,7 +92,7 @@ async fn begin<E: Env>(
     }
     // An earlier move may have left the replica's old files in the directory. They are deleted once that move is
     // durable.
-    for _ in 0..FORMER_LOOKS {
+    for _ in 0..FORMER_CHECKS {
         if !node.data_dirs.has_moved_log(&partition.log, directory) {
             break;
         }

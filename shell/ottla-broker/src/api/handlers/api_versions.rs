@@ -58,7 +58,8 @@ fn response<E: Env>(
         return ApiVersionsResponse { error_code: error.code(), ..ApiVersionsResponse::default() };
     }
     if context.version >= 3 {
-        let (name, version) = (&request.client_software_name, &request.client_software_version);
+        let name = &request.client_software_name;
+        let version = &request.client_software_version;
         let connections = &node.meters.connections;
         context
             .traits

@@ -37,7 +37,8 @@ pub(crate) async fn handle<E: Env>(
 }
 
 async fn describe<E: Env>(node: &Arc<Node<E>>, group: Str) -> DescribedGroup {
-    let (image, groups) = (node.metadata.image(), vec![group.clone()]);
+    let image = node.metadata.image();
+    let groups = vec![group.clone()];
     let command = |token| ShardCommand::ConsumerGroupDescribe { token, image, groups };
     let error = match node.coordinators.groups.ask(&group, command).await {
         Ok(GroupReply::ConsumerGroupDescribe(mut groups)) if groups.len() == 1 => {

@@ -22,7 +22,8 @@ pub(crate) async fn handle<E: Env>(
     context: &RequestContext,
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
-    let (image, config) = (node.metadata.image(), node.config.get());
+    let image = node.metadata.image();
+    let config = node.config.get();
     let is_on = config.group.rebalance_protocols.iter().any(|name| name == PROTOCOL);
     if !is_on || image.features.level("group.version") < 1 {
         return failed(ErrorCode::UnsupportedVersion);
@@ -45,7 +46,8 @@ pub(crate) async fn handle<E: Env>(
     let mut random = [0; 16];
     node.env.fill_random(&mut random);
     let new_member_id = Str::from(Uuid::from_random(random).to_string());
-    let (group_id, version) = (request.group_id.clone(), context.version);
+    let group_id = request.group_id.clone();
+    let version = context.version;
     let access = RequestAccess::of(node, context, ApiKey::ConsumerGroupHeartbeat);
     let requester = access.map(|access| Box::new(access.requester));
     let beat = MemberHeartbeat { version, client, new_member_id, times, requester, request };

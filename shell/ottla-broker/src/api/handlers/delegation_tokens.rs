@@ -154,8 +154,9 @@ impl<E: Env> TokenCall<'_, E> {
         if let Err(code) = self.admit() {
             return (code.code(), NO_TIME);
         }
-        let (hmac, config, image) =
-            (TokenHmac::from_bytes(hmac), self.node.config.get(), self.node.metadata.image());
+        let hmac = TokenHmac::from_bytes(hmac);
+        let config = self.node.config.get();
+        let image = self.node.metadata.image();
         // The search computes the HMAC of each token. There is no index of HMACs, so none can outlive its token.
         let search = move || {
             let secret = config.security.token_secret()?;
@@ -174,7 +175,8 @@ impl<E: Env> TokenCall<'_, E> {
         token_id: Option<Str>,
         change: TokenChange,
     ) -> Result<DelegationToken, ErrorCode> {
-        let (requester, wall_ms) = (self.context.principal.text(), self.node.env.wall_ms());
+        let requester = self.context.principal.text();
+        let wall_ms = self.node.env.wall_ms();
         let (key, detail) = match &change {
             TokenChange::Create { owner, .. } => {
                 (ApiKey::CreateDelegationToken, format!("owner {owner}"))

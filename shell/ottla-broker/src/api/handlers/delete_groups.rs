@@ -20,7 +20,8 @@ pub(crate) async fn handle<E: Env>(
     _context: &RequestContext,
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
-    let (mut results, mut named) = (Vec::new(), BTreeSet::new());
+    let mut results = Vec::new();
+    let mut named = BTreeSet::new();
     for group in request.groups_names {
         // A group that is named twice gets one result.
         if named.insert(group.clone()) {
@@ -32,7 +33,8 @@ pub(crate) async fn handle<E: Env>(
 
 async fn delete<E: Env>(node: &Arc<Node<E>>, group: Str) -> DeletableGroupResult {
     if let Some(refusal) = delete_share_state(node, &group).await {
-        let (error_code, error_message) = (refusal.code.code(), refusal.message);
+        let error_code = refusal.code.code();
+        let error_message = refusal.message;
         return DeletableGroupResult {
             group_id: group,
             error_code,

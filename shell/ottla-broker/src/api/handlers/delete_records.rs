@@ -35,7 +35,8 @@ pub(crate) async fn handle<E: Env>(
     let mut response = DeleteRecordsResponse::default();
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deadline = node.env.now() + timeout;
-    let (mut mark, mut replicated) = (Mark::default(), Vec::new());
+    let mut mark = Mark::default();
+    let mut replicated = Vec::new();
     for topic in request.topics {
         let mut result = DeleteRecordsTopicResult { name: topic.name, ..Default::default() };
         for asked in &topic.partitions {
@@ -72,7 +73,8 @@ async fn low_watermark<E: Env>(
     log_start: i64,
     deadline: MonoTime,
 ) -> Result<i64, ErrorCode> {
-    let (mut timer, mut images) = (node.env.sleep_until(deadline), node.metadata.watch_image());
+    let mut timer = node.env.sleep_until(deadline);
+    let mut images = node.metadata.watch_image();
     loop {
         let moved = partition.follower_moved();
         tokio::pin!(moved);

@@ -155,8 +155,8 @@ impl Describer<'_> {
     }
 
     fn entry(&self, key: Resolved) -> DescribeConfigsResourceResult {
-        let synonyms = key.synonyms.into_iter().filter(|_| self.synonyms);
-        let synonyms = synonyms.map(|synonym| DescribeConfigsSynonym {
+        let synonyms = if self.synonyms { key.synonyms } else { Vec::new() };
+        let synonyms = synonyms.into_iter().map(|synonym| DescribeConfigsSynonym {
             name: Str::from(synonym.name),
             value: synonym.value.map(Str::from),
             source: synonym.source.code(),
@@ -172,7 +172,7 @@ impl Describer<'_> {
             synonyms: synonyms.collect(),
             // 0 is Kafka's code for an unknown type.
             config_type: key.def.map_or(0, |def| def.value_type.code()),
-            documentation: documentation.filter(|_| self.documentation),
+            documentation: if self.documentation { documentation } else { None },
             ..Default::default()
         }
     }

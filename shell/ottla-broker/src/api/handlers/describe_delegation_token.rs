@@ -30,17 +30,16 @@ pub(crate) async fn handle<E: Env>(
     if !context.principal.may_handle_tokens() {
         return refused(ErrorCode::DelegationTokenRequestNotAllowed);
     }
-    let (config, image) = (node.config.get(), node.metadata.image());
+    let config = node.config.get();
+    let image = node.metadata.image();
     let Some(secret) = config.security.token_secret() else {
         return refused(ErrorCode::DelegationTokenAuthDisabled);
     };
     let asked: Option<BTreeSet<String>> = request.owners.map(|owners| {
         owners.iter().map(|one| format!("{}:{}", one.principal_type, one.principal_name)).collect()
     });
-    let (client, access) = (
-        context.principal.text(),
-        RequestAccess::of(node, context, ApiKey::DescribeDelegationToken),
-    );
+    let client = context.principal.text();
+    let access = RequestAccess::of(node, context, ApiKey::DescribeDelegationToken);
     let tokens = image.delegation_tokens.iter().filter(|(id, token)| {
         let is_asked = asked
             .as_ref()

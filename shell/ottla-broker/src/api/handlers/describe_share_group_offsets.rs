@@ -44,7 +44,8 @@ pub(crate) async fn handle<E: Env>(
     context: &RequestContext,
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
-    let (mut groups, mut names) = (Vec::new(), RepeatedNames::default());
+    let mut groups = Vec::new();
+    let mut names = RepeatedNames::default();
     let has_given_up = GivenUp::is_asked(&request.unknown_tagged_fields);
     for asked in request.groups {
         let group_id = asked.group_id.clone();
@@ -71,7 +72,8 @@ async fn describe<E: Env>(
     has_lag: bool,
     has_given_up: bool,
 ) -> Result<Vec<TopicStarts>, Refusal> {
-    let (image, group) = (node.metadata.image(), asked.group_id);
+    let image = node.metadata.image();
+    let group = asked.group_id;
     check_feature(&image)?;
     let mut topics = match asked.topics {
         Some(topics) => {

@@ -35,21 +35,24 @@ use crate::api::fetch_response::{self, FetchedPartition};
 use crate::api::named_topic::NamedTopic;
 use crate::api::throttle::RequestThrottle;
 use crate::node::Node;
-use crate::partition::session::{NO_SESSION, SentOffsets, Turn, UnreadablePartitions};
-use crate::partition::watchers::{Registration, Sight, Waiter};
+use crate::partition::session::{FetchContext, NO_SESSION, SentOffsets, UnreadablePartitions};
+use crate::partition::watchers::{FetchIsolation, Registration, Waiter};
 use crate::phase::{NodePhase, PhaseWatch, reached};
 use crate::tier::SLOW_AFTER;
 
+mod checks;
 mod leaders;
 mod left_out;
 mod measure;
+mod params;
 mod pass;
 mod quota;
 mod request;
 mod throttle;
 mod tiered;
 
-use pass::{FetchPass, FetchTerms};
+use params::FetchParams;
+use pass::FetchPass;
 
 /// Type of the files that hold the records.
 type FileOf<E> = <<E as Env>::Disk as Disk>::File;
@@ -68,45 +71,51 @@ pub(crate) async fn serve<E: Env>(
     }
     let now = node.env.now();
     let access = RequestAccess::of(node, context, ApiKey::Fetch);
-    let mut reader = FetchTerms::of(&request, context.version, &node.config.get(), access);
-    if let Some(follower) = reader.follower_with_slow_disk(&request) {
+    let mut params = FetchParams::of(&request, context.version, &node.config.get(), access);
+    if let Some(follower) = params.follower_with_slow_disk(&request) {
         let node_wide = node.partitions.node_wide();
         node_wide.slow_brokers.lock().note_slow_disk(follower, node_wide.now_ms());
     }
     if let Some(throttle) = &mut throttle {
-        quota::limit(throttle, &mut reader);
+        quota::limit(throttle, &mut params);
     }
-    let limits = FetchWait::of(&request, reader.max_bytes, now);
-    let turn = node.sessions.turn(request::session_request(request, context.version), now);
-    let mut turn = match turn {
-        Ok(turn) => turn,
+    let limits = FetchWait::of(&request, params.max_bytes, now);
+    let fetch_context =
+        node.sessions.new_context(request::session_request(request, context.version), now);
+    let mut fetch_context = match fetch_context {
+        Ok(fetch_context) => fetch_context,
         Err(error) => {
             let empty = (Vec::new(), Vec::new());
             return Ok(fetch_response::encode(context, Some(error), NO_SESSION, empty)?);
         }
     };
-    let mut pass = read_until_enough(node, &reader, &limits, &mut turn, phase).await;
-    let is_throttled = is_owed(&pass) && !pass.is_urgent && pass.tier.is_throttled(&pass.fetched);
-    if is_owed(&pass) {
+    let mut pass = read_until_enough(node, &params, &limits, &mut fetch_context, phase).await;
+    let is_throttled =
+        is_waiting_for_tier(&pass) && !pass.is_urgent && pass.tier.is_throttled(&pass.fetched);
+    if is_waiting_for_tier(&pass) {
         tiered::give_up(&mut pass.fetched);
     }
     if is_throttled
         || throttle.is_some_and(|throttle| !quota::admits(throttle, pass.bytes, node.env.now()))
     {
         // The session is not updated, so a later response contains all that this one omits.
-        let session_id = if let Turn::Next(lease) = turn { lease.id() } else { NO_SESSION };
+        let session_id = if let FetchContext::Incremental(lease) = fetch_context {
+            lease.id()
+        } else {
+            NO_SESSION
+        };
         return Ok(fetch_response::encode_throttled(context, session_id)?);
     }
-    let keeps_session = remember_in_session(&mut turn, &pass);
-    let session_id = match turn {
-        Turn::Alone(_) => NO_SESSION,
-        Turn::First(..) if !keeps_session => NO_SESSION,
-        Turn::First(interests, uses_topic_ids) => {
+    let keeps_session = remember_in_session(&mut fetch_context, &pass);
+    let session_id = match fetch_context {
+        FetchContext::Sessionless(_) => NO_SESSION,
+        FetchContext::Full(..) if !keeps_session => NO_SESSION,
+        FetchContext::Full(partitions, uses_topic_ids) => {
             let random = || node.env.random_u64();
-            let is_follower = reader.sight() == Sight::All;
-            node.sessions.create(interests, uses_topic_ids, is_follower, now, random)
+            let is_follower = params.isolation() == FetchIsolation::LogEnd;
+            node.sessions.create(partitions, uses_topic_ids, is_follower, now, random)
         }
-        Turn::Next(lease) => {
+        FetchContext::Incremental(lease) => {
             if !keeps_session {
                 // The client finds out with its next request, as it does after an eviction.
                 node.sessions.close(lease.id());
@@ -114,7 +123,7 @@ pub(crate) async fn serve<E: Env>(
             lease.id()
         }
     };
-    measure::count(node, context, &reader, &pass.fetched);
+    measure::count(node, context, &params, &pass.fetched);
     let leaders = leaders::nodes(node, context, &pass.fetched);
     Ok(fetch_response::encode(context, None, session_id, (pass.fetched, leaders))?)
 }
@@ -146,7 +155,8 @@ async fn metadata_log<E: Env>(
 /// The response to a denied fetch. As in Kafka, the versions with topic names repeat the error in each partition.
 fn denied(request: &FetchRequest, version: i16, error: ErrorCode) -> FetchResponse {
     let error_code = error.code();
-    let topics = request.topics.iter().filter(|_| version < request::BY_ID).map(|topic| {
+    let named = if version < request::BY_ID { &request.topics[..] } else { &[] };
+    let topics = named.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|asked| PartitionData {
             partition_index: asked.partition,
             error_code,
@@ -185,30 +195,34 @@ impl FetchWait {
 /// Reads the partitions. If there are too few bytes, watches all partitions and reads again after new records.
 async fn read_until_enough<E: Env>(
     node: &Arc<Node<E>>,
-    reader: &FetchTerms,
+    params: &FetchParams,
     limits: &FetchWait,
-    turn: &mut Turn,
+    fetch_context: &mut FetchContext,
     phase: &mut PhaseWatch,
 ) -> FetchPass<FileOf<E>> {
-    let pass = pass::read(node, reader, turn).await;
-    let Some(deadline) = limits.deadline.or(is_owed(&pass).then_some(limits.began)) else {
+    let pass = pass::read(node, params, fetch_context).await;
+    let Some(deadline) = limits.deadline.or(is_waiting_for_tier(&pass).then_some(limits.began))
+    else {
         return pass;
     };
-    if is_enough(&pass, limits) || turn.interests().is_empty() {
+    if is_enough(&pass, limits) || fetch_context.partitions().is_empty() {
         return pass;
     }
     drop(pass);
     let waiter = Arc::new(Waiter::default());
-    let _registrations = register(node, turn, &waiter, reader.sight());
-    let _commits = reader.informs_follower.then(|| register(node, turn, &waiter, Sight::Committed));
-    let refilled = left_out::refilled(node, reader, turn.left_out(), limits.began);
+    let _registrations = register(node, fetch_context, &waiter, params.isolation());
+    let _commits = params
+        .informs_follower
+        .then(|| register(node, fetch_context, &waiter, FetchIsolation::HighWatermark));
+    let refilled = left_out::refilled(node, params, fetch_context.left_out(), limits.began);
     let mut refilled = std::pin::pin!(refilled);
     let mut timer = node.env.sleep_until(deadline);
-    let (mut woken_early, mut is_late) = (false, false);
+    let mut woken_early = false;
+    let mut is_late = false;
     loop {
         waiter.reset();
-        let pass = pass::read(node, reader, turn).await;
-        if is_enough(&pass, limits) || is_late && !is_owed(&pass) {
+        let pass = pass::read(node, params, fetch_context).await;
+        if is_enough(&pass, limits) || is_late && !is_waiting_for_tier(&pass) {
             return pass;
         }
         // Bytes are counted when they are appended, but become visible only later. If the fetch was woken before all of them were
@@ -218,17 +232,17 @@ async fn read_until_enough<E: Env>(
             biased;
             () = waiter.arrived(i64::try_from(missing).unwrap_or(i64::MAX)) => woken_early = true,
             () = &mut timer => {
-                if !is_owed(&pass) {
+                if !is_waiting_for_tier(&pass) {
                     return pass;
                 }
                 if is_late {
                     // Read once more: the downloads may have begun to queue for memory or quota, which changes the response.
                     drop(pass);
-                    return pass::read(node, reader, turn).await;
+                    return pass::read(node, params, fetch_context).await;
                 }
                 (timer, is_late) = (node.env.sleep_until(limits.began + SLOW_AFTER), true);
             }
-            () = &mut refilled, if !is_owed(&pass) => return pass,
+            () = &mut refilled, if !is_waiting_for_tier(&pass) => return pass,
             () = unthrottled(node, &pass) => {}
             () = pass.tier.loaded(&node.env) => {}
             () = reached(phase, NodePhase::Draining) => return pass,
@@ -245,48 +259,48 @@ async fn unthrottled<E: Env>(node: &Node<E>, pass: &FetchPass<FileOf<E>>) {
 }
 
 fn is_enough<F>(pass: &FetchPass<F>, limits: &FetchWait) -> bool {
-    pass.bytes >= limits.min_bytes && !is_owed(pass) || pass.is_urgent
+    pass.bytes >= limits.min_bytes && !is_waiting_for_tier(pass) || pass.is_urgent
 }
 
 /// Whether the response would be empty although records for it are being loaded from the tier.
-fn is_owed<F>(pass: &FetchPass<F>) -> bool {
+fn is_waiting_for_tier<F>(pass: &FetchPass<F>) -> bool {
     pass.bytes == 0 && pass.tier.is_loading()
 }
 
 /// Watches all requested partitions that have a replica on this node.
 fn register<E: Env>(
     node: &Node<E>,
-    turn: &mut Turn,
+    fetch_context: &mut FetchContext,
     waiter: &Arc<Waiter>,
-    sight: Sight,
+    isolation: FetchIsolation,
 ) -> Vec<Registration> {
-    let keys = turn.interests().keys();
+    let keys = fetch_context.partitions().keys();
     let found = keys.filter_map(|key| NamedTopic::from(key).partition(node, key.partition).ok());
-    found.map(|partition| partition.watchers().watch(waiter, sight)).collect()
+    found.map(|partition| partition.watchers().watch(waiter, isolation)).collect()
 }
 
 /// Stores in the session which offsets this answer contains, and with which partition the next answer begins. Returns
 /// whether the session is worth keeping.
-fn remember_in_session<F: File>(turn: &mut Turn, pass: &FetchPass<F>) -> bool {
-    if let Turn::Alone(_) = turn {
+fn remember_in_session<F: File>(fetch_context: &mut FetchContext, pass: &FetchPass<F>) -> bool {
+    if let FetchContext::Sessionless(_) = fetch_context {
         return false;
     }
     let mut unreadable = UnreadablePartitions::default();
-    let interests = turn.interests();
+    let partitions = fetch_context.partitions();
     for fetched in &pass.fetched {
-        let (key, interest) = interests.get_index_mut(fetched.place).expect("it was requested");
+        let (key, cached) = partitions.get_index_mut(fetched.place).expect("it was requested");
         if let Some(error) = fetched.error {
             unreadable.count(key, error);
         }
-        interest.sent = sent_offsets(fetched);
+        cached.sent = sent_offsets(fetched);
         if fetched.bytes > 0 {
-            interest.next_offset = fetched.next_offset;
+            cached.next_offset = fetched.next_offset;
         }
     }
-    if let Turn::Next(lease) = turn {
+    if let FetchContext::Incremental(lease) = fetch_context {
         lease.start = pass.next_start;
     }
-    unreadable.allow_session(turn.interests().len())
+    unreadable.allow_session(fetch_context.partitions().len())
 }
 
 /// The offsets of a partition in the answer. `None` after an error, so that the next answer contains them again.

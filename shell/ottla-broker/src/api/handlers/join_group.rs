@@ -24,7 +24,8 @@ pub(crate) async fn handle<E: Env>(
     request: JoinGroupRequest,
 ) -> JoinGroupResponse {
     if let Some(reason) = request.reason.as_ref().filter(|reason| !reason.is_empty()) {
-        let (group, member) = (&*request.group_id, &*request.member_id);
+        let group = &*request.group_id;
+        let member = &*request.member_id;
         tracing::debug!(group, member, reason = &**reason, "member joins the group");
     }
     let client = GroupClient {
@@ -33,7 +34,8 @@ pub(crate) async fn handle<E: Env>(
     };
     let member_suffix = random_uuid(&node.env);
     let version = context.version;
-    let (group_id, member_id) = (request.group_id.clone(), request.member_id.clone());
+    let group_id = request.group_id.clone();
+    let member_id = request.member_id.clone();
     let image = node.metadata.image();
     let asked = node.coordinators.groups.ask(&group_id, |token| ShardCommand::JoinGroup {
         token,

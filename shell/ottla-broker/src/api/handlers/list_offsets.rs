@@ -124,20 +124,22 @@ struct TierSearch<E: Env> {
 
 impl<E: Env> TierSearch<E> {
     async fn run(&self, env: &E) -> Result<TimestampedOffset, ErrorCode> {
-        let (partition, failed) = (&self.partition, ErrorCode::KafkaStorageError);
+        let partition = &self.partition;
+        let failed = ErrorCode::KafkaStorageError;
         if !matches!(self.timestamp, LATEST_TIERED | EARLIEST_PENDING_UPLOAD) {
             return look_up(env, partition, self.timestamp, self.upper).await;
         }
         let tier = partition.tier().ok_or(failed)?;
         let newest = match self.is_patient {
-            true => tier.patiently(|| tier.newest(&partition.log)).await,
+            true => tier.retry_until_loaded(|| tier.newest(&partition.log)).await,
             false => tier.newest(&partition.log).ok(),
         };
         Ok(match (newest.ok_or(failed)?, self.timestamp) {
             (None, LATEST_TIERED) => NOT_FOUND,
             (None, _) => position(partition, partition.earliest()?),
             (Some(last), LATEST_TIERED) => {
-                let (offset, leader_epoch) = (last.offsets.end - 1, last.epoch);
+                let offset = last.offsets.end - 1;
+                let leader_epoch = last.epoch;
                 TimestampedOffset { offset, timestamp: NONE, leader_epoch }
             }
             (Some(last), _) => position(partition, last.offsets.end),
@@ -182,7 +184,8 @@ async fn find<E: Env>(
     reader: &OffsetReader,
     version: i16,
 ) -> Result<OffsetAnswer<E>, ErrorCode> {
-    let (index, epoch) = (asked.partition_index, asked.current_leader_epoch);
+    let index = asked.partition_index;
+    let epoch = asked.current_leader_epoch;
     let partition = match reader.wants_leader {
         true => led_partition(node, topic, index, epoch)?,
         false => replica_partition(node, topic, index, epoch)?,
@@ -214,7 +217,8 @@ async fn find<E: Env>(
         _ => offsets.has_tiered(),
     };
     if needs_tier {
-        let (timestamp, is_patient) = (asked.timestamp, reader.is_consumer);
+        let timestamp = asked.timestamp;
+        let is_patient = reader.is_consumer;
         return Ok(OffsetAnswer::InTier(TierSearch { partition, timestamp, upper, is_patient }));
     }
     Ok(OffsetAnswer::Known(match asked.timestamp {
@@ -250,7 +254,8 @@ async fn look_up<E: Env>(
 
 /// The leader epoch of the record at `offset`: the lowest epoch that ends after it.
 fn epoch_of<E: Env>(partition: &HostedPartition<E>, offset: i64) -> Option<i32> {
-    let (mut low, mut high) = (0, partition.leader_epoch());
+    let mut low = 0;
+    let mut high = partition.leader_epoch();
     while low < high {
         let middle = low + (high - low) / 2;
         match partition.log.end_offset_for_epoch(middle) {

@@ -121,11 +121,11 @@ pub(crate) async fn handle<E: Env>(
 /// Returns the image, after waiting briefly for new leaders if a leader has just died. Clients ask as soon as their connection
 /// breaks, and librdkafka waits up to a second if the response names the dead leader again.
 async fn settled_image<E: Env>(node: &Node<E>) -> Arc<MetadataImage> {
-    let doubts = node.replica.doubts();
+    let unreachable_leaders = node.replica.unreachable_leaders();
     // The number of pauses is limited, because one leader after the other may become unreachable.
     for _ in 0..DOUBT_PAUSES_MAX {
         let image = node.metadata.image();
-        if !doubts.concern(&image, || node.env.now()) {
+        if !unreachable_leaders.concern(&image, || node.env.now()) {
             return image;
         }
         node.env.sleep(DOUBT_PAUSE).await;
@@ -145,7 +145,7 @@ fn answer<E: Env>(
     if is_producer {
         // If one response both changes a partition's leader and omits the old leader's broker, librdkafka forgets the new leader
         // for a second.
-        let dead = node.replica.doubts().just_fenced(image, || node.env.now());
+        let dead = node.replica.unreachable_leaders().just_fenced(image, || node.env.now());
         nodes.extend(dead.into_iter().filter_map(|dead| nodes::address_of(node, context, dead)));
     }
     let brokers = nodes.into_iter().map(|node| MetadataResponseBroker {
@@ -235,7 +235,7 @@ fn unless_denied(
 ) -> MetadataResponseTopic {
     let (Some(access), Some(name)) = (access, &answer.name) else { return answer };
     let Err(error) = access.check(AclResourceType::Topic, name) else { return answer };
-    let name = answer.name.filter(|_| asked.topic_id.is_zero());
+    let name = if asked.topic_id.is_zero() { answer.name } else { None };
     MetadataResponseTopic { is_internal: false, ..missing(error, name, asked.topic_id) }
 }
 
@@ -256,7 +256,8 @@ fn look_up(
 ) -> MetadataResponseTopic {
     let image = client.view.image;
     // The Java client sends an empty name together with the id.
-    let Some(name) = asked.name.as_ref().filter(|_| asked.topic_id.is_zero()) else {
+    let name = if asked.topic_id.is_zero() { asked.name.as_ref() } else { None };
+    let Some(name) = name else {
         return match image.topics.by_id(asked.topic_id) {
             Some(topic) => found(client, topic),
             None => missing(ErrorCode::UnknownTopicId, None, asked.topic_id),
@@ -324,7 +325,8 @@ fn partition(
     if error == ErrorCode::ListenerNotFound && version < LISTENER_ERROR {
         error = ErrorCode::LeaderNotAvailable;
     }
-    let (mut replicas, mut isr) = (partition.replicas.to_vec(), partition.isr.to_vec());
+    let mut replicas = partition.replicas.to_vec();
+    let mut isr = partition.isr.to_vec();
     if version == 0 {
         (replicas, isr) = (view.reachable_among(&replicas), view.reachable_among(&isr));
         let some_are_missing =

@@ -78,8 +78,13 @@ fn split(
         ..Default::default()
     };
     asked.partitions.retain(|partition| exists(partition.partition_index));
-    let known = known.ok().filter(|_| !asked.partitions.is_empty()).map(|topic| {
-        OffsetCommitRequestTopic { name: topic.name.clone(), topic_id: topic.id, ..asked }
+    if asked.partitions.is_empty() {
+        return (answer, None);
+    }
+    let known = known.ok().map(|topic| OffsetCommitRequestTopic {
+        name: topic.name.clone(),
+        topic_id: topic.id,
+        ..asked
     });
     (answer, known)
 }

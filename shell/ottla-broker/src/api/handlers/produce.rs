@@ -36,17 +36,17 @@ use crate::log::{
 };
 use crate::node::Node;
 use crate::partition::commits::Ticket;
-use crate::partition::refused::{ProducerPartition, is_retried};
 use crate::partition::registry::{HostedPartition, HostedTopic};
+use crate::partition::rejected::{ProducerPartition, is_retried};
 
 mod batch;
-mod guarded;
+mod restricted;
 mod leaders;
 mod measure;
 mod transaction;
 mod unacknowledged;
 
-use guarded::RegistryWait;
+use restricted::RegistryWait;
 use transaction::Confirmed;
 use unacknowledged::ReplicaWait;
 pub(crate) use unacknowledged::Unacknowledged;
@@ -74,7 +74,7 @@ pub(crate) enum AppendStep {
 
 /// A Produce request that is being appended, partition by partition.
 pub(crate) struct Append<E: Env> {
-    terms: ProduceTerms,
+    params: ProduceParams,
     /// The whole request, if it has a buffer of its own.
     own_buffer: Option<Bytes>,
     /// `None` unless the producer uses transactions.
@@ -97,7 +97,7 @@ pub(crate) struct Append<E: Env> {
 
 /// Parts of a request that hold for all of its batches.
 #[derive(Clone, Copy)]
-struct ProduceTerms {
+struct ProduceParams {
     acks: i16,
     registry: RegistryWait,
 }
@@ -113,7 +113,7 @@ pub(crate) fn begin<E: Env>(
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let responses = Vec::with_capacity(request.topic_data.len());
     Ok(Append {
-        terms: ProduceTerms { acks: request.acks, registry: RegistryWait::None },
+        params: ProduceParams { acks: request.acks, registry: RegistryWait::None },
         own_buffer,
         transactional_id: request.transactional_id,
         confirmed: None,
@@ -162,7 +162,7 @@ impl<E: Env> Append<E> {
 
     /// Waits until the schema registry has read its topic.
     pub(crate) async fn read_schemas(&mut self, node: &Node<E>) {
-        self.terms.registry = guarded::wait(node.schemas.get(), self.terms.registry).await;
+        self.params.registry = restricted::wait(node.schemas.get(), self.params.registry).await;
     }
 
     /// Appends until all partitions are done or the write-ahead log is full. Afterwards the caller must start the write to the
@@ -182,8 +182,8 @@ impl<E: Env> Append<E> {
                 let batch = ProducedBatch::new(response, &data, self.own_buffer.as_ref());
                 let outcome = match &topic {
                     Ok(topic) => {
-                        let terms = (self.terms, self.confirmed.as_ref());
-                        append(node, topic, &batch, context, terms, now_ms)
+                        let confirmed = self.confirmed.as_ref();
+                        append(node, topic, &batch, context, self.params, confirmed, now_ms)
                     }
                     Err(error) => Err((*error).into()),
                 };
@@ -192,10 +192,10 @@ impl<E: Env> Append<E> {
                     return if needs_schemas { AppendStep::NeedsSchemas } else { AppendStep::Busy };
                 }
                 let error = outcome.as_ref().err().map(|failed| failed.error.kafka_code());
-                if error.map_or_else(|| node.refusals.any(), is_retried) {
+                if error.map_or_else(|| node.rejected_batches.any(), is_retried) {
                     note_outcome(node, &batch, error);
                 }
-                measure::count((node, context, now_ms), topic.as_deref().ok(), &batch, &outcome);
+                measure::count(node, context, now_ms, topic.as_deref().ok(), &batch, &outcome);
                 if let Some(error) = error {
                     self.first_error.get_or_insert(error);
                 }
@@ -227,7 +227,7 @@ impl<E: Env> Append<E> {
         context: &RequestContext,
         notify: &Arc<Notify>,
     ) -> Result<Option<Unacknowledged>, RequestError> {
-        if self.terms.acks == 0 {
+        if self.params.acks == 0 {
             return match self.first_error {
                 Some(error) => Err(RequestError::Unacknowledged(error.name())),
                 None => Ok(None),
@@ -377,19 +377,20 @@ fn append<E: Env>(
     topic: &HostedTopic<E>,
     batch: &ProducedBatch<'_>,
     context: &RequestContext,
-    (terms, confirmed): (ProduceTerms, Option<&Confirmed>),
+    params: ProduceParams,
+    confirmed: Option<&Confirmed>,
     now_ms: i64,
 ) -> Result<AppendOutcome<E>, FailedAppend> {
-    if !matches!(terms.acks, -1..=1) {
+    if !matches!(params.acks, -1..=1) {
         return Err(ErrorCode::InvalidRequiredAcks.into());
     }
     let partition = topic.partition(batch.index).ok_or_else(|| {
         let image = node.metadata.image();
         error_without_replica(image.topics.by_id(topic.id), batch.index)
     })?;
-    let term = partition.term()?;
-    if topic.is_guarded {
-        guarded::check(node, (topic, partition), batch, context, terms.registry)?;
+    let leadership = partition.leadership()?;
+    if topic.is_restricted {
+        restricted::check(node, topic, partition, batch, context, params.registry)?;
     }
     let records = match &batch.header {
         Ok(header) if batch::is_one_batch(batch.records, header, context.version) => {
@@ -408,27 +409,27 @@ fn append<E: Env>(
         }
         false => TransactionRule::Any,
     };
-    let awaits_others = terms.acks == -1 && term.with_others;
+    let awaits_others = params.acks == -1 && leadership.with_others;
     if awaits_others && !partition.has_enough_in_sync() {
         let code = ErrorCode::NotEnoughReplicas;
         let log_start_offset = log_start_beside(partition, code);
         return Err(FailedAppend { log_start_offset, ..FailedAppend::from(code) });
     }
     // Usually no producer has to retry a batch.
-    if node.refusals.any() {
+    if node.rejected_batches.any() {
         check_order(node, partition, batch)?;
     }
     partition.watchers().appending(records.len());
     let options = AppendOptions {
         defer_write: true,
         transaction,
-        ..AppendOptions::client(term.epoch, now_ms)
+        ..AppendOptions::client(leadership.epoch, now_ms)
     };
     let appended = partition.log.append_from(batch.buffer, records, &options).map_err(|error| {
         let log_start_offset = log_start_beside(partition, error.kafka_code());
         FailedAppend { error, log_start_offset, needs_schemas: false }
     })?;
-    Ok((appended, awaits_others.then(|| (Arc::clone(partition), term.epoch))))
+    Ok((appended, awaits_others.then(|| (Arc::clone(partition), leadership.epoch))))
 }
 
 /// Rejects a batch if an earlier batch of its producer was rejected and has not been retried yet. Both get the same
@@ -440,15 +441,15 @@ fn check_order<E: Env>(
 ) -> Result<(), ErrorCode> {
     let Some((producer, header)) = batch.producer() else { return Ok(()) };
     let last = partition.log.last_sequence(header.producer_id, header.producer_epoch);
-    node.refusals.rejection(&producer, header, last, node.env.now()).map_or(Ok(()), Err)
+    node.rejected_batches.rejection(&producer, header, last, node.env.now()).map_or(Ok(()), Err)
 }
 
 /// Remembers a batch that was rejected and that its producer will retry. Forgets it when it is appended.
 fn note_outcome<E: Env>(node: &Node<E>, batch: &ProducedBatch<'_>, error: Option<ErrorCode>) {
     let Some((producer, header)) = batch.producer() else { return };
     match error {
-        Some(code) => node.refusals.note(producer, header, code, node.env.now()),
-        None => node.refusals.appended(&producer, header),
+        Some(code) => node.rejected_batches.note(producer, header, code, node.env.now()),
+        None => node.rejected_batches.appended(&producer, header),
     }
 }
 

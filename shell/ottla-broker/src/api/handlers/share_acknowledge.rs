@@ -56,7 +56,8 @@ async fn answer<E: Env>(
     if turn.is_final {
         node.queues.close(&call.key);
     }
-    let (mut partitions, mut addresses) = (Vec::with_capacity(outcomes.len()), Vec::new());
+    let mut partitions = Vec::with_capacity(outcomes.len());
+    let mut addresses = Vec::new();
     for (id, outcome) in outcomes {
         let (error_code, error_message) = error_of(outcome.wait().await);
         let (leader_id, leader_epoch) =

@@ -29,13 +29,13 @@ use crate::security::quotas::throttle_time;
 
 mod gather;
 
-use gather::{ShareWants, SharedPartitionFetch};
+use gather::{ShareFetchParams, SharedPartitionFetch};
 
 /// Under `consumer_byte_rate`, a response has at most the bytes that the quota allows in this many seconds.
 const ANSWER_SECONDS: f64 = 0.25;
 
 /// The parts of its connection that a request needs.
-pub(crate) struct ShareFetchLine<'a> {
+pub(crate) struct ShareFetchConnection<'a> {
     pub(crate) connection: u64,
     pub(crate) phase: &'a mut PhaseWatch,
     pub(crate) throttle: Option<&'a mut RequestThrottle>,
@@ -45,7 +45,7 @@ pub(crate) async fn handle<E: Env>(
     node: &Node<E>,
     context: &RequestContext,
     request: ShareFetchRequest,
-    line: ShareFetchLine<'_>,
+    line: ShareFetchConnection<'_>,
 ) -> ShareFetchResponse {
     let refused =
         |error: ErrorCode| ShareFetchResponse { error_code: error.code(), ..Default::default() };
@@ -56,11 +56,11 @@ async fn answer<E: Env>(
     node: &Node<E>,
     context: &RequestContext,
     mut request: ShareFetchRequest,
-    ShareFetchLine { connection, phase, throttle }: ShareFetchLine<'_>,
+    ShareFetchConnection { connection, phase, throttle }: ShareFetchConnection<'_>,
 ) -> Result<ShareFetchResponse, ErrorCode> {
     let names = (request.group_id.take(), request.member_id.take());
     let call = ShareCall::begin(node, context, ApiKey::ShareFetch, names)?;
-    let mut wants = ShareWants::of(&request, node)?;
+    let mut wants = ShareFetchParams::of(&request, node)?;
     if let Some(allowance) = throttle.as_ref().and_then(|throttle| throttle.fetch.as_ref()) {
         wants.limit_bytes((allowance.limit * ANSWER_SECONDS).ceil() as usize);
     }
@@ -113,14 +113,16 @@ async fn answer<E: Env>(
 
 /// The partitions that a request names, and its acknowledgements.
 fn split(topics: Vec<FetchTopic>) -> (Vec<SessionPartition>, AcksByPartition) {
-    let (mut named, mut acks) = (Vec::new(), AcksByPartition::new());
+    let mut named = Vec::new();
+    let mut acks = AcksByPartition::new();
     for topic in topics {
         for partition in topic.partitions {
             let id = (topic.topic_id, partition.partition_index);
             named.push(id);
             for batch in partition.acknowledgement_batches {
-                let (first, last, types) =
-                    (batch.first_offset, batch.last_offset, batch.acknowledge_types);
+                let first = batch.first_offset;
+                let last = batch.last_offset;
+                let types = batch.acknowledge_types;
                 acks.entry(id).or_default().push(AckRange { first, last, types });
             }
         }
@@ -166,7 +168,8 @@ fn news<E: Env>(
             topic.meters.bytes_out.add(records.len());
         }
         let (error_code, error_message) = error_of(queue.map(drop));
-        let (records, acquired_records) = (Some(records), acquired);
+        let records = Some(records);
+        let acquired_records = acquired;
         (id, PartitionData { error_code, error_message, records, acquired_records, ..empty(id) })
     };
     fetched.into_iter().map(answer).collect()

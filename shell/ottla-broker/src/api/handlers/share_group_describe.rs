@@ -20,7 +20,8 @@ pub(crate) async fn handle<E: Env>(
     _context: &RequestContext,
     request: ShareGroupDescribeRequest,
 ) -> ShareGroupDescribeResponse {
-    let (mut groups, mut names) = (Vec::new(), RepeatedNames::default());
+    let mut groups = Vec::new();
+    let mut names = RepeatedNames::default();
     for group_id in request.group_ids {
         groups.push(match describe(node, &mut names, &group_id).await {
             Ok(group) if request.include_authorized_operations => {

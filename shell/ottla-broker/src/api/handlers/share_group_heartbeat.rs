@@ -39,7 +39,8 @@ async fn beat<E: Env>(
     context: &RequestContext,
     request: ShareGroupHeartbeatRequest,
 ) -> Result<ShareGroupHeartbeatResponse, Refusal> {
-    let (image, group) = (node.metadata.image(), request.group_id.clone());
+    let image = node.metadata.image();
+    let group = request.group_id.clone();
     check_feature(&image)?;
     if request.member_epoch == 0 {
         node.coordinators.shares.prepare(node.identity.node_id).await?;
@@ -50,8 +51,8 @@ async fn beat<E: Env>(
         heartbeat_interval_ms: own.share_heartbeat_interval_ms,
         assignment_interval_ms: own.share_assignment_interval_ms,
     };
-    let (client_id, client_host) =
-        (Str::copy_from(context.client_id()), Str::from(context.client_host()));
+    let client_id = Str::copy_from(context.client_id());
+    let client_host = Str::from(context.client_host());
     let starts_at_beginning = FromBeginning::is_among(&request.unknown_tagged_fields)
         && !image.configs.group(&group).contains_key("share.auto.offset.reset");
     let command = ShareGroupCommand::Heartbeat(Box::new(ShareBeat {

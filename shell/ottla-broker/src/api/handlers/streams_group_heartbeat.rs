@@ -38,7 +38,8 @@ pub(crate) async fn handle<E: Env>(
     context: &RequestContext,
     request: StreamsGroupHeartbeatRequest,
 ) -> StreamsGroupHeartbeatResponse {
-    let (image, config) = (node.metadata.image(), node.config.get());
+    let image = node.metadata.image();
+    let config = node.config.get();
     if !streams::is_on(&config, &image) {
         return failed(ErrorCode::UnsupportedVersion);
     }
@@ -56,7 +57,8 @@ pub(crate) async fn handle<E: Env>(
         client_id: Str::copy_from(context.client_id()),
         client_host: Str::from(context.client_host()),
     };
-    let (group_id, version) = (request.group_id.clone(), context.version);
+    let group_id = request.group_id.clone();
+    let version = context.version;
     let beat = StreamsHeartbeat { version, client, options, request };
     let command = StreamsCommand::Heartbeat(Box::new(beat));
     let command = |token| ShardCommand::Streams { token, image, command };
@@ -81,7 +83,8 @@ async fn may_join<E: Env>(node: &Node<E>, group_id: &Str) -> bool {
     if groups.all_serve::<StreamsGroupHeartbeatRequest>(node.identity.node_id).await {
         return true;
     }
-    let (image, command) = (node.metadata.image(), StreamsCommand::Describe(group_id.clone()));
+    let image = node.metadata.image();
+    let command = StreamsCommand::Describe(group_id.clone());
     let described = groups.ask(group_id, |token| ShardCommand::Streams { token, image, command });
     matches!(
         described.await,
@@ -108,7 +111,8 @@ async fn create<E: Env>(
     context: &RequestContext,
     topics: Vec<CreatableTopic>,
 ) -> Option<CreateTopicsResponse> {
-    let (key, version) = (ApiKey::CreateTopics, CREATE_TOPICS_VERSION);
+    let key = ApiKey::CreateTopics;
+    let version = CREATE_TOPICS_VERSION;
     let Route::Controller(call) = table::row::<E>(key, false)?.route else { return None };
     let timeout_ms = CREATION_MAX.as_millis() as i32;
     let mut request = Encoder::new();

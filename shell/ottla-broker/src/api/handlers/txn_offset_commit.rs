@@ -127,7 +127,7 @@ async fn commit<E: Env>(
         _ => Participation::Added,
     };
     let id = &request.transactional_id;
-    let rule = confirm(node, &live, (id, producer), index, participation).await?;
+    let rule = confirm(node, &live, id, producer, index, participation).await?;
     let request = OffsetCommitRequest {
         group_id,
         generation_id_or_member_epoch: request.generation_id_or_member_epoch,
@@ -158,7 +158,8 @@ async fn commit<E: Env>(
 async fn confirm<E: Env>(
     node: &Node<E>,
     live: &LiveShard<E, GroupShard>,
-    (id, producer): (&Str, TransactionalProducer),
+    id: &Str,
+    producer: TransactionalProducer,
     index: i32,
     participation: Participation,
 ) -> Result<TransactionRule, ErrorCode> {

@@ -125,7 +125,8 @@ impl<E: Env> BalancerDriver<E> {
         broker: i32,
         path: &Str,
     ) -> Result<ErrorCode, String> {
-        let (name, partitions) = (one.topic.clone(), vec![one.partition]);
+        let name = one.topic.clone();
+        let partitions = vec![one.partition];
         let topics = vec![AlterReplicaLogDirTopic { name, partitions, ..Default::default() }];
         let dirs = vec![AlterReplicaLogDir { path: path.clone(), topics, ..Default::default() }];
         let request = AlterReplicaLogDirsRequest { dirs, ..Default::default() };

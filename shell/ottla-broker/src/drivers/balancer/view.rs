@@ -44,7 +44,8 @@ pub(super) fn of(
 
 fn partitions(topic: &TopicImage) -> Vec<PartitionView> {
     let all = topic.partitions.iter().map(|(index, one)| {
-        let (adding, removing) = (&one.adding_replicas, &one.removing_replicas);
+        let adding = &one.adding_replicas;
+        let removing = &one.removing_replicas;
         PartitionView::new(*index, &one.replicas, &one.isr, adding, removing)
     });
     all.collect()

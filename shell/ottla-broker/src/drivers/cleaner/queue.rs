@@ -67,7 +67,7 @@ impl CleaningQueue {
     }
 
     /// The time at which the next log must be checked.
-    pub(super) fn next_look_ms(&self) -> Option<i64> {
+    pub(super) fn next_check_ms(&self) -> Option<i64> {
         self.later.first().map(|(at_ms, _)| *at_ms)
     }
 
@@ -96,9 +96,9 @@ mod tests {
         queue.put(log(2), CleaningNeed::Now(0.8));
         queue.give_up(log(4));
         queue.put(log(4), CleaningNeed::Now(1.0));
-        assert_eq!((queue.take_due(49), queue.next_look_ms()), (None, Some(50)));
+        assert_eq!((queue.take_due(49), queue.next_check_ms()), (None, Some(50)));
         assert_eq!(queue.take_due(50), Some(log(1)));
-        assert_eq!(queue.next_look_ms(), None);
+        assert_eq!(queue.next_check_ms(), None);
         let ready: Vec<_> = std::iter::from_fn(|| queue.take_ready()).collect();
         assert_eq!(ready, [log(3), log(2)]);
     }

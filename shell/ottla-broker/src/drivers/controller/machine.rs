@@ -73,7 +73,8 @@ impl<E: Env> ControllerDriver<E> {
         // The quorum appends records of its own between those of the controller.
         let place = self.raft.next_offset();
         machine.controller.skip_to(place);
-        let (now_ms, cause) = (self.now_ms(), Cause::of(&command));
+        let now_ms = self.now_ms();
+        let cause = Cause::of(&command);
         let ControllerDecision { records, reply } =
             machine.controller.handle(&mut machine.soft, now_ms, command);
         let epoch = machine.epoch;

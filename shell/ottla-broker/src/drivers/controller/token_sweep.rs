@@ -14,7 +14,8 @@ const INTERVAL_MAX: Duration = Duration::from_hours(365 * 24);
 impl<E: Env> ControllerDriver<E> {
     /// Starts the task, if delegation tokens are on.
     pub(super) fn start_token_sweep(self: &Arc<Self>) -> Option<Task> {
-        let (driver, config) = (Arc::clone(self), self.config.get());
+        let driver = Arc::clone(self);
+        let config = self.config.get();
         config.security.token_secret()?;
         let interval =
             Duration::from_millis(config.security.token_expiry_check_interval_ms.unsigned_abs());

@@ -43,7 +43,7 @@ pub(super) struct LedPartition<E: Env> {
 }
 
 /// Handles that every shard of a coordinator has.
-pub(super) struct ShardWorld<E: Env, M: CoordinatorMachine> {
+pub(super) struct ShardHandles<E: Env, M: CoordinatorMachine> {
     pub(super) env: E,
     pub(super) data_dirs: DataDirs<E>,
     pub(super) effects: mpsc::UnboundedSender<CommittedEffect<E, M>>,
@@ -60,7 +60,7 @@ pub(crate) struct CommittedEffect<E: Env, M: CoordinatorMachine> {
 /// A loaded shard in one leader epoch of its partition.
 pub(crate) struct LiveShard<E: Env, M: CoordinatorMachine> {
     led: LedPartition<E>,
-    world: ShardWorld<E, M>,
+    world: ShardHandles<E, M>,
     /// Held across an await only while the log has no space: then the whole shard has to wait.
     state: Arc<Mutex<ShardState<M>>>,
     /// The next deadline of the shard's timers, readable without the lock.
@@ -96,7 +96,7 @@ struct StepReplies<M: CoordinatorMachine> {
 impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
     /// Creates a shard that was loaded up to `log_end`.
     pub(super) fn new(
-        world: ShardWorld<E, M>,
+        world: ShardHandles<E, M>,
         led: LedPartition<E>,
         machine: M,
         log_end: i64,
@@ -283,7 +283,7 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         cause: DecisionCause,
         mut decision: DecisionOf<M>,
     ) {
-        let ShardWorld { env, data_dirs, .. } = &self.world;
+        let ShardHandles { env, data_dirs, .. } = &self.world;
         loop {
             // The notification may have come before this task began to wait, so retry after a timeout too.
             let _noticed_or_not = env.timeout(SPACE_PAUSE, data_dirs.wait_for_space()).await;
@@ -427,7 +427,7 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
 
     /// Writes the appended records to the disk, and sends the replies once the records that they depend on are committed.
     async fn finish(self: &Arc<Self>, replies: StepReplies<M>) {
-        let ShardWorld { env, data_dirs, effects, .. } = &self.world;
+        let ShardHandles { env, data_dirs, effects, .. } = &self.world;
         // The write takes everything that was appended meanwhile, on this and other shards.
         data_dirs.commit().await;
         if replies.answers.is_empty() && replies.effects.is_empty() {

@@ -13,8 +13,8 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::records::control::ControlRecord;
 use ottla_protocol::records::{self, BatchError, BatchHeader};
 
-use super::live_shard::{LedPartition, LiveShard, ShardWorld};
-use crate::drivers::patient_read;
+use super::live_shard::{LedPartition, LiveShard, ShardHandles};
+use crate::drivers::retrying_read;
 use crate::log::{ReadError, ReadOptions, Slices};
 
 /// Bytes to read at a time. A larger batch is read alone.
@@ -78,7 +78,7 @@ impl std::error::Error for LoadError {}
 /// committed yet. They will be, because a leader never truncates its own log. Failed reads are retried while `is_needed` returns
 /// true. With `skips_damage`, damaged batches are skipped.
 pub(super) async fn load<E: Env, M: CoordinatorMachine>(
-    world: ShardWorld<E, M>,
+    world: ShardHandles<E, M>,
     led: LedPartition<E>,
     settings: M::Settings,
     skips_damage: bool,
@@ -98,7 +98,7 @@ pub(super) async fn load<E: Env, M: CoordinatorMachine>(
     while next < offsets.log_end {
         let options =
             ReadOptions { max_bytes: CHUNK_BYTES, min_one_batch: true, upper: offsets.log_end };
-        let read = patient_read::read(&world.env, log, next, &options, &is_needed).await;
+        let read = retrying_read::read(&world.env, log, next, &options, &is_needed).await;
         if skips_damage && let Err(ReadError::Corrupt { .. }) = read {
             let own = Arc::clone(log);
             if let Ok(Ok((damaged, markers))) =

@@ -51,7 +51,8 @@ where
     F: Future<Output = Result<T, ErrorCode>> + Send,
 {
     let mut images = driver.metadata.watch_image();
-    let (mut stopped, began) = (driver.stopped.subscribe(), driver.env.now());
+    let mut stopped = driver.stopped.subscribe();
+    let began = driver.env.now();
     loop {
         images.mark_unchanged();
         let found = driver.env.timeout(deadline - driver.env.now(), attempt()).await;
@@ -101,8 +102,10 @@ async fn find_shard<E: Env, K: CoordinatedTopic>(
         driver.shard_at(index).await.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
         return Ok(own_id);
     }
-    let shard = ((topic.id, index), partition.leader_epoch);
-    let (peers, leader) = (&driver.peers, partition.leader);
-    let serves = driver.elsewhere.serves::<E, K>(peers, leader, shard, key).await;
+    let place = (topic.id, index);
+    let epoch = partition.leader_epoch;
+    let peers = &driver.peers;
+    let leader = partition.leader;
+    let serves = driver.remote_shards.serves::<E, K>(peers, leader, place, epoch, key).await;
     if serves { Ok(leader) } else { Err(ErrorCode::CoordinatorNotAvailable) }
 }

@@ -10,7 +10,7 @@ use ottla_protocol::ErrorCode;
 use tokio::sync::watch;
 
 use super::committed::led_in;
-use super::live_shard::{LedPartition, LiveShard, ShardWorld};
+use super::live_shard::{LedPartition, LiveShard, ShardHandles};
 use super::{CoordinatedTopic, CoordinatorDriver, LOAD_WAIT, LiveShardOf, load};
 use crate::partition::registry::HostedPartition;
 use crate::partition::replica_context::PartitionKey;
@@ -106,12 +106,14 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
             return Err(ErrorCode::NotCoordinator);
         }
         let partition = Arc::clone(partition);
-        let (awaited_until, loaded) = (self.env.now() + LOAD_WAIT, watch::Sender::new(None));
+        let awaited_until = self.env.now() + LOAD_WAIT;
+        let loaded = watch::Sender::new(None);
         let slot = Arc::new(ShardSlot { epoch, awaited_until, partition, loaded });
         if let Some(old) = shards.insert(key, Arc::clone(&slot)) {
             self.unload(&old);
         }
-        let (driver, loading) = (Arc::clone(self), Arc::clone(&slot));
+        let driver = Arc::clone(self);
+        let loading = Arc::clone(&slot);
         self.env.spawn("coordinator load", async move { driver.load(key, &loading).await });
         Ok(slot)
     }
@@ -183,7 +185,8 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
     ) -> Option<LoadedShard<E, K::Machine>> {
         let config = self.config.get();
         let settings = K::settings(&config, &self.metadata.image());
-        let (partition, epoch) = (Arc::clone(&slot.partition), slot.epoch);
+        let partition = Arc::clone(&slot.partition);
+        let epoch = slot.epoch;
         let index = partition.index();
         if let Some(safe) = K::safe_settings(&partition.log.config())
             && self.topic_warning.is_over(&self.env)
@@ -195,9 +198,10 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
                 K::SUBJECT
             );
         }
-        let (commit_limit, compression) = (K::commit_limit(&config), K::compression(&config));
+        let commit_limit = K::commit_limit(&config);
+        let compression = K::compression(&config);
         let led = LedPartition { partition, epoch, commit_limit, compression };
-        let world = ShardWorld {
+        let world = ShardHandles {
             env: self.env.clone(),
             data_dirs: self.data_dirs.clone(),
             effects: self.effects.clone(),

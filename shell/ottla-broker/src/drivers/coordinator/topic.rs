@@ -36,7 +36,8 @@ fn warn_of_missing_topic<E: Env, K: CoordinatedTopic>(
     if !driver.topic_warning.is_over(&driver.env) {
         return;
     }
-    let (error, message) = (refusal.code.name(), refusal.message.as_deref().unwrap_or_default());
+    let error = refusal.code.name();
+    let message = refusal.message.as_deref().unwrap_or_default();
     tracing::warn!(
         error,
         message,

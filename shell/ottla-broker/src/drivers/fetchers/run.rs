@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_env::Env;
 use tokio::sync::watch;
 
-use super::line::LeaderConnection;
+use super::connection::LeaderConnection;
 use super::members::{FetchSchedule, Members};
 use super::{FetcherKey, Fetchers};
 
@@ -20,10 +20,11 @@ pub(super) async fn run<E: Env>(
     members: Arc<Members<E>>,
 ) {
     let leader = key.leader;
-    let mut line = LeaderConnection::closed();
+    let mut connection = LeaderConnection::closed();
     let mut changes = members.watch();
     let meter = fetchers.meters.new_fetcher();
-    let (mut is_answering, mut changes_seen) = (false, None);
+    let mut is_answering = false;
+    let mut changes_seen = None;
     loop {
         // Changes from here on cause another round.
         let changes_now = Some(*changes.borrow_and_update());
@@ -34,7 +35,7 @@ pub(super) async fn run<E: Env>(
         let plan = members.plan(now_ms, |partition| fetchers.throttled_for(partition));
         if plan.due.is_empty() {
             if plan.next_ms.is_none() {
-                line.trouble.forget();
+                connection.problems.forget();
                 meter.rest();
             }
             pause(&fetchers, &mut changes, &plan, now_ms).await;
@@ -42,30 +43,31 @@ pub(super) async fn run<E: Env>(
         }
         let outcome = tokio::select! {
             biased;
-            outcome = line.fetch(&fetchers, leader, &plan) => Some(outcome),
+            outcome = connection.fetch(&fetchers, leader, &plan) => Some(outcome),
             // The leader may hold this fetch for long and serves one at a time. Close the connection, so that the new
             // partition does not wait.
             _ = changes.changed() => None,
         };
         match outcome {
-            None => line.close(),
+            None => connection.close(),
             Some(Ok(received)) => {
-                line.trouble.answer(leader);
+                connection.problems.answer(leader);
                 if !std::mem::replace(&mut is_answering, true) {
-                    fetchers.doubts.end(leader);
+                    fetchers.unreachable_leaders.end(leader);
                 }
                 let lag =
-                    super::absorb::absorb(&fetchers, leader, &mut line, &plan, received).await;
+                    super::response::apply(&fetchers, leader, &mut connection, &plan, received)
+                        .await;
                 meter.fetched(lag);
             }
             Some(Err(error)) => {
                 if std::mem::take(&mut is_answering) {
                     let image = Arc::clone(&fetchers.image.lock());
-                    fetchers.doubts.begin(leader, &image, fetchers.env.now());
+                    fetchers.unreachable_leaders.begin(leader, &image, fetchers.env.now());
                 }
-                line.close();
+                connection.close();
                 let now_ms = fetchers.node_wide.now_ms();
-                line.trouble.no_answer(leader, &error, now_ms);
+                connection.problems.no_answer(leader, &error, now_ms);
                 for due in plan.due.values() {
                     due.partition.unreachable(due.point.leader_epoch, now_ms);
                 }

@@ -36,7 +36,7 @@ struct AskedPartition {
 
 /// Values that are the same for all partitions in a request.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct FetcherTerms {
+pub(super) struct FetcherParams {
     pub(super) version: i16,
     pub(super) partition_max_bytes: i32,
 }
@@ -59,7 +59,7 @@ impl FollowerSession {
         &mut self,
         request: &mut FetchRequest,
         due: &BTreeMap<PartitionKey, DueFetch<E>>,
-        terms: &FetcherTerms,
+        params: &FetcherParams,
     ) {
         (request.session_id, request.session_epoch) = (self.id, self.epoch);
         if self.id == NONE {
@@ -69,7 +69,7 @@ impl FollowerSession {
             self.requested.keys().filter(|key| !due.contains_key(key)).copied().collect();
         for key in removed {
             let (name, _) = self.requested.remove(&key).expect("the key was just found");
-            forget(request, key, name, terms);
+            forget(request, key, name, params);
         }
         for (key, one) in self.in_turn(due) {
             let requested = AskedPartition {
@@ -78,7 +78,7 @@ impl FollowerSession {
                 last_fetched_epoch: one.point.last_fetched_epoch,
                 log_start: one.partition.log.offsets().earliest,
                 gaps: one.partition.own_gaps(),
-                max_bytes: terms.partition_max_bytes,
+                max_bytes: params.partition_max_bytes,
                 directory: one.partition.log.directory_id(),
             };
             let known = self.requested.get(key).is_some_and(|(_, known)| *known == requested);
@@ -86,7 +86,7 @@ impl FollowerSession {
                 continue;
             }
             let name = one.partition.topic().clone();
-            name_partition(request, *key, &name, &requested, terms);
+            name_partition(request, *key, &name, &requested, params);
             self.requested.insert(*key, (name, requested));
         }
     }
@@ -125,22 +125,22 @@ fn name_partition(
     (topic_id, index): PartitionKey,
     name: &Str,
     requested: &AskedPartition,
-    terms: &FetcherTerms,
+    params: &FetcherParams,
 ) {
-    let by_id = terms.version >= BY_ID;
-    let gaps = requested.gaps.filter(|_| terms.version >= WITH_LAST_EPOCH);
+    let by_id = params.version >= BY_ID;
+    let gaps = if params.version >= WITH_LAST_EPOCH { requested.gaps } else { None };
     let partition = FetchPartition {
         unknown_tagged_fields: Vec::from_iter(gaps.map(gap_field::of_follower)),
         partition: index,
         current_leader_epoch: requested.leader_epoch,
         fetch_offset: requested.offset,
-        last_fetched_epoch: match terms.version {
+        last_fetched_epoch: match params.version {
             WITH_LAST_EPOCH.. => requested.last_fetched_epoch,
             _ => -1,
         },
         log_start_offset: requested.log_start,
         partition_max_bytes: requested.max_bytes,
-        replica_directory_id: match terms.version {
+        replica_directory_id: match params.version {
             WITH_DIRECTORY.. => requested.directory,
             _ => Uuid::ZERO,
         },
@@ -165,9 +165,9 @@ fn forget(
     request: &mut FetchRequest,
     (topic_id, index): PartitionKey,
     name: Str,
-    terms: &FetcherTerms,
+    params: &FetcherParams,
 ) {
-    let by_id = terms.version >= BY_ID;
+    let by_id = params.version >= BY_ID;
     request.forgotten_topics_data.push(ForgottenTopic {
         topic: if by_id { Str::default() } else { name },
         topic_id: if by_id { topic_id } else { Uuid::ZERO },
@@ -182,8 +182,8 @@ mod tests {
 
     #[test]
     fn each_partition_comes_first_in_turn_without_a_session() {
-        let (mut session, due) =
-            (FollowerSession::default(), BTreeMap::from([(0, ()), (1, ()), (2, ())]));
+        let mut session = FollowerSession::default();
+        let due = BTreeMap::from([(0, ()), (1, ()), (2, ())]);
         for expected in [[0, 1, 2], [1, 2, 0], [2, 0, 1], [0, 1, 2]] {
             let order: Vec<i32> = session.in_turn(&due).map(|(key, ())| *key).collect();
             assert_eq!(order, expected);

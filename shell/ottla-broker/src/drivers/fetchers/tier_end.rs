@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ottla_env::Env;
 
 use super::Fetchers;
-use super::line::{EARLIEST, LATEST_TIERED, LeaderConnection};
+use super::connection::{EARLIEST, LATEST_TIERED, LeaderConnection};
 use super::members::DueFetch;
 use crate::log::{LogError, LogGap, TierFront};
 
@@ -17,20 +17,21 @@ use crate::log::{LogError, LogGap, TierFront};
 pub(super) async fn begin_at_tier_end<E: Env>(
     fetchers: &Fetchers<E>,
     leader: i32,
-    line: &mut LeaderConnection<E>,
+    connection: &mut LeaderConnection<E>,
     due: &DueFetch<E>,
     gaps: &[LogGap],
 ) -> Option<u64> {
-    let (partition, epoch) = (&due.partition, due.point.leader_epoch);
-    let outcome = attempt(fetchers, leader, line, due, gaps).await;
+    let partition = &due.partition;
+    let epoch = due.point.leader_epoch;
+    let outcome = attempt(fetchers, leader, connection, due, gaps).await;
     let now_ms = fetchers.node_wide.now_ms();
     match outcome {
         Ok(Some(_)) => partition.done(epoch, now_ms),
-        Ok(None) => partition.cut_failed(epoch, now_ms),
+        Ok(None) => partition.log_change_failed(epoch, now_ms),
         Err(ref why) => {
             let problem = "cannot begin this replica at the end of the tier";
-            line.trouble.partition_failed(partition.log.id(), problem, why, now_ms);
-            partition.cut_failed(epoch, now_ms);
+            connection.problems.partition_failed(partition.log.id(), problem, why, now_ms);
+            partition.log_change_failed(epoch, now_ms);
         }
     }
     outcome.ok().flatten()
@@ -39,11 +40,12 @@ pub(super) async fn begin_at_tier_end<E: Env>(
 async fn attempt<E: Env>(
     fetchers: &Fetchers<E>,
     leader: i32,
-    line: &mut LeaderConnection<E>,
+    connection: &mut LeaderConnection<E>,
     due: &DueFetch<E>,
     gaps: &[LogGap],
 ) -> Result<Option<u64>, String> {
-    let (partition, epoch) = (&due.partition, due.point.leader_epoch);
+    let partition = &due.partition;
+    let epoch = due.point.leader_epoch;
     let Some(tier) = fetchers.node_wide.tier.get() else {
         let is_starting = fetchers.config.get().ottla.tier_url.is_some();
         return if is_starting { Ok(None) } else { Err("this node has no ottla.tier.url".into()) };
@@ -51,19 +53,20 @@ async fn attempt<E: Env>(
     let objects = tier.of(partition.log.id());
     let loaded = objects.take_beginning(epoch).filter(|(at, _)| *at > due.point.offset);
     let position = if loaded.is_some() { EARLIEST } else { LATEST_TIERED };
-    let asked = line.offset(fetchers, leader, partition, epoch, position).await;
+    let asked = connection.offset(fetchers, leader, partition, epoch, position).await;
     let (offset, offset_epoch) = asked.map_err(|error| error.to_string())?;
     let Some((at, front)) = loaded else {
         if offset < due.point.offset {
             return Err("the leader lacks the files of these records, and so does the tier".into());
         }
-        tier.load_beginning(&objects, epoch, (offset, offset_epoch));
+        tier.load_beginning(&objects, epoch, offset, offset_epoch);
         return Ok(None);
     };
     if offset >= at {
         return Ok(None);
     }
-    let (log, gaps) = (Arc::clone(&partition.log), gaps.to_vec());
+    let log = Arc::clone(&partition.log);
+    let gaps = gaps.to_vec();
     let restarted = fetchers.env.run_blocking(move || {
         // Save this replica's records within the leader's gaps, because they may be the only copy.
         for gap in gaps.iter().filter(|gap| gap.offsets.start < at) {

@@ -36,16 +36,16 @@ pub(super) struct IsrChanges {
     left: BTreeMap<(i32, LeaveReason), (usize, i64)>,
     joined: BTreeMap<i32, usize>,
     /// The number of partitions whose leadership this node has transferred, by new leader.
-    handed_over: BTreeMap<i32, usize>,
+    transferred: BTreeMap<i32, usize>,
 }
 
 impl IsrChanges {
     pub(super) fn is_empty(&self) -> bool {
-        self.left.is_empty() && self.joined.is_empty() && self.handed_over.is_empty()
+        self.left.is_empty() && self.joined.is_empty() && self.transferred.is_empty()
     }
 
-    pub(super) fn add_hand_over(&mut self, successor: i32) {
-        *self.handed_over.entry(successor).or_default() += 1;
+    pub(super) fn add_leadership_transfer(&mut self, successor: i32) {
+        *self.transferred.entry(successor).or_default() += 1;
     }
 
     /// Adds a change that the controller made. `requested` is the ISR that the leader wanted, and `isr` the new one.
@@ -109,11 +109,11 @@ impl IsrChanges {
                 ),
             )
         });
-        let handed_over = std::mem::take(&mut self.handed_over).into_iter().map(|(id, count)| {
+        let transferred = std::mem::take(&mut self.transferred).into_iter().map(|(id, count)| {
             let partitions = partitions(count);
             (true, format!("broker {id} leads {partitions} in place of this node, whose disk is much slower"))
         });
-        left.chain(joined).chain(handed_over).collect()
+        left.chain(joined).chain(transferred).collect()
     }
 }
 

@@ -17,7 +17,8 @@ impl<E: Env> LifecycleDriver<E> {
         if !self.data_dirs.iter().any(|dir| dir.takes_no_records()) {
             return false;
         }
-        let (image, own) = (self.metadata.image(), self.node.node_id);
+        let image = self.metadata.image();
+        let own = self.node.node_id;
         let is_other_live =
             |id: i32| id != own && image.brokers.get(id).is_some_and(|one| !one.fenced);
         let has_other_live = |isr: &[i32]| isr.iter().any(|id| is_other_live(*id));

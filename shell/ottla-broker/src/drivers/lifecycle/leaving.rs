@@ -48,11 +48,11 @@ impl<E: Env> LifecycleDriver<E> {
 
     /// Completes [`LAST_WORD_MAX`] after all other brokers have begun to stop.
     async fn until_last(&self) {
-        let has_heir = |image: &MetadataImage| {
+        let has_successor = |image: &MetadataImage| {
             image.brokers.iter().any(|broker| broker.id != self.node.node_id && broker.is_active())
         };
         let _stopped =
-            self.metadata.watch_image().wait_for(|image| !has_heir(image)).await.is_err();
+            self.metadata.watch_image().wait_for(|image| !has_successor(image)).await.is_err();
         self.env.sleep(LAST_WORD_MAX).await;
     }
 

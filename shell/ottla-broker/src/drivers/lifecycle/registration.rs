@@ -171,7 +171,10 @@ impl<E: Env> LifecycleDriver<E> {
     fn later_logs(&self, image: &MetadataImage) -> Option<RawTaggedField> {
         let logs = self.data_dirs.partitions().into_iter().filter_map(|log| {
             let id = PartitionId { topic_id: log.id().topic_id, partition: log.id().partition };
-            Some((id, log.leader_epoch()?)).filter(|_| id.topic_id != Uuid::ONE)
+            if id.topic_id == Uuid::ONE {
+                return None;
+            }
+            Some((id, log.leader_epoch()?))
         });
         report_later_logs(image, logs)
     }

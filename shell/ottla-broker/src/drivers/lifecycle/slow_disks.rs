@@ -46,7 +46,8 @@ impl DiskTimes {
             return None;
         }
         let now_us = u64::try_from(taken.as_micros()).unwrap_or(u64::MAX) / count;
-        let (now_ms, usual_us) = (now_us / 1_000, *self.usual_us.get_or_insert(now_us));
+        let now_ms = now_us / 1_000;
+        let usual_us = *self.usual_us.get_or_insert(now_us);
         let is_slower_than_usual = now_ms >= SLOW_MS && now_us / SLOW_TIMES >= usual_us;
         let is_slow = is_slower_than_usual || now_ms >= VERY_SLOW_MS;
         if !is_slow && !self.is_slow {
@@ -101,7 +102,9 @@ mod tests {
 
     /// The changes that are logged if each check finds 100 writes with the given time in milliseconds.
     fn logged_changes(checks: &[u64]) -> Vec<(usize, DiskChange)> {
-        let (mut disk, mut writes, mut time) = (DiskTimes::default(), 0, Duration::ZERO);
+        let mut disk = DiskTimes::default();
+        let mut writes = 0;
+        let mut time = Duration::ZERO;
         let mut logged_changes = Vec::new();
         for (at, ms) in checks.iter().enumerate() {
             writes += 100;

@@ -9,7 +9,7 @@ use ottla_metadata::MetadataRecord;
 use ottla_protocol::records::{BatchHeader, records};
 
 use super::MetadataError;
-use crate::drivers::patient_read;
+use crate::drivers::retrying_read;
 use crate::log::{PartitionLog, ReadOptions};
 
 /// Bytes to read at a time.
@@ -29,7 +29,7 @@ pub(super) async fn read<E: Env>(
     let options = ReadOptions { max_bytes: READ_BYTES, min_one_batch: true, upper };
     let deadline = env.now() + READ_LIMIT;
     let is_in_time = || env.now() < deadline;
-    let slices = patient_read::read(env, partition, from, &options, is_in_time).await?;
+    let slices = retrying_read::read(env, partition, from, &options, is_in_time).await?;
     Ok(slices.ok_or(MetadataError::Stopped)?.into_bytes())
 }
 

@@ -20,7 +20,8 @@ impl<E: Env> MetadataDriver<E> {
             return;
         }
         self.meters.metadata_lag_ms.set(self.env.wall_ms().saturating_sub(written_ms).max(0));
-        let (image, node_id) = (self.image(), self.config.get().node_id);
+        let image = self.image();
+        let node_id = self.config.get().node_id;
         let is_controller = self.raft.watch().borrow().is_me;
         for record in records {
             let MetadataRecord::PartitionChange(change) = record else { continue };

@@ -68,7 +68,7 @@ impl<E: Env> MetadataDriver<E> {
             "loaded a snapshot of the cluster's metadata"
         );
         let image = Arc::new(loader.machine.image().clone());
-        self.replica.doubt_snapshot(&image, self.raft.has_unbroken_history()).await?;
+        self.replica.note_snapshot(&image, self.raft.has_unbroken_history()).await?;
         if loader.is_loaded {
             let mut changes = deletions(&before, &image);
             changes.extend(records);
@@ -98,8 +98,9 @@ impl<E: Env> MetadataDriver<E> {
     pub(crate) async fn renew_snapshot(&self) {
         let loader = &mut *self.loader.lock().await;
         let epoch = self.raft.epoch_before(loader.machine.next_offset());
-        if let Some(epoch) =
-            epoch.filter(|_| loader.is_loaded && !loader.schedule.is_writing.load(Ordering::SeqCst))
+        if let Some(epoch) = epoch
+            && loader.is_loaded
+            && !loader.schedule.is_writing.load(Ordering::SeqCst)
         {
             self.begin_snapshot(loader, epoch, true);
         }
@@ -123,7 +124,8 @@ impl<E: Env> MetadataDriver<E> {
         let is_writing = loader.schedule.begin(self.env.now());
         let image = loader.machine.image().clone();
         let at = OffsetAndEpoch::new(loader.machine.next_offset(), epoch);
-        let (env, raft) = (self.env.clone(), Arc::clone(&self.raft));
+        let env = self.env.clone();
+        let raft = Arc::clone(&self.raft);
         drop(self.env.spawn("metadata snapshot", async move {
             if let Ok(records) = env.run_blocking(move || snapshot::records(&image)).await {
                 raft.take_snapshot(at, records, replaces_all).await;

@@ -9,7 +9,7 @@ use ottla_replica::follower::EpochEnd;
 
 use super::MoveDriver;
 use crate::log::{self, AppendError, LogError, Mark, ReadError, ReadOptions};
-use crate::partition::follow::{AppliedFetch, Cut, PartitionFetchResponse};
+use crate::partition::follow::{AppliedFetch, LogChange, PartitionFetchResponse};
 use crate::partition::registry::HostedPartition;
 
 /// Result of a copy step.
@@ -33,8 +33,8 @@ impl<E: Env> MoveDriver<E> {
         copy: &Arc<HostedPartition<E>>,
         max_bytes: usize,
     ) -> CopyStep {
-        let (me, now_ms) =
-            (self.registry.node_wide().node_id(), self.registry.node_wide().now_ms());
+        let me = self.registry.node_wide().node_id();
+        let now_ms = self.registry.node_wide().now_ms();
         let epoch = original.leader_epoch();
         if epoch < 0 || copy.follow_here(me, epoch).is_err() {
             return CopyStep::Waits;
@@ -50,18 +50,18 @@ impl<E: Env> MoveDriver<E> {
             PartitionFetchResponse::Records { records, .. } => records.len(),
             _ => 0,
         };
-        let taken = match restart_if_ahead(&copy.log, &original.log) {
+        let applied = match restart_if_ahead(&copy.log, &original.log) {
             Some(restart) => Some(restart),
-            None => self.take_in(copy, point, &found).await,
+            None => self.apply_response(copy, point, &found).await,
         };
-        let Some(taken) = taken else { return CopyStep::Waits };
-        let was_cut = taken.cut.is_some() || taken.asks_for_bounds;
+        let Some(applied) = applied else { return CopyStep::Waits };
+        let was_cut = applied.change.is_some() || applied.asks_for_bounds;
         let mut mark = Mark::default();
         let place = copy.log.dir_index();
-        if let Some(lsn) = taken.lsn {
+        if let Some(lsn) = applied.lsn {
             mark.raise(place, lsn);
         }
-        if let Some(lsn) = self.cut(original, copy, epoch, &taken).await {
+        if let Some(lsn) = self.change_log(original, copy, epoch, &applied).await {
             mark.raise(place, lsn);
         }
         self.data_dirs.commit().await;
@@ -75,15 +75,15 @@ impl<E: Env> MoveDriver<E> {
         CopyStep::Copied(bytes)
     }
 
-    async fn take_in(
+    async fn apply_response(
         &self,
         copy: &HostedPartition<E>,
         point: FetchPoint,
         found: &PartitionFetchResponse,
     ) -> Option<AppliedFetch> {
         loop {
-            match copy.take_in(point, found, &[], self.registry.node_wide().now_ms()) {
-                Ok(taken) => return Some(taken),
+            match copy.apply_response(point, found, &[], self.registry.node_wide().now_ms()) {
+                Ok(applied) => return Some(applied),
                 Err(AppendError::Busy) => {
                     self.data_dirs.commit().await;
                     self.data_dirs.wait_for_space().await;
@@ -101,28 +101,29 @@ impl<E: Env> MoveDriver<E> {
     }
 
     /// Truncates the copy if it differs from the original.
-    async fn cut(
+    async fn change_log(
         &self,
         original: &HostedPartition<E>,
         copy: &Arc<HostedPartition<E>>,
         epoch: i32,
-        taken: &AppliedFetch,
+        applied: &AppliedFetch,
     ) -> Option<u64> {
-        let mut cut = taken.cut;
-        if taken.asks_for_bounds {
+        let mut change = applied.change;
+        if applied.asks_for_bounds {
             let offsets = original.log.offsets();
             let now_ms = self.registry.node_wide().now_ms();
-            cut = copy.take_bounds(
+            change = copy.take_bounds(
                 epoch,
-                (offsets.log_start, offsets.log_end),
+                offsets.log_start,
+                offsets.log_end,
                 &original.log.gaps(),
                 now_ms,
             );
         }
-        let cut: Cut = cut?;
+        let change: LogChange = change?;
         loop {
             let work = Arc::clone(copy);
-            match self.env.run_blocking(move || work.cut(epoch, cut, &[])).await {
+            match self.env.run_blocking(move || work.change_log(epoch, change, &[])).await {
                 Ok(Ok(lsn)) => return Some(lsn),
                 Ok(Err(LogError::Busy)) => self.data_dirs.wait_for_space().await,
                 Ok(Err(error)) => {
@@ -130,7 +131,7 @@ impl<E: Env> MoveDriver<E> {
                         partition = %copy.log.id(), %error,
                         "cannot truncate the replica's copy in its new data directory; retrying"
                     );
-                    copy.cut_failed(epoch, self.registry.node_wide().now_ms());
+                    copy.log_change_failed(epoch, self.registry.node_wide().now_ms());
                     return None;
                 }
                 Err(_stopped) => return None,
@@ -147,7 +148,8 @@ fn restart_if_ahead<E: Env>(
     original: &log::PartitionLog<E>,
 ) -> Option<AppliedFetch> {
     let at = original.offsets().log_start;
-    let restart = AppliedFetch { cut: Some(Cut::Restart { at }), ..AppliedFetch::default() };
+    let restart =
+        AppliedFetch { change: Some(LogChange::Restart { at }), ..AppliedFetch::default() };
     let epoch = |log: &log::PartitionLog<E>| log.last_epoch().map(|last| last.epoch);
     let own = copy.offsets();
     // The original cannot say where an epoch ends that it does not have, and the copy has no uncommitted record left to truncate.

@@ -24,7 +24,8 @@ impl<E: Env> QueueDriver<E> {
         deadline: MonoTime,
     ) -> Result<(), ErrorCode> {
         let lock = Duration::from_millis(self.lock_ms(group).unsigned_abs().into());
-        let (until, leased) = (deadline + lock + LINGER, &mut self.table.lock().leased);
+        let until = deadline + lock + LINGER;
+        let leased = &mut self.table.lock().leased;
         if let Some(known) = leased.get_mut(group) {
             *known = until.max(*known);
             return Ok(());

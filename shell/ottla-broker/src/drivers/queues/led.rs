@@ -29,7 +29,7 @@ pub(crate) struct LedQueue<E: Env> {
     pub(super) leader_epoch: i32,
     state: Mutex<LedState>,
     /// Wakes the queue's background task.
-    pub(super) keeper: Notify,
+    pub(super) task: Notify,
     /// Closed once the background task has ended.
     alive: watch::Receiver<()>,
     /// True once the state is loaded, or the queue has ended.
@@ -58,7 +58,7 @@ pub(super) struct LedState {
     pub(super) unwritten: Vec<AckSender>,
     /// A fetch is reading the log. It wakes the next fetch when it is done.
     pub(super) is_read: bool,
-    pub(super) keeper: KeeperWaits,
+    pub(super) task: TaskWaits,
     /// The error, while dead-letter records cannot be written.
     pub(super) letter_fault: Option<String>,
     tracked: TrackedShare,
@@ -106,7 +106,7 @@ impl Drop for TrackedShare {
 
 /// The events for which the background task is already waiting. It must be woken for all others.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct KeeperWaits {
+pub(super) struct TaskWaits {
     pub(super) for_records: bool,
     pub(super) for_letters: bool,
     pub(super) until_ms: Option<i64>,
@@ -140,7 +140,8 @@ impl<E: Env> LedQueue<E> {
         partition: &Arc<HostedPartition<E>>,
         leader_epoch: i32,
         settings: Arc<QueueSettings>,
-        (tracked, ahead_bytes): (Arc<AtomicUsize>, Arc<AtomicUsize>),
+        tracked: Arc<AtomicUsize>,
+        ahead_bytes: Arc<AtomicUsize>,
     ) -> (Arc<Self>, watch::Sender<()>) {
         let state = Mutex::new(LedState {
             machine: None,
@@ -153,13 +154,15 @@ impl<E: Env> LedQueue<E> {
             called: None,
             unwritten: Vec::new(),
             is_read: false,
-            keeper: KeeperWaits::default(),
+            task: TaskWaits::default(),
             letter_fault: None,
             tracked: TrackedShare { own: 0, node: tracked },
             ahead_bytes: TrackedShare { own: 0, node: ahead_bytes },
         });
         let (sender, alive) = watch::channel(());
-        let (partition, keeper, reader) = (Arc::clone(partition), Notify::new(), 256.into());
+        let partition = Arc::clone(partition);
+        let task = Notify::new();
+        let reader = 256.into();
         let has_loaded = watch::Sender::new(false);
         (
             Arc::new(Self {
@@ -168,7 +171,7 @@ impl<E: Env> LedQueue<E> {
                 partition,
                 leader_epoch,
                 state,
-                keeper,
+                task,
                 alive,
                 has_loaded,
                 reader,
@@ -203,8 +206,10 @@ impl<E: Env> LedQueue<E> {
     /// before the result is returned.
     pub(crate) fn confirm(&self) -> PendingAck {
         self.step(|state| {
-            let is_over = state.ended.is_some() || state.is_retired;
-            let Some(machine) = state.machine.as_mut().filter(|_| !is_over) else {
+            if state.ended.is_some() || state.is_retired {
+                return PendingAck::Known(Ok(()));
+            }
+            let Some(machine) = state.machine.as_mut() else {
                 return PendingAck::Known(Ok(()));
             };
             let (sender, receiver) = oneshot::channel();
@@ -279,14 +284,14 @@ impl<E: Env> LedQueue<E> {
             state.machine.iter_mut().for_each(|machine| machine.release_all(holder));
         });
         if was_last {
-            self.keeper.notify_one();
+            self.task.notify_one();
         }
     }
 
     /// Lets the queue end, because the group's last lease has expired.
     pub(super) fn retire(&self) {
         self.step(|state| state.is_retired = true);
-        self.keeper.notify_one();
+        self.task.notify_one();
     }
 
     /// Rejects all further requests. The background task still stores the changes so far.
@@ -298,7 +303,7 @@ impl<E: Env> LedQueue<E> {
     /// Ends this queue so that a new one can replace it. The new queue must wait until the returned channel is closed.
     pub(super) fn replace(&self) -> watch::Receiver<()> {
         self.end(NOT_LEADER);
-        self.keeper.notify_one();
+        self.task.notify_one();
         self.alive.clone()
     }
 
@@ -323,12 +328,12 @@ impl<E: Env> LedQueue<E> {
         let mut state = self.state.lock();
         self.advance(&mut state);
         let result = act(&mut state);
-        state.wake(&self.keeper);
+        state.wake(&self.task);
         result
     }
 
     /// Like [`LedQueue::step`], but wakes nobody. A fetch that finds records here takes them itself.
-    pub(super) fn look<T>(&self, act: impl FnOnce(&mut LedState) -> T) -> T {
+    pub(super) fn with_state<T>(&self, act: impl FnOnce(&mut LedState) -> T) -> T {
         let mut state = self.state.lock();
         self.advance(&mut state);
         act(&mut state)
@@ -352,8 +357,10 @@ impl<E: Env> LedQueue<E> {
 impl LedState {
     /// The queue's state machine, if fetches may use it.
     pub(super) fn serving(&mut self) -> Result<Option<&mut SharedQueue>, QueueRefusal> {
-        let is_open = self.is_open();
-        self.ended.map_or(Ok(self.machine.as_mut().filter(|_| is_open)), Err)
+        if let Some(refusal) = self.ended {
+            return Err(refusal);
+        }
+        Ok(if self.is_open() { self.machine.as_mut() } else { None })
     }
 
     /// The bytes that this queue may still read ahead within the node-wide limit.
@@ -372,7 +379,7 @@ impl LedState {
         }
     }
 
-    fn wake(&mut self, keeper: &Notify) {
+    fn wake(&mut self, task: &Notify) {
         if self.ended.is_some() {
             std::mem::take(&mut self.sleepers).values().for_each(|bell| bell.notify_one());
         }
@@ -387,13 +394,13 @@ impl LedState {
             self.called = Some(number);
             bell.notify_one();
         }
-        let waits = self.keeper;
+        let waits = self.task;
         if machine.wants_write()
             || machine.has_dead_letters() && !waits.for_letters
             || !self.sleepers.is_empty() && !waits.for_records
             || machine.deadline_ms().is_some_and(|at| waits.until_ms.is_none_or(|until| at < until))
         {
-            keeper.notify_one();
+            task.notify_one();
         }
     }
 }

@@ -15,7 +15,7 @@ pub(super) struct KeptPauses {
 }
 
 impl KeptPauses {
-    pub(super) fn keep(&mut self, key: &ShareStateKey, pauses: Vec<RetryPause>) {
+    pub(super) fn run_queue(&mut self, key: &ShareStateKey, pauses: Vec<RetryPause>) {
         self.take(key);
         while self.count + pauses.len() > PAUSES_MAX
             && let Some((_, dropped)) = self.by_queue.pop_first()

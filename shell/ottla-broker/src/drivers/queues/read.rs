@@ -73,7 +73,7 @@ impl<E: Env> LedQueue<E> {
                     (LogReading::new(vec![offsets.clone()], SCAN_BYTES, true), true)
                 }
                 QueueStep::Acquire { wanted, examines } => {
-                    let begun = self.look(|state| {
+                    let begun = self.with_state(|state| {
                         let machine = state.machine.as_ref()?;
                         Some(machine.begin_reading(
                             wanted.clone(),
@@ -85,8 +85,9 @@ impl<E: Env> LedQueue<E> {
                     (reading, *examines)
                 }
             };
-            let sight = (terms.upper, settings.reads_committed);
-            let mut reading = match self.read(reading, sight, false, &mut offset_bytes).await? {
+            let read =
+                self.read(reading, terms.upper, settings.reads_committed, false, &mut offset_bytes);
+            let mut reading = match read.await? {
                 QueueRead::Complete(reading) if !reading.is_empty() => reading,
                 QueueRead::LogChanged => continue,
                 QueueRead::Complete(_) => return Ok(TakeOutcome::Stuck),
@@ -143,7 +144,7 @@ impl<E: Env> LedQueue<E> {
         terms: AcquireTerms,
         fills: bool,
     ) -> Result<Option<(QueueStep, AcquireTerms, Arc<QueueSettings>)>, QueueRefusal> {
-        self.look(|state| {
+        self.with_state(|state| {
             let terms = AcquireTerms { upper: state.upper, ..terms };
             let step = state.serving()?.and_then(|machine| machine.next_step(&terms, fills));
             Ok(step.map(|step| (step, terms, Arc::clone(&state.settings))))
@@ -156,7 +157,8 @@ impl<E: Env> LedQueue<E> {
     pub(super) async fn read(
         &self,
         reading: LogReading,
-        (upper, hides_aborted): (i64, bool),
+        upper: i64,
+        hides_aborted: bool,
         waits_for_tier: bool,
         offset_bytes: &mut usize,
     ) -> Result<QueueRead, ErrorCode> {
@@ -251,7 +253,7 @@ impl<E: Env> QueueReads<E> {
                 match partition.read_tiered(start, &options) {
                     Ok(TierRead::Records(slices, mut aborted)) => {
                         aborted.retain(|_| *hides_aborted);
-                        absorb(reading, (&slices, &aborted), offset_bytes)?;
+                        absorb(reading, &slices, &aborted, offset_bytes)?;
                         continue;
                     }
                     Ok(TierRead::Local(offset)) => start = offset,
@@ -277,7 +279,7 @@ impl<E: Env> QueueReads<E> {
                 }
                 Err(error) => return Err(error.kafka_code()),
             };
-            absorb(reading, (&slices, &aborted), offset_bytes)?;
+            absorb(reading, &slices, &aborted, offset_bytes)?;
         }
         Ok(ReadsEnd::Complete)
     }
@@ -285,7 +287,8 @@ impl<E: Env> QueueReads<E> {
 
 fn absorb(
     reading: &mut LogReading,
-    (slices, aborted): (&Slices, &[AbortedTransaction]),
+    slices: &Slices,
+    aborted: &[AbortedTransaction],
     offset_bytes: &mut usize,
 ) -> Result<(), ErrorCode> {
     let aborted = aborted.iter().map(|one| (one.producer_id, one.first_offset..one.last_offset));

@@ -34,14 +34,18 @@ pub(super) fn log_notices<E: Env>(queue: &LedQueue<E>, state: &mut LedState, is_
                  topic's retention.ms"
             }
         };
-        let (group, partition) = (&queue.key.group, queue.partition.log.id());
+        let group = &queue.key.group;
+        let partition = queue.partition.log.id();
         tracing::warn!(%group, %partition, records, first_offset = offset, "{text}");
     }
 }
 
 pub(super) fn log_limit<E: Env>(queue: &LedQueue<E>, state: &LedState, pause: &WarningPause) {
-    if let Some(limit) = limit_of(state).filter(|_| pause.is_over(&queue.env)) {
-        let (group, partition) = (&queue.key.group, queue.partition.log.id());
+    if let Some(limit) = limit_of(state)
+        && pause.is_over(&queue.env)
+    {
+        let group = &queue.key.group;
+        let partition = queue.partition.log.id();
         tracing::warn!(%group, %partition, limit, "{AT_LIMIT}");
     }
 }
@@ -62,7 +66,8 @@ fn limit_of(state: &LedState) -> Option<&'static str> {
 impl<E: Env> QueueDriver<E> {
     /// Problems, each with the queues that have it.
     pub(crate) fn problems(&self) -> [(&'static str, Vec<String>); 2] {
-        let (mut limited, mut shortened) = (Vec::new(), Vec::new());
+        let mut limited = Vec::new();
+        let mut shortened = Vec::new();
         for queue in self.all() {
             let place = || format!("{} of {}", queue.partition.log.id(), queue.key.group);
             queue.step(|state| {

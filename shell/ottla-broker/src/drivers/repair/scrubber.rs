@@ -12,7 +12,7 @@ use crate::drivers::disk::milliseconds;
 use crate::log::{RepairError, ScrubPlace, WorkPiece};
 
 /// Longest pause between two checks of the clock and the setting. The scrubber also stores its position at most this often.
-const LOOK_PAUSE: Duration = Duration::from_secs(10);
+const CHECK_PAUSE: Duration = Duration::from_secs(10);
 /// Pause before each segment. The pacer counts bytes, and many small segments would keep a thread busy.
 const SEGMENT_PAUSE: Duration = Duration::from_millis(6);
 /// Pause before a segment is tried again, and the number of attempts. A round that skips a segment does not count as complete.
@@ -26,12 +26,13 @@ impl<E: Env> DirRepairs<E> {
         loop {
             let interval_ms = self.handles.config.get().ottla.scrub_interval_ms;
             env.sleep(if interval_ms > 0 {
-                LOOK_PAUSE.min(milliseconds(interval_ms))
+                CHECK_PAUSE.min(milliseconds(interval_ms))
             } else {
-                LOOK_PAUSE
+                CHECK_PAUSE
             })
             .await;
-            let (place, now_ms) = (self.dir.scrub_place(), env.wall_ms());
+            let place = self.dir.scrub_place();
+            let now_ms = env.wall_ms();
             match place.began_ms {
                 _ if interval_ms <= 0 || self.dir.failed().is_some() => continue,
                 _ if place.next.is_some() => self.scrub_round().await,
@@ -41,7 +42,7 @@ impl<E: Env> DirRepairs<E> {
                 {
                     continue;
                 }
-                None if milliseconds(interval_ms) > LOOK_PAUSE => {
+                None if milliseconds(interval_ms) > CHECK_PAUSE => {
                     self.dir.set_scrub_place(ScrubPlace { began_ms: Some(now_ms), ..place });
                 }
                 _ => {
@@ -59,17 +60,18 @@ impl<E: Env> DirRepairs<E> {
 
     /// Scrubs from the stored position on. After a failure it returns, and the next call resumes at that position.
     async fn scrub_round(&self) {
-        let (env, place) = (&self.handles.env, self.dir.scrub_place());
+        let env = &self.handles.env;
+        let place = self.dir.scrub_place();
         let (first, from) = place.next.unwrap_or_default();
         let mut saved = env.now();
         for log in self.dir.partitions().into_iter().filter(|log| log.number() >= first) {
             // Stop at the present log end offset, or new appends could keep the round from ever ending.
-            let (mut offset, end) =
-                (if log.number() == first { from } else { 0 }, log.offsets().log_end);
+            let mut offset = if log.number() == first { from } else { 0 };
+            let end = log.offsets().log_end;
             while offset < end {
                 self.dir
                     .set_scrub_place(ScrubPlace { next: Some((log.number(), offset)), ..place });
-                if env.now().since(saved) >= LOOK_PAUSE {
+                if env.now().since(saved) >= CHECK_PAUSE {
                     self.save_marks().await;
                     saved = env.now();
                 }
@@ -101,7 +103,8 @@ impl<E: Env> DirRepairs<E> {
 
 /// Marks the damage in all segments of a log.
 pub(crate) async fn scrub_log<E: Env>(env: &E, log: &RepairedLog<E>) -> Result<(), RepairError> {
-    let (mut offset, end) = (0, log.offsets().log_end);
+    let mut offset = 0;
+    let end = log.offsets().log_end;
     while offset < end {
         offset = scrub_patiently(env, log, offset).await?.unwrap_or(end);
     }

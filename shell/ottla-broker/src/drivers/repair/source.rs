@@ -26,7 +26,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(8);
 
 pub(super) const DELETED: &str = "it has deleted these records, or has yet to get them";
 
-pub(super) struct SourceQuestion {
+pub(super) struct RepairFetch {
     /// The replica must have no gap in these offsets. The fetch begins at `from`.
     pub(super) offsets: Range<i64>,
     pub(super) from: i64,
@@ -37,9 +37,9 @@ pub(super) struct SourceQuestion {
     pub(super) takes_uncommitted: bool,
 }
 
-impl SourceQuestion {
-    pub(super) fn records(offsets: Range<i64>, max_bytes: u64) -> SourceQuestion {
-        SourceQuestion {
+impl RepairFetch {
+    pub(super) fn records(offsets: Range<i64>, max_bytes: u64) -> RepairFetch {
+        RepairFetch {
             from: offsets.start,
             offsets,
             max_bytes,
@@ -49,7 +49,7 @@ impl SourceQuestion {
     }
 }
 
-pub(super) struct SourceAnswer {
+pub(super) struct RepairResponse {
     pub(super) records: Bytes,
     pub(super) high_watermark: i64,
     pub(super) log_start: i64,
@@ -62,8 +62,8 @@ impl<E: Env> DirRepairs<E> {
         &self,
         broker: i32,
         id: &TopicIdPartition,
-        question: &SourceQuestion,
-    ) -> Result<SourceAnswer, RepairError> {
+        question: &RepairFetch,
+    ) -> Result<RepairResponse, RepairError> {
         let silent = || RepairError::Unfit("no other replica answers");
         let connection = self.peers.connection(broker, 0).await.ok_or_else(silent)?;
         let version =
@@ -90,9 +90,10 @@ impl<E: Env> DirRepairs<E> {
                 "it has records of another leader there"
             }
             ErrorCode::None => {
-                let (high_watermark, log_start) = (answer.high_watermark, answer.log_start_offset);
+                let high_watermark = answer.high_watermark;
+                let log_start = answer.log_start_offset;
                 let purged_end = PurgedEnd::among(&answer.unknown_tagged_fields);
-                return Ok(SourceAnswer {
+                return Ok(RepairResponse {
                     is_whole: purged_end != Some(ottla_log::PURGED_AND_DAMAGED)
                         && gaps.iter().all(|gap| gap.is_accepted),
                     records: answer.records.unwrap_or_default(),
@@ -111,7 +112,7 @@ impl<E: Env> DirRepairs<E> {
     }
 }
 
-fn request(id: &TopicIdPartition, question: &SourceQuestion, version: i16) -> FetchRequest {
+fn request(id: &TopicIdPartition, question: &RepairFetch, version: i16) -> FetchRequest {
     let max_bytes = i32::try_from(question.max_bytes).unwrap_or(i32::MAX).max(1);
     let partition = FetchPartition {
         partition: id.partition,

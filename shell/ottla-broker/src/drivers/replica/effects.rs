@@ -129,7 +129,7 @@ impl<E: Env> ReplicaDriver<E> {
     ) -> Result<Vec<Assigned<E>>, LogError> {
         let settings = self.topic_settings(image, topic);
         let indexes: Vec<i32> = indexes.collect();
-        self.guard_doubted(topic.id, &indexes);
+        self.protect_doubted_logs(topic.id, &indexes);
         let assigned = self.with_space(|| self.registry.assign(topic, &indexes, &settings)).await?;
         self.clear_gone(image, &assigned).await?;
         Ok(assigned)

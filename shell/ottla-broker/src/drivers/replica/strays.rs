@@ -35,7 +35,7 @@ impl<E: Env> ReplicaDriver<E> {
 
     /// Marks the logs that may have committed records which the leader lacks. Such a log saves every record that it truncates in a
     /// `-stray` folder.
-    pub(super) fn guard_doubted(&self, topic_id: Uuid, indexes: &[i32]) {
+    pub(super) fn protect_doubted_logs(&self, topic_id: Uuid, indexes: &[i32]) {
         let proofs = self.proofs.lock();
         // At the end of a move, two directories have a log of the partition.
         self.data_dirs.with_copies_frozen(|| {
@@ -57,7 +57,8 @@ impl<E: Env> ReplicaDriver<E> {
         image: &MetadataImage,
         log: &PartitionLog<E>,
     ) -> Result<(), LogError> {
-        let (dirs, id) = (&self.data_dirs, log.id());
+        let dirs = &self.data_dirs;
+        let id = log.id();
         let key = (id.topic_id, id.partition);
         let Some(fate) = self.proofs.lock().fate(image, key, last_epoch(log), log.directory_id())
         else {

@@ -92,9 +92,12 @@ impl<E: Env> ShareStateLink<E> {
     /// Returns a response for each request. All requests must be of one group and one kind, and about different keys. They are
     /// retried while their coordinator moves, loads or cannot be reached.
     pub(crate) async fn ask(&self, mut open: Vec<StateQuestion>) -> StateAnswers {
-        let (env, metadata) = (&self.shares.env, &self.shares.metadata);
-        let (deadline, mut pause) = (env.now() + RETRIES_MAX, FIRST_PAUSE);
-        let (mut images, mut answers) = (metadata.watch_image(), StateAnswers::new());
+        let env = &self.shares.env;
+        let metadata = &self.shares.metadata;
+        let deadline = env.now() + RETRIES_MAX;
+        let mut pause = FIRST_PAUSE;
+        let mut images = metadata.watch_image();
+        let mut answers = StateAnswers::new();
         while !open.is_empty() {
             images.mark_unchanged();
             let image = metadata.image();

@@ -45,7 +45,8 @@ async fn run<E: Env>(shares: Arc<ShareCoordinator<E>>, mut prunes: Prunes<E>) {
             next = prunes.recv() => next,
         };
         let Some(CommittedEffect { live, effect }) = next else { return };
-        let (partition, before) = (live.partition(), effect.0);
+        let partition = live.partition();
+        let before = effect.0;
         if before <= partition.log.offsets().log_start || partition.check_leader().is_err() {
             continue;
         }

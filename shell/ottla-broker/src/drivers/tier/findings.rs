@@ -15,7 +15,8 @@ use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
 impl<E: Env> TierDriver<E> {
     pub(crate) fn findings(&self) -> Vec<NodeFinding> {
-        let (mut found, url) = (Vec::new(), self.tier.bucket.store.url());
+        let mut found = Vec::new();
+        let url = self.tier.bucket.store.url();
         let lasting = self.replicas.lock().values().find_map(|one| one.fault().map(str::to_owned));
         let fault = self.sweep_fault.lock().clone().or(lasting);
         let waiting = self.oldest_waiting();
@@ -25,8 +26,8 @@ impl<E: Env> TierDriver<E> {
                 rough(*age)
             )
         });
-        let refusal = self.tier.refusal().filter(|_| self.tiered().next().is_some());
-        let age = age.filter(|_| refusal.is_none());
+        let refusal = if self.tiered().next().is_some() { self.tier.refusal() } else { None };
+        let age = if refusal.is_none() { age } else { None };
         found.extend(refusal.map(|place| NodeFinding {
             problem: "nodes have no right to the tier, so the disks may fill".to_owned(),
             place,
@@ -84,7 +85,8 @@ impl<E: Env> TierDriver<E> {
         let mut add =
             |problem: &str, place| found.push(NodeFinding { problem: problem.to_owned(), place });
         let (listed, moved) = self.with_schedule(partition, |own| (own.listed, own.moved));
-        let (id, objects) = (partition.log.id(), self.tier.of(partition.log.id()));
+        let id = partition.log.id();
+        let objects = self.tier.of(partition.log.id());
         let known = objects.known.lock();
         if partition.is_leader()
             && listed.is_some_and(|(epoch, _)| epoch == partition.leader_epoch())

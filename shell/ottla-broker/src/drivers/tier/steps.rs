@@ -18,10 +18,12 @@ impl<E: Env> TierDriver<E> {
     pub(super) async fn carry_out(
         &self,
         partition: &HostedPartition<E>,
-        (view, facts): (ReadView, &TieredLog),
+        view: ReadView,
+        facts: &TieredLog,
         step: TierStep,
     ) -> Result<bool, TierFault> {
-        let (tier, log) = (&self.tier, &partition.log);
+        let tier = &self.tier;
+        let log = &partition.log;
         let objects = tier.of(log.id());
         match step {
             TierStep::Attach => self.attach(log, facts).await?,
@@ -64,7 +66,7 @@ impl<E: Env> TierDriver<E> {
             }
             TierStep::Upload(due) => {
                 let is_small = is_small_upload(facts, &due);
-                tier.upload(log, (view, facts), due).await?;
+                tier.upload(log, view, facts, due).await?;
                 self.note_upload(partition, is_small);
             }
         }
@@ -74,11 +76,12 @@ impl<E: Env> TierDriver<E> {
     /// Makes a log tiered, with the state that it has at its local log start offset. If that offset is 0, the object store is not
     /// called.
     async fn attach(&self, log: &Arc<PartitionLog<E>>, facts: &TieredLog) -> Result<(), TierFault> {
-        let (objects, log_start) = (self.tier.of(log.id()), facts.log_start);
+        let objects = self.tier.of(log.id());
+        let log_start = facts.log_start;
         let mut front = TierFront { start: log.whole_start(), ..TierFront::default() };
         if log_start > 0 {
-            // Try the listing even if it may fail: a restart with a corrected store URL would forget that the log expects no
-            // objects.
+            // A log that was not tiered before attaches even if the listing fails. Otherwise a restart that fixes the store's URL
+            // would forget that the log expects no objects.
             let listed = self.tier.list(&objects, 0).await;
             if !facts.was_untiered {
                 listed?;
@@ -159,7 +162,8 @@ impl<E: Env> TierDriver<E> {
         loop {
             self.tier.env.sleep(CHECK_PAUSE_MIN).await;
             for (partition, facts) in self.tiered() {
-                let (objects, now) = (self.tier.of(partition.log.id()), self.tier.env.now());
+                let objects = self.tier.of(partition.log.id());
+                let now = self.tier.env.now();
                 let first = {
                     let damaged = &mut objects.known.lock().damaged;
                     damaged.retain(|(one, _)| one.offsets.end > facts.earliest);
@@ -174,7 +178,7 @@ impl<E: Env> TierDriver<E> {
                     }
                     is_due
                 });
-                if let Some(object) = first.filter(|_| is_due) {
+                if is_due && let Some(object) = first {
                     self.tier.check_again(&objects, &object).await;
                 }
             }

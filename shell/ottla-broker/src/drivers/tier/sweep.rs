@@ -15,13 +15,16 @@ impl<E: Env> TierDriver<E> {
     /// The first sweep also shows at once whether the credentials and the bucket are right. While the object store is failing, the
     /// sweeps detect when it has recovered.
     pub(super) async fn sweep_all(&self) {
-        let (env, bucket) = (&self.tier.env, &self.tier.bucket);
-        let (mut due, mut retry) = (env.now(), TierBackoff::default());
+        let env = &self.tier.env;
+        let bucket = &self.tier.bucket;
+        let mut due = env.now();
+        let mut retry = TierBackoff::default();
         let mut reported = None;
         loop {
             let has_failed = bucket.fault.lock().is_some() || retry.count > 0;
             let has_news = self.registry.node_wide().deleted_topics.lock().first().is_some();
-            let has_news = has_news && !self.tier.ownership.is_refused() || !self.tier.is_judged();
+            let has_news =
+                has_news && !self.tier.ownership.is_refused() || !self.tier.are_claims_checked();
             if env.now() >= retry.until && (env.now() >= due || has_failed || has_news) {
                 let fault = self.sweep().await.err().map(|fault| fault.to_string());
                 let former = std::mem::replace(&mut *self.sweep_fault.lock(), fault.clone());
@@ -41,19 +44,21 @@ impl<E: Env> TierDriver<E> {
                 }
             }
             let refusal = self.tier.refusal();
-            if let Some(why) = refusal.as_ref().filter(|_| refusal != reported) {
+            if let Some(why) = refusal.as_ref()
+                && refusal != reported
+            {
                 tracing::error!(
                     "this node leaves the tier alone, and keeps its records on the disk: {why}"
                 );
             }
             reported = refusal;
-            env.sleep(LOOK_PAUSE).await;
+            env.sleep(CHECK_PAUSE).await;
         }
     }
 
     fn sweep_pause(&self) -> Duration {
         match self.tier.ownership.is_refused() {
-            true if self.tier.awaits_peers() => LOOK_PAUSE,
+            true if self.tier.awaits_peers() => CHECK_PAUSE,
             true => RETRY_PAUSE_MAX,
             false => SWEEP_PAUSE,
         }
@@ -63,7 +68,8 @@ impl<E: Env> TierDriver<E> {
         if self.tier.renew_claim().await?.is_none() {
             return Ok(());
         }
-        let (bucket, root) = (&self.tier.bucket, &self.tier.root);
+        let bucket = &self.tier.bucket;
+        let root = &self.tier.root;
         let (deleted, marks) =
             (&self.registry.node_wide().deleted_topics, format!("{root}/deleted"));
         let unmarked = deleted.lock().clone();
@@ -110,7 +116,7 @@ impl<E: Env> TierDriver<E> {
     }
 }
 
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
 const SWEEP_PAUSE: Duration = Duration::from_secs(600);
 /// How long a deletion mark is kept, because an upload whose response was lost may take effect late.
 const MARK_KEPT_MS: i64 = 3_600_000;

@@ -267,7 +267,7 @@ impl<E: Env> MarkerDriver<E> {
     ) -> Result<AppendedMarker<E>, ErrorCode> {
         let partition = self.registry.partition(topic, index);
         let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let epoch = partition.term()?.epoch;
+        let epoch = partition.leadership()?.epoch;
         if !partition.has_enough_in_sync() {
             return Err(ErrorCode::NotEnoughReplicas);
         }
@@ -295,7 +295,8 @@ impl<E: Env> MarkerDriver<E> {
             return Ok(());
         }
         let is_committed = *offset < partition.log.offsets().high_watermark;
-        if is_committed && partition.term().is_ok_and(|term| term.epoch == *epoch) {
+        if is_committed && partition.leadership().is_ok_and(|leadership| leadership.epoch == *epoch)
+        {
             return Ok(());
         }
         let waited = self.handles.env.timeout(left, partition.committed(*epoch, *offset)).await;
@@ -347,7 +348,8 @@ mod tests {
 
     #[test]
     fn a_partition_that_an_old_image_lacks_keeps_its_marker() {
-        let (image, topic) = (MetadataImage::default(), Str::from("new"));
+        let image = MetadataImage::default();
+        let topic = Str::from("new");
         let partitions = TransactionPartitions::from([(topic.clone(), vec![3])]);
         let waiting = MarkersByLeader::from([(None, vec![(topic, 3)])]);
         assert_eq!(leaders_in(&image, false, partitions.clone()), waiting);

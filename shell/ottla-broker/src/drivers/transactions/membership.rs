@@ -44,7 +44,7 @@ pub(crate) type PartitionOutcomes = Vec<(Str, i32, ErrorCode)>;
 
 /// A backoff with a deadline, during which the broker retries for the client while the producer's previous transaction is being
 /// completed. That is common right after a commit.
-pub(crate) struct Patience<E: Env> {
+pub(crate) struct RetryBackoff<E: Env> {
     env: E,
     deadline: MonoTime,
     pause: Duration,
@@ -56,7 +56,7 @@ const FIRST_PAUSE_PART: u32 = 16;
 /// The pauses grow to at least this, so that no setting makes a request spin.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
-impl<E: Env> Patience<E> {
+impl<E: Env> RetryBackoff<E> {
     /// Waits before the next attempt. Returns false after the deadline, when the client has to retry itself.
     pub(crate) async fn pause(&mut self) -> bool {
         if self.env.now() >= self.deadline {
@@ -139,18 +139,18 @@ impl<E: Env> TransactionMembership<E> {
     }
 
     /// The backoff for one request.
-    pub(crate) fn patience(&self) -> Patience<E> {
+    pub(crate) fn patience(&self) -> RetryBackoff<E> {
         self.patience_of_at_least(Duration::ZERO)
     }
 
-    fn patience_of_at_least(&self, least: Duration) -> Patience<E> {
+    fn patience_of_at_least(&self, least: Duration) -> RetryBackoff<E> {
         let env = self.transactions.env.clone();
         let config = self.transactions.config.get();
         let millis = |ms| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
         let pause_max = millis(config.transaction.add_partitions_retry_backoff_ms).max(PAUSE_MIN);
         let limit = millis(config.transaction.add_partitions_retry_max_ms).max(least);
         let pause = pause_max / FIRST_PAUSE_PART;
-        Patience { deadline: env.now() + limit, env, pause, pause_max }
+        RetryBackoff { deadline: env.now() + limit, env, pause, pause_max }
     }
 
     async fn ask(

@@ -35,7 +35,8 @@ pub(super) async fn of<E: Env>(
     let mut listed = connection.call(&ListGroupsRequest::default(), Duration::ZERO).await.ok()?;
     // A broker of Apache Kafka may have share groups, which commit no offsets.
     listed.groups.retain(|group| !group.group_type.eq_ignore_ascii_case("share"));
-    let (mut groups, mut is_complete) = (SurveyedGroups::new(), listed.error_code == 0);
+    let mut groups = SurveyedGroups::new();
+    let mut is_complete = listed.error_code == 0;
     for some in listed.groups.chunks(GROUPS_MAX) {
         let asked = some.iter().map(|group| OffsetFetchRequestGroup {
             group_id: group.group_id.clone(),
@@ -64,7 +65,9 @@ async fn sizes<E: Env>(
     connection: &Connection<E>,
     listed: &[ListedGroup],
 ) -> Option<Vec<(Str, usize)>> {
-    let (mut sizes, mut groups, mut group_ids) = (Vec::new(), Vec::new(), Vec::new());
+    let mut sizes = Vec::new();
+    let mut groups = Vec::new();
+    let mut group_ids = Vec::new();
     let mut streams = Vec::new();
     for ListedGroup { group_id, group_state, group_type, .. } in listed {
         if group_state.as_str() == "Empty" {
@@ -102,7 +105,8 @@ async fn sizes<E: Env>(
 }
 
 async fn own<E: Env>(node: &Node<E>, survey: &ClusterSurvey) -> (SurveyedGroups, bool) {
-    let (mut groups, mut is_complete) = (SurveyedGroups::new(), true);
+    let mut groups = SurveyedGroups::new();
+    let mut is_complete = true;
     let topic = node.partitions.topic(&Str::from_static("__consumer_offsets"));
     let partitions = topic.iter().flat_map(|topic| topic.partitions());
     let led: Vec<i32> = partitions.filter(|one| one.is_leader()).map(|one| one.index()).collect();

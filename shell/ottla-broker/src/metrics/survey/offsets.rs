@@ -60,7 +60,8 @@ pub(super) async fn times<E: Env>(
     asked: &[(usize, i64)],
 ) -> Vec<((usize, i64), NextRecord)> {
     let env = &monitor.node.env;
-    let (mut found, mut left) = (Vec::new(), READ_MAX);
+    let mut found = Vec::new();
+    let mut left = READ_MAX;
     for some in asked.chunks(PARTITIONS_MAX) {
         let positions = some.iter().map(|(place, offset)| (*place, reflected(*offset)));
         let request = ListOffsetsRequest {

@@ -14,7 +14,9 @@ fn ready<F: Future<Output = ()>>(future: F) -> bool {
 #[test]
 fn the_limit_holds_for_all_but_one_overdraft() {
     let budget = Budget::new(100);
-    let (mut first, mut second, mut third) = (budget.reserve(), budget.reserve(), budget.reserve());
+    let mut first = budget.reserve();
+    let mut second = budget.reserve();
+    let mut third = budget.reserve();
     assert!(ready(first.grow_to(80)));
     assert!(ready(second.grow_to(20)));
     assert_eq!(budget.used(), 100);
@@ -48,7 +50,8 @@ fn a_share_belongs_to_its_request() {
 #[test]
 fn a_release_wakes_a_waiter() {
     let budget = Budget::new(10);
-    let (mut first, mut overdrawn) = (budget.reserve(), budget.reserve());
+    let mut first = budget.reserve();
+    let mut overdrawn = budget.reserve();
     assert!(ready(first.grow_to(10)));
     assert!(ready(overdrawn.grow_to(5)));
     let mut third = budget.reserve();

@@ -28,7 +28,7 @@ pub(super) struct ConnectionQuotas {
 impl ConnectionQuotas {
     /// The request-time quota to which receiving and sending are charged.
     pub(super) fn socket_time(&self) -> Option<Allowance> {
-        self.time.clone().filter(|_| !self.is_exempt)
+        if self.is_exempt { None } else { self.time.clone() }
     }
 }
 
@@ -39,13 +39,14 @@ impl<E: Env> ClientConnection<E> {
         request: ParsedRequest<E>,
         length: usize,
     ) -> Result<(), ConnectionEnd> {
-        let (key, env) = (request.row.key, self.node.env.clone());
+        let key = request.row.key;
+        let env = self.node.env.clone();
         // Brokers send these for the transactions of all clients.
         let is_exempt = key == ApiKey::WriteTxnMarkers
             || key == ApiKey::AddPartitionsToTxn && self.context.version >= 4;
         let mut throttle = RequestThrottle { is_exempt, ..RequestThrottle::default() };
         let mut quotas = self.take_quotas();
-        let time = quotas.time.as_ref().filter(|_| !throttle.is_exempt);
+        let time = if throttle.is_exempt { None } else { quotas.time.as_ref() };
         let mut wait_ms = time.map_or(0, |time| time.wait_ms(env.now()).min(time.window.sample_ms));
         match (key, &quotas.produce) {
             (ApiKey::Produce, Some(bytes)) => {
@@ -56,7 +57,9 @@ impl<E: Env> ClientConnection<E> {
         }
         throttle.wait_ms = throttle_time(wait_ms);
         let (served, busy) = busy_time(&env, self.route(request, Some(&mut throttle))).await;
-        if let Some(time) = time.filter(|_| !throttle.is_exempt) {
+        if !throttle.is_exempt
+            && let Some(time) = time
+        {
             time.spend(env.now(), busy.as_secs_f64() * 100.0);
         }
         if throttle.wait_ms > 0 {
@@ -110,7 +113,8 @@ impl<E: Env> ClientConnection<E> {
 
 /// Runs `work`, and measures the time for which it occupies a thread.
 async fn busy_time<F: Future>(env: &impl Env, work: F) -> (F::Output, Duration) {
-    let (mut work, mut busy) = (pin!(work), Duration::ZERO);
+    let mut work = pin!(work);
+    let mut busy = Duration::ZERO;
     let timed = poll_fn(|cx| {
         let began = env.now();
         let polled = work.as_mut().poll(cx);

@@ -133,7 +133,8 @@ impl<E: Env> ClientConnection<E> {
 
     #[cold]
     fn is_revoked(&self, login: &ConnectionLogin) -> bool {
-        let (config, image) = (self.node.config.get(), self.node.metadata.image());
+        let config = self.node.config.get();
+        let image = self.node.metadata.image();
         login.session.is_revoked(&realm(&self.node, &config, &image))
     }
 
@@ -216,7 +217,8 @@ impl<E: Env> ClientConnection<E> {
         let ClientConnection { node, context, login, limits, .. } = self;
         let login = login.as_mut().expect("the caller has checked it");
         let mechanism = login.session.chosen().map_or("none", ChosenMechanism::name);
-        let (config, image) = (node.config.get(), node.metadata.image());
+        let config = node.config.get();
+        let image = node.metadata.image();
         let realm = realm(node, &config, &image);
         match login.session.step(&realm, message).await {
             Ok(SaslStep::Continue(message)) => Ok((message.into(), None)),

@@ -15,7 +15,8 @@ use crate::net::intake::RequestFrame;
 impl<E: Env> ClientConnection<E> {
     pub(super) async fn serve_metered(&mut self, frame: RequestFrame) -> Result<(), ConnectionEnd> {
         let [a, b, c, d] = frame.bytes.first_chunk().copied().unwrap_or([0xff; 4]);
-        let (key, version) = (i16::from_be_bytes([a, b]), i16::from_be_bytes([c, d]));
+        let key = i16::from_be_bytes([a, b]);
+        let version = i16::from_be_bytes([c, d]);
         let is_produce = key == ApiKey::Produce.code();
         let is_hot = is_produce || key == ApiKey::Fetch.code();
         if is_hot || key == ApiKey::ShareFetch.code() {

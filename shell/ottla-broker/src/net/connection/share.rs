@@ -10,7 +10,7 @@ use ottla_protocol::ApiKey;
 use super::{ClientConnection, ConnectionEnd, unless_closing};
 use crate::api::answer::{self, EncodedResponse};
 use crate::api::body;
-use crate::api::handlers::share_fetch::ShareFetchLine;
+use crate::api::handlers::share_fetch::ShareFetchConnection;
 use crate::api::handlers::{share_acknowledge, share_fetch};
 use crate::api::throttle::RequestThrottle;
 
@@ -24,7 +24,9 @@ impl<E: Env> ClientConnection<E> {
         let body = self.take_turn(body).await?;
         let ClientConnection { node, context, socket, phase, limits, shares, .. } = self;
         let connection = shares.get_or_insert_with(|| Box::new(node.queues.connection())).number;
-        let (node, context, mut draining) = (&**node, &*context, phase.clone());
+        let node = &**node;
+        let context = &*context;
+        let mut draining = phase.clone();
         let answering = Box::pin(async {
             if key == ApiKey::ShareAcknowledge {
                 let request = body::read(body, context.version)?;
@@ -32,7 +34,7 @@ impl<E: Env> ClientConnection<E> {
                 return answer::encode(key, context, &response);
             }
             let request = body::read(body, context.version)?;
-            let line = ShareFetchLine { connection, phase: &mut draining, throttle };
+            let line = ShareFetchConnection { connection, phase: &mut draining, throttle };
             answer::encode(key, context, &share_fetch::handle(node, context, request, line).await)
         });
         socket.drive(pin!(unless_closing(answering, phase)), limits.frame_bytes, true).await?

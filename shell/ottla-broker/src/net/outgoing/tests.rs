@@ -38,7 +38,9 @@ proptest! {
             outgoing.push_parts(parts, length);
         }
         prop_assert_eq!(outgoing.bytes(), expected.len());
-        let (mut taken, mut calls, mut written) = (Vec::new(), 0, 0);
+        let mut taken = Vec::new();
+        let mut calls = 0;
+        let mut written = 0;
         while !outgoing.is_empty() {
             written += outgoing
                 .flush(|next| {

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use ottla_protocol::ErrorCode;
 use tokio::sync::Notify;
 
-use super::{Commits, Ticket};
+use super::{CommitWaits, Ticket};
 
 fn ticket(places: usize) -> Arc<Ticket> {
     Ticket::new(places, Arc::new(Notify::new()))
@@ -12,10 +12,12 @@ fn ticket(places: usize) -> Arc<Ticket> {
 /// Goal: a ticket is done when the last of its partitions has an outcome. Method: two partitions, out of order.
 #[test]
 fn a_ticket_waits_for_all_its_partitions() {
-    let (one, two) = (Commits::default(), Commits::default());
+    let one = CommitWaits::default();
+    let two = CommitWaits::default();
     one.begin(3);
     two.begin(5);
-    let (early, late) = (ticket(2), ticket(1));
+    let early = ticket(2);
+    let late = ticket(1);
     one.wait(3, 9, &late, 0);
     one.wait(3, 4, &early, 0);
     two.wait(5, 7, &early, 1);
@@ -33,7 +35,7 @@ fn a_ticket_waits_for_all_its_partitions() {
 /// Goal: all waits fail when their epoch ends, and no wait can be added for an old epoch.
 #[test]
 fn waits_fail_when_their_epoch_ends() {
-    let commits = Commits::default();
+    let commits = CommitWaits::default();
     commits.begin(3);
     let waiting = ticket(1);
     commits.wait(3, 4, &waiting, 0);

@@ -36,8 +36,10 @@ impl<E: Env> PartitionRegistry<E> {
     /// Cancels a move, and reports the replica's present directory to the controller.
     pub(crate) fn cancel_move(&self, key: PartitionKey) {
         let was_bound = self.bound_for.lock().remove(&key).is_some();
-        let topic = self.topic_by_id(key.0).filter(|_| was_bound);
-        if let Some(partition) = topic.as_ref().and_then(|topic| topic.partition(key.1)) {
+        if was_bound
+            && let Some(topic) = self.topic_by_id(key.0)
+            && let Some(partition) = topic.partition(key.1)
+        {
             self.node_wide.misplace(key, partition.log.directory_id());
         }
     }
@@ -82,7 +84,8 @@ impl<E: Env> PartitionRegistry<E> {
 
 /// Whether a copy has all records of its original, on stable storage.
 fn is_complete_copy<E: Env>(copy: &log::PartitionLog<E>, original: &log::PartitionLog<E>) -> bool {
-    let (ours, theirs) = (copy.offsets(), original.offsets());
+    let ours = copy.offsets();
+    let theirs = original.offsets();
     if planted(Plant::CopyTakesOverBehind) {
         return true;
     }

@@ -27,7 +27,8 @@ impl<E: Env> PartitionRegistry<E> {
                     gone.push(Assigned::Gone(partition));
                 }
             }
-            let (name, validation) = (topic.name.clone(), topic.validation.clone());
+            let name = topic.name.clone();
+            let validation = topic.validation.clone();
             self.publish(HostedTopic::new(name, topic.id, kept, validation));
         }
         gone

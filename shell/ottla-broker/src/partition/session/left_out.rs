@@ -13,7 +13,7 @@ use std::time::Duration;
 use ottla_env::MonoTime;
 use ottla_metadata::topic_name;
 
-use super::{InterestKey, Interests};
+use super::{CachedPartitionKey, CachedPartitions};
 
 /// The first early answer comes after this time.
 const FIRST_ANSWER: Duration = Duration::from_millis(1);
@@ -25,7 +25,7 @@ const PARTITIONS_MAX: usize = 1_000;
 /// A partition that was left out.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LeftOut {
-    pub(crate) key: InterestKey,
+    pub(crate) key: CachedPartitionKey,
     /// Offset after the last record that the client has got.
     pub(crate) next_offset: i64,
     since: MonoTime,
@@ -52,14 +52,14 @@ impl LeftOutPartitions {
         self.0.capacity() * (size_of::<LeftOut>() + topic_name::LENGTH_MAX)
     }
 
-    pub(super) fn add(&mut self, key: InterestKey, next_offset: i64, now: MonoTime) {
+    pub(super) fn add(&mut self, key: CachedPartitionKey, next_offset: i64, now: MonoTime) {
         if self.0.len() < PARTITIONS_MAX && key.topic.len() <= topic_name::LENGTH_MAX {
             self.0.push(LeftOut { key, next_offset, since: now });
         }
     }
 
     /// Removes partitions that the client reads again, and those that it left out long ago.
-    pub(super) fn forget(&mut self, now: MonoTime, added: &Interests) {
+    pub(super) fn forget(&mut self, now: MonoTime, added: &CachedPartitions) {
         let is_recent = |one: &LeftOut| now.since(one.since) < REMEMBERED_FOR;
         self.0.retain(|one| is_recent(one) && !added.contains_key(&one.key));
     }

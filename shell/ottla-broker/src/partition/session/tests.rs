@@ -5,18 +5,18 @@ use ottla_env::MonoTime;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::{
-    FetchSessions, Interest, InterestKey, Interests, NO_SESSION, SessionRequest, Turn,
-    UnreadablePartitions,
+    CachedPartition, CachedPartitionKey, CachedPartitions, FetchContext, FetchSessions, NO_SESSION,
+    SessionRequest, UnreadablePartitions,
 };
 
 const START: MonoTime = MonoTime(0);
 
-fn key(partition: i32) -> InterestKey {
-    InterestKey { topic: Str::from_static("t"), topic_id: Uuid::ZERO, partition }
+fn key(partition: i32) -> CachedPartitionKey {
+    CachedPartitionKey { topic: Str::from_static("t"), topic_id: Uuid::ZERO, partition }
 }
 
-fn interests(partitions: std::ops::Range<i32>) -> Interests {
-    let interest = |offset| Interest {
+fn cached_partitions(partitions: std::ops::Range<i32>) -> CachedPartitions {
+    let cached = |offset| CachedPartition {
         fetch_offset: offset,
         max_bytes: 1,
         current_leader_epoch: -1,
@@ -26,7 +26,7 @@ fn interests(partitions: std::ops::Range<i32>) -> Interests {
         next_offset: offset,
         sent: None,
     };
-    partitions.map(|partition| (key(partition), interest(0))).collect()
+    partitions.map(|partition| (key(partition), cached(0))).collect()
 }
 
 fn request(id: i32, epoch: i32) -> SessionRequest {
@@ -34,7 +34,7 @@ fn request(id: i32, epoch: i32) -> SessionRequest {
         id,
         epoch,
         uses_topic_ids: false,
-        added: Interests::new(),
+        added: CachedPartitions::new(),
         forgotten: Vec::new(),
     }
 }
@@ -45,7 +45,7 @@ fn create(sessions: &Arc<FetchSessions>, size: i32, now: MonoTime) -> i32 {
 
 fn create_for(sessions: &Arc<FetchSessions>, size: i32, is_follower: bool, now: MonoTime) -> i32 {
     let counter = std::cell::Cell::new(sessions.len() as u64 * 7);
-    sessions.create(interests(0..size), false, is_follower, now, || {
+    sessions.create(cached_partitions(0..size), false, is_follower, now, || {
         counter.set(counter.get() + 1);
         counter.get()
     })
@@ -57,18 +57,21 @@ fn epochs_must_be_consecutive() {
     let sessions = FetchSessions::new(10);
     let id = create(&sessions, 3, START);
     for epoch in 1..4 {
-        let Ok(Turn::Next(lease)) = sessions.turn(request(id, epoch), START) else { panic!() };
-        assert_eq!(lease.interests.len(), 3);
-        let busy = sessions.turn(request(id, epoch + 1), START).err();
+        let Ok(FetchContext::Incremental(lease)) = sessions.new_context(request(id, epoch), START)
+        else {
+            panic!()
+        };
+        assert_eq!(lease.partitions.len(), 3);
+        let busy = sessions.new_context(request(id, epoch + 1), START).err();
         assert_eq!(busy, Some(ErrorCode::InvalidFetchSessionEpoch));
     }
-    let old = sessions.turn(request(id, 3), START).err();
+    let old = sessions.new_context(request(id, 3), START).err();
     assert_eq!(old, Some(ErrorCode::InvalidFetchSessionEpoch));
-    let unknown = sessions.turn(request(id + 1, 4), START).err();
+    let unknown = sessions.new_context(request(id + 1, 4), START).err();
     assert_eq!(unknown, Some(ErrorCode::FetchSessionIdNotFound));
     let by_id = SessionRequest { uses_topic_ids: true, ..request(id, 4) };
-    assert_eq!(sessions.turn(by_id, START).err(), Some(ErrorCode::FetchSessionTopicIdError));
-    assert!(sessions.turn(request(id, 4), START).is_ok());
+    assert_eq!(sessions.new_context(by_id, START).err(), Some(ErrorCode::FetchSessionTopicIdError));
+    assert!(sessions.new_context(request(id, 4), START).is_ok());
 }
 
 /// Goal: partitions can be added and removed, and a session without partitions is closed.
@@ -76,14 +79,21 @@ fn epochs_must_be_consecutive() {
 fn partitions_can_be_added_and_removed() {
     let sessions = FetchSessions::new(10);
     let id = create(&sessions, 2, START);
-    let change =
-        SessionRequest { added: interests(1..4), forgotten: vec![key(0)], ..request(id, 1) };
-    let Ok(Turn::Next(lease)) = sessions.turn(change, START) else { panic!() };
-    let partitions: Vec<i32> = lease.interests.keys().map(|key| key.partition).collect();
+    let change = SessionRequest {
+        added: cached_partitions(1..4),
+        forgotten: vec![key(0)],
+        ..request(id, 1)
+    };
+    let Ok(FetchContext::Incremental(lease)) = sessions.new_context(change, START) else {
+        panic!()
+    };
+    let partitions: Vec<i32> = lease.partitions.keys().map(|key| key.partition).collect();
     assert_eq!(partitions, [1, 2, 3]);
     drop(lease);
     let all = SessionRequest { forgotten: (1..4).map(key).collect(), ..request(id, 2) };
-    assert!(matches!(sessions.turn(all, START), Ok(Turn::Alone(none)) if none.is_empty()));
+    assert!(
+        matches!(sessions.new_context(all, START), Ok(FetchContext::Sessionless(none)) if none.is_empty())
+    );
     assert_eq!(sessions.len(), 0);
 }
 
@@ -95,13 +105,13 @@ fn the_cache_is_bounded() {
     create(&sessions, 5, START);
     assert_eq!(create(&sessions, 9, START), NO_SESSION);
     let later = START + Duration::from_secs(121);
-    drop(sessions.turn(request(first, 1), later).unwrap());
+    drop(sessions.new_context(request(first, 1), later).unwrap());
     let third = create(&sessions, 1, later);
     assert_ne!(third, NO_SESSION, "the unused session is evicted");
     assert_eq!(create(&sessions, 4, later), NO_SESSION);
     assert_ne!(create(&sessions, 6, later), NO_SESSION, "the smaller old session is evicted");
     assert_eq!(sessions.len(), 2);
-    assert!(sessions.turn(request(first, 2), later).is_err());
+    assert!(sessions.new_context(request(first, 2), later).is_err());
 }
 
 /// Goal: consumers that fill the cache neither keep a follower out, nor evict it.
@@ -113,9 +123,9 @@ fn followers_come_before_consumers() {
     assert_ne!(follower, NO_SESSION);
     assert_eq!(create_for(&sessions, 1, true, START), NO_SESSION);
     let later = START + Duration::from_secs(121);
-    drop(sessions.turn(request(follower, 1), later).unwrap());
+    drop(sessions.new_context(request(follower, 1), later).unwrap());
     assert_eq!(create(&sessions, 9, later), NO_SESSION);
-    assert!(sessions.turn(request(follower, 2), later).is_ok());
+    assert!(sessions.new_context(request(follower, 2), later).is_ok());
 }
 
 /// Goal: a client can close its session, or replace it by a new one, even while it is in use.
@@ -124,8 +134,8 @@ fn a_client_closes_its_session() {
     for epoch in [-1, 0] {
         let sessions = FetchSessions::new(2);
         let id = create(&sessions, 1, START);
-        let lease = sessions.turn(request(id, 1), START).unwrap();
-        sessions.turn(request(id, epoch), START).unwrap();
+        let lease = sessions.new_context(request(id, 1), START).unwrap();
+        sessions.new_context(request(id, epoch), START).unwrap();
         drop(lease);
         assert_eq!(sessions.len(), 0);
     }
@@ -137,7 +147,7 @@ fn left_out(
     request: SessionRequest,
     now: MonoTime,
 ) -> Vec<(i32, Duration)> {
-    let Ok(Turn::Next(lease)) = sessions.turn(request, now) else { panic!() };
+    let Ok(FetchContext::Incremental(lease)) = sessions.new_context(request, now) else { panic!() };
     let early = |one: &super::LeftOut| (one.key.partition, one.early_answer_at(now).since(now));
     lease.left_out.all().iter().map(early).collect()
 }
@@ -152,7 +162,7 @@ fn a_session_remembers_partitions_that_were_left_out() {
     let drops = SessionRequest { forgotten: vec![key(0), key(2)], ..request(id, 1) };
     assert_eq!(left_out(&sessions, drops, START), [(0, ms(1)), (2, ms(1))]);
     assert_eq!(left_out(&sessions, request(id, 2), START + ms(30)), [(0, ms(30)), (2, ms(30))]);
-    let reads = SessionRequest { added: interests(2..3), ..request(id, 3) };
+    let reads = SessionRequest { added: cached_partitions(2..3), ..request(id, 3) };
     assert_eq!(left_out(&sessions, reads, START + ms(60)), [(0, ms(60))]);
     assert_eq!(left_out(&sessions, request(id, 4), START + Duration::from_secs(6)), []);
 }
@@ -163,7 +173,8 @@ fn a_partition_that_was_given_up_ends_few_fetches() {
     let sessions = FetchSessions::new(10);
     let id = create(&sessions, 2, START);
     let max_wait = Duration::from_millis(500);
-    let (mut now, mut early_answers) = (START, 0);
+    let mut now = START;
+    let mut early_answers = 0;
     for epoch in 1..100 {
         let forgotten = if epoch == 1 { vec![key(0)] } else { Vec::new() };
         let next = SessionRequest { forgotten, ..request(id, epoch) };
@@ -185,15 +196,18 @@ fn the_memory_of_all_sessions_is_bounded() {
     let second = create(&sessions, 100, START);
     assert_eq!((sessions.len(), create(&sessions, 1, START)), (2, NO_SESSION));
 
-    let grows = SessionRequest { added: interests(100..1_000), ..request(second, 1) };
-    drop(sessions.turn(grows, START).unwrap());
-    let gone = sessions.turn(request(second, 2), START).err();
+    let grows = SessionRequest { added: cached_partitions(100..1_000), ..request(second, 1) };
+    drop(sessions.new_context(grows, START).unwrap());
+    let gone = sessions.new_context(request(second, 2), START).err();
     assert_eq!(gone, Some(ErrorCode::FetchSessionIdNotFound));
     assert_eq!(sessions.slots.lock().bytes, one);
 
     let later = START + Duration::from_secs(121);
     assert_eq!(create(&sessions, 1_000, later), NO_SESSION);
-    assert!(sessions.turn(request(first, 1), later).is_ok(), "one that never fits evicts no other");
+    assert!(
+        sessions.new_context(request(first, 1), later).is_ok(),
+        "one that never fits evicts no other"
+    );
     sessions.close(first);
     assert_eq!(sessions.slots.lock().bytes, 0);
 }
@@ -216,7 +230,7 @@ fn a_session_is_for_partitions_that_its_client_can_read() {
         assert_eq!(unreadable.allow_session(all), expected, "{error:?} for {failed} of {all}");
     }
     let mut unreadable = UnreadablePartitions::default();
-    let long = InterestKey { topic: Str::from("t".repeat(250)), ..key(0) };
+    let long = CachedPartitionKey { topic: Str::from("t".repeat(250)), ..key(0) };
     unreadable.count(&long, ErrorCode::UnknownTopicOrPartition);
     assert!(!unreadable.allow_session(1_000));
 }

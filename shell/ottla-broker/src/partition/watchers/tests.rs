@@ -3,7 +3,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
-use super::{PartitionWatchers, Sight, Waiter};
+use super::{FetchIsolation, PartitionWatchers, Waiter};
 
 fn is_woken(waiter: &Waiter, bytes: i64) -> bool {
     let woken = pin!(waiter.arrived(bytes));
@@ -13,11 +13,13 @@ fn is_woken(waiter: &Waiter, bytes: i64) -> bool {
 /// Goal: a fetch is woken once, when all its partitions together have enough bytes.
 #[test]
 fn a_fetch_is_woken_when_it_has_enough_bytes() {
-    let (one, two) =
-        (Arc::new(PartitionWatchers::default()), Arc::new(PartitionWatchers::default()));
+    let one = Arc::new(PartitionWatchers::default());
+    let two = Arc::new(PartitionWatchers::default());
     let waiter = Arc::new(Waiter::default());
-    let registrations =
-        [one.watch(&waiter, Sight::Committed), two.watch(&waiter, Sight::Committed)];
+    let registrations = [
+        one.watch(&waiter, FetchIsolation::HighWatermark),
+        two.watch(&waiter, FetchIsolation::HighWatermark),
+    ];
     waiter.reset();
     one.appending(60);
     one.progressed();
@@ -45,7 +47,7 @@ fn bytes_that_become_visible_later_count() {
     let watchers = Arc::new(PartitionWatchers::default());
     let waiter = Arc::new(Waiter::default());
     watchers.appending(100);
-    let _registration = watchers.watch(&waiter, Sight::Committed);
+    let _registration = watchers.watch(&waiter, FetchIsolation::HighWatermark);
     waiter.reset();
     watchers.progressed();
     assert!(is_woken(&waiter, 100));
@@ -56,7 +58,7 @@ fn bytes_that_become_visible_later_count() {
 fn a_change_of_role_wakes_all_fetches() {
     let watchers = Arc::new(PartitionWatchers::default());
     let waiter = Arc::new(Waiter::default());
-    let _registration = watchers.watch(&waiter, Sight::Committed);
+    let _registration = watchers.watch(&waiter, FetchIsolation::HighWatermark);
     waiter.reset();
     watchers.wake_all();
     assert!(is_woken(&waiter, i64::MAX));

@@ -13,8 +13,8 @@ use crate::node::Node;
 
 /// Pause between two checks whether the damaged ranges are resolved, and the number of checks. After the last, the response says
 /// that the work continues.
-const LOOK_PAUSE: Duration = Duration::from_millis(100);
-const LOOKS: usize = 200;
+const CHECK_PAUSE: Duration = Duration::from_millis(100);
+const CHECKS: usize = 200;
 
 /// Returns the field with the outcome for each range of offsets that was missing or damaged.
 pub(super) async fn accept<E: Env>(
@@ -23,21 +23,23 @@ pub(super) async fn accept<E: Env>(
     index: i32,
 ) -> Result<RawTaggedField, ErrorCode> {
     let log = Arc::clone(&NamedTopic::Name(topic).partition(node, index)?.log);
-    let (own, repairs) = (Arc::clone(&log), log.repairs_in_directory());
+    let own = Arc::clone(&log);
+    let repairs = log.repairs_in_directory();
     let accepted = node
         .env
         .run_blocking(move || own.accept_losses())
         .await
         .map_err(|_| ErrorCode::KafkaStorageError)?;
     let accepted = accepted.map_err(|error| error.kafka_code())?;
-    for _ in 0..LOOKS {
+    for _ in 0..CHECKS {
         let damage = log.damage();
         if damage.is_empty() || damage.iter().any(|one| !one.is_accepted) {
             break;
         }
-        node.env.sleep(LOOK_PAUSE).await;
+        node.env.sleep(CHECK_PAUSE).await;
     }
-    let (damage, gaps) = (log.damage(), log.gaps());
+    let damage = log.damage();
+    let gaps = log.gaps();
     let has_repaired = log.repairs_in_directory() > repairs && !log.is_deleted();
     let outcome = |offsets: std::ops::Range<i64>| {
         let overlaps =

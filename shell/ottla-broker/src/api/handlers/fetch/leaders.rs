@@ -10,7 +10,7 @@ use crate::api::fetch_response::{CurrentLeader, FetchedPartition};
 use crate::api::named_topic::NamedTopic;
 use crate::api::nodes::{self, NodeAddress};
 use crate::node::Node;
-use crate::partition::session::InterestKey;
+use crate::partition::session::CachedPartitionKey;
 
 /// First version whose answers have the addresses of leaders.
 pub(super) const WITH_NODES: i16 = 16;
@@ -18,7 +18,7 @@ pub(super) const WITH_NODES: i16 = 16;
 /// The partition's leader, if `error` says that the client knows another leader or another leader epoch.
 pub(super) fn leader_of<E: Env>(
     node: &Node<E>,
-    key: &InterestKey,
+    key: &CachedPartitionKey,
     error: ErrorCode,
 ) -> Option<CurrentLeader> {
     if !matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch) {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use ottla_env::{Env, MonoTime};
 
-use super::pass::FetchTerms;
+use super::params::FetchParams;
 use crate::api::named_topic::NamedTopic;
 use crate::node::Node;
 use crate::partition::registry::HostedPartition;
 use crate::partition::session::LeftOut;
-use crate::partition::watchers::{Registration, Sight, Waiter};
+use crate::partition::watchers::{FetchIsolation, Registration, Waiter};
 
 /// A partition that was left out, and the earliest time at which its records may end the fetch.
 struct Refillable<E: Env> {
@@ -23,32 +23,35 @@ struct Refillable<E: Env> {
 /// time to process its buffered records. Never completes for a follower. `began` is the time at which the fetch began.
 pub(super) fn refilled<'a, E: Env>(
     node: &'a Node<E>,
-    reader: &'a FetchTerms,
+    params: &'a FetchParams,
     left_out: &[LeftOut],
     began: MonoTime,
 ) -> impl Future<Output = ()> + Send + use<'a, E> {
     let hosted = |one: &LeftOut| {
         let partition = NamedTopic::from(&one.key).partition(node, one.key.partition).ok()?;
-        let (next_offset, early_answer_at) = (one.next_offset, one.early_answer_at(began));
+        let next_offset = one.next_offset;
+        let early_answer_at = one.early_answer_at(began);
         Some(Refillable { partition, next_offset, early_answer_at })
     };
-    let is_consumer = reader.sight() == Sight::Committed;
+    let is_consumer = params.isolation() == FetchIsolation::HighWatermark;
     let watched: Vec<Refillable<E>> =
-        left_out.iter().filter(|_| is_consumer).filter_map(hosted).collect();
-    wait(node, reader, watched)
+        if is_consumer { left_out.iter().filter_map(hosted).collect() } else { Vec::new() };
+    wait(node, params, watched)
 }
 
-async fn wait<E: Env>(node: &Node<E>, reader: &FetchTerms, watched: Vec<Refillable<E>>) {
+async fn wait<E: Env>(node: &Node<E>, params: &FetchParams, watched: Vec<Refillable<E>>) {
     if watched.is_empty() {
         return std::future::pending().await;
     }
     let waiter = Arc::new(Waiter::default());
-    let _registrations: Vec<Registration> =
-        watched.iter().map(|one| one.partition.watchers().watch(&waiter, reader.sight())).collect();
+    let _registrations: Vec<Registration> = watched
+        .iter()
+        .map(|one| one.partition.watchers().watch(&waiter, params.isolation()))
+        .collect();
     loop {
         waiter.reset();
         let has_more = |one: &&Refillable<E>| {
-            reader.visible_end(&one.partition.log.offsets()) > one.next_offset
+            params.visible_end(&one.partition.log.offsets()) > one.next_offset
         };
         if let Some(at) = watched.iter().filter(has_more).map(|one| one.early_answer_at).min() {
             return node.env.sleep_until(at).await;

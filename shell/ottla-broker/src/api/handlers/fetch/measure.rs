@@ -3,28 +3,29 @@
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 
-use super::pass::FetchTerms;
+use super::params::FetchParams;
 use crate::api::context::{HTTP_CLIENT_ID, RequestContext};
 use crate::api::fetch_response::FetchedPartition;
 use crate::api::named_topic::NamedTopic;
 use crate::node::Node;
-use crate::partition::watchers::Sight;
+use crate::partition::watchers::FetchIsolation;
 
 pub(super) fn count<E: Env, F>(
     node: &Node<E>,
     context: &RequestContext,
-    reader: &FetchTerms,
+    params: &FetchParams,
     fetched: &[FetchedPartition<F>],
 ) {
-    let sight = reader.sight();
-    context.traits.set_follower(sight == Sight::All);
+    let isolation = params.isolation();
+    context.traits.set_follower(isolation == FetchIsolation::LogEnd);
     // Only applications count as catching up. The console reads a few records and stops, and so does a broker that repairs a log.
-    let has_backlog = reader.is_application() && fetched.iter().any(|one| one.has_backlog);
+    let has_backlog = params.is_application() && fetched.iter().any(|one| one.has_backlog);
     context.traits.set_backlog(has_backlog && context.client_id() != HTTP_CLIENT_ID);
     for run in
         fetched.chunk_by(|one, next| one.topic_id == next.topic_id && one.topic == next.topic)
     {
-        let (mut bytes, mut failed) = (0, 0);
+        let mut bytes = 0;
+        let mut failed = 0;
         for partition in run {
             bytes += partition.bytes;
             failed += usize::from(partition.error.is_some());
@@ -34,9 +35,9 @@ pub(super) fn count<E: Env, F>(
         let Ok(topic) = named.on_node(node) else { continue };
         topic.meters.fetches.add(run.len());
         topic.meters.failed_fetches.add(failed);
-        match sight {
-            Sight::All => node.meters.replicated_out.add(bytes),
-            Sight::Committed => topic.meters.bytes_out.add(bytes),
+        match isolation {
+            FetchIsolation::LogEnd => node.meters.replicated_out.add(bytes),
+            FetchIsolation::HighWatermark => topic.meters.bytes_out.add(bytes),
         }
     }
 }

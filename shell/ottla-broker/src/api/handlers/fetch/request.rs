@@ -4,7 +4,9 @@ use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::FetchPartition;
 
 use crate::partition::gap_field;
-use crate::partition::session::{Interest, InterestKey, Interests, SessionRequest};
+use crate::partition::session::{
+    CachedPartition, CachedPartitionKey, CachedPartitions, SessionRequest,
+};
 
 /// First version that names topics by id.
 pub(super) const BY_ID: i16 = 13;
@@ -13,20 +15,20 @@ pub(super) const FROM_FOLLOWERS: i16 = 11;
 
 /// Copies the names of added topics, because a slice of the request would keep the whole request in memory.
 pub(super) fn session_request(request: FetchRequest, version: i16) -> SessionRequest {
-    let mut added = Interests::new();
+    let mut added = CachedPartitions::new();
     for topic in &request.topics {
         let name = topic.topic.detach();
         for partition in &topic.partitions {
-            let key = InterestKey {
+            let key = CachedPartitionKey {
                 topic: name.clone(),
                 topic_id: topic.topic_id,
                 partition: partition.partition,
             };
-            added.insert(key, interest(partition));
+            added.insert(key, cached(partition));
         }
     }
     let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| InterestKey {
+        topic.partitions.iter().map(|partition| CachedPartitionKey {
             topic: topic.topic.clone(),
             topic_id: topic.topic_id,
             partition: *partition,
@@ -41,8 +43,8 @@ pub(super) fn session_request(request: FetchRequest, version: i16) -> SessionReq
     }
 }
 
-fn interest(partition: &FetchPartition) -> Interest {
-    Interest {
+fn cached(partition: &FetchPartition) -> CachedPartition {
+    CachedPartition {
         fetch_offset: partition.fetch_offset,
         max_bytes: partition.partition_max_bytes,
         current_leader_epoch: partition.current_leader_epoch,

@@ -78,7 +78,8 @@ impl<E: Env> TierReads<E> {
     pub(super) fn read<F>(
         &mut self,
         partition: &Arc<HostedPartition<E>>,
-        (from, options): (i64, &ReadOptions),
+        from: i64,
+        options: &ReadOptions,
         fetched: &mut FetchedPartition<F>,
     ) -> Result<Option<i64>, ErrorCode> {
         let Some(tier) = partition.tier() else {
@@ -92,13 +93,14 @@ impl<E: Env> TierReads<E> {
             fetched.has_backlog = true;
             return Ok(None);
         }
-        let look = tier.look(&partition.log, from, options);
-        fetched.awaits_tier = !matches!(look.read, Some(Ok(_)));
-        self.held_bytes += if look.read.is_none() || look.is_spent { 0 } else { look.chunk_bytes };
-        match look.read {
+        let lookup = tier.peek(&partition.log, from, options);
+        fetched.awaits_tier = !matches!(lookup.read, Some(Ok(_)));
+        self.held_bytes +=
+            if lookup.read.is_none() || lookup.is_spent { 0 } else { lookup.chunk_bytes };
+        match lookup.read {
             Some(Ok(TierRead::Records(slices, aborted))) => {
-                self.served_bytes += if slices.bytes > 0 { look.chunk_bytes } else { 0 };
-                if look.is_spent || slices.bytes >= CONSUMER_BYTES_MIN {
+                self.served_bytes += if slices.bytes > 0 { lookup.chunk_bytes } else { 0 };
+                if lookup.is_spent || slices.bytes >= CONSUMER_BYTES_MIN {
                     self.served.push((Arc::clone(partition), slices.next_offset));
                 }
                 fetched.has_backlog = slices.next_offset < options.upper;
@@ -120,14 +122,14 @@ impl<E: Env> TierReads<E> {
                 return Err(ErrorCode::KafkaStorageError);
             }
             Some(Err(TierDelay::Failed)) => {
-                self.held_bytes -= look.chunk_bytes;
+                self.held_bytes -= lookup.chunk_bytes;
                 return Err(ErrorCode::KafkaStorageError);
             }
             None => self.unloaded.push(UnloadedRecords {
                 partition: Arc::clone(partition),
                 from,
                 options: *options,
-                chunk_bytes: look.chunk_bytes,
+                chunk_bytes: lookup.chunk_bytes,
             }),
         }
         Ok(None)

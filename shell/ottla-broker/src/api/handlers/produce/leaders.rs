@@ -41,8 +41,10 @@ pub(super) fn add<E: Env>(
                 ..LeaderIdAndEpoch::default()
             };
             let is_named = response.node_endpoints.iter().any(|node| node.node_id == state.leader);
-            let broker = image.brokers.get(state.leader).filter(|_| !is_named);
-            if let Some(node) = broker.and_then(|broker| nodes::address_of(node, context, broker)) {
+            if !is_named
+                && let Some(broker) = image.brokers.get(state.leader)
+                && let Some(node) = nodes::address_of(node, context, broker)
+            {
                 response.node_endpoints.push(NodeEndpoint {
                     node_id: node.id,
                     host: node.host,

@@ -10,7 +10,9 @@ use crate::partition::registry::HostedTopic;
 /// Topics without a replica here are not counted: clients can make up any number of them.
 #[inline]
 pub(super) fn count<E: Env>(
-    (node, context, now_ms): (&Node<E>, &RequestContext, i64),
+    node: &Node<E>,
+    context: &RequestContext,
+    now_ms: i64,
     topic: Option<&HostedTopic<E>>,
     batch: &ProducedBatch<'_>,
     outcome: &Result<AppendOutcome<E>, FailedAppend>,
@@ -25,8 +27,14 @@ pub(super) fn count<E: Env>(
             meters.records_in.add(records);
             meters.bytes_in.add(batch.records.len());
             if node.meters.writers.is_on(now_ms) {
-                let (names, counts) = (context.quota_names(), (records, batch.records.len()));
-                meters.writers.count(&node.meters.writers, names, counts, now_ms);
+                let names = context.quota_names();
+                meters.writers.count(
+                    &node.meters.writers,
+                    names,
+                    records,
+                    batch.records.len(),
+                    now_ms,
+                );
             }
             // Only message sets of magic 0 and 1 can be appended although they have no batch header.
             if batch.header.is_err() {

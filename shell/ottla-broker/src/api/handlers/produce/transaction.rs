@@ -148,7 +148,8 @@ fn new_partitions<E: Env>(
             let header = data.records.as_ref().and_then(|records| BatchHeader::parse(records).ok());
             let header = header.filter(|h| h.is_transactional() && h.has_producer_id());
             let Some(header) = header else { continue };
-            let (id, epoch) = (header.producer_id, header.producer_epoch);
+            let id = header.producer_id;
+            let epoch = header.producer_epoch;
             if let Some(guard) = partition.log.guard_transaction(id, epoch) {
                 let partition = NewPartition { topic: topic.name.clone(), place, guard };
                 new.push((TransactionalProducer { id, epoch }, partition));

@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use crate::api::share_call::ShareCall;
 use crate::drivers::queues::{LedQueue, TakeLimits, TakeOutcome};
 use crate::node::Node;
-use crate::partition::watchers::{Sight, Waiter};
+use crate::partition::watchers::{FetchIsolation, Waiter};
 use crate::phase::{NodePhase, PhaseWatch, reached};
 
 /// `ShareAcquireMode` for an exact number of records.
@@ -34,13 +34,13 @@ const TIER_SILENT: QueueRefusal =
 const CONFIRM_MAX: Duration = Duration::from_secs(2);
 
 /// The limits of one request.
-pub(super) struct ShareWants {
+pub(super) struct ShareFetchParams {
     limits: TakeLimits,
     min_bytes: usize,
     pub(super) deadline: MonoTime,
 }
 
-impl ShareWants {
+impl ShareFetchParams {
     pub(super) fn of<E: Env>(
         request: &ShareFetchRequest,
         node: &Node<E>,
@@ -136,7 +136,7 @@ async fn confirm<E: Env>(call: &ShareCall<'_, E>, arrivals: Vec<SessionPartition
 pub(super) async fn gather<E: Env>(
     call: &ShareCall<'_, E>,
     turn: &ShareTurn,
-    wants: &ShareWants,
+    wants: &ShareFetchParams,
     phase: &mut PhaseWatch,
 ) -> Vec<SharedPartitionFetch<E>> {
     let node = call.node;
@@ -240,22 +240,26 @@ impl<E: Env> QueueSleeper<E> {
     }
 
     /// Whether there are records, but fewer than `MinBytes`.
-    async fn lacks_bytes(&self, wants: &ShareWants) -> bool {
+    async fn lacks_bytes(&self, wants: &ShareFetchParams) -> bool {
         let enough = wants.min_bytes.min(wants.limits.max_bytes);
+        if enough <= 1 {
+            return false;
+        }
         let mut bytes = 0;
-        for queue in self.queues.iter().filter(|_| enough > 1) {
+        for queue in &self.queues {
             bytes += queue.ready_bytes(wants.limits.terms, enough).await;
         }
         (1..enough).contains(&bytes)
     }
 
     /// Waits for the logs to grow. Meanwhile other fetches may take the records that this one leaves.
-    async fn wait_for_bytes(&mut self, wants: &ShareWants) {
+    async fn wait_for_bytes(&mut self, wants: &ShareFetchParams) {
         self.leave();
         let waiter = Arc::new(Waiter::default());
         waiter.reset();
-        let watch =
-            |queue: &Arc<LedQueue<E>>| queue.partition.watchers().watch(&waiter, Sight::Committed);
+        let watch = |queue: &Arc<LedQueue<E>>| {
+            queue.partition.watchers().watch(&waiter, FetchIsolation::HighWatermark)
+        };
         let _registrations: Vec<_> = self.queues.iter().map(watch).collect();
         if self.lacks_bytes(wants).await {
             waiter.arrived(1).await;

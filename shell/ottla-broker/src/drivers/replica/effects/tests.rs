@@ -10,7 +10,8 @@ fn config(resource_type: i8, name: &'static str) -> MetadataRecord {
 
 #[test]
 fn records_that_cause_the_same_work_cause_it_once() {
-    let (new, old) = (Uuid::from_u128(1), Uuid::from_u128(2));
+    let new = Uuid::from_u128(1);
+    let old = Uuid::from_u128(2);
     let partition = |topic_id, partition_id| -> MetadataRecord {
         PartitionRecord { topic_id, partition_id, ..Default::default() }.into()
     };

@@ -43,7 +43,8 @@ impl Step {
                 change.leader_recovery_state = RECOVERING;
             }
             Step::Later(id) => {
-                let (isr, leader_epoch) = (vec![id], 1010);
+                let isr = vec![id];
+                let leader_epoch = 1010;
                 return Some(
                     PartitionRecord { isr, leader: -1, leader_epoch, ..first_state() }.into(),
                 );

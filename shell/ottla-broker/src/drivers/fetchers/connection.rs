@@ -17,8 +17,8 @@ use ottla_replica::FetchPoint;
 
 use super::Fetchers;
 use super::members::FetchSchedule;
-use super::session::{FetcherTerms, FollowerSession};
-use super::trouble::FetchTrouble;
+use super::problems::FetchProblems;
+use super::session::{FetcherParams, FollowerSession};
 use crate::log::Headway;
 use crate::partition::registry::HostedPartition;
 use crate::security::keyring::PeerRole;
@@ -45,7 +45,7 @@ pub(super) struct ReceivedFetch {
 pub(super) struct LeaderConnection<E: Env> {
     connection: Option<Arc<Connection<E>>>,
     pub(super) session: FollowerSession,
-    pub(super) trouble: FetchTrouble,
+    pub(super) problems: FetchProblems,
     /// Detects a livelock. It has the partitions that the last response truncated, and the positions from which they were fetched.
     headway: Headway<Vec<(String, FetchPoint)>>,
 }
@@ -55,7 +55,7 @@ impl<E: Env> LeaderConnection<E> {
         LeaderConnection {
             connection: None,
             session: FollowerSession::default(),
-            trouble: FetchTrouble::default(),
+            problems: FetchProblems::default(),
             headway: Headway::new(),
         }
     }
@@ -107,8 +107,9 @@ impl<E: Env> LeaderConnection<E> {
         } else {
             request.replica_id = me.id;
         }
-        let terms = FetcherTerms { version, partition_max_bytes: settings.replica_fetch_max_bytes };
-        self.session.ask(&mut request, &plan.due, &terms);
+        let params =
+            FetcherParams { version, partition_max_bytes: settings.replica_fetch_max_bytes };
+        self.session.ask(&mut request, &plan.due, &params);
         let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
         let (response, frame) = connection.call_with_frame(&request, max_wait).await?;
         if response.error_code == 0 {

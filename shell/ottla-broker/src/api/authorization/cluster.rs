@@ -21,14 +21,14 @@ use ottla_protocol::messages::{
     UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest,
 };
 
-use super::{Admitted, Guarded};
+use super::{Admitted, Authorize};
 use crate::api::access::{RequestAccess, message};
 use crate::drivers::controller::ControllerRequest;
 
 /// Requests that the active controller decides. Each can build a response for any error.
 macro_rules! decided {
     ($($request:ident),*) => {$(
-        impl Guarded for $request {
+        impl Authorize for $request {
             fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
                 Admitted::whole(access.check_cluster(), |code| {
                     let refusal = Refusal { code, message: message(code) };
@@ -61,7 +61,7 @@ decided!(
 /// A request whose answer has one error code, and perhaps a field for its message.
 macro_rules! one_error {
     ($request:ident $(, $message:ident)?) => {
-        impl Guarded for $request {
+        impl Authorize for $request {
             fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
                 Admitted::whole(access.check_cluster(), |error| Self::Response {
                     error_code: error.code(),
@@ -85,7 +85,7 @@ one_error!(DescribeAclsRequest, error_message);
 one_error!(DescribeQuorumRequest, error_message);
 one_error!(RemoveRaftVoterRequest, error_message);
 
-impl Guarded for DescribeClientQuotasRequest {
+impl Authorize for DescribeClientQuotasRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         Admitted::whole(access.check_cluster(), |error| Self::Response {
             error_code: error.code(),
@@ -96,7 +96,7 @@ impl Guarded for DescribeClientQuotasRequest {
     }
 }
 
-impl Guarded for DescribeClusterRequest {
+impl Authorize for DescribeClusterRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let checked = if access.is_controller { access.check_cluster() } else { Ok(()) };
         Admitted::whole(checked, |error| DescribeClusterResponse {
@@ -111,7 +111,7 @@ impl Guarded for DescribeClusterRequest {
     }
 }
 
-impl Guarded for AlterReplicaLogDirsRequest {
+impl Authorize for AlterReplicaLogDirsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let Err(error) = access.check_cluster() else { return Admitted::All };
         let partition = |index: &i32| AlterReplicaLogDirPartitionResult {
@@ -132,7 +132,7 @@ impl Guarded for AlterReplicaLogDirsRequest {
     }
 }
 
-impl Guarded for DescribeUserScramCredentialsRequest {
+impl Authorize for DescribeUserScramCredentialsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let Err(error) = access.check_cluster() else { return Admitted::All };
         let results = self.users.iter().flatten().map(|user| DescribeUserScramCredentialsResult {
@@ -150,19 +150,19 @@ impl Guarded for DescribeUserScramCredentialsRequest {
     }
 }
 
-impl Guarded for SaslHandshakeRequest {
+impl Authorize for SaslHandshakeRequest {
     fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
         Admitted::All
     }
 }
 
-impl Guarded for SaslAuthenticateRequest {
+impl Authorize for SaslAuthenticateRequest {
     fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
         Admitted::All
     }
 }
 
-impl Guarded for ottla_protocol::messages::DescribeDelegationTokenRequest {
+impl Authorize for ottla_protocol::messages::DescribeDelegationTokenRequest {
     fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
         Admitted::All
     }

@@ -13,11 +13,11 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Str};
 
-use super::{Admitted, Guarded, take_denied};
+use super::{Admitted, Authorize, take_denied};
 use crate::api::access::{RequestAccess, message};
 use crate::api::handlers::{find_coordinator, join_group};
 
-impl Guarded for FindCoordinatorRequest {
+impl Authorize for FindCoordinatorRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let key_type = self.key_type;
         let check = |key: &Str| match key_type {
@@ -51,7 +51,7 @@ impl Guarded for FindCoordinatorRequest {
     }
 }
 
-impl Guarded for JoinGroupRequest {
+impl Authorize for JoinGroupRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         Admitted::whole(access.check(Group, &self.group_id), |error| JoinGroupResponse {
             error_code: error.code(),
@@ -62,9 +62,9 @@ impl Guarded for JoinGroupRequest {
 }
 
 /// Implements the check for requests that need only the right on their group.
-macro_rules! guard_by_group {
+macro_rules! authorize_by_group {
     ($($request:ty),+) => {$(
-        impl Guarded for $request {
+        impl Authorize for $request {
             fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
                 Admitted::whole(access.check(Group, &self.group_id), |error| Self::Response {
                     error_code: error.code(),
@@ -74,12 +74,12 @@ macro_rules! guard_by_group {
         }
     )+};
 }
-pub(super) use guard_by_group;
+pub(super) use authorize_by_group;
 
-guard_by_group!(SyncGroupRequest, HeartbeatRequest, LeaveGroupRequest);
+authorize_by_group!(SyncGroupRequest, HeartbeatRequest, LeaveGroupRequest);
 
 /// The coordinator itself checks the topics that match a regular expression.
-impl Guarded for ConsumerGroupHeartbeatRequest {
+impl Authorize for ConsumerGroupHeartbeatRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let mut topics = self.subscribed_topic_names.iter().flatten();
         let checked = access
@@ -92,7 +92,7 @@ impl Guarded for ConsumerGroupHeartbeatRequest {
     }
 }
 
-impl Guarded for DescribeGroupsRequest {
+impl Authorize for DescribeGroupsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let groups = take_denied(
             &mut self.groups,
@@ -115,9 +115,9 @@ impl Guarded for DescribeGroupsRequest {
 }
 
 /// Implements the check for a request that describes groups. The client must also have the right on all `topics` of a group.
-macro_rules! guard_descriptions {
+macro_rules! authorize_descriptions {
     ($request:ty, $described:ident, |$group:ident| $topics:expr) => {
-        impl Guarded for $request {
+        impl Authorize for $request {
             fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
                 let groups = super::take_denied(
                     &mut self.group_ids,
@@ -150,15 +150,15 @@ macro_rules! guard_descriptions {
         }
     };
 }
-pub(super) use guard_descriptions;
+pub(super) use authorize_descriptions;
 
-guard_descriptions!(ConsumerGroupDescribeRequest, DescribedConsumerGroup, |group| {
+authorize_descriptions!(ConsumerGroupDescribeRequest, DescribedConsumerGroup, |group| {
     let assignments =
         group.members.iter().flat_map(|one| [&one.assignment, &one.target_assignment]);
     assignments.flat_map(|one| &one.topic_partitions).map(|topic| &topic.topic_name)
 });
 
-impl Guarded for DeleteGroupsRequest {
+impl Authorize for DeleteGroupsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let results = take_denied(
             &mut self.groups_names,
@@ -177,7 +177,7 @@ impl Guarded for DeleteGroupsRequest {
     }
 }
 
-impl Guarded for ListGroupsRequest {
+impl Authorize for ListGroupsRequest {
     fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
         Admitted::All
     }

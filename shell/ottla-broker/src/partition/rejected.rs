@@ -39,7 +39,7 @@ pub(crate) struct ProducerPartition {
 
 /// The rejected sequence numbers of a producer, from `sequence` to below `end`.
 #[derive(Debug, Clone, Copy)]
-struct Refused {
+struct Rejection {
     epoch: i16,
     sequence: i32,
     end: i32,
@@ -49,15 +49,15 @@ struct Refused {
 
 /// The rejected batches of this node.
 #[derive(Default)]
-pub(crate) struct Refusals {
+pub(crate) struct RejectedBatches {
     /// Whether any rejection is remembered. If not, Produce takes no lock.
     any: AtomicBool,
-    known: Mutex<KnownRefusals>,
+    known: Mutex<KnownRejections>,
 }
 
 #[derive(Default)]
-struct KnownRefusals {
-    by_place: BTreeMap<ProducerPartition, Refused>,
+struct KnownRejections {
+    by_place: BTreeMap<ProducerPartition, Rejection>,
     /// Time of the latest rejection. When it expires, all have expired.
     newest: MonoTime,
 }
@@ -80,7 +80,7 @@ impl ProducerPartition {
     }
 }
 
-impl Refusals {
+impl RejectedBatches {
     /// Whether there are any rejected batches.
     pub(crate) fn any(&self) -> bool {
         self.any.load(Ordering::Relaxed)
@@ -96,21 +96,21 @@ impl Refusals {
     ) {
         let end = next_sequence(batch);
         let mut known = self.known.lock();
-        let KnownRefusals { by_place: known, newest } = &mut *known;
+        let KnownRejections { by_place: known, newest } = &mut *known;
         match known.get_mut(&place) {
-            Some(refused) if refused.epoch == batch.producer_epoch => {
-                if is_before(refused.end, end) {
-                    refused.end = end;
+            Some(rejected) if rejected.epoch == batch.producer_epoch => {
+                if is_before(rejected.end, end) {
+                    rejected.end = end;
                 }
-                if is_before(refused.sequence, batch.base_sequence) {
+                if is_before(rejected.sequence, batch.base_sequence) {
                     return;
                 }
-                refused.sequence = batch.base_sequence;
-                (refused.code, refused.at) = (code, now);
+                rejected.sequence = batch.base_sequence;
+                (rejected.code, rejected.at) = (code, now);
             }
             _ => {
                 if known.len() >= KEPT_MAX {
-                    known.retain(|_, refused| now.since(refused.at) < KEPT_FOR);
+                    known.retain(|_, rejected| now.since(rejected.at) < KEPT_FOR);
                 }
                 if known.len() >= KEPT_MAX
                     && let Some(oldest) =
@@ -118,10 +118,11 @@ impl Refusals {
                 {
                     known.remove(&oldest);
                 }
-                let (epoch, sequence) = (batch.producer_epoch, batch.base_sequence);
+                let epoch = batch.producer_epoch;
+                let sequence = batch.base_sequence;
                 // Copy the name: a slice of the request would keep the whole request in memory.
                 let place = ProducerPartition { topic: place.topic.detach(), ..place };
-                known.insert(place, Refused { epoch, sequence, end, code, at: now });
+                known.insert(place, Rejection { epoch, sequence, end, code, at: now });
             }
         }
         *newest = now;
@@ -142,31 +143,31 @@ impl Refusals {
             known.by_place.clear();
             self.any.store(false, Ordering::Relaxed);
         }
-        let refused = known.by_place.get(place)?;
-        let is_over = batch.producer_epoch != refused.epoch
-            || now.since(refused.at) >= KEPT_FOR
+        let rejected = known.by_place.get(place)?;
+        let is_over = batch.producer_epoch != rejected.epoch
+            || now.since(rejected.at) >= KEPT_FOR
             // The log already has the rejected batch: another leader may have accepted it.
-            || last.is_some_and(|last| !is_before(last, refused.sequence));
+            || last.is_some_and(|last| !is_before(last, rejected.sequence));
         if is_over {
             self.remove(&mut known, place);
             return None;
         }
-        is_before(refused.sequence, batch.base_sequence).then_some(refused.code)
+        is_before(rejected.sequence, batch.base_sequence).then_some(rejected.code)
     }
 
     /// Notes that a batch was appended. If later batches were rejected too, the first of them is now the one to wait for.
     pub(crate) fn appended(&self, place: &ProducerPartition, batch: &BatchHeader) {
         let mut known = self.known.lock();
-        let Some(refused) = known.by_place.get_mut(place) else { return };
+        let Some(rejected) = known.by_place.get_mut(place) else { return };
         let next = next_sequence(batch);
-        if is_before(next, refused.end) {
-            refused.sequence = next;
+        if is_before(next, rejected.end) {
+            rejected.sequence = next;
         } else {
             self.remove(&mut known, place);
         }
     }
 
-    fn remove(&self, known: &mut KnownRefusals, place: &ProducerPartition) {
+    fn remove(&self, known: &mut KnownRejections, place: &ProducerPartition) {
         known.by_place.remove(place);
         if known.by_place.is_empty() {
             self.any.store(false, Ordering::Relaxed);
@@ -207,7 +208,9 @@ mod tests {
     const CODE: ErrorCode = ErrorCode::NotEnoughReplicas;
 
     fn batch(epoch: i16, sequence: i32, records: usize) -> BatchHeader {
-        let (producer_id, producer_epoch, base_sequence) = (7, epoch, sequence);
+        let producer_id = 7;
+        let producer_epoch = epoch;
+        let base_sequence = sequence;
         let options =
             BatchOptions { producer_id, producer_epoch, base_sequence, ..BatchOptions::default() };
         let mut builder = BatchBuilder::new(options);
@@ -225,32 +228,32 @@ mod tests {
 
     #[test]
     fn later_batches_wait_until_a_rejected_one_is_retried() {
-        let refusals = Refusals::default();
-        assert!(!refusals.any());
-        refusals.note(place(), &batch(0, 5, 5), CODE, at(0));
+        let rejections = RejectedBatches::default();
+        assert!(!rejections.any());
+        rejections.note(place(), &batch(0, 5, 5), CODE, at(0));
         let held_up =
-            |sequence, last| refusals.rejection(&place(), &batch(0, sequence, 5), last, at(1));
+            |sequence, last| rejections.rejection(&place(), &batch(0, sequence, 5), last, at(1));
         assert_eq!(held_up(10, Some(4)), Some(CODE));
         // Without this error, a log that does not know the producer would accept the batch.
         assert_eq!(held_up(15, None), Some(CODE));
-        refusals.note(place(), &batch(0, 15, 5), CODE, at(1));
+        rejections.note(place(), &batch(0, 15, 5), CODE, at(1));
         assert_eq!(held_up(5, Some(4)), None);
-        refusals.appended(&place(), &batch(0, 5, 5));
+        rejections.appended(&place(), &batch(0, 5, 5));
         assert_eq!(held_up(15, Some(9)), Some(CODE));
         assert_eq!(held_up(10, Some(9)), None);
-        refusals.appended(&place(), &batch(0, 10, 5));
-        refusals.appended(&place(), &batch(0, 15, 5));
-        assert!(!refusals.any());
+        rejections.appended(&place(), &batch(0, 10, 5));
+        rejections.appended(&place(), &batch(0, 15, 5));
+        assert!(!rejections.any());
     }
 
     #[test]
     fn an_expired_rejection_holds_nothing_up() {
         for (epoch, last, seconds) in [(1, Some(4), 1), (0, Some(9), 1), (0, Some(4), 31)] {
-            let refusals = Refusals::default();
-            refusals.note(place(), &batch(0, 5, 5), CODE, at(0));
+            let rejections = RejectedBatches::default();
+            rejections.note(place(), &batch(0, 5, 5), CODE, at(0));
             let behind = batch(epoch, 10, 5);
-            assert_eq!(refusals.rejection(&place(), &behind, last, at(seconds)), None);
-            assert!(!refusals.any());
+            assert_eq!(rejections.rejection(&place(), &behind, last, at(seconds)), None);
+            assert!(!rejections.any());
         }
     }
 
@@ -258,38 +261,38 @@ mod tests {
     /// do not prolong the wait, and an expired rejection costs other producers nothing.
     #[test]
     fn later_batches_do_not_prolong_a_rejection() {
-        let refusals = Refusals::default();
-        refusals.note(place(), &batch(0, 5, 5), CODE, at(0));
+        let rejections = RejectedBatches::default();
+        rejections.note(place(), &batch(0, 5, 5), CODE, at(0));
         let behind = batch(0, 10, 5);
         for second in 1..30 {
-            assert_eq!(refusals.rejection(&place(), &behind, Some(4), at(second)), Some(CODE));
-            refusals.note(place(), &behind, CODE, at(second));
+            assert_eq!(rejections.rejection(&place(), &behind, Some(4), at(second)), Some(CODE));
+            rejections.note(place(), &behind, CODE, at(second));
         }
         let other = ProducerPartition { partition: 1, ..place() };
-        assert_eq!(refusals.rejection(&other, &behind, Some(4), at(31)), None);
-        assert!(!refusals.any());
+        assert_eq!(rejections.rejection(&other, &behind, Some(4), at(31)), None);
+        assert!(!rejections.any());
     }
 
     #[test]
     fn sequence_numbers_wrap_around() {
-        let refusals = Refusals::default();
-        refusals.note(place(), &batch(0, i32::MAX, 1), CODE, at(0));
+        let rejections = RejectedBatches::default();
+        rejections.note(place(), &batch(0, i32::MAX, 1), CODE, at(0));
         let held_up =
-            |sequence, last| refusals.rejection(&place(), &batch(0, sequence, 1), last, at(1));
+            |sequence, last| rejections.rejection(&place(), &batch(0, sequence, 1), last, at(1));
         assert_eq!(held_up(0, Some(i32::MAX - 1)), Some(CODE));
         assert_eq!(held_up(i32::MAX, Some(i32::MAX - 1)), None);
     }
 
     #[test]
     fn the_number_of_rejections_is_limited() {
-        let refusals = Refusals::default();
+        let rejections = RejectedBatches::default();
         let place = |partition| {
             ProducerPartition::of(Uuid::default(), &Str::from("t"), partition, &batch(0, 0, 1))
         };
         for partition in 0..2 * KEPT_MAX as i32 {
             let place = place(partition).unwrap();
-            refusals.note(place, &batch(0, 5, 5), CODE, at(partition as u64 % 10));
+            rejections.note(place, &batch(0, 5, 5), CODE, at(partition as u64 % 10));
         }
-        assert_eq!(refusals.known.lock().by_place.len(), KEPT_MAX);
+        assert_eq!(rejections.known.lock().by_place.len(), KEPT_MAX);
     }
 }

@@ -11,10 +11,10 @@ use ottla_protocol::messages::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 
-use super::{Admitted, Guarded, take_denied};
+use super::{Admitted, Authorize, take_denied};
 use crate::api::access::{RequestAccess, message};
 
-impl Guarded for DescribeConfigsRequest {
+impl Authorize for DescribeConfigsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let results = take_denied(
             &mut self.resources,
@@ -35,7 +35,7 @@ impl Guarded for DescribeConfigsRequest {
     }
 }
 
-impl Guarded for AlterConfigsRequest {
+impl Authorize for AlterConfigsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let responses = take_denied(
             &mut self.resources,
@@ -56,7 +56,7 @@ impl Guarded for AlterConfigsRequest {
     }
 }
 
-impl Guarded for IncrementalAlterConfigsRequest {
+impl Authorize for IncrementalAlterConfigsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let responses = take_denied(
             &mut self.resources,

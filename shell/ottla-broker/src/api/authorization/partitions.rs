@@ -17,10 +17,10 @@ use ottla_protocol::messages::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
 
-use super::{Admitted, Guarded, take_denied};
+use super::{Admitted, Authorize, take_denied};
 use crate::api::access::{RequestAccess, message};
 
-impl Guarded for ListOffsetsRequest {
+impl Authorize for ListOffsetsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let topics = take_denied(
             &mut self.topics,
@@ -47,7 +47,7 @@ impl Guarded for ListOffsetsRequest {
     }
 }
 
-impl Guarded for OffsetForLeaderEpochRequest {
+impl Authorize for OffsetForLeaderEpochRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let topics = take_denied(
             &mut self.topics,
@@ -73,7 +73,7 @@ impl Guarded for OffsetForLeaderEpochRequest {
     }
 }
 
-impl Guarded for DeleteRecordsRequest {
+impl Authorize for DeleteRecordsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let topics = take_denied(
             &mut self.topics,
@@ -101,7 +101,7 @@ impl Guarded for DeleteRecordsRequest {
     }
 }
 
-impl Guarded for DescribeProducersRequest {
+impl Authorize for DescribeProducersRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let topics = take_denied(
             &mut self.topics,

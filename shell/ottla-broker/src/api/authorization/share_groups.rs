@@ -10,11 +10,11 @@ use ottla_protocol::messages::{
     share_group_describe_response::DescribedGroup,
 };
 
-use super::groups::guard_descriptions;
-use super::{Admitted, Guarded, take_denied};
+use super::groups::authorize_descriptions;
+use super::{Admitted, Authorize, take_denied};
 use crate::api::access::{RequestAccess, message};
 
-impl Guarded for messages::ShareGroupHeartbeatRequest {
+impl Authorize for messages::ShareGroupHeartbeatRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let mut topics = self.subscribed_topic_names.iter().flatten();
         let checked = access
@@ -27,12 +27,12 @@ impl Guarded for messages::ShareGroupHeartbeatRequest {
     }
 }
 
-guard_descriptions!(messages::ShareGroupDescribeRequest, DescribedGroup, |group| {
+authorize_descriptions!(messages::ShareGroupDescribeRequest, DescribedGroup, |group| {
     let topics = group.members.iter().flat_map(|member| &member.assignment.topic_partitions);
     topics.map(|topic| &topic.topic_name)
 });
 
-impl Guarded for messages::DescribeShareGroupOffsetsRequest {
+impl Authorize for messages::DescribeShareGroupOffsetsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let mut groups = take_denied(
             &mut self.groups,
@@ -86,7 +86,7 @@ impl Guarded for messages::DescribeShareGroupOffsetsRequest {
     }
 }
 
-impl Guarded for messages::AlterShareGroupOffsetsRequest {
+impl Authorize for messages::AlterShareGroupOffsetsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         if let Err(error) = access.check(Group, &self.group_id) {
             return Admitted::Refused(Self::Response {
@@ -122,7 +122,7 @@ impl Guarded for messages::AlterShareGroupOffsetsRequest {
     }
 }
 
-impl Guarded for messages::DeleteShareGroupOffsetsRequest {
+impl Authorize for messages::DeleteShareGroupOffsetsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         if let Err(error) = access.check(Group, &self.group_id) {
             return Admitted::Refused(Self::Response {
@@ -149,9 +149,9 @@ impl Guarded for messages::DeleteShareGroupOffsetsRequest {
     }
 }
 
-macro_rules! guard_state_requests {
+macro_rules! authorize_state_requests {
     ($($request:ident),+) => {$(
-        impl Guarded for messages::$request {
+        impl Authorize for messages::$request {
             fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
                 Admitted::whole(access.check_cluster(), |code| {
                     let places = self.questions().into_iter().map(|(key, _)| (key.topic_id, key.partition));
@@ -162,7 +162,7 @@ macro_rules! guard_state_requests {
     )+};
 }
 
-guard_state_requests!(
+authorize_state_requests!(
     InitializeShareGroupStateRequest,
     ReadShareGroupStateRequest,
     WriteShareGroupStateRequest,

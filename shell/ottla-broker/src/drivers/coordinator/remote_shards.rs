@@ -13,17 +13,18 @@ use crate::partition::replica_context::PartitionKey;
 
 /// The leader epoch in which a shard of another node was last seen to work, by topic id and partition.
 #[derive(Default)]
-pub(super) struct Elsewhere {
+pub(super) struct RemoteShards {
     served: Mutex<BTreeMap<PartitionKey, i32>>,
 }
 
-impl Elsewhere {
+impl RemoteShards {
     /// Whether a broker serves the key's shard in this leader epoch.
     pub(super) async fn serves<E: Env, K: CoordinatedTopic>(
         &self,
         peers: &BrokerConnections<E>,
         broker: i32,
-        (place, epoch): (PartitionKey, i32),
+        place: PartitionKey,
+        epoch: i32,
         key: &Str,
     ) -> bool {
         if self.served.lock().get(&place).is_some_and(|known| *known >= epoch) {

@@ -14,15 +14,15 @@ use ottla_queue::{DeadRange, QueueRefusal, SharedQueue};
 use tokio::sync::watch;
 
 use super::led::{AckSender, LedQueue, LedState, NOT_LEADER, QueueTrust};
-use super::{QueueDriver, letters, reports};
+use super::{QueueDriver, dead_letters, reports};
 use crate::drivers::share_state::link::RestoredShare;
-use crate::partition::watchers::{Sight, Waiter};
+use crate::partition::watchers::{FetchIsolation, Waiter};
 
 /// Pause before a write that follows a failed one.
 const WRITE_PAUSE: Duration = Duration::from_millis(200);
 
 /// Runs until the queue has ended and its changes are stored, or until the node stops.
-pub(super) async fn keep<E: Env>(
+pub(super) async fn run_queue<E: Env>(
     driver: Arc<QueueDriver<E>>,
     queue: Arc<LedQueue<E>>,
     predecessor: Option<watch::Receiver<()>>,
@@ -36,7 +36,7 @@ pub(super) async fn keep<E: Env>(
             let _closed = predecessor.changed().await;
         }
         match load(&driver, &queue).await {
-            Ok(state_epoch) => QueueKeeper::new(&driver, &queue, state_epoch).run().await,
+            Ok(state_epoch) => QueueTask::new(&driver, &queue, state_epoch).run().await,
             Err(code) => queue.end(QueueRefusal::of_coordinator(code).code.into()),
         }
     };
@@ -55,7 +55,8 @@ pub(super) async fn keep<E: Env>(
 
 /// Reads the stored state and builds the queue's state machine. Returns the state epoch.
 async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i32, ErrorCode> {
-    let (key, leader_epoch) = (&queue.key, queue.leader_epoch);
+    let key = &queue.key;
+    let leader_epoch = queue.leader_epoch;
     let stored = driver.link.read(key, leader_epoch).await.map_err(|refusal| refusal.code);
     if matches!(stored, Err(ErrorCode::InvalidRequest)) && driver.warnings.is_over(&queue.env) {
         // The group's coordinator does not learn that state was lost, so nothing else tells the operator.
@@ -67,7 +68,8 @@ async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i3
         );
     }
     let RestoredShare { state: stored, given_up, ranges_max } = stored?;
-    let (state_epoch, mut start_offset) = (stored.state_epoch, stored.start_offset);
+    let state_epoch = stored.state_epoch;
+    let mut start_offset = stored.start_offset;
     if start_offset < 0 {
         start_offset = first_offset(queue).await?;
         // Store the start offset now. Otherwise the next leader would choose a later one, and skip the records in between.
@@ -85,7 +87,8 @@ async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i3
     }
     let pauses = driver.table.lock().pauses.take(key);
     queue.step(|state| {
-        let (rules, now) = (queue.rules(&state.settings), queue.time());
+        let rules = queue.rules(&state.settings);
+        let now = queue.time();
         let mut machine = SharedQueue::restore(rules, now, start_offset, &stored.state_batches);
         machine.allow_ranges(ranges_max);
         machine.resume_given_up(given_up);
@@ -100,15 +103,16 @@ async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i3
 /// Applies `share.auto.offset.reset`.
 async fn first_offset<E: Env>(queue: &LedQueue<E>) -> Result<i64, ErrorCode> {
     let partition = &queue.partition;
-    let (knows_end, offsets) = (partition.knows_committed_end(), partition.log.offsets());
+    let knows_end = partition.knows_committed_end();
+    let offsets = partition.log.offsets();
     match queue.settings().offset_reset {
         ShareOffsetReset::Earliest => partition.earliest(),
         // Wait for a new leader's high watermark to catch up. Otherwise the group could get records that are older than it is.
         _ if !knows_end => Err(ErrorCode::OffsetNotAvailable),
         ShareOffsetReset::Latest => Ok(offsets.high_watermark),
         ShareOffsetReset::ByDuration { ms } => {
-            let (since_ms, upper) =
-                (queue.env.wall_ms().saturating_sub(ms).max(0), offsets.high_watermark);
+            let since_ms = queue.env.wall_ms().saturating_sub(ms).max(0);
+            let upper = offsets.high_watermark;
             let found = partition.search(&queue.env, Some(since_ms), upper).await?;
             Ok(found.map_or(upper, |found| found.offset))
         }
@@ -117,7 +121,7 @@ async fn first_offset<E: Env>(queue: &LedQueue<E>) -> Result<i64, ErrorCode> {
 
 type Errand<'a, T> = Option<Pin<Box<dyn Future<Output = T> + Send + 'a>>>;
 
-struct QueueKeeper<'a, E: Env> {
+struct QueueTask<'a, E: Env> {
     driver: &'a QueueDriver<E>,
     queue: &'a LedQueue<E>,
     state_epoch: i32,
@@ -131,9 +135,12 @@ struct QueueKeeper<'a, E: Env> {
     limit_warning: WarningPause,
 }
 
-impl<'a, E: Env> QueueKeeper<'a, E> {
+impl<'a, E: Env> QueueTask<'a, E> {
     fn new(driver: &'a QueueDriver<E>, queue: &'a LedQueue<E>, state_epoch: i32) -> Self {
-        let (write, acks, letters, alarm) = (None, Vec::new(), None, None);
+        let write = None;
+        let acks = Vec::new();
+        let letters = None;
+        let alarm = None;
         Self {
             driver,
             queue,
@@ -150,10 +157,13 @@ impl<'a, E: Env> QueueKeeper<'a, E> {
     async fn run(mut self) {
         let queue = self.queue;
         let waiter = Arc::new(Waiter::default());
-        let _registration = queue.partition.watchers().watch(&waiter, Sight::Committed);
+        let _registration =
+            queue.partition.watchers().watch(&waiter, FetchIsolation::HighWatermark);
         loop {
             waiter.reset();
-            if queue.partition.term().map(|term| term.epoch) != Ok(queue.leader_epoch) {
+            if queue.partition.leadership().map(|leadership| leadership.epoch)
+                != Ok(queue.leader_epoch)
+            {
                 queue.end(NOT_LEADER);
             }
             let Some(wants_records) = queue.step(|state| self.plan(state)) else { return };
@@ -164,7 +174,7 @@ impl<'a, E: Env> QueueKeeper<'a, E> {
                     state.machine.iter_mut().for_each(|machine| machine.buried(&dead, count));
                 }),
                 () = finished(&mut self.alarm) => {}
-                () = queue.keeper.notified() => {}
+                () = queue.task.notified() => {}
                 // A change of the partition's role ends this wait in any case.
                 () = waiter.arrived(if wants_records { 1 } else { i64::MAX }) => {}
             }
@@ -173,7 +183,8 @@ impl<'a, E: Env> QueueKeeper<'a, E> {
 
     /// Begins the work that is due. Returns whether fetches wait for records, or `None` if the queue is done.
     fn plan(&mut self, state: &mut LedState) -> Option<bool> {
-        let (driver, queue) = (self.driver, self.queue);
+        let driver = self.driver;
+        let queue = self.queue;
         let is_over = state.ended.is_some() || state.is_retired;
         if is_over && self.has_write_failed && self.write.is_none() {
             return None;
@@ -192,22 +203,26 @@ impl<'a, E: Env> QueueKeeper<'a, E> {
             // The next leader finds the pending dead-letter records in the stored state.
             self.letters = None;
         } else if self.letters.is_none() && machine.has_dead_letters() {
-            self.letters = Some(Box::pin(letters::insist(driver, queue, machine.dead_letters())));
+            self.letters = Some(Box::pin(dead_letters::write_with_retries(
+                driver,
+                queue,
+                machine.dead_letters(),
+            )));
         }
         if is_over && self.write.is_none() && self.letters.is_none() {
             return None;
         }
-        let armed_ms = state.keeper.until_ms.filter(|_| self.alarm.is_some());
-        state.keeper.until_ms = armed_ms.into_iter().chain(machine.deadline_ms()).min();
-        if let Some(at_ms) = state.keeper.until_ms.filter(|at_ms| Some(*at_ms) != armed_ms) {
+        let armed_ms = if self.alarm.is_some() { state.task.until_ms } else { None };
+        state.task.until_ms = armed_ms.into_iter().chain(machine.deadline_ms()).min();
+        if let Some(at_ms) = state.task.until_ms.filter(|at_ms| Some(*at_ms) != armed_ms) {
             let after_ms =
                 at_ms.saturating_sub(queue.time().monotonic_ms).clamp(0, i32::MAX.into());
             let at: MonoTime = queue.env.now() + Duration::from_millis(after_ms.unsigned_abs());
             self.alarm = Some(queue.env.sleep_until(at));
         }
-        state.keeper.for_letters = self.letters.is_some() || state.ended.is_some();
-        state.keeper.for_records = !state.sleepers.is_empty();
-        Some(state.keeper.for_records)
+        state.task.for_letters = self.letters.is_some() || state.ended.is_some();
+        state.task.for_records = !state.sleepers.is_empty();
+        Some(state.task.for_records)
     }
 
     fn send(
@@ -216,7 +231,8 @@ impl<'a, E: Env> QueueKeeper<'a, E> {
         given_up: u64,
     ) -> impl Future<Output = Result<(), ErrorCode>> + use<'a, E> {
         let Self { driver, queue, state_epoch, has_write_failed, .. } = *self;
-        let (partition, leader_epoch) = (queue.key.partition, queue.leader_epoch);
+        let partition = queue.key.partition;
+        let leader_epoch = queue.leader_epoch;
         let write = PartitionData { partition, state_epoch, leader_epoch, ..write };
         async move {
             if has_write_failed {

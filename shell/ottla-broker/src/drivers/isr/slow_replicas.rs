@@ -10,33 +10,33 @@ use ottla_replica::leader::DelayLook;
 use super::IsrDriver;
 
 /// The number of checks within `ottla.replica.delay.max.ms`.
-const LOOKS: i32 = 12;
+const CHECKS: i32 = 12;
 /// The longest pause between two checks. It also applies while the setting is off; a check then only lets followers rejoin the ISR.
 const PAUSE_MAX_MS: i32 = 1000;
 
 impl<E: Env> IsrDriver<E> {
     /// Runs until it is aborted.
-    pub(super) async fn look_at_delays(&self) {
+    pub(super) async fn run_slow_replica_checks(&self) {
         let node_wide = self.registry.node_wide();
         loop {
-            node_wide.watch_wanted().await;
+            node_wide.check_wanted().await;
             let limit_ms = self.config.get().ottla.replica_delay_max_ms;
             let pause_ms = match limit_ms {
                 0 => PAUSE_MAX_MS,
-                _ => (limit_ms / LOOKS).clamp(1, PAUSE_MAX_MS),
+                _ => (limit_ms / CHECKS).clamp(1, PAUSE_MAX_MS),
             };
             self.env.sleep(Duration::from_millis(pause_ms.unsigned_abs().into())).await;
-            let watched = node_wide.take_watched().into_iter();
+            let watched = node_wide.take_due_for_check().into_iter();
             let watched: Vec<_> = watched.filter_map(|key| self.partition(key)).collect();
-            let look = DelayLook { pause_ms, limit_ms, ..DelayLook::default() };
+            let check = DelayLook { pause_ms, limit_ms, ..DelayLook::default() };
             let mut advancing = BTreeSet::new();
             for partition in &watched {
-                partition.prepare_look(look, &mut advancing);
+                partition.prepare_slow_replica_check(check, &mut advancing);
             }
             let advancing: Vec<i32> = advancing.into_iter().collect();
             let speeds = node_wide.slow_brokers.lock().speeds(node_wide.now_ms(), limit_ms);
-            let look = DelayLook { advancing: &advancing, speeds: &speeds, ..look };
-            watched.iter().for_each(|partition| partition.look(look));
+            let check = DelayLook { advancing: &advancing, speeds: &speeds, ..check };
+            watched.iter().for_each(|partition| partition.check_slow_replicas(check));
         }
     }
 }

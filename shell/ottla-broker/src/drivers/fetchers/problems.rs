@@ -10,7 +10,7 @@ const RECOVERED_AFTER_MS: i64 = 10_000;
 
 /// The current problems of one fetcher.
 #[derive(Debug, Default)]
-pub(super) struct FetchTrouble {
+pub(super) struct FetchProblems {
     /// Time of the first fetch without a response.
     silent_since_ms: Option<i64>,
     is_silence_logged: bool,
@@ -18,7 +18,7 @@ pub(super) struct FetchTrouble {
     failed_at_ms: Option<i64>,
 }
 
-impl FetchTrouble {
+impl FetchProblems {
     /// Notes a missing response. Returns whether to log it now.
     fn must_log_silence(&mut self, now_ms: i64) -> bool {
         let since_ms = *self.silent_since_ms.get_or_insert(now_ms);
@@ -89,27 +89,27 @@ mod tests {
 
     #[test]
     fn a_long_silence_is_logged_once() {
-        let mut trouble = FetchTrouble::default();
-        assert!(!trouble.must_log_silence(1_000));
-        assert!(!trouble.must_log_silence(2_900));
-        assert!(trouble.must_log_silence(3_000));
-        assert!(!trouble.must_log_silence(9_000));
-        trouble.answer(1);
-        assert!(!trouble.must_log_silence(10_000));
-        assert!(trouble.must_log_silence(12_000));
+        let mut problems = FetchProblems::default();
+        assert!(!problems.must_log_silence(1_000));
+        assert!(!problems.must_log_silence(2_900));
+        assert!(problems.must_log_silence(3_000));
+        assert!(!problems.must_log_silence(9_000));
+        problems.answer(1);
+        assert!(!problems.must_log_silence(10_000));
+        assert!(problems.must_log_silence(12_000));
     }
 
     /// Goal: a partition that fails with each retry is logged once, although the responses in between succeed.
     #[test]
     fn a_partition_that_keeps_failing_is_logged_once() {
-        let mut trouble = FetchTrouble::default();
-        assert!(trouble.must_log_failure(1_000));
+        let mut problems = FetchProblems::default();
+        assert!(problems.must_log_failure(1_000));
         for now_ms in (1_000..20_000).step_by(100) {
-            assert!(!trouble.has_recovered(now_ms));
-            assert!(now_ms % 1_000 != 0 || !trouble.must_log_failure(now_ms));
+            assert!(!problems.has_recovered(now_ms));
+            assert!(now_ms % 1_000 != 0 || !problems.must_log_failure(now_ms));
         }
-        assert!(trouble.has_recovered(29_000));
-        assert!(!trouble.has_recovered(29_100));
-        assert!(trouble.must_log_failure(30_000));
+        assert!(problems.has_recovered(29_000));
+        assert!(!problems.has_recovered(29_100));
+        assert!(problems.must_log_failure(30_000));
     }
 }

@@ -13,11 +13,11 @@ use ottla_protocol::messages::{
     ListTransactionsRequest, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 
-use super::{Admitted, Guarded, take_denied};
+use super::{Admitted, Authorize, take_denied};
 use crate::api::access::RequestAccess;
 use crate::api::handlers::add_partitions_to_txn;
 
-impl Guarded for InitProducerIdRequest {
+impl Authorize for InitProducerIdRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let checked = match &self.transactional_id {
             Some(id) => access.check(TransactionalId, id),
@@ -33,7 +33,7 @@ impl Guarded for InitProducerIdRequest {
 }
 
 /// If one topic is denied, no partition is added.
-impl Guarded for AddPartitionsToTxnRequest {
+impl Authorize for AddPartitionsToTxnRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         if access.version >= add_partitions_to_txn::BROKER_VERSION {
             return Admitted::whole(access.check_cluster(), |error| AddPartitionsToTxnResponse {
@@ -63,7 +63,7 @@ impl Guarded for AddPartitionsToTxnRequest {
     }
 }
 
-impl Guarded for AddOffsetsToTxnRequest {
+impl Authorize for AddOffsetsToTxnRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let checked = access
             .check(TransactionalId, &self.transactional_id)
@@ -75,7 +75,7 @@ impl Guarded for AddOffsetsToTxnRequest {
     }
 }
 
-impl Guarded for EndTxnRequest {
+impl Authorize for EndTxnRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         Admitted::whole(access.check(TransactionalId, &self.transactional_id), |error| {
             EndTxnResponse { error_code: error.code(), ..Default::default() }
@@ -83,7 +83,7 @@ impl Guarded for EndTxnRequest {
     }
 }
 
-impl Guarded for WriteTxnMarkersRequest {
+impl Authorize for WriteTxnMarkersRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let Err(error) = access.check_cluster() else { return Admitted::All };
         let partition = |index: &i32| WritableTxnMarkerPartitionResult {
@@ -110,7 +110,7 @@ impl Guarded for WriteTxnMarkersRequest {
     }
 }
 
-impl Guarded for DescribeTransactionsRequest {
+impl Authorize for DescribeTransactionsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let transaction_states = take_denied(
             &mut self.transactional_ids,
@@ -132,7 +132,7 @@ impl Guarded for DescribeTransactionsRequest {
     }
 }
 
-impl Guarded for ListTransactionsRequest {
+impl Authorize for ListTransactionsRequest {
     fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
         Admitted::All
     }

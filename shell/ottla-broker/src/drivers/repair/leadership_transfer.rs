@@ -11,11 +11,11 @@ use ottla_protocol::messages::AlterPartitionRequest;
 use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use ottla_protocol::private_fields::LeadershipOffer;
 
-use super::source::SourceQuestion;
+use super::source::RepairFetch;
 use super::{DirRepairs, RepairedLog};
 
 /// Pause between two checks for gaps.
-const LOOK_PAUSE: Duration = Duration::from_secs(2);
+const CHECK_PAUSE: Duration = Duration::from_secs(2);
 /// How long to wait for the controller's response. After that the repair continues without it.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// The broker epoch that the controller does not check. That is safe here, because all members are in the ISR already.
@@ -24,15 +24,15 @@ const ANY_EPOCH: i64 = -1;
 impl<E: Env> DirRepairs<E> {
     /// Transfers the leadership of logs with gaps. Only a follower can fill a gap, because it must truncate its log to do so. Runs
     /// until it is aborted.
-    pub(super) async fn hand_over_gaps(self: Arc<Self>) {
+    pub(super) async fn transfer_logs_with_gaps(self: Arc<Self>) {
         loop {
-            self.handles.env.sleep(LOOK_PAUSE).await;
+            self.handles.env.sleep(CHECK_PAUSE).await;
             for loss in self.dir.losses() {
                 let Some(log) = self.dir.partition(loss.id.topic_id, loss.id.partition) else {
                     continue;
                 };
                 for source in self.sources(&log) {
-                    if self.hand_over(&log, source, loss.offsets.clone(), true).await {
+                    if self.transfer_leadership(&log, source, loss.offsets.clone(), true).await {
                         break;
                     }
                 }
@@ -41,7 +41,7 @@ impl<E: Env> DirRepairs<E> {
     }
 
     /// Returns whether `successor` leads in place of this node. With `lacks_records`, this replica leaves the ISR.
-    pub(super) async fn hand_over(
+    pub(super) async fn transfer_leadership(
         &self,
         log: &RepairedLog<E>,
         successor: i32,
@@ -51,8 +51,7 @@ impl<E: Env> DirRepairs<E> {
         let Some(request) = self.offer(log, LeadershipOffer { successor, lacks_records }) else {
             return false;
         };
-        let answer =
-            self.ask(successor, log.id(), &SourceQuestion::records(offsets.clone(), 1)).await;
+        let answer = self.ask(successor, log.id(), &RepairFetch::records(offsets.clone(), 1)).await;
         if !answer.is_ok_and(|answer| {
             answer.is_whole && ottla_log::has_records_below(&answer.records, offsets.end)
         }) {
@@ -98,7 +97,9 @@ impl<E: Env> DirRepairs<E> {
     /// The AlterPartition request that transfers the leadership. `None` unless this node is the leader, and the successor is in
     /// sync or eligible. The request fails if the partition changes meanwhile.
     fn offer(&self, log: &RepairedLog<E>, offer: LeadershipOffer) -> Option<AlterPartitionRequest> {
-        let (image, id, me) = (self.metadata.image(), log.id(), self.replicas.me());
+        let image = self.metadata.image();
+        let id = log.id();
+        let me = self.replicas.me();
         let state = image.topics.partition(id.topic_id, id.partition)?;
         if state.leader != me.id || !state.may_lead(offer.successor) {
             return None;

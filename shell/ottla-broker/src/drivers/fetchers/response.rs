@@ -11,11 +11,11 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 use ottla_replica::follower::EpochEnd;
 
 use super::Fetchers;
-use super::line::{LeaderConnection, ReceivedFetch};
+use super::connection::{LeaderConnection, ReceivedFetch};
 use super::members::{DueFetch, FetchSchedule};
 use super::tier_end::begin_at_tier_end;
 use crate::log::{AppendError, LogError, LogGap, Mark, ReadError};
-use crate::partition::follow::{AppliedFetch, Cut, PartitionFetchResponse, found_error};
+use crate::partition::follow::{AppliedFetch, LogChange, PartitionFetchResponse, found_error};
 use crate::partition::gap_field;
 use crate::partition::registry::HostedPartition;
 use crate::partition::replica_context::PartitionKey;
@@ -25,10 +25,10 @@ const BY_ID: i16 = 13;
 
 /// Applies the response to a fetch for `plan`. When this returns, all appended records are durable. Returns the largest lag of a
 /// partition before this fetch, in committed records.
-pub(super) async fn absorb<E: Env>(
+pub(super) async fn apply<E: Env>(
     fetchers: &Arc<Fetchers<E>>,
     leader: i32,
-    line: &mut LeaderConnection<E>,
+    connection: &mut LeaderConnection<E>,
     plan: &FetchSchedule<E>,
     ReceivedFetch { response, version, frame }: ReceivedFetch,
 ) -> i64 {
@@ -42,7 +42,8 @@ pub(super) async fn absorb<E: Env>(
     }
     let mut lag = 0;
     let mut mark = Mark::default();
-    let (mut appended, mut cut_back) = (Vec::new(), Vec::new());
+    let mut appended = Vec::new();
+    let mut cut_back = Vec::new();
     for topic in response.responses {
         for answer in topic.partitions {
             let index = answer.partition_index;
@@ -58,29 +59,33 @@ pub(super) async fn absorb<E: Env>(
                 fetchers.count_throttled(&due.partition, records.len());
             }
             if !gaps.is_empty() {
-                face_gaps(fetchers, line, due, &mut found, &gaps).await;
+                handle_leader_gaps(fetchers, connection, due, &mut found, &gaps).await;
             }
-            let Some(taken) = take_in(fetchers, line, due, &found, &gaps).await else { continue };
+            let Some(applied) = apply_response(fetchers, connection, due, &found, &gaps).await
+            else {
+                continue;
+            };
             let place = due.partition.log.dir_index();
-            if let Some(position) = taken.lsn {
+            if let Some(position) = applied.lsn {
                 mark.raise(place, position);
                 appended.push(due);
             }
             if !gaps.is_empty() && matches!(found, PartitionFetchResponse::Records { .. }) {
-                let before = if taken.lsn.is_some() { due.point.offset } else { i64::MAX };
+                let before = if applied.lsn.is_some() { due.point.offset } else { i64::MAX };
                 due.partition.log.note_accepted(&gaps, before);
             }
-            let cut = truncate_if_asked(fetchers, leader, line, due, (&taken, &gaps)).await;
-            if let Some((done, lsn)) = cut {
+            let change =
+                truncate_if_asked(fetchers, leader, connection, due, &applied, &gaps).await;
+            if let Some((done, lsn)) = change {
                 mark.raise(place, lsn);
-                if !matches!(done, Cut::LogStart(_)) {
+                if !matches!(done, LogChange::RaiseLogStart(_)) {
                     cut_back.push((due.partition.log.id().to_string(), due.point));
                 }
             }
         }
     }
-    line.note_cuts(&fetchers.env, leader, cut_back);
-    line.trouble.response_applied(fetchers.node_wide.now_ms());
+    connection.note_cuts(&fetchers.env, leader, cut_back);
+    connection.problems.response_applied(fetchers.node_wide.now_ms());
     fetchers.data_dirs.commit().await;
     // If a log has failed, its records are not durable, and nothing more is fetched for it.
     let is_durable = fetchers.data_dirs.wait_durable(&mark).await.is_ok();
@@ -115,7 +120,8 @@ fn found(answer: PartitionData, frame: &Bytes) -> PartitionFetchResponse {
     }
     let diverging = answer.diverging_epoch;
     if diverging.epoch >= 0 {
-        let (epoch, end_offset) = (diverging.epoch, diverging.end_offset);
+        let epoch = diverging.epoch;
+        let end_offset = diverging.end_offset;
         return PartitionFetchResponse::Diverging(EpochEnd { epoch, end_offset });
     }
     PartitionFetchResponse::Records {
@@ -129,14 +135,16 @@ fn found(answer: PartitionData, frame: &Bytes) -> PartitionFetchResponse {
 
 /// Adjusts the response of a leader whose log has gaps, so that the follower does not skip offsets whose files may still be
 /// restored.
-async fn face_gaps<E: Env>(
+async fn handle_leader_gaps<E: Env>(
     fetchers: &Fetchers<E>,
-    line: &mut LeaderConnection<E>,
+    connection: &mut LeaderConnection<E>,
     due: &DueFetch<E>,
     found: &mut PartitionFetchResponse,
     gaps: &[LogGap],
 ) {
-    let (log, end, now_ms) = (&due.partition.log, due.point.offset, fetchers.node_wide.now_ms());
+    let log = &due.partition.log;
+    let end = due.point.offset;
+    let now_ms = fetchers.node_wide.now_ms();
     log.compare_gaps(due.point.leader_epoch, gaps);
     // The log of an internal topic must not restart after a gap, or its coordinator would treat the lost records as deleted.
     let is_coordinated = log.id().topic.starts_with("__") && log.missing().is_none();
@@ -146,7 +154,12 @@ async fn face_gaps<E: Env>(
             offsets.start,
             offsets.end - 1
         );
-        line.trouble.partition_failed(log.id(), "this replica waits for its leader", &why, now_ms);
+        connection.problems.partition_failed(
+            log.id(),
+            "this replica waits for its leader",
+            &why,
+            now_ms,
+        );
     }
     let is_around =
         |gap: &&LogGap| gap.is_accepted && gap.offsets.start < end && end <= gap.offsets.end;
@@ -155,7 +168,8 @@ async fn face_gaps<E: Env>(
     else {
         return;
     };
-    let (own, gap_start) = (Arc::clone(log), gap.offsets.start);
+    let own = Arc::clone(log);
+    let gap_start = gap.offsets.start;
     match fetchers.env.run_blocking(move || own.has_records_in(&(gap_start..end))).await {
         Ok(Ok(false)) => {}
         // The log has records within the gap. Damaged records count too.
@@ -164,7 +178,7 @@ async fn face_gaps<E: Env>(
         }
         Ok(Err(error)) => {
             let problem = "cannot compare this replica with the gaps of its leader";
-            line.trouble.partition_failed(log.id(), problem, &error, now_ms);
+            connection.problems.partition_failed(log.id(), problem, &error, now_ms);
             *found = PartitionFetchResponse::Refused;
         }
         Err(_stopped) => *found = PartitionFetchResponse::Refused,
@@ -172,16 +186,16 @@ async fn face_gaps<E: Env>(
 }
 
 /// Appends the records of one partition. Waits while the log has no room.
-async fn take_in<E: Env>(
+async fn apply_response<E: Env>(
     fetchers: &Fetchers<E>,
-    line: &mut LeaderConnection<E>,
+    connection: &mut LeaderConnection<E>,
     due: &DueFetch<E>,
     found: &PartitionFetchResponse,
     gaps: &[LogGap],
 ) -> Option<AppliedFetch> {
     loop {
-        match due.partition.take_in(due.point, found, gaps, fetchers.node_wide.now_ms()) {
-            Ok(taken) => return Some(taken),
+        match due.partition.apply_response(due.point, found, gaps, fetchers.node_wide.now_ms()) {
+            Ok(applied) => return Some(applied),
             Err(AppendError::Busy) => {
                 fetchers.data_dirs.commit().await;
                 fetchers.data_dirs.wait_for_space().await;
@@ -193,7 +207,12 @@ async fn take_in<E: Env>(
             Err(error) => {
                 let problem = "cannot append the leader's records to this replica";
                 let now_ms = fetchers.node_wide.now_ms();
-                line.trouble.partition_failed(due.partition.log.id(), problem, &error, now_ms);
+                connection.problems.partition_failed(
+                    due.partition.log.id(),
+                    problem,
+                    &error,
+                    now_ms,
+                );
                 return None;
             }
         }
@@ -205,49 +224,53 @@ async fn take_in<E: Env>(
 async fn truncate_if_asked<E: Env>(
     fetchers: &Fetchers<E>,
     leader: i32,
-    line: &mut LeaderConnection<E>,
+    connection: &mut LeaderConnection<E>,
     due: &DueFetch<E>,
-    (taken, gaps): (&AppliedFetch, &[LogGap]),
-) -> Option<(Cut, u64)> {
-    let (partition, epoch) = (&due.partition, due.point.leader_epoch);
-    if taken.begins_at_tier_end {
-        let lsn = begin_at_tier_end(fetchers, leader, line, due, gaps).await?;
-        return Some((Cut::Restart { at: partition.log.offsets().log_start }, lsn));
+    applied: &AppliedFetch,
+    gaps: &[LogGap],
+) -> Option<(LogChange, u64)> {
+    let partition = &due.partition;
+    let epoch = due.point.leader_epoch;
+    if applied.begins_at_tier_end {
+        let lsn = begin_at_tier_end(fetchers, leader, connection, due, gaps).await?;
+        return Some((LogChange::Restart { at: partition.log.offsets().log_start }, lsn));
     }
-    let mut cut_now = taken.cut;
-    if taken.asks_for_bounds {
-        match line.bounds(fetchers, leader, partition, epoch).await {
-            Ok(bounds) => {
+    let mut change = applied.change;
+    if applied.asks_for_bounds {
+        match connection.bounds(fetchers, leader, partition, epoch).await {
+            Ok((log_start, log_end)) => {
                 let now_ms = fetchers.node_wide.now_ms();
-                cut_now = partition.take_bounds(epoch, bounds, gaps, now_ms);
+                change = partition.take_bounds(epoch, log_start, log_end, gaps, now_ms);
             }
             Err(error) => {
                 let problem = "cannot get the start and end of the leader's log";
                 let now_ms = fetchers.node_wide.now_ms();
-                line.trouble.partition_failed(partition.log.id(), problem, &error, now_ms);
+                connection.problems.partition_failed(partition.log.id(), problem, &error, now_ms);
                 partition.unreachable(epoch, now_ms);
             }
         }
     }
-    let cut_now = cut_now?;
-    Some((cut_now, cut(fetchers, line, partition, epoch, (cut_now, gaps)).await?))
+    let change = change?;
+    Some((change, change_log(fetchers, connection, partition, epoch, change, gaps).await?))
 }
 
-async fn cut<E: Env>(
+async fn change_log<E: Env>(
     fetchers: &Fetchers<E>,
-    line: &mut LeaderConnection<E>,
+    connection: &mut LeaderConnection<E>,
     partition: &Arc<HostedPartition<E>>,
     epoch: i32,
-    (cut, gaps): (Cut, &[LogGap]),
+    change: LogChange,
+    gaps: &[LogGap],
 ) -> Option<u64> {
     loop {
-        let (work, gaps) = (Arc::clone(partition), gaps.to_vec());
-        let done = fetchers.env.run_blocking(move || work.cut(epoch, cut, &gaps)).await;
+        let work = Arc::clone(partition);
+        let gaps = gaps.to_vec();
+        let done = fetchers.env.run_blocking(move || work.change_log(epoch, change, &gaps)).await;
         let now_ms = fetchers.node_wide.now_ms();
         match done {
             Ok(Ok(lsn)) => {
                 // The records of the same response may not be durable yet. The caller waits for them.
-                if !matches!(cut, Cut::LogStart(_)) {
+                if !matches!(change, LogChange::RaiseLogStart(_)) {
                     partition.done(epoch, now_ms);
                 }
                 return Some(lsn);
@@ -255,8 +278,8 @@ async fn cut<E: Env>(
             Ok(Err(LogError::Busy)) => fetchers.data_dirs.wait_for_space().await,
             Ok(Err(error)) => {
                 let problem = "cannot truncate this replica to match its leader's log";
-                line.trouble.partition_failed(partition.log.id(), problem, &error, now_ms);
-                partition.cut_failed(epoch, now_ms);
+                connection.problems.partition_failed(partition.log.id(), problem, &error, now_ms);
+                partition.log_change_failed(epoch, now_ms);
                 return None;
             }
             Err(_stopped) => return None,

@@ -31,7 +31,7 @@ impl<E: Env> LifecycleDriver<E> {
 
     /// Handles `cordoned.log.dirs` at the start. A new node that has reused the id of a decommissioned node deletes the setting.
     /// Any other node logs a warning.
-    pub(super) async fn check_closure(&self, is_new: bool) {
+    pub(super) async fn check_cordon(&self, is_new: bool) {
         if !self.is_closed() {
             return;
         }

@@ -22,14 +22,14 @@ const HEADER_ROOM: i32 = 64 << 10;
 
 /// Writes the dead letters for the first offsets of `dead`, and retries until that succeeds. Returns `dead`, and the number of
 /// those offsets.
-pub(super) async fn insist<E: Env>(
+pub(super) async fn write_with_retries<E: Env>(
     driver: &QueueDriver<E>,
     queue: &LedQueue<E>,
     dead: Vec<DeadRange>,
 ) -> (Vec<DeadRange>, u64) {
     loop {
         let written = write(driver, queue, &dead).await;
-        queue.look(|state| state.letter_fault = written.clone().err());
+        queue.with_state(|state| state.letter_fault = written.clone().err());
         let error = match written {
             Ok(count) => return (dead, count),
             Err(_) if planted(Plant::ShareDeadLetterDropped) => return (dead, u64::MAX),
@@ -139,9 +139,10 @@ async fn originals<E: Env>(
     if wanted.is_empty() {
         return Ok(None);
     }
-    let (reading, mut offset_bytes) = (LogReading::new(wanted, BATCH_BYTES_MAX, true), 256);
-    let terms = (offsets.high_watermark, false);
-    match queue.read(reading, terms, true, &mut offset_bytes).await.map_err(|error| error.name())? {
+    let reading = LogReading::new(wanted, BATCH_BYTES_MAX, true);
+    let mut offset_bytes = 256;
+    let read = queue.read(reading, offsets.high_watermark, false, true, &mut offset_bytes);
+    match read.await.map_err(|error| error.name())? {
         QueueRead::Complete(reading) => Ok(Some(reading)),
         QueueRead::LogChanged => Err("the log has changed during the read".into()),
         QueueRead::AwaitsTier => Err("the tier does not return the record".into()),

@@ -2,16 +2,16 @@
 
 use ottla_protocol::messages::{GetTelemetrySubscriptionsRequest, PushTelemetryRequest};
 
-use super::{Admitted, Guarded};
+use super::{Admitted, Authorize};
 use crate::api::access::RequestAccess;
 
-impl Guarded for GetTelemetrySubscriptionsRequest {
+impl Authorize for GetTelemetrySubscriptionsRequest {
     fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
         Admitted::All
     }
 }
 
-impl Guarded for PushTelemetryRequest {
+impl Authorize for PushTelemetryRequest {
     fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
         Admitted::All
     }

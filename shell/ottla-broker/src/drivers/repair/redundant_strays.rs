@@ -12,7 +12,7 @@ use ottla_env::{Env, MonoTime};
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::records::BatchHeader;
 
-use super::source::{DELETED, SourceQuestion};
+use super::source::{DELETED, RepairFetch};
 use super::{DirRepairs, blocking};
 use crate::log::{AsideLog, AsideReason, RepairError, TopicIdPartition};
 
@@ -21,7 +21,7 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// The last batch of one set-aside log, and when to check the log again.
-struct Leftover {
+struct StrayCheck {
     last: Option<BatchHeader>,
     due: MonoTime,
     pause: Duration,
@@ -29,15 +29,18 @@ struct Leftover {
 
 impl<E: Env> DirRepairs<E> {
     /// Runs until it is aborted.
-    pub(super) async fn drop_leftovers(self: Arc<Self>) {
-        let (env, mut known) = (&self.handles.env, BTreeMap::<PathBuf, Leftover>::new());
+    pub(super) async fn delete_redundant_strays(self: Arc<Self>) {
+        let (env, mut known) = (&self.handles.env, BTreeMap::<PathBuf, StrayCheck>::new());
         loop {
             env.sleep(PAUSE_MIN).await;
-            let (aside, mut before) = (self.dir.aside(), std::mem::take(&mut known));
+            let aside = self.dir.aside();
+            let mut before = std::mem::take(&mut known);
             for log in aside {
                 let mut leftover = before.remove(&log.path);
                 let is_due = leftover.as_ref().is_none_or(|leftover| leftover.due <= env.now());
-                if let Some(leader) = self.witness_for(&log).filter(|_| is_due) {
+                if let Some(leader) = self.witness_for(&log)
+                    && is_due
+                {
                     leftover = self.drop_if_proven(&log, leader, leftover).await;
                 }
                 known.extend(leftover.map(|leftover| (log.path, leftover)));
@@ -64,18 +67,21 @@ impl<E: Env> DirRepairs<E> {
         &self,
         aside: &AsideLog,
         leader: i32,
-        known: Option<Leftover>,
-    ) -> Option<Leftover> {
-        let (env, dir, log) = (&self.handles.env, self.dir.clone(), aside.clone());
+        known: Option<StrayCheck>,
+    ) -> Option<StrayCheck> {
+        let env = &self.handles.env;
+        let dir = self.dir.clone();
+        let log = aside.clone();
         let (last, pause) = match known {
-            Some(Leftover { last, pause, .. }) => (last, (pause * 2).min(PAUSE_MAX)),
+            Some(StrayCheck { last, pause, .. }) => (last, (pause * 2).min(PAUSE_MAX)),
             None => (blocking(env, move || Ok(dir.last_aside_batch(&log)?)).await.ok()?, PAUSE_MIN),
         };
         if self.is_redundant(aside, last, leader).await && self.witness_for(aside) == Some(leader) {
-            let (dir, log) = (self.dir.clone(), aside.clone());
+            let dir = self.dir.clone();
+            let log = aside.clone();
             let _stopping = env.run_blocking(move || dir.drop_redundant(&log)).await;
         }
-        Some(Leftover { last, due: env.now() + pause, pause })
+        Some(StrayCheck { last, due: env.now() + pause, pause })
     }
 
     /// Whether `leader` has all records of a set-aside log. Without a `last` batch the folder has only damaged bytes, and it is
@@ -97,7 +103,7 @@ impl<E: Env> DirRepairs<E> {
             Some(last) => (last.base_offset, -1),
             None => (end, -1),
         };
-        let question = SourceQuestion {
+        let question = RepairFetch {
             offsets: aside.offsets.start..end,
             from,
             max_bytes: 1,
@@ -134,7 +140,8 @@ impl<E: Env> DirRepairs<E> {
         aside: &AsideLog,
         name: &'static str,
     ) -> Option<String> {
-        let (config, overrides) = (self.handles.config.get(), image.configs.topic(&aside.topic));
+        let config = self.handles.config.get();
+        let overrides = image.configs.topic(&aside.topic);
         resolve::scoped_text(Scope::Topic, &config.layers, overrides, name)
             .map(|text| text.to_string())
     }

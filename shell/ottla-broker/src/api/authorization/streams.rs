@@ -8,12 +8,12 @@ use ottla_protocol::messages::{
     StreamsGroupTopologyDescriptionUpdateRequest,
 };
 
-use super::groups::{guard_by_group, guard_descriptions};
-use super::{Admitted, Guarded};
+use super::groups::{authorize_by_group, authorize_descriptions};
+use super::{Admitted, Authorize};
 use crate::api::access::RequestAccess;
 
 /// The right to create internal topics is checked later, by the CreateTopics request that creates them.
-impl Guarded for StreamsGroupHeartbeatRequest {
+impl Authorize for StreamsGroupHeartbeatRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let checked = access.check(Group, &self.group_id).and_then(|()| {
             let topics = self.topology.as_ref().and_then(usable_topics);
@@ -26,7 +26,7 @@ impl Guarded for StreamsGroupHeartbeatRequest {
     }
 }
 
-guard_descriptions!(StreamsGroupDescribeRequest, DescribedGroup, |group| {
+authorize_descriptions!(StreamsGroupDescribeRequest, DescribedGroup, |group| {
     let parts = group.topology.iter().flat_map(|one| one.subtopologies.iter().flatten());
     parts.flat_map(|part| {
         let internal = part.repartition_source_topics.iter().chain(&part.state_changelog_topics);
@@ -35,4 +35,4 @@ guard_descriptions!(StreamsGroupDescribeRequest, DescribedGroup, |group| {
     })
 });
 
-guard_by_group!(StreamsGroupTopologyDescriptionUpdateRequest);
+authorize_by_group!(StreamsGroupTopologyDescriptionUpdateRequest);

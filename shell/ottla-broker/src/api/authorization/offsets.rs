@@ -16,12 +16,12 @@ use ottla_protocol::messages::{
     OffsetFetchRequest, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 
-use super::{Admitted, Guarded, take_denied};
+use super::{Admitted, Authorize, take_denied};
 use crate::api::access::RequestAccess;
 use crate::api::handlers::{offset_commit, txn_offset_commit};
 use crate::api::named_topic::NamedTopic;
 
-impl Guarded for OffsetCommitRequest {
+impl Authorize for OffsetCommitRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let whole = access.check(Group, &self.group_id);
         let by_id = access.version >= offset_commit::TOPIC_ID_VERSION;
@@ -56,7 +56,7 @@ impl Guarded for OffsetCommitRequest {
     }
 }
 
-impl Guarded for TxnOffsetCommitRequest {
+impl Authorize for TxnOffsetCommitRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let whole = access
             .check(TransactionalId, &self.transactional_id)
@@ -93,7 +93,7 @@ impl Guarded for TxnOffsetCommitRequest {
     }
 }
 
-impl Guarded for OffsetDeleteRequest {
+impl Authorize for OffsetDeleteRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         if let Err(error) = access.check(Group, &self.group_id) {
             return Admitted::Refused(OffsetDeleteResponse {
@@ -127,7 +127,7 @@ impl Guarded for OffsetDeleteRequest {
 }
 
 /// The handler checks the rights, after it has brought all versions into one layout.
-impl Guarded for OffsetFetchRequest {
+impl Authorize for OffsetFetchRequest {
     fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
         Admitted::All
     }

@@ -12,7 +12,7 @@ use crate::partition::replica_context::PartitionKey;
 
 /// Replicas that this node did not find.
 #[derive(Default)]
-pub(super) struct Reach {
+pub(super) struct MissingReplicas {
     /// Whether the node has opened all partitions that existed when it registered.
     is_open: bool,
     /// The replicas that were not found during the start. If a disk is offline, they stay offline until the next start. Otherwise
@@ -23,7 +23,7 @@ pub(super) struct Reach {
 impl<E: Env> PartitionRegistry<E> {
     /// Call this when the node has taken its first roles. Partitions that appear later are new.
     pub(crate) fn opened(&self) {
-        self.reach.lock().is_open = true;
+        self.missing.lock().is_open = true;
     }
 
     /// Whether a replica may be on a missing disk, so that an empty log must not take its place.
@@ -43,14 +43,14 @@ impl<E: Env> PartitionRegistry<E> {
         }
         let has_log = self.data_dirs.partition(key.0, key.1).is_some();
         let is_elsewhere = self.absent_directory(state).is_some();
-        let mut reach = self.reach.lock();
+        let mut missing = self.missing.lock();
         if !self.data_dirs.has_offline_dirs() {
             // If the controller runs on this node and this is the only replica, it stays the leader across a restart without an
             // election. So being the leader does not prove that an unclean election has chosen it.
-            let was_missed = reach.missed.remove(&key) || !reach.is_open;
+            let was_missed = missing.missed.remove(&key) || !missing.is_open;
             let is_absent = is_elsewhere && !has_log;
             if is_absent && was_missed && state.leader == self.node_wide.node_id() {
-                reach.missed.insert(key);
+                missing.missed.insert(key);
                 return true;
             }
             return is_absent && state.leader < 0;
@@ -58,10 +58,10 @@ impl<E: Env> PartitionRegistry<E> {
         if is_elsewhere || has_log {
             return is_elsewhere;
         }
-        if !reach.is_open {
-            reach.missed.insert(key);
+        if !missing.is_open {
+            missing.missed.insert(key);
         }
-        reach.missed.contains(&key)
+        missing.missed.contains(&key)
     }
 
     /// The replicas whose data directory is missing, as `topic-0`, each with the id of that directory.

@@ -24,7 +24,8 @@ const ADMIN_CLIENT: &str = "__admin_client";
 #[cold]
 pub(super) fn check<E: Env>(
     node: &Node<E>,
-    (topic, partition): (&HostedTopic<E>, &HostedPartition<E>),
+    topic: &HostedTopic<E>,
+    partition: &HostedPartition<E>,
     batch: &ProducedBatch<'_>,
     context: &RequestContext,
     waited: RegistryWait,

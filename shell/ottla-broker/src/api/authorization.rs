@@ -24,7 +24,7 @@ mod topics;
 mod transactions;
 
 /// The ACL checks of one API. A row of `table.rs` does not compile without them.
-pub(super) trait Guarded: Request<Response: 'static> + 'static {
+pub(super) trait Authorize: Request<Response: 'static> + 'static {
     /// Removes the denied entries from the request.
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response>;
 
@@ -49,7 +49,7 @@ impl<A> Admitted<A> {
 }
 
 /// Calls `handle` with the allowed part of a request, and completes its response.
-pub(super) async fn serve<R: Guarded, E: Env, F: Future<Output = R::Response>>(
+pub(super) async fn serve<R: Authorize, E: Env, F: Future<Output = R::Response>>(
     node: &Node<E>,
     context: &RequestContext,
     mut request: R,

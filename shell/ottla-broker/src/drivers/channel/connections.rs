@@ -23,7 +23,7 @@ pub(super) struct ControllerConnection<E: Env> {
 const CLIENTS_MAX: usize = 16;
 
 /// The connections of a node.
-pub(super) struct Lines<E: Env> {
+pub(super) struct ControllerConnections<E: Env> {
     /// For heartbeats: if they are delayed, the broker is fenced.
     pub(super) heartbeats: ControllerConnection<E>,
     /// For this node's other requests.
@@ -37,11 +37,11 @@ pub(super) struct Lines<E: Env> {
 /// A connection for one client's request. It is returned when this is dropped.
 pub(super) struct TakenConnection<'a, E: Env> {
     line: ControllerConnection<E>,
-    lines: &'a Lines<E>,
+    lines: &'a ControllerConnections<E>,
     _permit: SemaphorePermit<'a>,
 }
 
-impl<E: Env> Lines<E> {
+impl<E: Env> ControllerConnections<E> {
     pub(super) fn new() -> Self {
         Self {
             heartbeats: ControllerConnection::new(),
@@ -101,7 +101,8 @@ impl<E: Env> ControllerConnection<E> {
         let address = address.to_owned();
         let (sender, receiver) = oneshot::channel();
         let opening = {
-            let (env, address) = (env.clone(), address.clone());
+            let env = env.clone();
+            let address = address.clone();
             let keyring = Arc::clone(keyring);
             async move {
                 let opened = keyring.connect(&env, PeerRole::Controller, &address, &options);

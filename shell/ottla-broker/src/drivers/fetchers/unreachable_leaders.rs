@@ -16,9 +16,9 @@ const LISTED_MAX: Duration = Duration::from_secs(3);
 
 /// For each such leader, the time at which the connection broke.
 #[derive(Debug, Default)]
-pub(crate) struct LeaderDoubts(Mutex<BTreeMap<i32, MonoTime>>);
+pub(crate) struct UnreachableLeaders(Mutex<BTreeMap<i32, MonoTime>>);
 
-impl LeaderDoubts {
+impl UnreachableLeaders {
     /// Notes a broken connection, unless `image` already shows that the leader is fenced or shutting down.
     pub(super) fn begin(&self, leader: i32, image: &MetadataImage, now: MonoTime) {
         let is_serving =
@@ -47,9 +47,9 @@ impl LeaderDoubts {
         image: &'a MetadataImage,
         now: impl Fn() -> MonoTime,
     ) -> Vec<&'a BrokerRegistration> {
-        let mut doubts = self.0.lock();
-        doubts.retain(|_, broken| now() < *broken + LISTED_MAX);
-        let brokers = doubts.keys().filter_map(|leader| image.brokers.get(*leader));
+        let mut unreachable_leaders = self.0.lock();
+        unreachable_leaders.retain(|_, broken| now() < *broken + LISTED_MAX);
+        let brokers = unreachable_leaders.keys().filter_map(|leader| image.brokers.get(*leader));
         brokers.filter(|broker| broker.fenced).collect()
     }
 }

@@ -12,12 +12,12 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
-use super::{Admitted, Guarded, take_denied};
+use super::{Admitted, Authorize, take_denied};
 use crate::api::access::{RequestAccess, message};
 use crate::api::named_topic::NamedTopic;
 
 /// The handler checks the topics itself. Removing the denied ones here could leave an empty list, which may mean all topics.
-impl Guarded for MetadataRequest {
+impl Authorize for MetadataRequest {
     fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
         Admitted::All
     }
@@ -32,7 +32,7 @@ impl Guarded for MetadataRequest {
 }
 
 /// The handler checks the topics itself, so that a cursor never names a topic that the client may not see.
-impl Guarded for DescribeTopicPartitionsRequest {
+impl Authorize for DescribeTopicPartitionsRequest {
     fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
         Admitted::All
     }
@@ -45,7 +45,7 @@ impl Guarded for DescribeTopicPartitionsRequest {
     }
 }
 
-impl Guarded for CreateTopicsRequest {
+impl Authorize for CreateTopicsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let topics = take_denied(
             &mut self.topics,
@@ -73,7 +73,7 @@ impl Guarded for CreateTopicsRequest {
     }
 }
 
-impl Guarded for CreatePartitionsRequest {
+impl Authorize for CreatePartitionsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let results = take_denied(
             &mut self.topics,
@@ -92,7 +92,7 @@ impl Guarded for CreatePartitionsRequest {
     }
 }
 
-impl Guarded for DeleteTopicsRequest {
+impl Authorize for DeleteTopicsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
         let mut responses = take_denied(
             &mut self.topic_names,
