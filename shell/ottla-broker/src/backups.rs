@@ -170,6 +170,6 @@ pub(crate) fn rough(age: Duration) -> String {
 }
 
 const BACKUPS_MAX: usize = 16;
-/// A writer reports three times in this time.
+/// How long a backup's writer counts as alive after a report. It reports three times within this time.
 const WRITER_LEASE: Duration = Duration::from_secs(15);
 const LATE_AFTER: Duration = Duration::from_secs(300);

@@ -87,7 +87,7 @@ impl fmt::Display for FormatError {
 
 impl std::error::Error for FormatError {}
 
-/// The decision with which a node starts.
+/// How a node starts: with which cluster id, and whether it creates the metadata quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Beginning {
     /// Cluster id for the data directory. `None` if the directory has one, or if the id shall be random.

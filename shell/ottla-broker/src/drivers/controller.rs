@@ -86,7 +86,7 @@ pub(crate) struct ControllerDriver<E: Env> {
     meters: Arc<NodeMeters>,
     node: NodeIdentity,
     commands: mpsc::Sender<Submission>,
-    /// Receives `commands`. The controller's task takes it when it starts.
+    /// The receiving end of `commands`. `None` once the controller's task has started.
     queue: Mutex<Option<mpsc::Receiver<Submission>>>,
     /// The epoch in which this node is the active controller.
     active: watch::Sender<Option<i32>>,

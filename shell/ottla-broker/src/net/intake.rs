@@ -146,7 +146,7 @@ impl Intake {
             self.reservation.grow_to(size).await;
             self.room_pooled(size);
         } else {
-            // Complete requests wait at the front, and the caller receives later ones meanwhile.
+            // Unserved complete requests fill the buffer while the caller receives more, so enlarge it.
             self.move_to_new_buffer(arrived + ROOM_MIN).await;
         }
         Ok(&mut self.bytes)

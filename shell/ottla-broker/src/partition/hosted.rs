@@ -249,7 +249,7 @@ impl<E: Env> HostedPartition<E> {
         } else {
             replica.publish_role(state.leader_epoch, RoleKind::Leader);
             let mut leader = Box::new(self.new_leader(state, config));
-            // The log may have reported durable records while there was no leader yet.
+            // The log may have reported durable records before this leader state existed, so pass them on now.
             let offsets = self.log.offsets();
             let durable_end = offsets.durable_end;
             let log_end = offsets.log_end;

@@ -1,5 +1,6 @@
 //! Fetch sessions (KIP-227): the leader remembers which partitions a client reads, so that requests and responses
-//! only list changes. The number of sessions and their memory are limited. A client without one lists all partitions in each request.
+//! only list changes. The number of sessions and their memory are limited. A client without a session lists all partitions in each
+//! request.
 
 use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};

@@ -148,7 +148,7 @@ impl ProvenUser {
 
 /// The answer to a message of the mechanism.
 pub(crate) enum SaslStep {
-    /// The client has to go on.
+    /// The login needs another message from the client. This is the challenge to send.
     Continue(Vec<u8>),
     /// The client has logged in, with a delegation token if `is_delegated`.
     Done { message: Vec<u8>, user: Str, is_delegated: bool, session: Option<Duration> },

@@ -139,7 +139,7 @@ impl<E: Env> TierBucket<E> {
                 };
                 wait_ms
             };
-            // The rate may change meanwhile.
+            // Sleep for at most a second, because the allowed rate may change meanwhile.
             self.env.sleep(Duration::from_millis(wait_ms.unsigned_abs().min(1000))).await;
         }
     }

@@ -1,3 +1,5 @@
+//! Tests the hand-written encoder of Fetch responses against the generated one.
+
 use std::sync::Arc;
 
 use bytes::Bytes;

@@ -249,7 +249,7 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
     }
 
     fn unload(&self, slot: &ShardSlot<E, K::Machine>) {
-        // One that is still loading is closed when it is loaded.
+        // A shard that is still loading is closed when its load ends.
         if let Some(live) = slot.live() {
             self.close(live);
         }

@@ -1,3 +1,5 @@
+//! Tests the replay of metadata transactions.
+
 use ottla_protocol::messages::{
     AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord, TopicRecord,
 };

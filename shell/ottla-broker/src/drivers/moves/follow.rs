@@ -1,4 +1,5 @@
-//! One step of a copy: reads from the original as a leader would for a fetch, and applies that to the copy.
+//! One step in moving a replica to another data directory: reads from the original log as a leader would for a fetch, and applies
+//! the result to the copy.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Converts a group's settings to those of its queues.
+//! Converts a share group's settings to those of its queues (share-partitions).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,3 +1,5 @@
+//! Tests how a listener binds its IPv4 and IPv6 addresses.
+
 use std::future::Future;
 
 use ottla_config::{Advertised, SecurityProtocol};

@@ -1,3 +1,5 @@
+//! Tests the memory budget for requests.
+
 use std::future::Future;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};

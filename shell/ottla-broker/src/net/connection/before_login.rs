@@ -1,4 +1,4 @@
-//! A connection until its first login is complete.
+//! Serves a connection until its first login is complete.
 
 use ottla_env::Env;
 

@@ -1,3 +1,5 @@
+//! Tests the limits on the number of connections.
+
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr};

@@ -1,3 +1,5 @@
+//! Tests how received bytes are split into requests.
+
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;

@@ -1,3 +1,5 @@
+//! Tests the conversion of `connections.max.idle.ms`.
+
 use std::time::Duration;
 
 use super::{NEVER, idle_max};

@@ -1,3 +1,5 @@
+//! Tests the queue of unsent responses.
+
 use std::io;
 
 use bytes::Bytes;

@@ -1,3 +1,5 @@
+//! Tests the waits for records to be committed.
+
 use std::sync::Arc;
 
 use ottla_protocol::ErrorCode;

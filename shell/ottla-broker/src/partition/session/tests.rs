@@ -1,3 +1,5 @@
+//! Tests the fetch session cache (KIP-227).
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,3 +1,5 @@
+//! Tests when a waiting fetch is woken.
+
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;

@@ -1,3 +1,5 @@
+//! Tests the check of a client's software name and version.
+
 use super::is_word;
 
 /// Goal: names and versions of client software match the pattern of KIP-511.

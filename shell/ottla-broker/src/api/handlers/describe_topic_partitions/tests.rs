@@ -1,3 +1,5 @@
+//! Tests the pagination of DescribeTopicPartitions.
+
 use std::sync::Arc;
 
 use ottla_config::BrokerConfig;

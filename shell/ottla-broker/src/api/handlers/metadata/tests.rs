@@ -1,3 +1,5 @@
+//! Tests the topics and leaders in Metadata responses.
+
 use ottla_metadata::MetadataRecord;
 use ottla_protocol::messages::register_broker_record::BrokerEndpoint;
 use ottla_protocol::messages::{

@@ -1,4 +1,4 @@
-//! A Produce request between its append and its answer.
+//! The state of a Produce request between its append and its response, like Kafka's `DelayedProduce`.
 
 use std::sync::Arc;
 
@@ -20,8 +20,8 @@ pub(crate) struct ReplicaWait {
     pub(super) places: Vec<(usize, usize)>,
 }
 
-/// A request whose records are appended and not yet committed. It is answered when `mark` is durable on this node and
-/// `awaited` is done.
+/// A request whose records are appended and not yet committed. It is answered when the write-ahead logs of this node are durable up
+/// to the positions in `mark`, and `awaited` is done.
 pub(crate) struct Unacknowledged {
     pub(crate) mark: Mark,
     pub(crate) deadline: MonoTime,

@@ -1,3 +1,5 @@
+//! Tests how a coordinator's records are split into batches.
+
 use bytes::Bytes;
 use ottla_coordinator::CoordinatorRecord;
 use ottla_protocol::records::Compression;

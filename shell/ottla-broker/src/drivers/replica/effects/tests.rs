@@ -1,3 +1,5 @@
+//! Tests which work a batch of metadata records causes on this node.
+
 use ottla_protocol::messages::{
     ConfigRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
