@@ -2,7 +2,6 @@
 //! Apache Kafka ignores. It sends the field only if the request has it.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use ottla_env::{BucketCounts, MonoTime};
 use ottla_protocol::json_field;
@@ -73,28 +72,6 @@ impl ActivityHistory {
             self.samples.pop_front();
         }
         self.samples.push_back(sample);
-    }
-}
-
-/// The growth of a counter between the last two samples.
-#[derive(Default)]
-pub(crate) struct RecentGrowth {
-    total: AtomicU64,
-    /// The bits of an `f32`.
-    per_second: AtomicU32,
-}
-
-impl RecentGrowth {
-    /// Returns the new rate. Only one thread calls this.
-    pub(crate) fn sample(&self, total: u64, seconds: f32) -> f32 {
-        let rate = total.saturating_sub(self.total.load(Relaxed)) as f32 / seconds;
-        self.total.store(total, Relaxed);
-        self.per_second.store(rate.to_bits(), Relaxed);
-        rate
-    }
-
-    pub(crate) fn per_second(&self) -> f32 {
-        f32::from_bits(self.per_second.load(Relaxed))
     }
 }
 

@@ -12,6 +12,7 @@ use ottla_client::backup_call::{BACKUP_HOLD_MAX, BACKUP_NOTE, BackupReport, Back
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
+use ottla_replica_manager::rough;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -157,15 +158,6 @@ impl KnownBackup {
 impl Drop for PassedCommit<'_> {
     fn drop(&mut self) {
         self.0.gate.send_modify(|gate| gate.deciding -= 1);
-    }
-}
-
-pub(crate) fn rough(age: Duration) -> String {
-    match age.as_secs() {
-        seconds @ ..120 => format!("{seconds} s"),
-        seconds @ ..7_200 => format!("{} min", seconds / 60),
-        seconds @ ..172_800 => format!("{} h", seconds / 3_600),
-        seconds => format!("{} days", seconds / 86_400),
     }
 }
 

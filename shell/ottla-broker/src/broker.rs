@@ -11,16 +11,14 @@ use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers, ReplicaSelector
 use ottla_env::store::Store;
 use ottla_env::{Disk, Env};
 use ottla_protocol::findings::NodeFinding;
+use ottla_replica_manager::{NodeTier, TierDriver, TierOwnership, start_cleaner, start_repairs};
 use ottla_validation::SchemaJudge;
 
 use crate::callers::CallerGateway;
+use crate::config::ConfigCell;
 use crate::drivers::audit;
-use crate::drivers::cleaner;
 use crate::drivers::disk::{watch_calls, watch_directories};
-use crate::drivers::repair;
-use crate::drivers::tier::TierDriver;
 use crate::founding::{self, Beginning};
-use crate::identity::ConfigCell;
 use crate::log::{self, DataDirOptions, DataDirs};
 use crate::metrics::Monitor;
 use crate::net::bound::{self, BoundListener};
@@ -33,7 +31,6 @@ use crate::phase::{NodePhase, PhaseSender};
 use crate::resource_limits::ResourceLimits;
 use crate::security::keyring::Keyring;
 use crate::security::users;
-use crate::tier::{NodeTier, TierOwnership};
 
 mod damaged_files;
 mod start_error;
@@ -171,10 +168,9 @@ impl<E: Env> Broker<E> {
         }
         tasks.drivers.extend([isr_driver(&node).start(), directory_driver(&node).start()]);
         tasks.drivers.extend([node.moves.start(), node.queues.start()]);
-        tasks.drivers.extend(cleaner::start(&node.handles()));
-        let handles = node.handles();
-        let replicas = node.partitions.node_wide();
-        tasks.drivers.extend(repair::start(&handles, &node.metadata, &node.channel, replicas));
+        let handles = node.handles().for_replicas();
+        tasks.drivers.extend(start_cleaner(&handles));
+        tasks.drivers.extend(start_repairs(&handles, &node.cluster, node.partitions.node_wide()));
         // The dynamic settings may name other keystores and truststores than the static ones.
         node.config.refresh_keyring(&env).await;
         tasks.tasks.extend(clients.into_iter().flat_map(accept));
@@ -238,7 +234,7 @@ impl<E: Env> Broker<E> {
             node.env.clone(),
             store,
             &node.identity,
-            node.config.clone(),
+            node.config.shared(),
             ownership,
             memory_bytes,
         );

@@ -30,7 +30,7 @@ use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use ottla_quorum::METADATA_FOLDER;
 use tokio::sync::mpsc;
 
-use crate::identity::ConfigCell;
+use crate::config::ConfigCell;
 use crate::log::OpenError;
 use crate::security::keyring::{Keyring, PeerRole};
 

@@ -1,8 +1,8 @@
 //! A node of Ottla: a Kafka broker, a KRaft controller, or both. Begin to read in `broker`, which starts and stops the parts.
 //!
-//! `net` accepts connections, `api` handles their requests, and `drivers` has the background tasks. `partition` has the replicas
-//! on this node, whose records `ottla-log` stores. The decisions are made by state machines in `pure/`; this crate does their
-//! I/O. A module uses only modules that stand before it in this file.
+//! `net` accepts connections, `api` handles their requests, and `drivers` has the background tasks. The replicas on this node are
+//! in `ottla-replica-manager`, and their records in `ottla-log`. The decisions are made by state machines in `pure/`; these
+//! crates do their I/O. A module uses only modules that stand before it in this file.
 //!
 //! # The states of a node
 //!
@@ -72,7 +72,7 @@ mod line_limit;
 
 mod security;
 
-mod identity;
+mod config;
 
 mod phase;
 
@@ -94,9 +94,11 @@ mod home;
 
 mod founding;
 
-mod tier;
+mod rejected_batches;
 
-mod partition;
+mod fetch_session;
+
+mod record_times;
 
 mod drivers;
 

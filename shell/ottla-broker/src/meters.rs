@@ -3,24 +3,24 @@
 //! Counting is always on. Times are measured only on a monitored node, so a simulated node never reads its clock for
 //! them. All distributions of times are in microseconds.
 
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_env::{Distribution, Env, MonoTime};
+pub(crate) use ottla_replica_manager::meters::{Counter, Gauge, TopicMeters, shortened};
+use ottla_replica_manager::meters::{ReplicationMeters, WriterWatch};
 use parking_lot::Mutex;
 
-use crate::activity::{ActivityHistory, RecentGrowth};
+use crate::activity::ActivityHistory;
 
 mod connections;
 mod quorum;
 mod requests;
 mod waits;
-mod writers;
 
 pub(crate) use connections::{ConnectionMeter, PeerTraits};
 pub(crate) use requests::{ErrorCounts, RequestKind, TimedRequest};
-pub(crate) use waits::{AwaitedThing, OpenWait, SlowestReplica};
+pub(crate) use waits::{AwaitedThing, OpenWait};
 
 /// All counters of a node except those of its topics.
 #[derive(Default)]
@@ -32,9 +32,9 @@ pub(crate) struct NodeMeters {
     pub(crate) connections: connections::ConnectionMeters,
     pub(crate) quorum: quorum::QuorumMeters,
     pub(crate) waits: waits::WaitMeters,
-    pub(crate) writers: writers::WriterWatch,
-    /// Bytes of records from leaders, and to followers.
-    pub(crate) replicated_in: Counter,
+    pub(crate) writers: WriterWatch,
+    pub(crate) replication: Arc<ReplicationMeters>,
+    /// Bytes of records for followers.
     pub(crate) replicated_out: Counter,
     pub(crate) isr_shrinks: Counter,
     pub(crate) isr_expands: Counter,
@@ -43,7 +43,6 @@ pub(crate) struct NodeMeters {
     pub(crate) controller_queue: Distribution,
     pub(crate) controller_work: Distribution,
     pub(crate) history: Mutex<ActivityHistory>,
-    fetchers: Mutex<Vec<Weak<FetcherMeter>>>,
 }
 
 impl NodeMeters {
@@ -67,99 +66,8 @@ impl NodeMeters {
         times.add(micros(now - began?));
         Some(now)
     }
-
-    pub(crate) fn new_fetcher(&self) -> Arc<FetcherMeter> {
-        let meter = Arc::default();
-        let mut fetchers = self.fetchers.lock();
-        fetchers.retain(|fetcher| fetcher.strong_count() > 0);
-        fetchers.push(Arc::downgrade(&meter));
-        meter
-    }
-
-    /// The fetchers that have partitions, each with a distinct number.
-    pub(crate) fn fetchers(&self) -> Vec<(usize, Arc<FetcherMeter>)> {
-        let fetchers = self.fetchers.lock();
-        let alive = fetchers.iter().filter_map(Weak::upgrade).enumerate();
-        alive.filter(|(_, fetcher)| fetcher.lag.get() >= 0).collect()
-    }
-}
-
-/// The traffic of one topic on this node. As in Kafka, a request counts once for each of its partitions.
-#[derive(Default)]
-pub(crate) struct TopicMeters {
-    pub(crate) produces: Counter,
-    pub(crate) failed_produces: Counter,
-    pub(crate) records_in: Counter,
-    pub(crate) bytes_in: Counter,
-    pub(crate) bytes_rejected: Counter,
-    pub(crate) converted: Counter,
-    pub(crate) fetches: Counter,
-    pub(crate) failed_fetches: Counter,
-    pub(crate) bytes_out: Counter,
-    /// The recent rates of `records_in`, `bytes_in` and `bytes_out`.
-    pub(crate) growth: [RecentGrowth; 3],
-    pub(crate) writers: writers::TopicWriters,
-}
-
-/// One replica fetcher.
-#[derive(Default)]
-pub(crate) struct FetcherMeter {
-    pub(crate) fetches: Counter,
-    /// In records; -1 without partitions.
-    pub(crate) lag: Gauge,
-}
-
-impl FetcherMeter {
-    pub(crate) fn fetched(&self, lag: i64) {
-        self.fetches.add(1);
-        self.lag.set(lag);
-    }
-
-    /// Notes that the fetcher has no partitions.
-    pub(crate) fn rest(&self) {
-        self.lag.set(-1);
-    }
-}
-
-/// A number that only grows.
-#[derive(Debug, Default)]
-pub(crate) struct Counter(AtomicU64);
-
-impl Counter {
-    #[inline]
-    pub(crate) fn add(&self, count: usize) {
-        self.0.fetch_add(count as u64, Relaxed);
-    }
-
-    pub(crate) fn get(&self) -> u64 {
-        self.0.load(Relaxed)
-    }
-}
-
-/// A number that rises and falls.
-#[derive(Debug, Default)]
-pub(crate) struct Gauge(AtomicI64);
-
-impl Gauge {
-    pub(crate) fn set(&self, value: i64) {
-        self.0.store(value, Relaxed);
-    }
-
-    fn add(&self, change: i64) {
-        self.0.fetch_add(change, Relaxed);
-    }
-
-    pub(crate) fn get(&self) -> i64 {
-        self.0.load(Relaxed)
-    }
 }
 
 pub(crate) fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
-}
-
-/// Truncates a text that a client has chosen, so that storing it takes bounded memory.
-pub(crate) fn shortened(text: &str) -> &str {
-    const TEXT_BYTES_MAX: usize = 255;
-    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }

@@ -6,28 +6,27 @@ use ottla_env::Env;
 use ottla_metadata::authorizer::Authorizer;
 use ottla_protocol::findings::NodeFinding;
 use ottla_quorum::RaftDriver;
+use ottla_replica_manager::{
+    HostCluster, MoveDriver, NodeIdentity, PartitionRegistry, ReplicaDriver, TierDriver,
+};
 use ottla_validation::SchemaJudge;
 
 use crate::backups::NodeBackups;
+use crate::config::ConfigCell;
 use crate::drivers::NodeHandles;
 use crate::drivers::channel::ControllerChannel;
 use crate::drivers::controller::ControllerDriver;
 use crate::drivers::coordinators::Coordinators;
 use crate::drivers::lifecycle::LifecycleDriver;
 use crate::drivers::metadata::MetadataDriver;
-use crate::drivers::moves::MoveDriver;
 use crate::drivers::producer_ids::ProducerIds;
 use crate::drivers::queues::QueueDriver;
-use crate::drivers::replica::ReplicaDriver;
-use crate::drivers::tier::TierDriver;
-use crate::identity::{ConfigCell, NodeIdentity};
+use crate::fetch_session::FetchSessions;
 use crate::log::DataDirs;
 use crate::loggers::Loggers;
 use crate::meters::NodeMeters;
-use crate::partition::record_times::RecordTimes;
-use crate::partition::registry::PartitionRegistry;
-use crate::partition::rejected::RejectedBatches;
-use crate::partition::session::FetchSessions;
+use crate::record_times::RecordTimes;
+use crate::rejected_batches::RejectedBatches;
 use crate::security::audit::AuditLog;
 use crate::security::quotas::QuotaLedger;
 use crate::telemetry::ClientTelemetry;
@@ -61,6 +60,8 @@ pub(crate) struct Node<E: Env> {
     pub(crate) replica: Arc<ReplicaDriver<E>>,
     /// Moves replicas to other data directories.
     pub(crate) moves: Arc<MoveDriver<E>>,
+    /// The replica manager's access to the metadata, the controller and the other brokers.
+    pub(crate) cluster: Arc<dyn HostCluster<E>>,
     /// The cluster's metadata on this node.
     pub(crate) metadata: Arc<MetadataDriver<E>>,
     /// The active controller, while this node leads the quorum.

@@ -32,6 +32,7 @@ const FLOORS: &[(&str, &str, u8)] = &[
     ("shell", "ottla-log", 4),
     ("shell", "ottla-client", 3),
     ("shell", "ottla-quorum", 5),
+    ("shell", "ottla-replica-manager", 5),
     ("shell", "ottla-registry", 4),
     ("shell", "ottla-mirror", 5),
     ("shell", "ottla-tools", 4),

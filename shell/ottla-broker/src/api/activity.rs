@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use ottla_env::Env;
 use ottla_protocol::RawTaggedField;
+use ottla_replica_manager::HostedTopic;
+use ottla_replica_manager::meters::RecentGrowth;
 
-use crate::activity::{NodeActivity, RecentGrowth, TopicActivity};
+use crate::activity::{NodeActivity, TopicActivity};
 use crate::node::Node;
-use crate::partition::registry::HostedTopic;
 
 /// The activity report. It takes milliseconds on a large node, so it is built on the blocking pool. `None` if the node stops.
 pub(super) async fn field<E: Env>(node: &Arc<Node<E>>) -> Option<RawTaggedField> {

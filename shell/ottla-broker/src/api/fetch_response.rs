@@ -5,14 +5,14 @@ use bytes::Bytes;
 use ottla_env::File;
 use ottla_protocol::private_fields::PurgedEnd;
 use ottla_protocol::{ApiKey, EncodeError, Encoder, ErrorCode, Str, Uuid};
+use ottla_replica_manager::gap_field;
 use smallvec::SmallVec;
 
 use super::answer::{Envelope, PartedAnswer, ResponsePart};
 use super::context::RequestContext;
 use super::nodes::NodeAddress;
+use crate::fetch_session::CachedPartitionKey;
 use crate::log::{FileRange, LogGap};
-use crate::partition::gap_field;
-use crate::partition::session::CachedPartitionKey;
 
 /// Records of one partition, as slices of memory.
 pub(crate) type Chunks = SmallVec<[Bytes; 4]>;

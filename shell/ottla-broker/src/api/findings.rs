@@ -4,9 +4,9 @@ use ottla_client::admin::health::NOTE_PREFIX;
 use ottla_env::Env;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::findings::NodeFinding;
+use ottla_replica_manager::without_store;
 
 use crate::drivers::coordinators::Coordinators;
-use crate::drivers::tier::without_store;
 use crate::log::{AsideLog, AsideReason, Loss};
 use crate::node::Node;
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use ottla_env::Env;
 use ottla_metadata::image::{MetadataImage, TopicImage};
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_replica_manager::{HostedPartition, HostedTopic};
 
+use crate::fetch_session::CachedPartitionKey;
 use crate::node::Node;
-use crate::partition::registry::{HostedPartition, HostedTopic};
-use crate::partition::session::CachedPartitionKey;
 
 /// Leader epoch sent by clients that do not track epochs.
 pub(super) const ANY_EPOCH: i32 = -1;

@@ -16,7 +16,7 @@ use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::context::RequestContext;
 use crate::node::Node;
-use crate::partition::record_times::RecordTimes;
+use crate::record_times::RecordTimes;
 
 const TIMEOUT_MAX_MS: i32 = 1000;
 

@@ -12,6 +12,7 @@ use ottla_protocol::{ApiKey, ErrorCode, Str, Uuid};
 use ottla_queue::{
     AckRange, LockHolder, QueueRefusal, SessionPartition, ShareSessionKey, ShareTurn,
 };
+use ottla_replica_manager::HostedPartition;
 
 use super::access::RequestAccess;
 use super::context::RequestContext;
@@ -19,7 +20,6 @@ use super::named_topic::NamedTopic;
 use super::nodes::{self, NodeAddress};
 use crate::drivers::queues::PendingAck;
 use crate::node::Node;
-use crate::partition::registry::HostedPartition;
 
 /// The length of a UUID as text.
 const MEMBER_ID_CHARS_MAX: usize = 36;

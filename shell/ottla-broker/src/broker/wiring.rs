@@ -2,15 +2,17 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ottla_env::{Env, Task};
 use ottla_metadata::authorizer::Authorizer;
-use ottla_plant::{Plant, planted};
-use ottla_protocol::ErrorCode;
 use ottla_quorum::RaftDriver;
+use ottla_replica_manager::{
+    HostCluster, IsrDriver, MoveDriver, NodeIdentity, PartitionRegistry, ReplicaContext,
+    ReplicaDriver,
+};
 
 use super::StartError;
+use crate::config::ConfigCell;
 use crate::drivers::NodeHandles;
 use crate::drivers::audit;
 use crate::drivers::balancer;
@@ -18,26 +20,18 @@ use crate::drivers::channel::ControllerChannel;
 use crate::drivers::controller::ControllerDriver;
 use crate::drivers::coordinators::Coordinators;
 use crate::drivers::directories::DirectoryDriver;
-use crate::drivers::isr::{Ask, IsrDriver};
 use crate::drivers::lifecycle::LifecycleDriver;
 use crate::drivers::metadata::MetadataDriver;
-use crate::drivers::moves::MoveDriver;
 use crate::drivers::producer_ids::ProducerIds;
 use crate::drivers::queues::QueueDriver;
 use crate::drivers::quorum_host::HostingNode;
-use crate::drivers::replica::ReplicaDriver;
-use crate::identity::{ConfigCell, NodeIdentity};
+use crate::drivers::replica_host::ClusterAccess;
+use crate::fetch_session::FetchSessions;
 use crate::log::DataDirs;
 use crate::node::{Node, NodeSecurity};
-use crate::partition::registry::PartitionRegistry;
-use crate::partition::rejected::RejectedBatches;
-use crate::partition::replica_context::ReplicaContext;
-use crate::partition::session::FetchSessions;
+use crate::rejected_batches::RejectedBatches;
 use crate::security::audit::AuditLog;
 use crate::security::quotas::QuotaLedger;
-
-/// Time limit for the controller to answer a request for a change of in-sync replicas.
-const ISR_ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// Creates the node's parts. Except for the quorum they do nothing before they are started.
 pub(super) async fn create_parts<E: Env>(
@@ -52,26 +46,29 @@ pub(super) async fn create_parts<E: Env>(
     let identity = NodeIdentity::new(&env, data_dirs.main());
     let handles = NodeHandles { env, identity, config, data_dirs, meters: Arc::default() };
     let NodeHandles { env, identity, config, data_dirs, .. } = &handles;
-    let node_wide = ReplicaContext::new(env.clone(), identity.node_id, config.clone());
+    let node_wide = ReplicaContext::new(env.clone(), identity.node_id, config.shared());
     let partitions = PartitionRegistry::new(data_dirs.clone(), node_wide);
     let host = Arc::new(HostingNode::new(&handles));
     let main = data_dirs.main().clone();
     let raft = RaftDriver::open(env.clone(), &config.get(), main, host, bound, founds_quorum).await;
     let raft = raft.map_err(|error| StartError::Raft(error.advised(env.disk())))?;
-    let replica = ReplicaDriver::new(&handles, Arc::clone(&partitions));
+    let replica_handles = handles.for_replicas();
+    let replica = ReplicaDriver::new(&replica_handles, Arc::clone(&partitions));
     let metadata = MetadataDriver::new(&handles, Arc::clone(&raft), Arc::clone(&replica));
-    let moves = MoveDriver::new(
-        &handles,
-        Arc::clone(&partitions),
-        Arc::clone(&replica),
-        Arc::clone(&metadata),
-    );
     let controller = ControllerDriver::new(&handles, Arc::clone(&raft), Arc::clone(&metadata));
     let channel = ControllerChannel::new(
         &handles,
         Arc::clone(&raft),
         Arc::clone(&metadata),
         Arc::clone(&controller),
+    );
+    let cluster: Arc<dyn HostCluster<E>> =
+        Arc::new(ClusterAccess::new(&handles, Arc::clone(&metadata), Arc::clone(&channel)));
+    let moves = MoveDriver::new(
+        &replica_handles,
+        Arc::clone(&partitions),
+        Arc::clone(&replica),
+        Arc::clone(&cluster),
     );
     let lifecycle = LifecycleDriver::new(
         &handles,
@@ -104,6 +101,7 @@ pub(super) async fn create_parts<E: Env>(
         raft,
         replica,
         moves,
+        cluster,
         metadata,
         controller,
         channel,
@@ -151,24 +149,8 @@ pub(super) fn start_coordinators<E: Env>(node: &Node<E>) -> Vec<Task> {
 
 /// Creates the driver that asks the controller to change ISRs.
 pub(super) fn isr_driver<E: Env>(node: &Node<E>) -> Arc<IsrDriver<E>> {
-    let channel = Arc::clone(&node.channel);
-    let metadata = Arc::clone(&node.metadata);
-    let ask: Ask = Arc::new(move |request| {
-        let channel = Arc::clone(&channel);
-        let metadata = Arc::clone(&metadata);
-        Box::pin(async move {
-            let is_no_broker = |id| metadata.image().brokers.get(id).is_none();
-            if planted(Plant::DedicatedControllerMissed)
-                && channel.raft().watch().borrow().leader.is_none_or(is_no_broker)
-            {
-                return Err(ErrorCode::RequestTimedOut);
-            }
-            channel.call_noting_retries(request, ISR_ANSWER_MAX).await
-        })
-    });
-    let env = node.env.clone();
-    let config = node.config.clone();
-    IsrDriver::new(env, Arc::clone(&node.partitions), config, ask)
+    let cluster = Arc::clone(&node.cluster);
+    IsrDriver::new(node.env.clone(), Arc::clone(&node.partitions), node.config.shared(), cluster)
 }
 
 /// Creates the driver that reports the replicas' data directories to the controller.

@@ -11,12 +11,12 @@ use ottla_metadata::controller::NewInternalTopic;
 use ottla_metadata::topic_name;
 use ottla_protocol::Str;
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
+use ottla_replica_manager::PartitionRegistry;
 
 use super::NodeHandles;
 use super::channel::ControllerChannel;
 use super::metadata::MetadataDriver;
 use super::producer::NodeProducer;
-use crate::partition::registry::PartitionRegistry;
 use crate::security::audit::{AuditDestination, AuditLog, AuditQueue};
 
 /// Pause between two writes. It gathers lines, so that a busy log costs few syncs.

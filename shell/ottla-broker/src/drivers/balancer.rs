@@ -16,7 +16,7 @@ use super::NodeHandles;
 use super::controller::ControllerDriver;
 use super::metadata::MetadataDriver;
 use super::peers::BrokerConnections;
-use crate::identity::ConfigCell;
+use crate::config::ConfigCell;
 
 mod begin;
 mod view;

@@ -13,11 +13,12 @@ use ottla_metadata::controller::{ControllerCommand, ControllerReply, Refusal};
 use ottla_protocol::messages::{BrokerRegistrationRequest, EnvelopeRequest, EnvelopeResponse};
 use ottla_protocol::{ErrorCode, Message as _, Request};
 use ottla_quorum::{QuorumView, RaftDriver};
+use ottla_replica_manager::{NodeIdentity, RetriedResponse};
 
 use super::NodeHandles;
 use super::controller::{ControllerDriver, ControllerRequest};
 use super::metadata::MetadataDriver;
-use crate::identity::{ConfigCell, NodeIdentity};
+use crate::config::ConfigCell;
 
 mod connections;
 mod new_topics;
@@ -41,13 +42,6 @@ pub(crate) struct ControllerChannel<E: Env> {
     metadata: Arc<MetadataDriver<E>>,
     controller: Arc<ControllerDriver<E>>,
     lines: ControllerConnections<E>,
-}
-
-/// The controller's response.
-pub(crate) struct RetriedResponse<T> {
-    pub(crate) response: T,
-    /// An earlier attempt got no response, so it may still take effect.
-    pub(crate) follows_silence: bool,
 }
 
 /// The destination of a request.

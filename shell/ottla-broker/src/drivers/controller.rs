@@ -14,12 +14,13 @@ use ottla_metadata::controller::{ControllerCommand, ControllerReply, Refusal};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::{ErrorCode, Request};
 use ottla_quorum::RaftDriver;
+use ottla_replica_manager::NodeIdentity;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::NodeHandles;
 use super::metadata::MetadataDriver;
-use crate::identity::{ConfigCell, NodeIdentity};
+use crate::config::ConfigCell;
 use crate::meters::NodeMeters;
 
 mod elections;

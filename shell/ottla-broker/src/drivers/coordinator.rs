@@ -18,16 +18,16 @@ use ottla_metadata::controller::NewInternalTopic;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::records::Compression;
 use ottla_protocol::{ErrorCode, Request, Str};
+use ottla_replica_manager::{HostedPartition, PartitionRegistry};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 
+use crate::config::ConfigCell;
 use crate::drivers::NodeHandles;
 use crate::drivers::channel::ControllerChannel;
 use crate::drivers::metadata::MetadataDriver;
 use crate::drivers::peers::BrokerConnections;
-use crate::identity::ConfigCell;
 use crate::log::{DataDirs, LogConfig, TransactionRule};
-use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
 mod batch;
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_env::Env;
+use ottla_replica_manager::PartitionRegistry;
 
 use super::NodeHandles;
 use super::channel::ControllerChannel;
@@ -16,7 +17,6 @@ use super::share_state::prune::ShareStatePruner;
 use super::transactions::TransactionCoordinator;
 use super::transactions::markers::MarkerDriver;
 use super::transactions::membership::TransactionMembership;
-use crate::partition::registry::PartitionRegistry;
 
 /// Connections to each broker for share state. Every acknowledgement of a share consumer waits for a commit, so each of the 50
 /// partitions that the state topic has by default gets its own connection.

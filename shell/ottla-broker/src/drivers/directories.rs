@@ -12,10 +12,10 @@ use ottla_protocol::messages::assign_replicas_to_dirs_request::{
     DirectoryData, PartitionData, TopicData,
 };
 use ottla_protocol::{ErrorCode, Uuid};
+use ottla_replica_manager::{PartitionKey, ReplicaContext};
 
 use super::channel::ControllerChannel;
 use super::metadata::MetadataDriver;
-use crate::partition::replica_context::{PartitionKey, ReplicaContext};
 
 /// Limit for replicas in a request, as in Kafka.
 const REPLICAS_MAX: usize = 2250;

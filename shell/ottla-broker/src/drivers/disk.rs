@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ottla_config::BrokerConfig;
 use ottla_env::Env;
+use ottla_replica_manager::milliseconds;
 
 use crate::log::DataDirs;
 
@@ -31,9 +32,4 @@ pub(crate) async fn watch_directories<E: Env>(env: E, data_dirs: DataDirs<E>) {
     let failed = data_dirs.until_lost().await;
     env.fail_node(&failed);
     std::future::pending().await
-}
-
-/// Converts a setting to a duration. The configuration rejects negative values.
-pub(crate) fn milliseconds(setting: i64) -> Duration {
-    Duration::from_millis(u64::try_from(setting).unwrap_or(0))
 }

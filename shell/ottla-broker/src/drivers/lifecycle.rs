@@ -10,14 +10,14 @@ use ottla_config::FlushMode;
 use ottla_env::{Env, MonoTime, Task};
 use ottla_protocol::ErrorCode;
 use ottla_quorum::RaftDriver;
+use ottla_replica_manager::{NodeIdentity, ReplicaContext};
 use tokio::sync::watch;
 
 use super::NodeHandles;
 use super::channel::ControllerChannel;
 use super::metadata::{MetadataDriver, MetadataError};
-use crate::identity::{ConfigCell, NodeIdentity};
+use crate::config::ConfigCell;
 use crate::log::{DataDirs, RunStage};
-use crate::partition::replica_context::ReplicaContext;
 
 mod clients;
 mod cordon;

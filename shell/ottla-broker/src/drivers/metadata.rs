@@ -15,11 +15,11 @@ use ottla_metadata::image::MetadataImage;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::records::{BatchError, batches};
 use ottla_quorum::RaftDriver;
+use ottla_replica_manager::ReplicaDriver;
 use tokio::sync::{Mutex, watch};
 
 use super::NodeHandles;
-use super::replica::ReplicaDriver;
-use crate::identity::ConfigCell;
+use crate::config::ConfigCell;
 use crate::meters::NodeMeters;
 
 mod error;

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use ottla_env::Env;
+use ottla_replica_manager::NodeIdentity;
 
-use crate::identity::{ConfigCell, NodeIdentity};
+use crate::config::ConfigCell;
 use crate::log::DataDirs;
 use crate::meters::NodeMeters;
 
@@ -13,15 +14,7 @@ mod retrying_read;
 
 pub(crate) mod quorum_host;
 
-pub(crate) mod fetchers;
-
-pub(crate) mod replica;
-
-pub(crate) mod isr;
-
 pub(crate) mod metadata;
-
-pub(crate) mod moves;
 
 pub(crate) mod controller;
 
@@ -33,13 +26,9 @@ pub(crate) mod disk;
 
 pub(crate) mod peers;
 
+pub(crate) mod replica_host;
+
 pub(crate) mod balancer;
-
-pub(crate) mod repair;
-
-pub(crate) mod cleaner;
-
-pub(crate) mod tier;
 
 pub(crate) mod lifecycle;
 

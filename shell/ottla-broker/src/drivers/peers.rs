@@ -10,7 +10,7 @@ use ottla_env::Env;
 use parking_lot::Mutex;
 
 use super::metadata::MetadataDriver;
-use crate::identity::ConfigCell;
+use crate::config::ConfigCell;
 use crate::security::keyring::PeerRole;
 
 /// Time limit for a connection, and for a response.

@@ -8,12 +8,12 @@ use ottla_env::Env;
 use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_replica_manager::{HostedPartition, PartitionRegistry};
 
 use super::NodeHandles;
 use super::metadata::MetadataDriver;
 use super::peers::BrokerConnections;
 use crate::log::AppendOptions;
-use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
 const PRODUCE_MAX_MS: u16 = 5000;
 const PRODUCE_MAX: Duration = Duration::from_millis(PRODUCE_MAX_MS as u64);

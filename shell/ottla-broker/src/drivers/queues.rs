@@ -17,6 +17,7 @@ use ottla_queue::{
     QueueCounts, QueueRefusal, QueueTotals, SessionPartition, ShareSessionKey, ShareSessionTable,
     SharedQueue,
 };
+use ottla_replica_manager::{HostedPartition, PartitionRegistry};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -26,9 +27,8 @@ use super::coordinators::Coordinators;
 use super::metadata::MetadataDriver;
 use super::producer::NodeProducer;
 use super::share_state::link::ShareStateLink;
-use crate::identity::ConfigCell;
+use crate::config::ConfigCell;
 use crate::meters::Counter;
-use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
 mod task;
 mod leases;

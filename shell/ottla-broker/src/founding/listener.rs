@@ -21,7 +21,7 @@ use ottla_sasl::scram::SecretBytes;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::{CONTROLLERS, WAITING};
-use crate::identity::ConfigCell;
+use crate::config::ConfigCell;
 use crate::security::sasl::{LoginRealm, SaslSession, SaslStep};
 
 /// Largest number of connections. A new one closes the oldest.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use ottla_client::wait_report::{WaitCause, WaitReport, WaitSide};
 use ottla_env::MonoTime;
+use ottla_replica_manager::Ticket;
 use parking_lot::Mutex;
 
 use super::{NodeMeters, micros};
@@ -48,13 +49,7 @@ struct WaitEntry {
 
 pub(crate) enum AwaitedThing {
     Known(WaitCause),
-    Replicas(Arc<dyn SlowestReplica>),
-}
-
-/// Knows the replica for which a request waits, or has waited last.
-pub(crate) trait SlowestReplica: Send + Sync {
-    /// The id of its node, or -1.
-    fn slowest(&self) -> i32;
+    Replicas(Arc<Ticket>),
 }
 
 /// The wait lasts until this is dropped.

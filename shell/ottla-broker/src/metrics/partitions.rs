@@ -3,13 +3,13 @@
 use ottla_env::Env;
 use ottla_metadata::image::PartitionRegistration;
 use ottla_protocol::{Str, Uuid};
+use ottla_replica_manager::HostedPartition;
 
 use super::Monitor;
 use super::catalogue as m;
 use super::page::MetricsPage;
 use crate::log::Offsets;
 use crate::meters::{Counter, TopicMeters};
-use crate::partition::registry::HostedPartition;
 
 type TopicColumn = (&'static m::Metric, fn(&TopicMeters) -> &Counter);
 
@@ -89,9 +89,9 @@ fn write_replication<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     let Monitor { node, recent, .. } = monitor;
     page.single(m::ISR_SHRINKS, node.meters.isr_shrinks.get());
     page.single(m::ISR_EXPANDS, node.meters.isr_expands.get());
-    page.single(m::REPLICATED_IN, node.meters.replicated_in.get());
+    page.single(m::REPLICATED_IN, node.meters.replication.bytes_in.get());
     page.single(m::REPLICATED_OUT, node.meters.replicated_out.get());
-    let fetchers = node.meters.fetchers();
+    let fetchers = node.meters.replication.fetchers();
     let now = node.env.now();
     let lag = fetchers.iter().map(|(_, fetcher)| fetcher.lag.get()).fold(0, i64::max);
     page.family(m::FETCHER_LAG, |page| page.row(&[&"Replica"], lag));

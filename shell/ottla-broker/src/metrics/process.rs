@@ -62,11 +62,7 @@ pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
 /// All figures are 0 on a node without tiered storage.
 fn write_tier<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     let driver = monitor.node.tier.get();
-    let counts = driver.map_or([0; 4], |driver| {
-        let bucket = &driver.tier.bucket;
-        [&bucket.uploaded_bytes, &bucket.downloaded_bytes, &bucket.requests, &bucket.failures]
-            .map(|count| count.load(std::sync::atomic::Ordering::Relaxed))
-    });
+    let counts = driver.map_or([0; 4], |driver| driver.tier.counts());
     let counters = [m::TIER_UPLOADED, m::TIER_DOWNLOADED, m::TIER_REQUESTS, m::TIER_FAILURES];
     counters.into_iter().zip(counts).for_each(|(metric, count)| page.single(metric, count));
     let waiting = driver.and_then(|driver| driver.oldest_waiting());
@@ -75,7 +71,7 @@ fn write_tier<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     page.family(m::TIER_SIZE, |page| {
         sizes.iter().for_each(|(topic, bytes)| page.row(&[&topic.as_str()], *bytes));
     });
-    page.single(m::TIER_CACHE, driver.map_or(0, |driver| driver.tier.cache.used_bytes() as u64));
+    page.single(m::TIER_CACHE, driver.map_or(0, |driver| driver.tier.cache_bytes() as u64));
 }
 
 fn write_memory<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>, usage: &ProcessUsage) {

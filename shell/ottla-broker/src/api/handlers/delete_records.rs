@@ -16,12 +16,12 @@ use ottla_protocol::messages::delete_records_response::{
 use ottla_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use ottla_protocol::{ErrorCode, Str};
 use ottla_replica::leader::Leader;
+use ottla_replica_manager::{HostedPartition, is_internal};
 
 use crate::api::context::RequestContext;
 use crate::api::named_topic::{ANY_EPOCH, led_partition};
 use crate::log::Mark;
 use crate::node::Node;
-use crate::partition::registry::{HostedPartition, is_internal};
 
 /// Offset that stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;

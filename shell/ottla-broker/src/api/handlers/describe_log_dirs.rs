@@ -17,6 +17,7 @@ use ottla_protocol::private_fields::{
     BuildName, ControllerBuild, NodeFinding, ScrubCounts, WaitCounts,
 };
 use ottla_protocol::{ErrorCode, Str};
+use ottla_replica_manager::{HostedPartition, HostedTopic};
 
 use crate::activity::NodeActivity;
 use crate::api::context::RequestContext;
@@ -24,7 +25,6 @@ use crate::api::findings::findings;
 use crate::api::{activity, controller_builds};
 use crate::log::{self, DataDir};
 use crate::node::Node;
-use crate::partition::registry::{HostedPartition, HostedTopic};
 
 mod load_notes;
 

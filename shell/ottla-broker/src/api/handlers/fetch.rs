@@ -26,6 +26,7 @@ use ottla_protocol::acl::CLUSTER_NAME;
 use ottla_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::{ApiKey, ErrorCode};
+use ottla_replica_manager::{FetchIsolation, Registration, SLOW_AFTER, Waiter};
 
 use crate::api::access::RequestAccess;
 use crate::api::answer::{self, EncodedResponse, PartedAnswer, RequestError, ResponsePart};
@@ -34,11 +35,9 @@ use crate::api::context::RequestContext;
 use crate::api::fetch_response::{self, FetchedPartition};
 use crate::api::named_topic::NamedTopic;
 use crate::api::throttle::RequestThrottle;
+use crate::fetch_session::{FetchContext, NO_SESSION, SentOffsets, UnreadablePartitions};
 use crate::node::Node;
-use crate::partition::session::{FetchContext, NO_SESSION, SentOffsets, UnreadablePartitions};
-use crate::partition::watchers::{FetchIsolation, Registration, Waiter};
 use crate::phase::{NodePhase, PhaseWatch, reached};
-use crate::tier::SLOW_AFTER;
 
 mod checks;
 mod leaders;

@@ -22,13 +22,13 @@ use ottla_protocol::messages::list_offsets_response::{
 };
 use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_replica_manager::HostedPartition;
 
 use crate::api::context::RequestContext;
 use crate::api::named_topic::{led_partition, replica_partition};
 use crate::api::{record_times, traffic};
 use crate::log::TimestampedOffset;
 use crate::node::Node;
-use crate::partition::registry::HostedPartition;
 
 pub(crate) const LATEST: i64 = -1;
 pub(crate) const EARLIEST: i64 = -2;

@@ -24,6 +24,7 @@ use ottla_protocol::messages::produce_response::{
 use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
 use ottla_protocol::records::{BatchError, BatchHeader};
 use ottla_protocol::{ApiKey, ErrorCode, Str};
+use ottla_replica_manager::{HostedPartition, HostedTopic, Ticket};
 use tokio::sync::Notify;
 
 use crate::api::access::RequestAccess;
@@ -35,9 +36,7 @@ use crate::log::{
     AppendError, AppendOptions, Appended, Mark, RecordError, RecordsBuffer, TransactionRule,
 };
 use crate::node::Node;
-use crate::partition::commits::Ticket;
-use crate::partition::registry::{HostedPartition, HostedTopic};
-use crate::partition::rejected::{ProducerPartition, is_retried};
+use crate::rejected_batches::{ProducerPartition, is_retried};
 
 mod batch;
 mod restricted;

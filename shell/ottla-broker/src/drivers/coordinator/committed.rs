@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
-
-use crate::partition::registry::HostedPartition;
+use ottla_replica_manager::HostedPartition;
 
 /// The leader epoch if this node leads the partition, else `None`.
 pub(super) fn led_in<E: Env>(partition: &HostedPartition<E>) -> Option<i32> {

@@ -16,13 +16,13 @@ use ottla_metadata::image::MetadataImage;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::Compression;
+use ottla_replica_manager::{HostedPartition, PartitionRegistry};
 use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, oneshot, watch};
 
 use super::batch::{batch, fitting};
 use super::committed::{Appends, committed, led_in};
 use super::marker::{TransactionEnd, marker_error};
 use crate::log::{AppendError, AppendOptions, DataDirs, TransactionGuard, TransactionRule};
-use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
 /// Longest wait for a notification that the log has space, before an append is retried anyway.
 const SPACE_PAUSE: Duration = Duration::from_millis(100);

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use ottla_env::Env;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_replica_manager::PartitionKey;
 use parking_lot::Mutex;
 
 use super::CoordinatedTopic;
 use crate::drivers::peers::BrokerConnections;
-use crate::partition::replica_context::PartitionKey;
 
 /// The leader epoch in which a shard of another node was last seen to work, by topic id and partition.
 #[derive(Default)]

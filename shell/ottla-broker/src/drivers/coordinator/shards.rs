@@ -7,13 +7,12 @@ use std::sync::Arc;
 use ottla_coordinator::CoordinatorMachine;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::ErrorCode;
+use ottla_replica_manager::{HostedPartition, PartitionKey};
 use tokio::sync::watch;
 
 use super::committed::led_in;
 use super::live_shard::{LedPartition, LiveShard, ShardHandles};
 use super::{CoordinatedTopic, CoordinatorDriver, LOAD_WAIT, LiveShardOf, load};
-use crate::partition::registry::HostedPartition;
-use crate::partition::replica_context::PartitionKey;
 
 /// Shards by topic id and partition.
 pub(super) type Shards<E, M> = BTreeMap<PartitionKey, Arc<ShardSlot<E, M>>>;

@@ -10,12 +10,12 @@ use ottla_metadata::image::{BrokerRegistration, MetadataImage};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use ottla_protocol::private_fields::SlowBroker;
+use ottla_replica_manager::milliseconds;
 use tokio::sync::watch;
 
 use super::registration;
 use super::slow_disks::SlowDisks;
 use super::{LifecycleDriver, LifecycleError};
-use crate::drivers::disk::milliseconds;
 
 /// Pause between heartbeats while this broker waits for permission to serve or to stop.
 const EAGER_PAUSE: Duration = Duration::from_millis(20);

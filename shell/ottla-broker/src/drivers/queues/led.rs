@@ -15,11 +15,11 @@ use ottla_queue::{
     AckRange, LockHolder, QueueCounts, QueueRefusal, QueueRules, QueueTime, QueueTotals,
     SharedQueue,
 };
+use ottla_replica_manager::HostedPartition;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
 
 use super::settings::QueueSettings;
-use crate::partition::registry::HostedPartition;
 
 /// One partition for one share group, in one leader epoch.
 pub(crate) struct LedQueue<E: Env> {

@@ -9,12 +9,11 @@ use ottla_log::index::AbortedTransaction;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::share_fetch_response::AcquiredRecords;
 use ottla_queue::{AcquireTerms, LockHolder, LogReading, QueueRefusal, QueueRules, QueueStep};
+use ottla_replica_manager::{HostedPartition, TierDelay, TierRead};
 
 use super::led::LedQueue;
 use super::settings::QueueSettings;
 use crate::log::{ReadError, ReadOptions, ReadOutcome, Slices};
-use crate::partition::registry::HostedPartition;
-use crate::tier::{TierDelay, TierRead};
 
 /// Size of one step of a scan.
 const SCAN_BYTES: usize = 256 << 10;

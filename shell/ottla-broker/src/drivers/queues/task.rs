@@ -11,12 +11,12 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::write_share_group_state_request::PartitionData;
 use ottla_queue::{DeadRange, QueueRefusal, SharedQueue};
+use ottla_replica_manager::{FetchIsolation, Waiter};
 use tokio::sync::watch;
 
 use super::led::{AckSender, LedQueue, LedState, NOT_LEADER, QueueTrust};
 use super::{QueueDriver, dead_letters, reports};
 use crate::drivers::share_state::link::RestoredShare;
-use crate::partition::watchers::{FetchIsolation, Waiter};
 
 /// Pause before a write that follows a failed one.
 const WRITE_PAUSE: Duration = Duration::from_millis(200);

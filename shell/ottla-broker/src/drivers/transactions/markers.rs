@@ -15,6 +15,7 @@ use ottla_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use ottla_protocol::{ErrorCode, Str};
+use ottla_replica_manager::{HostedPartition, PartitionRegistry};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
@@ -26,7 +27,6 @@ use crate::drivers::coordinator::{
 use crate::drivers::groups::{GroupCoordinator, Groups};
 use crate::drivers::metadata::MetadataDriver;
 use crate::drivers::peers::BrokerConnections;
-use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
 /// Pause before a rejected marker is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use ottla_balance::{LedTopic, LoadNotes};
 use ottla_env::Env;
+use ottla_replica_manager::HostedTopic;
 
 use crate::node::Node;
-use crate::partition::registry::HostedTopic;
 
 pub(super) fn of<E: Env>(node: &Node<E>, here: &[Arc<HostedTopic<E>>]) -> LoadNotes {
     let dirs = &node.data_dirs;

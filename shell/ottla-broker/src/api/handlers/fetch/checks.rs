@@ -7,16 +7,15 @@ use ottla_env::Env;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::{ErrorCode, Str};
 use ottla_replica::leader::FollowerFetch;
+use ottla_replica_manager::{FetchIsolation, HostedPartition};
 
 use super::params::{FetchParams, FetchingClient};
 use super::{FileOf, throttle};
 use crate::api::fetch_response::{DivergingEpoch, FetchedPartition};
 use crate::api::named_topic::NamedTopic;
+use crate::fetch_session::{CachedPartition, CachedPartitionKey};
 use crate::log::{LogGap, Offsets, ReadView};
 use crate::node::Node;
-use crate::partition::registry::HostedPartition;
-use crate::partition::session::{CachedPartition, CachedPartitionKey};
-use crate::partition::watchers::FetchIsolation;
 
 /// A partition with records that the client may read.
 pub(super) struct Visible<E: Env> {

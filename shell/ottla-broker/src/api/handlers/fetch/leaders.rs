@@ -9,8 +9,8 @@ use crate::api::context::RequestContext;
 use crate::api::fetch_response::{CurrentLeader, FetchedPartition};
 use crate::api::named_topic::NamedTopic;
 use crate::api::nodes::{self, NodeAddress};
+use crate::fetch_session::CachedPartitionKey;
 use crate::node::Node;
-use crate::partition::session::CachedPartitionKey;
 
 /// First version whose answers have the addresses of leaders.
 pub(super) const WITH_NODES: i16 = 16;

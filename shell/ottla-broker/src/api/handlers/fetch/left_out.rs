@@ -1,16 +1,15 @@
 //! Waits for new records in partitions that a consumer has just left out of its fetch session
-//! (`partition/session/left_out.rs` has the reason).
+//! (`fetch_session/left_out.rs` has the reason).
 
 use std::sync::Arc;
 
 use ottla_env::{Env, MonoTime};
+use ottla_replica_manager::{FetchIsolation, HostedPartition, Registration, Waiter};
 
 use super::params::FetchParams;
 use crate::api::named_topic::NamedTopic;
+use crate::fetch_session::LeftOut;
 use crate::node::Node;
-use crate::partition::registry::HostedPartition;
-use crate::partition::session::LeftOut;
-use crate::partition::watchers::{FetchIsolation, Registration, Waiter};
 
 /// A partition that was left out, and the earliest time at which its records may end the fetch.
 struct Refillable<E: Env> {

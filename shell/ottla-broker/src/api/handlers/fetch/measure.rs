@@ -2,13 +2,13 @@
 
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
+use ottla_replica_manager::FetchIsolation;
 
 use super::params::FetchParams;
 use crate::api::context::{HTTP_CLIENT_ID, RequestContext};
 use crate::api::fetch_response::FetchedPartition;
 use crate::api::named_topic::NamedTopic;
 use crate::node::Node;
-use crate::partition::watchers::FetchIsolation;
 
 pub(super) fn count<E: Env, F>(
     node: &Node<E>,

@@ -5,12 +5,11 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::Str;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::private_fields::{SlowFollowerDisk, TakesUncommitted};
+use ottla_replica_manager::{FetchIsolation, REPAIRING_REPLICA};
 
 use super::{leaders, request};
 use crate::api::access::RequestAccess;
-use crate::drivers::repair::REPAIRING_REPLICA;
 use crate::log::Offsets;
-use crate::partition::watchers::FetchIsolation;
 
 /// The client, and the parts of its request that apply to all partitions. Kafka's class has the same name.
 pub(super) struct FetchParams {

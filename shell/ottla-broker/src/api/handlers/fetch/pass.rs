@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ottla_client::wait_report::{WaitCause, WaitSide};
 use ottla_env::{Env, File};
 use ottla_protocol::ErrorCode;
+use ottla_replica_manager::{FetchIsolation, HostedPartition};
 
 use super::checks::{Visible, check_partition};
 use super::params::FetchParams;
@@ -12,15 +13,13 @@ use super::throttle;
 use super::tiered::{TierPass, TierReads};
 use super::{FileOf, leaders, sent_offsets};
 use crate::api::fetch_response::{FetchedBytes, FetchedPartition};
+use crate::fetch_session::{CachedPartition, CachedPartitionKey, FetchContext};
 use crate::log::{
     ColdRead, ColdRecords, FileRun, LogGap, Offsets, ReadError, ReadOptions, ReadView, Sendable,
     Slices, WorkPiece,
 };
 use crate::meters::AwaitedThing;
 use crate::node::Node;
-use crate::partition::registry::HostedPartition;
-use crate::partition::session::{CachedPartition, CachedPartitionKey, FetchContext};
-use crate::partition::watchers::FetchIsolation;
 
 /// Result of reading all partitions once.
 pub(super) struct FetchPass<F> {

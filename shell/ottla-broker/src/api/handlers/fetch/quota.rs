@@ -1,10 +1,10 @@
 //! Applies the quota `consumer_byte_rate` to a fetch. A consumer over its quota gets an empty response, which is not charged.
 
 use ottla_env::MonoTime;
+use ottla_replica_manager::FetchIsolation;
 
 use super::params::FetchParams;
 use crate::api::throttle::RequestThrottle;
-use crate::partition::watchers::FetchIsolation;
 use crate::security::quotas::throttle_time;
 
 /// A response has at most the bytes that the quota allows in this many seconds. Larger responses would leave quota unused.

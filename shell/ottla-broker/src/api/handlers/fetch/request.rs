@@ -2,11 +2,9 @@
 
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::FetchPartition;
+use ottla_replica_manager::gap_field;
 
-use crate::partition::gap_field;
-use crate::partition::session::{
-    CachedPartition, CachedPartitionKey, CachedPartitions, SessionRequest,
-};
+use crate::fetch_session::{CachedPartition, CachedPartitionKey, CachedPartitions, SessionRequest};
 
 /// First version that names topics by id.
 pub(super) const BY_ID: i16 = 13;

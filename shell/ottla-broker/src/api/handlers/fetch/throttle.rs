@@ -1,10 +1,9 @@
 //! The replication throttles of a leader. In-sync replicas are never throttled.
 
 use ottla_env::Env;
+use ottla_replica_manager::{HostedPartition, ReplicationThrottle};
 
 use crate::node::Node;
-use crate::partition::registry::HostedPartition;
-use crate::partition::replica_context::ReplicationThrottle;
 
 /// Milliseconds until a throttled follower may get records.
 pub(super) fn wait_ms<E: Env>(

@@ -15,11 +15,10 @@ use std::time::Duration;
 use futures_util::future::select_all;
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
+use ottla_replica_manager::{CONSUMER_BYTES_MIN, HostedPartition, TierDelay, TierRead, TierWait};
 
 use crate::api::fetch_response::{FetchedBytes, FetchedPartition};
 use crate::log::ReadOptions;
-use crate::partition::registry::HostedPartition;
-use crate::tier::{CONSUMER_BYTES_MIN, TierDelay, TierRead, TierWait};
 
 /// Limit for the loads of one fetch, however small their chunks are.
 const LOADS_MAX: usize = 64;

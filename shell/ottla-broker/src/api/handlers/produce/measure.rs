@@ -1,11 +1,11 @@
 //! Counts produced batches for the metrics of their topic.
 
 use ottla_env::Env;
+use ottla_replica_manager::HostedTopic;
 
 use super::{AppendOutcome, FailedAppend, ProducedBatch};
 use crate::api::context::RequestContext;
 use crate::node::Node;
-use crate::partition::registry::HostedTopic;
 
 /// Topics without a replica here are not counted: clients can make up any number of them.
 #[inline]

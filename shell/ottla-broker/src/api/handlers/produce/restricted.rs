@@ -7,6 +7,7 @@ use bytes::Bytes;
 use ottla_env::{Env, contained};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::BatchError;
+use ottla_replica_manager::{HostedPartition, HostedTopic};
 pub(super) use ottla_validation::RegistryWait;
 use ottla_validation::{BatchVerdict, SchemaJudge, TopicValidation};
 
@@ -15,7 +16,6 @@ use super::{FailedAppend, NONE, ProducedBatch};
 use crate::api::context::RequestContext;
 use crate::log::{AppendError, RecordError};
 use crate::node::Node;
-use crate::partition::registry::{HostedPartition, HostedTopic};
 
 /// Client id of Kafka's own tools. They may write to internal topics.
 const ADMIN_CLIENT: &str = "__admin_client";

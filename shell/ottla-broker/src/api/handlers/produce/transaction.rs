@@ -8,6 +8,7 @@ use ottla_env::Env;
 use ottla_protocol::messages::produce_request::TopicProduceData;
 use ottla_protocol::records::BatchHeader;
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_replica_manager::PartitionKey;
 
 use super::BY_ID;
 use crate::api::context::RequestContext;
@@ -15,7 +16,6 @@ use crate::api::named_topic::NamedTopic;
 use crate::drivers::transactions::membership::{Participation, by_partition, is_too_early};
 use crate::log::{TransactionGuard, TransactionRule};
 use crate::node::Node;
-use crate::partition::replica_context::PartitionKey;
 
 /// First version that knows TRANSACTION_ABORTABLE.
 const ABORTABLE_VERSION: i16 = 11;

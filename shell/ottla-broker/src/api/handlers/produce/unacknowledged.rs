@@ -6,12 +6,12 @@ use ottla_client::wait_report::WaitCause;
 use ottla_env::MonoTime;
 use ottla_protocol::messages::ProduceResponse;
 use ottla_protocol::{Encoder, ErrorCode};
+use ottla_replica_manager::Ticket;
 
 use super::{NONE, failure};
 use crate::api::answer::{Envelope, RequestError};
 use crate::log::Mark;
 use crate::meters::{AwaitedThing, NodeMeters};
-use crate::partition::commits::Ticket;
 
 /// The wait of a request for other replicas.
 pub(crate) struct ReplicaWait {
@@ -39,7 +39,7 @@ impl Unacknowledged {
     /// What the response is waiting for: other replicas, or this node's disk.
     pub(crate) fn awaited_thing(&self) -> AwaitedThing {
         match self.awaited.as_ref().filter(|awaited| !awaited.ticket.is_done()) {
-            Some(awaited) => AwaitedThing::Replicas(Arc::<Ticket>::clone(&awaited.ticket)),
+            Some(awaited) => AwaitedThing::Replicas(Arc::clone(&awaited.ticket)),
             None => AwaitedThing::Known(WaitCause::Disk),
         }
     }

@@ -9,12 +9,12 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ShareFetchRequest;
 use ottla_protocol::messages::share_fetch_response::AcquiredRecords;
 use ottla_queue::{AcquireTerms, LockHolder, QueueRefusal, SessionPartition, ShareTurn};
+use ottla_replica_manager::{FetchIsolation, Waiter};
 use tokio::sync::Notify;
 
 use crate::api::share_call::ShareCall;
 use crate::drivers::queues::{LedQueue, TakeLimits, TakeOutcome};
 use crate::node::Node;
-use crate::partition::watchers::{FetchIsolation, Waiter};
 use crate::phase::{NodePhase, PhaseWatch, reached};
 
 /// `ShareAcquireMode` for an exact number of records.

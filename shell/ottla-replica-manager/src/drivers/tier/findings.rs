@@ -1,0 +1,146 @@
+//! The problems of the tier, for `ottla cluster health`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_client::admin::health::NOTE_PREFIX;
+use ottla_env::Env;
+use ottla_protocol::Str;
+use ottla_protocol::findings::NodeFinding;
+use ottla_tier::TieredLog;
+
+use super::TierDriver;
+use crate::durations::rough;
+use crate::partition::registry::{HostedPartition, PartitionRegistry};
+
+impl<E: Env> TierDriver<E> {
+    pub fn findings(&self) -> Vec<NodeFinding> {
+        let mut found = Vec::new();
+        let url = self.tier.bucket.store.url();
+        let lasting = self.replicas.lock().values().find_map(|one| one.fault().map(str::to_owned));
+        let fault = self.sweep_fault.lock().clone().or(lasting);
+        let waiting = self.oldest_waiting();
+        let age = waiting.as_ref().map(|(age, partition)| {
+            format!(
+                "the oldest segment that waits for its upload is {} old, in {partition}",
+                rough(*age)
+            )
+        });
+        let refusal = if self.tiered().next().is_some() { self.tier.refusal() } else { None };
+        let age = if refusal.is_none() { age } else { None };
+        found.extend(refusal.map(|place| NodeFinding {
+            problem: "nodes have no right to the tier, so the disks may fill".to_owned(),
+            place,
+        }));
+        match (fault, age) {
+            (Some(fault), age) => found.push(NodeFinding {
+                problem: "tiered storage fails, so the disks may fill".to_owned(),
+                place: format!(
+                    "{url}: {fault}{}",
+                    age.map_or_else(String::new, |age| format!("; {age}"))
+                ),
+            }),
+            (None, Some(age)) if waiting.is_some_and(|(age, _)| age >= LATE_AFTER) => {
+                found.push(NodeFinding {
+                    problem: format!("{NOTE_PREFIX}uploads to the tier lag"),
+                    place: age,
+                });
+            }
+            _ => {}
+        }
+        for (partition, log) in self.tiered() {
+            self.find_in(&partition, &log, &mut found);
+        }
+        found.truncate(FINDINGS_MAX);
+        found
+    }
+
+    /// How long the oldest segment has been waiting for its upload, and its partition.
+    pub fn oldest_waiting(&self) -> Option<(Duration, String)> {
+        let led = self.tiered().filter(|(partition, _)| partition.is_leader());
+        let ages = led.filter_map(|(partition, log)| {
+            let due = self.tier.of(partition.log.id()).known.lock().catalogue.due(&log)?;
+            Some((log.now_ms.saturating_sub(due.waits_since_ms).max(0), partition))
+        });
+        let (age_ms, partition) = ages.max_by_key(|(age_ms, _)| *age_ms)?;
+        Some((Duration::from_millis(age_ms.unsigned_abs()), partition.log.id().to_string()))
+    }
+
+    /// The bytes in the tier of the partitions that this node leads, by topic.
+    pub fn topic_bytes(&self) -> BTreeMap<Str, u64> {
+        let mut sums = BTreeMap::new();
+        for (partition, log) in self.tiered().filter(|(partition, _)| partition.is_leader()) {
+            let bytes = self.tier.of(partition.log.id()).known.lock().catalogue.bytes(&log);
+            *sums.entry(partition.topic().clone()).or_default() += bytes;
+        }
+        sums
+    }
+
+    fn find_in(
+        &self,
+        partition: &HostedPartition<E>,
+        log: &TieredLog,
+        found: &mut Vec<NodeFinding>,
+    ) {
+        let mut add =
+            |problem: &str, place| found.push(NodeFinding { problem: problem.to_owned(), place });
+        let (listed, moved) = self.with_schedule(partition, |own| (own.listed, own.moved));
+        let id = partition.log.id();
+        let objects = self.tier.of(partition.log.id());
+        let known = objects.known.lock();
+        if partition.is_leader()
+            && listed.is_some_and(|(epoch, _)| epoch == partition.leader_epoch())
+        {
+            for hole in known.catalogue.only_tiered(log).filter_map(Result::err) {
+                add(
+                    "the tier lacks records: check ottla.tier.url, or put the objects back. kafka-delete-records gives up all records up to there",
+                    format!("{id} (offsets {} to {})", hole.start, hole.end - 1),
+                );
+            }
+        }
+        for (_, why) in known.damaged.iter().filter(|(one, _)| one.offsets.end > log.earliest) {
+            add(
+                "the tier has damaged objects: put them back, or run kafka-delete-records",
+                format!("{id} ({why})"),
+            );
+        }
+        if let Some(last) =
+            known.unseen.filter(|last| !partition.is_leader() && log.log_end <= *last)
+        {
+            add(
+                "replicas cannot catch up, because the tier lacks their leader's objects: all nodes need the same store",
+                format!("{id} (offset {last})"),
+            );
+        }
+        // One segment may wait forever without a fault, because the leader's segment with its last records is still active.
+        let wanted = log.wanted_start();
+        let due = log.spans().filter(|(_, span)| log.log_start < span.end && span.end <= wanted);
+        if !partition.is_leader()
+            && due.count() > 2
+            && self.tier.env.now().since(moved) >= LATE_AFTER
+        {
+            add(
+                "replicas find their records nowhere in the tier, and keep them: all nodes need the same store",
+                id.to_string(),
+            );
+        }
+    }
+}
+
+/// The findings of a node without `ottla.tier.url`.
+pub fn without_store<E: Env>(registry: &PartitionRegistry<E>) -> Vec<NodeFinding> {
+    let needs_store = |partition: &HostedPartition<E>| {
+        let log = partition.log.tiered();
+        log.is_some_and(|log| log.config.tier.is_on || log.earliest < log.whole_start)
+    };
+    let topics = registry.topics().into_iter();
+    let tiered = topics.filter(|topic| topic.partitions().any(|one| needs_store(one)));
+    let problem =
+        "topics are tiered, but the node has no ottla.tier.url: set it and restart the node";
+    let findings = tiered
+        .map(|topic| NodeFinding { problem: problem.to_owned(), place: topic.name.to_string() });
+    findings.take(FINDINGS_MAX).collect()
+}
+
+const LATE_AFTER: Duration = Duration::from_secs(600);
+const FINDINGS_MAX: usize = 1000;

@@ -1,0 +1,66 @@
+//! The reads of a partition that may need tiered storage. On a node without an object store they fail with a retriable error.
+
+use std::sync::Arc;
+
+use ottla_env::Env;
+use ottla_log::{Offsets, ReadOptions, TimestampedOffset};
+use ottla_protocol::ErrorCode;
+
+use super::hosted::HostedPartition;
+use crate::tier::{NodeTier, TierDelay, TierRead};
+
+impl<E: Env> HostedPartition<E> {
+    pub fn tier(&self) -> Option<&Arc<NodeTier<E>>> {
+        self.replica.node_wide.tier.get()
+    }
+
+    /// Reads records below the local log start offset from the tier's cache. Never waits for the object store.
+    pub fn read_tiered(&self, from: i64, options: &ReadOptions) -> Result<TierRead, TierDelay> {
+        self.tier().ok_or(TierDelay::Failed)?.read(&self.log, from, options)
+    }
+
+    /// The log start offset: the first offset that clients can read, from the tier or from the disk.
+    pub fn earliest(&self) -> Result<i64, ErrorCode> {
+        if self.log.lacks_start() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        Ok(self.log.offsets().earliest)
+    }
+
+    /// The highest leader epoch up to `epoch`, and its end offset. Fails for an epoch that ends in the tier if the log has not
+    /// loaded its state from there yet, because it then does not know those epochs.
+    pub fn end_of_epoch(&self, epoch: i32, offsets: &Offsets) -> Result<(i32, i64), ErrorCode> {
+        let (found, end) = self.log.end_offset_for_epoch(epoch);
+        if offsets.has_tiered() && end <= offsets.log_start && self.log.lacks_start() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        Ok((found, end))
+    }
+
+    /// Finds the first record below `upper` whose timestamp is at least `timestamp`, or with `None` the record with the largest
+    /// timestamp. Waits for the disk and for the object store.
+    pub async fn search(
+        &self,
+        env: &E,
+        timestamp: Option<i64>,
+        upper: i64,
+    ) -> Result<Option<TimestampedOffset>, ErrorCode> {
+        if !self.log.offsets().has_tiered() {
+            let log = Arc::clone(&self.log);
+            let found = env.run_blocking(move || match timestamp {
+                None => log.max_timestamp_offset(upper),
+                Some(timestamp) => log.offset_for_timestamp(timestamp, upper),
+            });
+            let found = found.await.map_err(|_stopped| ErrorCode::KafkaStorageError)?;
+            // If the log has tiered records now, its first segments were removed from the disk during the search. Search again.
+            if !self.log.offsets().has_tiered() {
+                return found.map_err(|error| error.kafka_code());
+            }
+        }
+        let tier = self.tier().ok_or(ErrorCode::KafkaStorageError)?;
+        match timestamp {
+            None => tier.max_timestamp_offset(&self.log, upper).await,
+            Some(timestamp) => tier.offset_for_timestamp(&self.log, timestamp, upper).await,
+        }
+    }
+}

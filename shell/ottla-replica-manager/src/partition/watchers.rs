@@ -1,0 +1,157 @@
+//! Fetches that wait for records of a partition.
+//!
+//! If no fetch waits, an append takes no lock. A fetch is woken when about as many bytes have been appended as it
+//! asked for. It then reads again, and decides whether that is enough.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+/// A fetch that waits until all its partitions together have `min.bytes`.
+#[derive(Default)]
+pub struct Waiter {
+    arrived: AtomicI64,
+    /// Bytes that must arrive to wake the fetch. `i64::MAX` while it reads.
+    expected: AtomicI64,
+    woken: AtomicBool,
+    notify: Notify,
+}
+
+impl Waiter {
+    /// Resets the count of bytes. Call this before reading, and afterwards call [`Waiter::arrived`] with the number of bytes that
+    /// are still missing.
+    pub fn reset(&self) {
+        self.expected.store(i64::MAX, Ordering::SeqCst);
+        self.arrived.store(0, Ordering::SeqCst);
+        self.woken.store(false, Ordering::SeqCst);
+    }
+
+    /// Completes when `bytes` have arrived since the last reset.
+    pub async fn arrived(&self, bytes: i64) {
+        self.expected.store(bytes, Ordering::SeqCst);
+        self.wake_if_enough();
+        self.notify.notified().await;
+    }
+
+    fn add(&self, bytes: i64) {
+        self.arrived.fetch_add(bytes, Ordering::SeqCst);
+        self.wake_if_enough();
+    }
+
+    fn wake_if_enough(&self) {
+        if self.arrived.load(Ordering::SeqCst) >= self.expected.load(Ordering::SeqCst) {
+            self.wake();
+        }
+    }
+
+    fn wake(&self) {
+        if !self.woken.swap(true, Ordering::SeqCst) {
+            self.notify.notify_one();
+        }
+    }
+}
+
+/// How far a fetch may read. Kafka's enum has the same name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FetchIsolation {
+    /// A consumer sees committed records.
+    HighWatermark,
+    /// A follower sees all records.
+    LogEnd,
+}
+
+/// The fetches that wait for one partition.
+#[derive(Default)]
+pub struct PartitionWatchers {
+    /// Bytes appended since this process began. They are counted before readers can see them.
+    appended: AtomicU64,
+    /// The value of `appended` when the high watermark last advanced. Consumers may not see later bytes yet.
+    visible: AtomicU64,
+    waiting: Mutex<Vec<PartitionWatch>>,
+    /// Whether `waiting` has entries, so that an append needs no lock if it has none.
+    is_watched: AtomicBool,
+}
+
+struct PartitionWatch {
+    waiter: Arc<Waiter>,
+    isolation: FetchIsolation,
+    /// Value of `appended` up to which the bytes were reported to the waiter.
+    reported: u64,
+}
+
+impl PartitionWatchers {
+    /// Counts bytes that are about to be appended.
+    #[inline]
+    pub fn appending(&self, bytes: usize) {
+        self.appended.fetch_add(bytes as u64, Ordering::SeqCst);
+    }
+
+    /// Call this when consumers may see more records.
+    pub(crate) fn progressed(&self) {
+        let appended = self.appended.load(Ordering::SeqCst);
+        self.visible.store(appended, Ordering::SeqCst);
+        self.tell(FetchIsolation::HighWatermark, appended);
+    }
+
+    /// Call this when followers may see more records.
+    pub(crate) fn extended(&self) {
+        self.tell(FetchIsolation::LogEnd, self.appended.load(Ordering::SeqCst));
+    }
+
+    fn tell(&self, isolation: FetchIsolation, appended: u64) {
+        if !self.is_watched.load(Ordering::SeqCst) {
+            return;
+        }
+        for watch in self.waiting.lock().iter_mut().filter(|watch| watch.isolation == isolation) {
+            // Progress without counted bytes, for example from a control batch, counts as one byte.
+            let bytes = appended.saturating_sub(watch.reported).max(1);
+            watch.reported = appended;
+            watch.waiter.add(i64::try_from(bytes).unwrap_or(i64::MAX));
+        }
+    }
+
+    /// Wakes all fetches after the partition was deleted or changed its role.
+    pub fn wake_all(&self) {
+        for watch in self.waiting.lock().iter() {
+            watch.waiter.wake();
+        }
+    }
+
+    /// Registers a fetch until the result is dropped. Read the log only after this call, or an append in between wakes nobody.
+    pub fn watch(
+        self: &Arc<Self>,
+        waiter: &Arc<Waiter>,
+        isolation: FetchIsolation,
+    ) -> Registration {
+        let reported = match isolation {
+            FetchIsolation::HighWatermark => self.visible.load(Ordering::SeqCst),
+            FetchIsolation::LogEnd => self.appended.load(Ordering::SeqCst),
+        };
+        let mut waiting = self.waiting.lock();
+        waiting.push(PartitionWatch { waiter: Arc::clone(waiter), isolation, reported });
+        self.is_watched.store(true, Ordering::SeqCst);
+        Registration { watchers: Arc::clone(self), waiter: Arc::clone(waiter) }
+    }
+}
+
+/// The registration of a waiting fetch. It ends when this is dropped.
+pub struct Registration {
+    watchers: Arc<PartitionWatchers>,
+    waiter: Arc<Waiter>,
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        let mut waiting = self.watchers.waiting.lock();
+        if let Some(at) = waiting.iter().position(|watch| Arc::ptr_eq(&watch.waiter, &self.waiter))
+        {
+            waiting.swap_remove(at);
+        }
+        self.watchers.is_watched.store(!waiting.is_empty(), Ordering::SeqCst);
+    }
+}
+
+#[cfg(test)]
+mod tests;
