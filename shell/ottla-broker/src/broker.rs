@@ -11,16 +11,14 @@ use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers, ReplicaSelector
 use ottla_env::store::Store;
 use ottla_env::{Disk, Env};
 use ottla_protocol::findings::NodeFinding;
+use ottla_replica_manager::{NodeTier, TierDriver, TierOwnership, start_cleaner, start_repairs};
 use ottla_validation::SchemaJudge;
 
 use crate::callers::CallerGateway;
+use crate::config::ConfigCell;
 use crate::drivers::audit;
-use crate::drivers::cleaner;
 use crate::drivers::disk::{watch_calls, watch_directories};
-use crate::drivers::repair;
-use crate::drivers::tier::TierDriver;
 use crate::founding::{self, Beginning};
-use crate::identity::ConfigCell;
 use crate::log::{self, DataDirOptions, DataDirs};
 use crate::metrics::Monitor;
 use crate::net::bound::{self, BoundListener};
@@ -33,7 +31,6 @@ use crate::phase::{NodePhase, PhaseSender};
 use crate::resource_limits::ResourceLimits;
 use crate::security::keyring::Keyring;
 use crate::security::users;
-use crate::tier::{NodeTier, TierOwnership};
 
 mod damaged_files;
 mod start_error;
@@ -46,7 +43,7 @@ use wiring::{
 
 /// Time limit for requests in progress to finish after the node begins to stop.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
-/// The same if no controller has let this broker go. Requests then wait for replicas that have stopped too.
+/// The shorter time limit if no controller has approved the shutdown. Requests then wait for replicas that have stopped too.
 const DRAIN_ALONE_MAX: Duration = Duration::from_secs(1);
 /// Time limit for the controller to move this broker's leaderships to others before it stops.
 const LEAVE_MAX: Duration = Duration::from_secs(10);
@@ -71,7 +68,7 @@ pub struct Broker<E: Env> {
     controller_phase: PhaseSender,
     bound: Vec<(String, SocketAddr)>,
     tasks: NodeTasks<E>,
-    /// The node has only a weak reference, so this one keeps the registry.
+    /// Keeps the schema registry alive, because `Node` has only a weak reference to it.
     schemas: Option<Arc<dyn SchemaJudge>>,
 }
 
@@ -171,10 +168,10 @@ impl<E: Env> Broker<E> {
         }
         tasks.drivers.extend([isr_driver(&node).start(), directory_driver(&node).start()]);
         tasks.drivers.extend([node.moves.start(), node.queues.start()]);
-        tasks.drivers.extend(cleaner::start(&node.handles()));
-        let (handles, replicas) = (node.handles(), node.partitions.node_wide());
-        tasks.drivers.extend(repair::start(&handles, &node.metadata, &node.channel, replicas));
-        // The metadata may name other stores than the settings of the start.
+        let handles = node.handles().for_replicas();
+        tasks.drivers.extend(start_cleaner(&handles));
+        tasks.drivers.extend(start_repairs(&handles, &node.cluster, node.partitions.node_wide()));
+        // The dynamic settings may name other keystores and truststores than the static ones.
         node.config.refresh_keyring(&env).await;
         tasks.tasks.extend(clients.into_iter().flat_map(accept));
         tasks.tasks.push(env.spawn_lasting("limits", apply_limits(Arc::clone(&listening))));
@@ -220,10 +217,11 @@ impl<E: Env> Broker<E> {
     /// Gives this node the store of `ottla.tier.url`. Until then, readers of the tier are asked to retry. Only the first
     /// call has an effect.
     pub fn attach_tier(&mut self, store: Arc<dyn Store>) {
-        let (node, config) = (&self.node, self.node.config.get());
-        // A quarter of the budget.
+        let node = &self.node;
+        let config = self.node.config.get();
+        // The tier gets as much memory as requests do: a quarter of `ottla.memory.budget`.
         let memory_bytes = resource_limits(&node.env, &config).requests;
-        let own = (&node.identity, node.config.clone());
+
         let metadata = Arc::downgrade(&node.metadata);
         let live_brokers = Box::new(move || {
             let image = metadata.upgrade().map(|metadata| metadata.image()).unwrap_or_default();
@@ -232,7 +230,14 @@ impl<E: Env> Broker<E> {
         let weak = Arc::downgrade(node);
         let main = Box::new(move || Some(weak.upgrade()?.data_dirs.main().clone()));
         let ownership = TierOwnership::new(&node.env, &node.identity, main, live_brokers);
-        let tier = NodeTier::new(node.env.clone(), store, own, ownership, memory_bytes);
+        let tier = NodeTier::new(
+            node.env.clone(),
+            store,
+            &node.identity,
+            node.config.shared(),
+            ownership,
+            memory_bytes,
+        );
         if config.is_broker() && node.partitions.node_wide().tier.set(Arc::clone(&tier)).is_ok() {
             let driver = || TierDriver::new(tier, Arc::clone(&node.partitions));
             self.tasks.drivers.push(node.tier.get_or_init(driver).start());
@@ -299,7 +304,8 @@ impl<E: Env> Broker<E> {
 
 impl<E: Env> Broker<E> {
     async fn finish_audit(&self) {
-        let (env, audit) = (&self.node.env, &self.node.security.audit);
+        let env = &self.node.env;
+        let audit = &self.node.security.audit;
         if audit.is_on() && env.timeout(AUDIT_MAX, audit.written()).await.is_err() {
             tracing::warn!("the node stops, and the last lines of its audit log are not written");
         }
@@ -321,8 +327,8 @@ impl<E: Env> Broker<E> {
 
 /// Stops the parts of a node whose start has failed.
 async fn stop_parts<E: Env>(node: &Node<E>, phase: &PhaseSender, mut tasks: NodeTasks<E>) {
-    // Before the listeners end. Otherwise their end could fail the node, and the user would see that reason instead of
-    // the error of the start.
+    // Mark the node as stopping before the listeners end. Otherwise their end could fail the node, and the user would see that
+    // reason instead of the error of the start.
     node.env.stop_node();
     phase.send_replace(NodePhase::Closing);
     node.raft.leave();
@@ -397,7 +403,8 @@ pub(crate) async fn open_stopped<E: Env>(
     cluster_id: Option<&str>,
 ) -> Result<DataDirs<E>, String> {
     let options = data_dir_options(env.disk(), config, cluster_id, &resource_limits(env, config));
-    let (opening, is_apart) = (env.clone(), config.is_data_dir_apart);
+    let opening = env.clone();
+    let is_apart = config.is_data_dir_apart;
     let opened = env.run_blocking(move || DataDirs::open(&opening, options, is_apart)).await;
     opened.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
 }
@@ -413,7 +420,8 @@ fn controller_limits() -> GateLimits {
 
 /// Divides the machine's memory and open files among the parts of this node.
 fn resource_limits<E: Env>(env: &E, config: &BrokerConfig) -> ResourceLimits {
-    let (memory, files) = (env.memory_bytes(), env.open_files_max());
+    let memory = env.memory_bytes();
+    let files = env.open_files_max();
     let limits = ResourceLimits::new(config.ottla.memory_budget, memory, files, config.is_broker());
     tracing::debug!(memory, files, ?limits, "limits for the memory and open files of this node");
     limits

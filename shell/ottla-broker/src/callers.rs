@@ -1,4 +1,5 @@
-//! The node as the HTTP server uses it: logins, rights and quotas of callers, and clients that act as a caller (ADR 39).
+//! The node's interface for the HTTP server: it checks the logins, ACLs and quotas of HTTP callers, and creates Kafka clients that
+//! act as a caller (ADR 39).
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -31,7 +32,7 @@ pub const CLIENT_ID: &str = crate::api::context::HTTP_CLIENT_ID;
 /// Serves the callers of the HTTP server.
 pub struct CallerGateway<E: Env> {
     listening: Arc<ListenerContext<E>>,
-    /// The listener of the brokers. Every broker has it, so answers can name them all.
+    /// The inter-broker listener. Every broker has it, so responses can list them all.
     listener: Arc<str>,
     local: SocketAddr,
     logins: logins::KnownLogins,
@@ -104,12 +105,12 @@ impl<E: Env> CallerGateway<E> {
         self.listening.budget.limit_bytes()
     }
 
-    /// Counts a socket against the node's limit of open files. `None` if HTTP has its part of them.
+    /// Counts a socket against the node's limit of open files. `None` if HTTP has used up its share.
     pub fn lend_place(&self) -> Option<LentPlace> {
         self.listening.gate.lend()
     }
 
-    /// The most places that [`Self::lend_place`] gives.
+    /// The most file descriptors that [`Self::lend_place`] grants.
     pub fn places_max(&self) -> usize {
         self.listening.gate.lent_max()
     }
@@ -161,9 +162,11 @@ impl<E: Env> CallerGateway<E> {
         operation: AclOperation,
         (resource_type, name): (AclResourceType, &str),
     ) {
-        let (node, context) = (self.node(), self.context(caller));
+        let node = self.node();
+        let context = self.context(caller);
         let name = &name[..name.floor_char_boundary(LOGGED_NAME_BYTES_MAX)];
-        let (resource, operation) = (format!("{resource_type}:{name}"), operation.to_string());
+        let resource = format!("{resource_type}:{name}");
+        let operation = operation.to_string();
         let details = [("api", api), ("operation", &operation), ("resource", &resource)];
         node.security.audit.record(AuditEvent::Denied, &context.audit_source(&node.env), &details);
         if node.security.audit.may_complain(node.env.now()) {
@@ -192,7 +195,8 @@ impl<E: Env> CallerGateway<E> {
         if !node.metadata.has_quotas() {
             return Duration::ZERO;
         }
-        let (names, now) = ((caller.name(), CLIENT_ID), node.env.now());
+        let names = (caller.name(), CLIENT_ID);
+        let now = node.env.now();
         let allowance =
             node.security.quotas.of_client(&self.image().quotas, QuotaKind::Fetch, names, now);
         Duration::from_millis(allowance.map_or(0, |allowance| allowance.spend(now, bytes as f64)))

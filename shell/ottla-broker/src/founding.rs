@@ -30,7 +30,7 @@ use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use ottla_quorum::METADATA_FOLDER;
 use tokio::sync::mpsc;
 
-use crate::identity::ConfigCell;
+use crate::config::ConfigCell;
 use crate::log::OpenError;
 use crate::security::keyring::{Keyring, PeerRole};
 
@@ -87,7 +87,7 @@ impl fmt::Display for FormatError {
 
 impl std::error::Error for FormatError {}
 
-/// The decision with which a node starts.
+/// How a node starts: with which cluster id, and whether it creates the metadata quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Beginning {
     /// Cluster id for the data directory. `None` if the directory has one, or if the id shall be random.
@@ -96,14 +96,15 @@ pub(crate) struct Beginning {
     pub(crate) founds_quorum: bool,
 }
 
-/// Waits until the decision is possible. Meanwhile answers other controllers on the listeners `doors`, so that they see
-/// that this node is up.
+/// Waits until the cluster id can be chosen. Meanwhile answers other controllers on `listeners`, so that they see that
+/// this node is up.
 pub(crate) async fn begin<E: Env>(
     env: &E,
     cell: &ConfigCell,
-    doors: &[(&str, &E::Listener)],
+    listeners: &[(&str, &E::Listener)],
 ) -> Result<Beginning, FormatError> {
-    let (config, keyring) = (&*cell.get(), cell.keyring());
+    let config = &*cell.get();
+    let keyring = cell.keyring();
     let deciding = async {
         let has_peers = config.has_peers();
         if config.founds_quorum() && has_peers && !remembers(env, &config.data_dir) {
@@ -122,12 +123,12 @@ pub(crate) async fn begin<E: Env>(
     tokio::select! {
         biased;
         begun = deciding => prefer_disk(env, config, begun?),
-        never = listener::answer(env, cell, doors) => match never {},
+        never = listener::answer(env, cell, listeners) => match never {},
     }
 }
 
-/// The id on the disk wins over the variables of Kafka's images: they may have a new value in each container, while the
-/// volume stays.
+/// The id on the disk takes precedence over the environment variables of Kafka's container images. Those may have a new value in
+/// each container, while the volume stays.
 fn prefer_disk<E: Env>(
     env: &E,
     config: &BrokerConfig,
@@ -172,7 +173,8 @@ async fn cluster_id<E: Env>(
     }
     let asked = controllers(config);
     let limit = config.node.initial_broker_registration_timeout_ms.try_into().unwrap_or(0);
-    let (mut began, waited) = (env.now(), Duration::from_millis(limit));
+    let mut began = env.now();
+    let waited = Duration::from_millis(limit);
     for round in 1_u32.. {
         match ask_all(env, keyring, &asked).await {
             QuorumFindings::Cluster(found) => return Ok(Some(found)),
@@ -238,7 +240,9 @@ async fn ask_all<E: Env>(env: &E, keyring: &Arc<Keyring>, addresses: &[String]) 
     let (tell, mut answers) = mpsc::channel(addresses.len().max(1));
     for address in addresses {
         let keyring = Arc::clone(keyring);
-        let (env_of_task, address, tell) = (env.clone(), address.clone(), tell.clone());
+        let env_of_task = env.clone();
+        let address = address.clone();
+        let tell = tell.clone();
         let asking = async move {
             if let Some(id) = ask(&env_of_task, &keyring, &address).await {
                 // Fails if another controller has answered before.

@@ -6,28 +6,27 @@ use ottla_env::Env;
 use ottla_metadata::authorizer::Authorizer;
 use ottla_protocol::findings::NodeFinding;
 use ottla_quorum::RaftDriver;
+use ottla_replica_manager::{
+    HostCluster, MoveDriver, NodeIdentity, PartitionRegistry, ReplicaDriver, TierDriver,
+};
 use ottla_validation::SchemaJudge;
 
 use crate::backups::NodeBackups;
+use crate::config::ConfigCell;
 use crate::drivers::NodeHandles;
 use crate::drivers::channel::ControllerChannel;
 use crate::drivers::controller::ControllerDriver;
 use crate::drivers::coordinators::Coordinators;
 use crate::drivers::lifecycle::LifecycleDriver;
 use crate::drivers::metadata::MetadataDriver;
-use crate::drivers::moves::MoveDriver;
 use crate::drivers::producer_ids::ProducerIds;
 use crate::drivers::queues::QueueDriver;
-use crate::drivers::replica::ReplicaDriver;
-use crate::drivers::tier::TierDriver;
-use crate::identity::{ConfigCell, NodeIdentity};
+use crate::fetch_session::FetchSessions;
 use crate::log::DataDirs;
 use crate::loggers::Loggers;
 use crate::meters::NodeMeters;
-use crate::partition::record_times::RecordTimes;
-use crate::partition::refused::Refusals;
-use crate::partition::registry::PartitionRegistry;
-use crate::partition::session::FetchSessions;
+use crate::record_times::RecordTimes;
+use crate::rejected_batches::RejectedBatches;
 use crate::security::audit::AuditLog;
 use crate::security::quotas::QuotaLedger;
 use crate::telemetry::ClientTelemetry;
@@ -41,19 +40,19 @@ pub(crate) struct Node<E: Env> {
     pub(crate) partitions: Arc<PartitionRegistry<E>>,
     pub(crate) sessions: Arc<FetchSessions>,
     pub(crate) meters: Arc<NodeMeters>,
-    /// Empty if the program that runs this node keeps its log to itself.
+    /// Empty if the program that runs this node does not let clients change its log levels.
     pub(crate) loggers: OnceLock<Box<dyn Loggers>>,
     /// The problems of the mirror that runs beside this node, if there is one.
     pub(crate) mirror_findings: OnceLock<Box<dyn Fn() -> Vec<NodeFinding> + Send + Sync>>,
     /// Weak, because the registry is a client of this node. Until it is set, topics with validation take no records.
     pub(crate) schemas: OnceLock<Weak<dyn SchemaJudge>>,
     pub(crate) backups: NodeBackups,
-    /// Empty on a node without a store.
+    /// Empty on a node without tiered storage.
     pub(crate) tier: OnceLock<Arc<TierDriver<E>>>,
     pub(crate) telemetry: ClientTelemetry,
     pub(crate) record_times: tokio::sync::Mutex<RecordTimes>,
     /// Rejected batches of idempotent producers. Later batches must wait until these have been retried.
-    pub(crate) refusals: Refusals,
+    pub(crate) rejected_batches: RejectedBatches,
     pub(crate) security: NodeSecurity,
     /// The metadata quorum.
     pub(crate) raft: Arc<RaftDriver<E>>,
@@ -61,6 +60,8 @@ pub(crate) struct Node<E: Env> {
     pub(crate) replica: Arc<ReplicaDriver<E>>,
     /// Moves replicas to other data directories.
     pub(crate) moves: Arc<MoveDriver<E>>,
+    /// The replica manager's access to the metadata, the controller and the other brokers.
+    pub(crate) cluster: Arc<dyn HostCluster<E>>,
     /// The cluster's metadata on this node.
     pub(crate) metadata: Arc<MetadataDriver<E>>,
     /// The active controller, while this node leads the quorum.
@@ -70,7 +71,7 @@ pub(crate) struct Node<E: Env> {
     pub(crate) lifecycle: Arc<LifecycleDriver<E>>,
     pub(crate) producer_ids: Arc<ProducerIds<E>>,
     pub(crate) coordinators: Coordinators<E>,
-    /// The partitions that this node leads, as share groups see them.
+    /// The share-partitions and share sessions of the partitions that this node leads.
     pub(crate) queues: Arc<QueueDriver<E>>,
 }
 

@@ -1,5 +1,5 @@
-//! Metrics that clients push (KIP-714): the subscriptions, and the last report of each client. Strangers choose the
-//! ids, names and labels here, so all of them are bounded.
+//! Metrics that clients push (KIP-714): the subscriptions, and the last report of each client. Untrusted clients choose the ids,
+//! names and labels here, so all of them are bounded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ mod subscriptions;
 
 pub(crate) use report::ClientReport;
 use subscriptions::SubscriptionCache;
-pub(crate) use subscriptions::{PushTerms, TelemetryClient, selectors};
+pub(crate) use subscriptions::{ClientSubscription, TelemetryClient, selectors};
 
 /// Limits for the clients of one node, and for the memory of their reports.
 const CLIENTS_MAX: usize = 10_000;
@@ -32,7 +32,7 @@ const SWEEP_EVERY: Duration = Duration::from_secs(1);
 pub(crate) struct ClientTelemetry {
     subscriptions: Mutex<SubscriptionCache>,
     clients: Mutex<PushingClients>,
-    /// Values that did not fit.
+    /// The number of pushed values that were dropped because of a limit.
     pub(crate) dropped: Counter,
 }
 
@@ -60,16 +60,20 @@ impl ClientTelemetry {
         !self.subscriptions.lock().current(image).is_empty()
     }
 
-    pub(crate) fn terms(&self, image: &MetadataImage, client: &TelemetryClient<'_>) -> PushTerms {
+    pub(crate) fn terms(
+        &self,
+        image: &MetadataImage,
+        client: &TelemetryClient<'_>,
+    ) -> ClientSubscription {
         let subscriptions = self.subscriptions.lock().current(image);
-        PushTerms::of(&subscriptions, client)
+        ClientSubscription::of(&subscriptions, client)
     }
 
-    /// Notes that the client learns its terms. It may ask once in an interval.
+    /// Notes that the client has asked for its subscription. It may ask once per interval.
     pub(crate) fn subscribe(
         &self,
         client: &TelemetryClient<'_>,
-        terms: &PushTerms,
+        terms: &ClientSubscription,
         now: MonoTime,
     ) -> Result<(), ErrorCode> {
         let mut clients = self.clients.lock();
@@ -81,7 +85,7 @@ impl ClientTelemetry {
         Ok(())
     }
 
-    /// The client has to ask for its terms again, and may do so at once.
+    /// Lets the client ask for its subscription again at once.
     pub(crate) fn allow_new_subscription(&self, client: &TelemetryClient<'_>) {
         if let Some(known) = self.clients.lock().all.get_mut(&key(client)) {
             known.may_subscribe_at = MonoTime::default();
@@ -92,7 +96,7 @@ impl ClientTelemetry {
     pub(crate) fn admit_push(
         &self,
         client: &TelemetryClient<'_>,
-        terms: &PushTerms,
+        terms: &ClientSubscription,
         is_last: bool,
         now: MonoTime,
     ) -> Result<(), ErrorCode> {
@@ -143,7 +147,7 @@ impl PushingClients {
     fn enter(
         &mut self,
         client: &TelemetryClient<'_>,
-        terms: &PushTerms,
+        terms: &ClientSubscription,
         now: MonoTime,
     ) -> Option<&mut PushingClient> {
         self.sweep(now);

@@ -5,14 +5,14 @@ use bytes::Bytes;
 use ottla_env::File;
 use ottla_protocol::private_fields::PurgedEnd;
 use ottla_protocol::{ApiKey, EncodeError, Encoder, ErrorCode, Str, Uuid};
+use ottla_replica_manager::gap_field;
 use smallvec::SmallVec;
 
 use super::answer::{Envelope, PartedAnswer, ResponsePart};
 use super::context::RequestContext;
 use super::nodes::NodeAddress;
+use crate::fetch_session::CachedPartitionKey;
 use crate::log::{FileRange, LogGap};
-use crate::partition::gap_field;
-use crate::partition::session::InterestKey;
 
 /// Records of one partition, as slices of memory.
 pub(crate) type Chunks = SmallVec<[Bytes; 4]>;
@@ -40,8 +40,8 @@ pub(crate) struct FetchedPartition<F> {
     /// Index among the requested partitions.
     pub(crate) place: usize,
     pub(crate) error: Option<ErrorCode>,
-    /// The tier has the next records, and has not supplied them. Its error does not end the wait for other partitions, or
-    /// the client would ask in a loop while a store is down.
+    /// The next records are in the tier and are not downloaded yet. An error of such a partition does not end the fetch's wait for
+    /// other partitions, or the client would retry in a tight loop while the object store is down.
     pub(crate) awaits_tier: bool,
     pub(crate) high_watermark: i64,
     pub(crate) last_stable_offset: i64,
@@ -50,7 +50,7 @@ pub(crate) struct FetchedPartition<F> {
     pub(crate) diverging: Option<DivergingEpoch>,
     /// The leader, if this node does not lead the partition (KIP-951).
     pub(crate) current_leader: Option<CurrentLeader>,
-    /// The gaps of the log, for a follower.
+    /// For a follower: the ranges of offsets whose files are missing in this log.
     pub(crate) gaps: Vec<LogGap>,
     /// For a follower of a compacted log: the offset from which no tombstone has been dropped.
     pub(crate) purged_end: Option<i64>,
@@ -92,7 +92,7 @@ pub(crate) struct CurrentLeader {
 
 impl<F: File> FetchedPartition<F> {
     /// A partition before it is read.
-    pub(crate) fn empty(key: &InterestKey) -> FetchedPartition<F> {
+    pub(crate) fn empty(key: &CachedPartitionKey) -> FetchedPartition<F> {
         FetchedPartition {
             topic: key.topic.clone(),
             topic_id: key.topic_id,
@@ -185,7 +185,8 @@ struct FetchResponseWriter<F> {
 
 impl<F: File> FetchResponseWriter<F> {
     fn topic(&mut self, partitions: &[FetchedPartition<F>]) -> Result<(), EncodeError> {
-        let (e, flexible) = (&mut self.encoder, self.flexible);
+        let e = &mut self.encoder;
+        let flexible = self.flexible;
         if self.version >= 13 {
             e.put_uuid(partitions[0].topic_id);
         } else {
@@ -200,7 +201,8 @@ impl<F: File> FetchResponseWriter<F> {
     }
 
     fn partition(&mut self, fetched: &FetchedPartition<F>) -> Result<(), EncodeError> {
-        let (e, flexible) = (&mut self.encoder, self.flexible);
+        let e = &mut self.encoder;
+        let flexible = self.flexible;
         e.put_i32(fetched.partition);
         e.put_i16(fetched.error_code());
         e.put_i64(fetched.high_watermark);
@@ -228,7 +230,8 @@ impl<F: File> FetchResponseWriter<F> {
             }
         }
         if flexible {
-            let (diverging, leader) = (fetched.diverging, fetched.current_leader);
+            let diverging = fetched.diverging;
+            let leader = fetched.current_leader;
             let tags = [
                 diverging.is_some(),
                 leader.is_some(),

@@ -1,5 +1,5 @@
-//! `controller_mutation_rate`: the partitions that a client may create or delete a second (KIP-599). Newer versions
-//! reject the topics beyond it. Older ones carry all out, and the client waits afterwards.
+//! The quota `controller_mutation_rate`: how many partitions a client may create or delete per second (KIP-599). Newer request
+//! versions reject the topics that exceed it. Older versions carry out all changes, and throttle the client afterwards.
 
 use ottla_env::Env;
 use ottla_metadata::controller::Refusal;
@@ -41,7 +41,7 @@ pub(super) fn allowance<E: Env>(node: &Node<E>, context: &RequestContext) -> Opt
     )
 }
 
-/// Has the controller on this node decide the part of a request that is within the quota.
+/// Submits the part of a request that is within the quota to the controller on this node.
 pub(super) async fn answer<R: TopicMutation, E: Env>(
     node: &Node<E>,
     context: &RequestContext,
@@ -51,8 +51,10 @@ pub(super) async fn answer<R: TopicMutation, E: Env>(
     let Some(allowance) = allowance(node, context) else {
         return node.controller.answer(request, version).await;
     };
-    let (default, now) = (node.config.get().topic.num_partitions, node.env.now());
-    let (mut charged, mut is_throttled) = (0, version < R::REJECTS_SINCE);
+    let default = node.config.get().topic.num_partitions;
+    let now = node.env.now();
+    let mut charged = 0;
+    let mut is_throttled = version < R::REJECTS_SINCE;
     let rejected = request.split(&node.metadata.image(), default, |partitions| {
         if version < R::REJECTS_SINCE || partitions == 0 {
             allowance.spend(now, partitions as f64);
@@ -64,7 +66,7 @@ pub(super) async fn answer<R: TopicMutation, E: Env>(
         true
     });
     let mut response = node.controller.answer(request.clone(), version).await;
-    // The changes that are still to be made have failed, and cost nothing.
+    // Changes that are still outstanding now have failed, so refund their cost.
     let mut failed = 0;
     request.split(&node.metadata.image(), default, |partitions| {
         failed += partitions;
@@ -117,7 +119,7 @@ impl TopicMutation for CreatePartitionsRequest {
         mut admit: impl FnMut(usize) -> bool,
     ) -> Self {
         let rejected = self.topics.extract_if(.., |asked| {
-            let topic = image.topics.get(&asked.name).filter(|_| !self.validate_only);
+            let topic = if self.validate_only { None } else { image.topics.get(&asked.name) };
             !admit(
                 topic.map_or(0, |topic| count(asked.count).saturating_sub(topic.partitions.len())),
             )

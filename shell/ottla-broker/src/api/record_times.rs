@@ -1,4 +1,5 @@
-//! Ottla's use of ListOffsets in reverse: a client names offsets, and gets the next record behind each (ADR 21).
+//! Ottla's extension of ListOffsets that works in reverse: a client names offsets, and gets the first record at or after each, with
+//! its timestamp (ADR 21).
 //!
 //! The request has the replica id [`TIME_ASKER`], and each offset as a negative position that Kafka does not define. So Kafka
 //! and earlier releases answer with an error. A partition may be named several times. The answer repeats each offset, and
@@ -15,7 +16,7 @@ use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::context::RequestContext;
 use crate::node::Node;
-use crate::partition::record_times::RecordTimes;
+use crate::record_times::RecordTimes;
 
 const TIMEOUT_MAX_MS: i32 = 1000;
 
@@ -30,8 +31,9 @@ pub(crate) async fn answer<E: Env>(
     // One request at a time, so that the other blocking threads stay free for consumers.
     let mut known = node.record_times.lock().await;
     let limit = Duration::from_millis(request.timeout_ms.clamp(0, TIMEOUT_MAX_MS) as u64);
-    let (mut times, reader, deadline) =
-        (std::mem::take(&mut *known), Arc::clone(node), node.env.now() + limit);
+    let mut times = std::mem::take(&mut *known);
+    let reader = Arc::clone(node);
+    let deadline = node.env.now() + limit;
     let reading = node.env.run_blocking(move || {
         let topics =
             request.topics.into_iter().map(|topic| of_topic(&reader, &mut times, topic, deadline));
@@ -50,7 +52,8 @@ fn of_topic<E: Env>(
 ) -> ListOffsetsTopicResponse {
     let hosted = node.partitions.topic(&topic.name);
     let partitions = topic.partitions.iter().filter_map(|asked| {
-        let (partition_index, offset) = (asked.partition_index, reflected(asked.timestamp));
+        let partition_index = asked.partition_index;
+        let offset = reflected(asked.timestamp);
         let partition = hosted.as_ref()?.partition(partition_index)?;
         let next = times.find(partition, offset, || node.env.now() < deadline)?;
         Some(next.answer(partition_index, offset))

@@ -45,7 +45,7 @@ impl On {
     }
 }
 
-/// The way from a request to its answer.
+/// How a request is served.
 pub(crate) enum Route<E: Env> {
     /// `api/handlers/produce.rs`, in the connection's task. The answer waits until the records are committed.
     Produce,
@@ -63,8 +63,8 @@ pub(crate) enum Route<E: Env> {
 pub(crate) type PlainCall<E> =
     for<'a> fn(&'a Arc<Node<E>>, &'a RequestContext, Bytes) -> CallFuture<'a, EncodedResponse>;
 
-/// The same for the active controller. If an error is passed, no controller could be reached, and the answer is that
-/// error.
+/// Like [`PlainCall`], for a request to the active controller. If an error is passed, no controller could be reached, and the
+/// response is that error.
 pub(crate) type ControllerCall<E> = for<'a> fn(
     &'a Arc<Node<E>>,
     &'a RequestContext,
@@ -89,7 +89,8 @@ macro_rules! plain {
                 Box::pin(async move {
                     let request = body::read::<messages::$request>(body, context.version)?;
                     let handle = |request| super::handlers::$module::handle(node, context, request);
-                    let response = super::guard::serve(node, context, request, handle).await;
+                    let response =
+                        super::authorization::serve(node, context, request, handle).await;
                     answer::encode(messages::$request::KEY, context, &response)
                 })
             }),
@@ -97,7 +98,7 @@ macro_rules! plain {
     };
 }
 
-/// The same for a request that only the leader of the metadata quorum can answer.
+/// A row for a request that only the leader of the metadata quorum can answer.
 macro_rules! quorum {
     ($request:ident, $versions:expr, $module:ident) => {
         ApiRow {
@@ -109,7 +110,8 @@ macro_rules! quorum {
                 Box::pin(async move {
                     let request = body::read::<messages::$request>(body, context.version)?;
                     let handle = |request| super::handlers::$module::handle(node, context, request);
-                    let response = super::guard::serve(node, context, request, handle).await;
+                    let response =
+                        super::authorization::serve(node, context, request, handle).await;
                     Ok(answer::encode(messages::$request::KEY, context, &response)?.into())
                 })
             }),
@@ -117,7 +119,7 @@ macro_rules! quorum {
     };
 }
 
-/// A row for a request that the controller's machine decides.
+/// A row for a request that the active controller decides.
 macro_rules! decided {
     ($request:ident, $versions:expr, $served_on:expr) => {
         decided!($request, $versions, $served_on, super::forward::unmetered)

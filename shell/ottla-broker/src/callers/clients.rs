@@ -28,7 +28,8 @@ type StreamPair<E> = fn() -> io::Result<(<E as Env>::Stream, <E as Env>::Stream)
 impl<E: Env> CallerGateway<E> {
     /// A client that acts as `caller` on every broker. It connects at its first request.
     pub fn client(&self, caller: &HttpCaller, pair: StreamPair<E>) -> Client<E> {
-        let (listening, context) = (Arc::clone(&self.listening), self.context(caller));
+        let listening = Arc::clone(&self.listening);
+        let context = self.context(caller);
         let is_node = *caller == HttpCaller::node();
         let dial = move |broker: Option<(i32, String)>| {
             let listening = Arc::clone(&listening);
@@ -95,7 +96,8 @@ async fn to_other_node<E: Env>(
     Ok(connection)
 }
 
-/// False if the other broker would treat the caller exactly like this node. It may then be one of Apache Kafka.
+/// Whether the other broker must be told who the caller is. Not if it would treat the caller exactly like this node; it may then
+/// also be a broker of Apache Kafka.
 fn needs_naming<E: Env>(node: &Node<E>, caller: &RequestContext) -> bool {
     let protocol = node.config.get().inter_broker_listener().map(|listener| listener.protocol);
     protocol != Some(SecurityProtocol::Plaintext)

@@ -11,25 +11,26 @@ use ottla_metadata::controller::NewInternalTopic;
 use ottla_metadata::topic_name;
 use ottla_protocol::Str;
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
+use ottla_replica_manager::PartitionRegistry;
 
 use super::NodeHandles;
 use super::channel::ControllerChannel;
 use super::metadata::MetadataDriver;
 use super::producer::NodeProducer;
-use crate::partition::registry::PartitionRegistry;
 use crate::security::audit::{AuditDestination, AuditLog, AuditQueue};
 
 /// Pause between two writes. It gathers lines, so that a busy log costs few syncs.
 const PAUSE: Duration = Duration::from_millis(50);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// Failed writes in a row before a warning. A topic has no leader while a cluster starts.
+/// The number of consecutive failed writes before a warning. Some are normal, because the topic has no leader while a cluster
+/// starts.
 const QUIET_FAILURES: u32 = 10;
-/// A write ends with the first line that passes this size. That is far below the default `max.message.bytes`.
+/// A write ends with the first line that takes it over this size, which is far below the default `max.message.bytes`.
 const WRITE_BYTES: usize = 128 << 10;
-/// Replicas of the topic, if the cluster has so many brokers.
+/// The replication factor of the topic, if the cluster has enough brokers.
 const REPLICAS: i16 = 3;
 
-/// Checks that the destinations can be written, before the node accepts anybody.
+/// Checks that the audit log's destinations can be written, before the node accepts connections.
 pub(crate) fn check<E: Env>(env: &E, config: &BrokerConfig) -> Result<(), Vec<ConfigError>> {
     check_by(config, |path| append(env, path, ""))
 }
@@ -66,7 +67,7 @@ fn check_by(
     topic.map_or(Ok(()), check_topic).map_err(|error| fault("ottla.audit.topic", error))
 }
 
-/// A coordinator cannot load a partition that has other records than its own.
+/// Rejects internal topics as a destination, because a coordinator cannot load a partition that contains foreign records.
 fn check_topic(name: &str) -> Result<(), String> {
     if topic_name::is_internal(name)
         || [topic_name::SCHEMAS, topic_name::CLUSTER_METADATA].contains(&name)
@@ -141,7 +142,9 @@ impl<E: Env> AuditWriter<E> {
         match destination {
             AuditDestination::Topic(name) => self.produce(Str::copy_from(name), lines).await,
             AuditDestination::File(path) => {
-                let (env, path, lines) = (self.env.clone(), path.clone(), lines.to_owned());
+                let env = self.env.clone();
+                let path = path.clone();
+                let lines = lines.to_owned();
                 let written = self.env.run_blocking(move || append(&env, &path, &lines)).await;
                 written.map_err(|_| "the node stops")?.map_err(|error| error.to_string())
             }
@@ -160,7 +163,8 @@ impl<E: Env> AuditWriter<E> {
                 .collect::<Result<(), _>>()
                 .map_err(|refusal| refusal.code.name())?;
         }
-        let (mut batch, now_ms) = (BatchBuilder::new(BatchOptions::default()), self.env.wall_ms());
+        let mut batch = BatchBuilder::new(BatchOptions::default());
+        let now_ms = self.env.wall_ms();
         for line in lines.lines() {
             batch.push(now_ms, None, Some(line.as_bytes()), &[]);
         }
@@ -172,7 +176,8 @@ impl<E: Env> AuditWriter<E> {
 fn append<E: Env>(env: &E, path: &str, lines: &str) -> io::Result<()> {
     let path = Path::new(path);
     let file = env.disk().open(path, &OpenOptions::read_write_create())?;
-    let (length, mut last) = (file.len()?, [b'\n']);
+    let length = file.len()?;
+    let mut last = [b'\n'];
     if length > 0 {
         file.read_exact_at(&mut last, length - 1)?;
     } else {

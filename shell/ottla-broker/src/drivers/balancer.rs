@@ -1,5 +1,5 @@
-//! Runs the balancer while this node is the active controller (ADR 49). It is a task beside the controller's, and plans on
-//! the pool for blocking calls: the controller only sees the few changes that a round ends with.
+//! Runs the balancer, which evens out replicas and leaders, while this node is the active controller (ADR 49). It is a separate
+//! task, and plans on the blocking pool. The controller only sees the few reassignments that result from each round.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::NodeHandles;
 use super::controller::ControllerDriver;
 use super::metadata::MetadataDriver;
 use super::peers::BrokerConnections;
-use crate::identity::ConfigCell;
+use crate::config::ConfigCell;
 
 mod begin;
 mod view;
@@ -26,7 +26,7 @@ const BEGUN_PAUSE: Duration = Duration::from_millis(500);
 const WAITING_PAUSE: Duration = Duration::from_secs(2);
 /// Such a pause is at least this many times as long as its round, so a large cluster does not keep a core busy.
 const PAUSE_FACTOR: u32 = 4;
-/// Time that a broker gets for its report, beyond that of any request.
+/// The extra time that a broker gets to report its load, in addition to the usual request timeout.
 const REPORT_PATIENCE: Duration = Duration::from_secs(3);
 
 struct BalancerDriver<E: Env> {
@@ -43,9 +43,11 @@ pub(crate) fn start<E: Env>(
     metadata: &Arc<MetadataDriver<E>>,
     controller: &Arc<ControllerDriver<E>>,
 ) -> Task {
-    let (env, config) = (handles.env.clone(), handles.config.clone());
+    let env = handles.env.clone();
+    let config = handles.config.clone();
     let peers = BrokerConnections::with_lanes(env.clone(), config.clone(), Arc::clone(metadata), 1);
-    let (metadata, controller) = (Arc::clone(metadata), Arc::clone(controller));
+    let metadata = Arc::clone(metadata);
+    let controller = Arc::clone(controller);
     let driver = BalancerDriver { env, config, metadata, controller, peers };
     handles.env.spawn_lasting("balancer", driver.run())
 }
@@ -66,11 +68,13 @@ impl<E: Env> BalancerDriver<E> {
         }
     }
 
-    /// Follows the brokers, and makes a round when one is due. Returns only if the node stops.
+    /// Watches the brokers, and runs a round of balancing when one is due. Returns only if the node stops.
     async fn lead(&self) {
-        let (mut images, mut configs) = (self.metadata.watch_image(), self.config.watch());
+        let mut images = self.metadata.watch_image();
+        let mut configs = self.config.watch();
         let mut balancer = Balancer::default();
-        let (mut last, mut pause) = (self.env.now(), Duration::MAX);
+        let mut last = self.env.now();
+        let mut pause = Duration::MAX;
         let mut mode = self.config.get().ottla.balance;
         loop {
             let image = Arc::clone(&images.borrow_and_update());
@@ -111,7 +115,8 @@ impl<E: Env> BalancerDriver<E> {
     /// Asks the brokers, plans, and begins moves. Returns the longest pause before the next round, or `None` if the node
     /// stops.
     async fn round(&self, balancer: &mut Balancer) -> Option<Duration> {
-        // Nothing can move within one directory, and a single node may have no login with which to ask itself.
+        // With only one data directory in the cluster nothing can move. Ask nobody: a single node may lack the credentials to
+        // connect to itself.
         let dirs = |broker: &BrokerRegistration| broker.log_dirs.len().max(1);
         if self.metadata.image().brokers.iter().map(dirs).sum::<usize>() < 2 {
             let idle = BalanceReport { has_planned: true, ..BalanceReport::default() };
@@ -120,16 +125,18 @@ impl<E: Env> BalancerDriver<E> {
         }
         let (loads, failures) = self.loads().await;
         let slow = self.controller.slow_brokers().await;
-        // Taken after the reports, so that it has every move that they may show.
-        let (image, config) = (self.metadata.image(), self.config.get());
+        // The image is taken after the reports, so that it contains every move that they may show.
+        let image = self.metadata.image();
+        let config = self.config.get();
         self.observe(balancer, &image);
         let pace = BalancePace {
             acts: config.ottla.balance == BalanceMode::On,
             interval_ms: config.ottla.balance_interval_ms,
             absent_ms: config.ottla.balance_absent_ms,
         };
-        let (mut lent, planned, now_ms) =
-            (std::mem::take(balancer), Arc::clone(&image), self.now_ms());
+        let mut lent = std::mem::take(balancer);
+        let planned = Arc::clone(&image);
+        let now_ms = self.now_ms();
         let planning = self.env.run_blocking(move || {
             let view = view::of(&planned, &config, &loads, &slow);
             let notes = loads.into_iter().map(|(id, load)| (id, load.notes)).collect();
@@ -151,11 +158,12 @@ impl<E: Env> BalancerDriver<E> {
         Some(pause)
     }
 
-    /// The reports of the unfenced brokers, and a sentence for each that gave none.
+    /// The load reports of the unfenced brokers, and an error message for each broker that sent none.
     async fn loads(&self) -> (BTreeMap<i32, BrokerLoad>, Vec<String>) {
         let ids: Vec<i32> = self.metadata.image().live_brokers().map(|broker| broker.id).collect();
         let answers = join_all(ids.clone().into_iter().map(|id| self.load(id))).await;
-        let (mut loads, mut failures) = (BTreeMap::new(), Vec::new());
+        let mut loads = BTreeMap::new();
+        let mut failures = Vec::new();
         for (id, answer) in ids.into_iter().zip(answers) {
             match answer {
                 Ok(load) => drop(loads.insert(id, load)),
@@ -174,11 +182,11 @@ impl<E: Env> BalancerDriver<E> {
         BrokerLoad::of(answer.map_err(|error| error.to_string())?)
     }
 
-    /// Keeps the report for the console. A balancer that is on warns once when it meets something that it cannot mend.
+    /// Stores the report for the console. If balancing is on, warns once about a problem that the balancer cannot fix.
     fn publish(&self, report: BalanceReport, pace: BalancePace) {
         let mut last = self.controller.balance_report.lock();
         let is_new = pace.acts && last.hindrances.is_empty();
-        if let Some(first) = report.hindrances.first().filter(|_| is_new) {
+        if is_new && let Some(first) = report.hindrances.first() {
             tracing::warn!(cases = report.hindrances_total, "the balancer cannot help: {first}");
         }
         *last = report;

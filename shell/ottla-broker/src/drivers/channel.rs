@@ -13,23 +13,24 @@ use ottla_metadata::controller::{ControllerCommand, ControllerReply, Refusal};
 use ottla_protocol::messages::{BrokerRegistrationRequest, EnvelopeRequest, EnvelopeResponse};
 use ottla_protocol::{ErrorCode, Message as _, Request};
 use ottla_quorum::{QuorumView, RaftDriver};
+use ottla_replica_manager::{NodeIdentity, RetriedResponse};
 
 use super::NodeHandles;
 use super::controller::{ControllerDriver, ControllerRequest};
 use super::metadata::MetadataDriver;
-use crate::identity::{ConfigCell, NodeIdentity};
+use crate::config::ConfigCell;
 
-mod line;
+mod connections;
 mod new_topics;
 
-use line::{ControllerConnection, Lines, leader_moved};
+use connections::{ControllerConnection, ControllerConnections, leader_moved};
 
 /// Pause before the first retry. It doubles with each further one, up to `BACK_OFF_MAX`.
 const BACK_OFF_MIN: Duration = Duration::from_millis(20);
 const BACK_OFF_MAX: Duration = Duration::from_millis(500);
 /// Time limit for one response to this node: the controller may have to wait for its quorum.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// Time limit of the connection. Those of the requests are shorter.
+/// The connection's own timeout for a response. The time limits of the individual requests are shorter.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// Sends requests to the active controller.
@@ -40,14 +41,7 @@ pub(crate) struct ControllerChannel<E: Env> {
     raft: Arc<RaftDriver<E>>,
     metadata: Arc<MetadataDriver<E>>,
     controller: Arc<ControllerDriver<E>>,
-    lines: Lines<E>,
-}
-
-/// The controller's response.
-pub(crate) struct RetriedResponse<T> {
-    pub(crate) response: T,
-    /// An earlier attempt got no response, and may still be on its way.
-    pub(crate) follows_silence: bool,
+    lines: ControllerConnections<E>,
 }
 
 /// The destination of a request.
@@ -66,7 +60,7 @@ impl<E: Env> ControllerChannel<E> {
         controller: Arc<ControllerDriver<E>>,
     ) -> Arc<Self> {
         let NodeHandles { env, identity: node, config, .. } = handles.clone();
-        let lines = Lines::new();
+        let lines = ControllerConnections::new();
         Arc::new(Self { env, node, config, raft, metadata, controller, lines })
     }
 
@@ -92,7 +86,8 @@ impl<E: Env> ControllerChannel<E> {
         limit: Duration,
     ) -> Result<RetriedResponse<R::Response>, ErrorCode> {
         let deadline = self.env.now() + limit;
-        let (mut back_off, mut follows_silence) = (BACK_OFF_MIN, false);
+        let mut back_off = BACK_OFF_MIN;
+        let mut follows_silence = false;
         let is_heartbeat = request.heartbeat_of().is_some();
         let line = if is_heartbeat { &self.lines.heartbeats } else { &self.lines.own };
         loop {
@@ -163,7 +158,7 @@ impl<E: Env> ControllerChannel<E> {
         let response = self.call(request.clone(), limit).await.map_err(Refusal::bare)?;
         match ErrorCode::from_code_or_unknown(response.error_code) {
             ErrorCode::None => Ok(response.broker_epoch),
-            // This node's controller may have become active meanwhile, and taken the request for another process's.
+            // This node's controller may have become active meanwhile, and mistaken the request for that of another process.
             code @ ErrorCode::DuplicateBrokerRegistration => {
                 self.register_here(&request).await.unwrap_or(Err(Refusal::bare(code)))
             }
@@ -179,7 +174,8 @@ impl<E: Env> ControllerChannel<E> {
         if !self.controller.is_active() {
             return None;
         }
-        let (request, version) = (request.clone(), *BrokerRegistrationRequest::VERSIONS.end());
+        let request = request.clone();
+        let version = *BrokerRegistrationRequest::VERSIONS.end();
         let command = ControllerCommand::RegisterBroker { request, version, unfence: true };
         match self.controller.submit(command, false).await {
             Ok(ControllerReply::Registered { broker_epoch }) => Some(Ok(broker_epoch)),

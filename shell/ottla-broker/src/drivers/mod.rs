@@ -1,27 +1,20 @@
-//! Drivers feed events to the pure machines, and carry out the machines' decisions. They decide nothing themselves. A
-//! driver may use those above it in this list.
+//! The node's background tasks, called drivers. A driver feeds events to a state machine from `pure/`, and carries out that
+//! machine's decisions with real I/O. It decides nothing itself. A driver may use only those above it in this list.
 
 use std::sync::Arc;
 
 use ottla_env::Env;
+use ottla_replica_manager::NodeIdentity;
 
-use crate::identity::{ConfigCell, NodeIdentity};
+use crate::config::ConfigCell;
 use crate::log::DataDirs;
 use crate::meters::NodeMeters;
 
-mod patient_read;
+mod retrying_read;
 
 pub(crate) mod quorum_host;
 
-pub(crate) mod fetchers;
-
-pub(crate) mod replica;
-
-pub(crate) mod isr;
-
 pub(crate) mod metadata;
-
-pub(crate) mod moves;
 
 pub(crate) mod controller;
 
@@ -33,13 +26,9 @@ pub(crate) mod disk;
 
 pub(crate) mod peers;
 
+pub(crate) mod replica_host;
+
 pub(crate) mod balancer;
-
-pub(crate) mod repair;
-
-pub(crate) mod cleaner;
-
-pub(crate) mod tier;
 
 pub(crate) mod lifecycle;
 

@@ -1,4 +1,4 @@
-//! Writes this node's own records to a topic: its audit log, and dead letters.
+//! Produces this node's own records to a topic: its audit log, and the dead-letter records of share groups.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,12 +8,12 @@ use ottla_env::Env;
 use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_replica_manager::{HostedPartition, PartitionRegistry};
 
 use super::NodeHandles;
 use super::metadata::MetadataDriver;
 use super::peers::BrokerConnections;
 use crate::log::AppendOptions;
-use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
 const PRODUCE_MAX_MS: u16 = 5000;
 const PRODUCE_MAX: Duration = Duration::from_millis(PRODUCE_MAX_MS as u64);
@@ -70,13 +70,14 @@ impl<E: Env> NodeProducer<E> {
         }
     }
 
-    /// A single node has no login of its own and is no super user, so it could not write through its listener.
+    /// Appends directly to a partition that this node leads. A single node has no credentials of its own and is not a super user,
+    /// so it could not produce through its own listener.
     async fn append_here(
         &self,
         partition: &HostedPartition<E>,
         batch: Bytes,
     ) -> Result<(), ErrorCode> {
-        let epoch = partition.term()?.epoch;
+        let epoch = partition.leadership()?.epoch;
         if !partition.has_enough_in_sync() {
             return Err(ErrorCode::NotEnoughReplicas);
         }

@@ -21,7 +21,7 @@ pub(crate) struct ProducerIds<E: Env> {
     channel: Arc<ControllerChannel<E>>,
     lifecycle: Arc<LifecycleDriver<E>>,
     block: Mutex<Range<i64>>,
-    /// How often the controller gave no block. Requests that have waited for such an attempt share its outcome.
+    /// The number of failed attempts to get a block. Requests that have waited for a failed attempt fail with it.
     failures: AtomicU64,
 }
 
@@ -30,7 +30,8 @@ impl<E: Env> ProducerIds<E> {
         channel: Arc<ControllerChannel<E>>,
         lifecycle: Arc<LifecycleDriver<E>>,
     ) -> Arc<Self> {
-        let (block, failures) = (Mutex::new(0..0), AtomicU64::new(0));
+        let block = Mutex::new(0..0);
+        let failures = AtomicU64::new(0);
         Arc::new(Self { channel, lifecycle, block, failures })
     }
 

@@ -1,8 +1,10 @@
-//! The share sessions of this node, and a queue for each share group and partition that they fetch from (ADR 45).
+//! Serves share consumers (KIP-932) on a partition's leader. It has this node's share sessions, and a queue for each share group
+//! and partition that they fetch from (ADR 45). A queue is what Kafka calls a share-partition. Each has a background task (`task`).
 //!
-//! A queue is loaded by its first fetch. It ends with this node's leadership, or with the group's last session or lease here: an
-//! operator may change the offsets of an empty group, and nobody tells the leader. The session of a stalled worker
-//! keeps a queue loaded, so a worker that arrives has it confirmed first.
+//! A queue is loaded by its first fetch. It ends when this node loses the leadership, or when the group's last session or lease on
+//! this node ends. It must not stay longer, because an operator may reset the offsets of an empty group, and nobody tells the
+//! leader. The session of a stalled consumer can still keep a queue loaded. So when a new consumer arrives, the share coordinator
+//! must first confirm that the queue's state is current.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,6 +17,7 @@ use ottla_queue::{
     QueueCounts, QueueRefusal, QueueTotals, SessionPartition, ShareSessionKey, ShareSessionTable,
     SharedQueue,
 };
+use ottla_replica_manager::{HostedPartition, PartitionRegistry};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -24,14 +27,13 @@ use super::coordinators::Coordinators;
 use super::metadata::MetadataDriver;
 use super::producer::NodeProducer;
 use super::share_state::link::ShareStateLink;
-use crate::identity::ConfigCell;
+use crate::config::ConfigCell;
 use crate::meters::Counter;
-use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
-mod keeper;
+mod task;
 mod leases;
 mod led;
-mod letters;
+mod dead_letters;
 mod pauses;
 mod read;
 mod reports;
@@ -52,11 +54,11 @@ pub(crate) struct QueueDriver<E: Env> {
     channel: Arc<ControllerChannel<E>>,
     link: Arc<ShareStateLink<E>>,
     producer: NodeProducer<E>,
-    /// Taken before the lock of a queue.
+    /// Lock order: this lock comes before the lock of any queue.
     table: Mutex<QueueTable<E>>,
-    /// Numbers for connections and for waiting fetches.
+    /// The last id that was given to a connection or to a waiting fetch.
     last_number: AtomicU64,
-    /// Ranges and keyed records that all queues have in memory.
+    /// The number of offset ranges and keyed records that all queues track in memory.
     tracked: Arc<AtomicUsize>,
     /// The bytes that all queues have read ahead.
     ahead_bytes: Arc<AtomicUsize>,
@@ -68,13 +70,13 @@ pub(crate) struct QueueDriver<E: Env> {
 
 struct QueueTable<E: Env> {
     sessions: ShareSessionTable,
-    /// The groups with leases, and the time until which their queues stay.
+    /// The groups that fetch without a session (`leases`), and the time until which their queues stay loaded.
     leased: BTreeMap<Str, MonoTime>,
     by_group: BTreeMap<Str, BTreeMap<SessionPartition, Arc<LedQueue<E>>>>,
-    /// Queues whose keeper runs.
+    /// The number of queues whose task is running.
     count: usize,
     settings: QueueSettingsCache,
-    /// Events that were taken from the queues.
+    /// The event counts that were collected from the queues so far.
     totals: QueueTotals,
     pauses: KeptPauses,
 }
@@ -120,10 +122,12 @@ impl<E: Env> QueueDriver<E> {
         })
     }
 
-    /// Passes changed settings on to the queues. Their keepers end with this task.
+    /// Starts the task that passes changed settings on to the queues. The queues' own tasks end with it.
     pub(crate) fn start(self: &Arc<Self>) -> Task {
-        let (driver, stop) = (Arc::clone(self), KeeperStop(self.has_stopped.clone()));
-        let (mut image, mut config) = (self.metadata.watch_image(), self.config.watch());
+        let driver = Arc::clone(self);
+        let stop = TaskStop(self.has_stopped.clone());
+        let mut image = self.metadata.watch_image();
+        let mut config = self.config.watch();
         self.env.spawn_lasting("queues", async move {
             let _stop = stop;
             loop {
@@ -175,7 +179,7 @@ impl<E: Env> QueueDriver<E> {
         self.table.lock().close(key);
     }
 
-    /// The duration of the group's locks.
+    /// The group's record lock duration.
     pub(crate) fn lock_ms(&self, group: &str) -> i32 {
         let settings =
             self.table.lock().settings.of(group, &self.metadata.image(), self.config.get());
@@ -188,7 +192,7 @@ impl<E: Env> QueueDriver<E> {
         group: &Str,
         partition: &Arc<HostedPartition<E>>,
     ) -> Result<Option<Arc<LedQueue<E>>>, QueueRefusal> {
-        let epoch = partition.term()?.epoch;
+        let epoch = partition.leadership()?.epoch;
         let table = &mut *self.table.lock();
         let settings = table.settings.of(group, &self.metadata.image(), self.config.get());
         let known = table.get(group, partition).filter(|queue| queue.serves(partition, epoch));
@@ -201,7 +205,7 @@ impl<E: Env> QueueDriver<E> {
         group: &Str,
         partition: &Arc<HostedPartition<E>>,
     ) -> Result<Arc<LedQueue<E>>, QueueRefusal> {
-        let epoch = partition.term()?.epoch;
+        let epoch = partition.leadership()?.epoch;
         let table = &mut *self.table.lock();
         let settings = table.settings.of(group, &self.metadata.image(), self.config.get());
         let known = table.get(group, partition);
@@ -210,7 +214,7 @@ impl<E: Env> QueueDriver<E> {
             return Ok(Arc::clone(queue));
         }
         if !table.is_used(group) {
-            // Another connection has closed the session. Nothing would end the new queue.
+            // Another connection has closed the session. A new queue would never be unloaded.
             return Err(ErrorCode::NotLeaderOrFollower.into());
         }
         if table.count >= QUEUES_MAX {
@@ -220,7 +224,8 @@ impl<E: Env> QueueDriver<E> {
         }
         self.warn_of_dropped_letters(group, &settings);
         let predecessor = known.map(|old| old.replace());
-        let (topic_id, index) = (partition.topic_id(), partition.index());
+        let topic_id = partition.topic_id();
+        let index = partition.index();
         let key = ShareStateKey { group: group.detach(), topic_id, partition: index };
         let (queue, alive) = LedQueue::new(
             self.env.clone(),
@@ -228,12 +233,13 @@ impl<E: Env> QueueDriver<E> {
             partition,
             epoch,
             settings,
-            (Arc::clone(&self.tracked), Arc::clone(&self.ahead_bytes)),
+            Arc::clone(&self.tracked),
+            Arc::clone(&self.ahead_bytes),
         );
         let queues = table.by_group.entry(queue.key.group.clone()).or_default();
         queues.insert((topic_id, index), Arc::clone(&queue));
         table.count += 1;
-        let keeping = keeper::keep(Arc::clone(self), Arc::clone(&queue), predecessor, alive);
+        let keeping = task::run_queue(Arc::clone(self), Arc::clone(&queue), predecessor, alive);
         drop(self.env.spawn("queue", keeping));
         Ok(queue)
     }
@@ -243,11 +249,12 @@ impl<E: Env> QueueDriver<E> {
         self.all().iter().filter_map(|queue| queue.counts()).collect()
     }
 
-    /// The queues whose dead letters cannot be written, each with the cause.
+    /// The queues whose dead-letter records cannot be written, each with the cause.
     pub(crate) fn letter_faults(&self) -> Vec<String> {
         let fault = |queue: &Arc<LedQueue<E>>| {
-            let cause = queue.look(|state| state.letter_fault.clone())?;
-            let (group, partition) = (&queue.key.group, queue.partition.log.id());
+            let cause = queue.with_state(|state| state.letter_fault.clone())?;
+            let group = &queue.key.group;
+            let partition = queue.partition.log.id();
             Some(format!(
                 "{partition} of {group} to {} ({cause})",
                 queue.settings().dead_letter_topic
@@ -256,7 +263,7 @@ impl<E: Env> QueueDriver<E> {
         self.all().iter().filter_map(fault).collect()
     }
 
-    /// The events since this node started.
+    /// The event counts of all queues since this node started.
     pub(crate) fn totals(&self) -> QueueTotals {
         for queue in self.all() {
             let more = queue.take_totals();
@@ -269,12 +276,12 @@ impl<E: Env> QueueDriver<E> {
         self.table.lock().by_group.values().flat_map(BTreeMap::values).cloned().collect()
     }
 
-    /// Removes a queue whose keeper has ended.
+    /// Removes a queue whose task has ended.
     fn forget(&self, queue: &Arc<LedQueue<E>>) {
-        let pauses = queue.look(|state| state.machine.as_ref().map(SharedQueue::pauses));
+        let pauses = queue.with_state(|state| state.machine.as_ref().map(SharedQueue::pauses));
         let table = &mut *self.table.lock();
         if let Some(pauses) = pauses {
-            table.pauses.keep(&queue.key, pauses);
+            table.pauses.run_queue(&queue.key, pauses);
         }
         table.count -= 1;
         table.totals += queue.take_totals();
@@ -306,8 +313,11 @@ impl<E: Env> QueueTable<E> {
     }
 
     fn retire_if_unused(&self, group: &Str) {
-        let queues = self.by_group.get(group).filter(|_| !self.is_used(group));
-        queues.into_iter().flat_map(BTreeMap::values).for_each(|queue| queue.retire());
+        if let Some(queues) = self.by_group.get(group)
+            && !self.is_used(group)
+        {
+            queues.values().for_each(|queue| queue.retire());
+        }
     }
 }
 
@@ -320,10 +330,10 @@ impl<E: Env> Drop for ShareConnection<E> {
     }
 }
 
-/// Ends all keepers when it is dropped.
-struct KeeperStop(watch::Sender<bool>);
+/// Stops the tasks of all queues when it is dropped.
+struct TaskStop(watch::Sender<bool>);
 
-impl Drop for KeeperStop {
+impl Drop for TaskStop {
     fn drop(&mut self) {
         self.0.send_replace(true);
     }

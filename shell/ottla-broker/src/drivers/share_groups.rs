@@ -1,4 +1,5 @@
-//! Gives share groups their commands, and carries out the jobs that these begin at the share coordinators.
+//! Sends commands to share groups in the group coordinator. A command may start a job: requests to the share coordinators that
+//! initialize, change or delete the group's stored state. This module runs those jobs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use crate::drivers::groups::GroupCoordinator;
 use crate::drivers::share_state::link::ShareStateLink;
 use crate::log::TransactionRule;
 
-/// A command that needs a job waits this long for the group's last one, and asks again after each pause.
+/// A command that needs a job waits at most this long for the group's previous job, and retries after each `BUSY_PAUSE`.
 const BUSY_MAX: Duration = Duration::from_secs(10);
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -30,7 +31,7 @@ pub(crate) struct ShareGroupDriver<E: Env> {
     failure_warning: WarningPause,
 }
 
-/// Gets the answers of the share coordinators once the group has recorded them. They are empty without a job.
+/// Receives the share coordinators' responses once the group has recorded them. They are empty if there was no job.
 pub(crate) type StateJobEnd = oneshot::Receiver<Result<StateAnswers, Refusal>>;
 
 type Answered = Result<(ShareGroupAnswer, Option<(StateJob, JobStamp)>), Refusal>;
@@ -48,7 +49,8 @@ impl<E: Env> ShareGroupDriver<E> {
     ) -> Result<(ShareGroupAnswer, StateJobEnd), Refusal> {
         let live = self.groups.shard_of(group).await.map_err(Refusal::bare)?;
         let ((answer, answered), (end, ended)) = (oneshot::channel(), oneshot::channel());
-        let (driver, group) = (Arc::clone(self), group.clone());
+        let driver = Arc::clone(self);
+        let group = group.clone();
         self.groups.env.spawn("share group", async move {
             let (token, reply) = driver.step(&live, &group, command).await;
             let mut is_unsure = reply.is_err();
@@ -68,7 +70,7 @@ impl<E: Env> ShareGroupDriver<E> {
                 answers = recorded.map_err(Refusal::bare).flatten().map(|_| got);
             }
             if is_unsure {
-                // After a failed write the group may count a job as running. Its end as a failure needs no record.
+                // After a failed write the group may still consider the job to be running. End it as failed, which needs no record.
                 let _ended_or_unloaded = finish(StateJobOutcome::default()).await;
             }
             let _gone = end.send(answers);
@@ -91,7 +93,8 @@ impl<E: Env> ShareGroupDriver<E> {
             if answer != ShareGroupAnswer::Busy {
                 let answers =
                     ended.await.unwrap_or(Err(Refusal::bare(ErrorCode::NotCoordinator)))?;
-                // An earlier group of this name has left that state. The group's epoch is above it by now.
+                // The state with the higher epoch is left from an earlier group of this name. The group's epoch is above it by now,
+                // so retry once.
                 let mut refusals = answers.values().filter_map(|answer| answer.as_ref().err());
                 if !(std::mem::take(&mut may_retry)
                     && refusals.any(|one| one.code == ErrorCode::FencedStateEpoch))
@@ -106,15 +109,16 @@ impl<E: Env> ShareGroupDriver<E> {
         Err(Refusal::new(ErrorCode::CoordinatorLoadInProgress, message))
     }
 
-    /// One command. A job belongs to the shard that began it: after a new load, the token means something else.
+    /// Runs one command. A job must be finished on the shard that began it, because its token means something else after a reload.
     async fn step(
         &self,
         live: &Arc<LiveShard<E, GroupShard>>,
         group: &Str,
         command: ShareGroupCommand,
     ) -> (RequestToken, Result<Answered, ErrorCode>) {
-        let (image, group, mut own) =
-            (self.groups.metadata.image(), group.clone(), RequestToken(0));
+        let image = self.groups.metadata.image();
+        let group = group.clone();
+        let mut own = RequestToken(0);
         let command = |token| {
             own = token;
             ShardCommand::Share { token, image, group, command }
@@ -122,8 +126,9 @@ impl<E: Env> ShareGroupDriver<E> {
         let asked = self.groups.ask_shard_with_end(live, TransactionRule::Any, command);
         let reply = match asked.await {
             Ok((GroupReply::Share(reply), offset)) => {
-                // A later job with other work writes a record first, so its stamp is higher.
-                let (topic_id, leader_epoch) = (live.partition().topic_id(), live.epoch());
+                // The stamp orders jobs: a later job with other work writes a record first, so its offset is higher.
+                let topic_id = live.partition().topic_id();
+                let leader_epoch = live.epoch();
                 let stamp = JobStamp { topic_id, leader_epoch, offset };
                 Ok(reply.map(|(answer, job)| (answer, job.map(|job| (job, stamp)))))
             }
@@ -154,7 +159,8 @@ impl<E: Env> ShareGroupDriver<E> {
         };
         let deleted = job.delete.keys().filter(|id| !has_failed(&answers, id)).copied().collect();
 
-        let (state_epoch, mut questions) = (job.state_epoch, Vec::new());
+        let state_epoch = job.state_epoch;
+        let mut questions = Vec::new();
         for (id, starts) in job.initialize.iter().filter(|(id, _)| !has_failed(&answers, id)) {
             questions.extend(starts.iter().map(|(index, start_offset)| {
                 (
@@ -188,7 +194,9 @@ impl<E: Env> ShareGroupDriver<E> {
             .map(|stored| stored.state_epoch)
             .max();
         let failure = failures().next().map(|(_, code)| code.name());
-        if let Some(error) = failure.filter(|_| self.failure_warning.is_over(&self.groups.env)) {
+        if let Some(error) = failure
+            && self.failure_warning.is_over(&self.groups.env)
+        {
             tracing::warn!(
                 %group, error,
                 "cannot change the state of a share group; its members get no new partitions until that succeeds"

@@ -21,7 +21,7 @@ use ottla_sasl::scram::SecretBytes;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::{CONTROLLERS, WAITING};
-use crate::identity::ConfigCell;
+use crate::config::ConfigCell;
 use crate::security::sasl::{LoginRealm, SaslSession, SaslStep};
 
 /// Largest number of connections. A new one closes the oldest.
@@ -214,7 +214,8 @@ impl<E: Env> FoundingListener<E> {
         message: &[u8],
         login: &mut FoundingLogin,
     ) -> Option<SaslAuthenticateResponse> {
-        let (config, keyring) = (&*self.cell.get(), self.cell.keyring());
+        let config = &*self.cell.get();
+        let keyring = self.cell.keyring();
         let realm = LoginRealm {
             env: &self.env,
             config,

@@ -18,11 +18,11 @@ use super::pool::{BUFFER_BYTES, BufferPool, LARGE_BYTES};
 const UNCHARGED_MAX: usize = 4 * 1024;
 /// Least free space for a read.
 const ROOM_MIN: usize = 4 * 1024;
-/// The same before the login, whose messages are short.
+/// Least free space for a read before the login, whose messages are short.
 const ANONYMOUS_ROOM: usize = 512;
 /// A buffer may grow to this multiple of the bytes that have arrived, or of the previous request.
 const GROWTH: usize = 4;
-/// A larger previous request counts as one of this size.
+/// For [`GROWTH`], a previous request that was larger than this counts as this size.
 const PREVIOUS_MAX: usize = 512 * 1024;
 /// Room after a request in its own buffer. It takes the length field of the next one, which saves a read.
 const LOOKAHEAD: usize = 64;
@@ -86,7 +86,8 @@ pub(crate) struct RequestFrame {
 
 impl Intake {
     pub(crate) fn new(pool: Arc<BufferPool>, budget: Arc<Budget>) -> Intake {
-        let (bytes, reservation) = (BytesMut::new(), budget.reserve());
+        let bytes = BytesMut::new();
+        let reservation = budget.reserve();
         Intake {
             bytes,
             reservation,
@@ -136,7 +137,7 @@ impl Intake {
         if needed > BUFFER_BYTES.max(arrived) && allowed > BUFFER_BYTES {
             self.room_own(needed, allowed).await;
         } else if needed == 0 && free < ROOM_MIN && self.previous_length > BUFFER_BYTES {
-            // All that this read brings would probably be copied to a buffer of its own.
+            // Read only a little: whatever this read brings would probably have to be copied to the next request's own buffer.
             self.bytes.reserve(LOOKAHEAD);
         } else if free >= ROOM_MIN && (needed <= arrived + free || needed > size) {
             // The rest of the request fits, or the request is larger than any buffer of the pool.
@@ -145,7 +146,7 @@ impl Intake {
             self.reservation.grow_to(size).await;
             self.room_pooled(size);
         } else {
-            // Complete requests wait at the front, and the caller receives later ones meanwhile.
+            // Unserved complete requests fill the buffer while the caller receives more, so enlarge it.
             self.move_to_new_buffer(arrived + ROOM_MIN).await;
         }
         Ok(&mut self.bytes)
@@ -169,7 +170,10 @@ impl Intake {
 
     /// The bytes that the first request lacks, if it has a buffer of its own. Otherwise 0.
     pub(crate) fn missing_bytes(&self) -> usize {
-        let length = self.announced(usize::MAX).ok().flatten().filter(|_| self.is_own_buffer);
+        if !self.is_own_buffer {
+            return 0;
+        }
+        let length = self.announced(usize::MAX).ok().flatten();
         length.map_or(0, |length| (PREFIX + length).saturating_sub(self.bytes.len()))
     }
 

@@ -42,19 +42,22 @@ pub(crate) struct LoginRealm<'a, E> {
     pub(crate) keyring: &'a Keyring,
     /// `None` while the node belongs to no cluster.
     pub(crate) image: Option<&'a MetadataImage>,
-    /// Gives an unknown user the same salt each time.
+    /// The secret from which a fake salt is derived, so that an unknown user gets the same salt each time.
     pub(crate) secret: SecretBytes,
 }
 
 impl<E: Env> LoginRealm<'_, E> {
-    /// The keys of a delegation token. An unknown token gets keys that no password fits.
+    /// The SCRAM keys of a delegation token. An unknown token gets fake keys that match no password.
     async fn token_keys(&self, mechanism: ScramMechanism, token_id: &str) -> ScramKeys {
-        // Its salt differs from that of an unknown user of this name. Otherwise the two would tell who exists.
+        // The fake salt must differ from that of an unknown user of this name. Otherwise comparing the two would reveal who exists.
         let secret = SecretBytes([&self.secret.0[..], b"token"].concat());
         let decoy = ScramKeys::decoy(mechanism, &secret, token_id);
         let is_known =
             self.image.is_some_and(|image| image.delegation_tokens.get(token_id).is_some());
-        let Some(secret) = self.config.security.token_secret().filter(|_| is_known) else {
+        if !is_known {
+            return decoy;
+        }
+        let Some(secret) = self.config.security.token_secret() else {
             return decoy;
         };
         let keys =
@@ -72,7 +75,8 @@ impl<E: Env> LoginRealm<'_, E> {
         Ok(ProvenUser { name: name.to_owned(), until_ms: Some(token.end_ms()), is_delegated: true })
     }
 
-    /// An unknown user gets keys that no password fits, so that nobody can find out who exists.
+    /// The SCRAM keys of a user. An unknown user gets fake keys that match no password, so that nobody can find out which users
+    /// exist.
     pub(crate) fn scram_keys(
         &self,
         listener: &str,
@@ -81,7 +85,8 @@ impl<E: Env> LoginRealm<'_, E> {
     ) -> ScramKeys {
         let stored = self.image.and_then(|image| users::scram_credential(image, mechanism, user));
         match (self.keyring.own_user(listener, mechanism, user), stored) {
-            // Controllers must elect a leader whatever their metadata says: it may be missing or old.
+            // Between controllers the configured credentials take precedence. They must be able to elect a leader even if their
+            // metadata is missing or old.
             (Some((PeerRole::Controller, keys)), _) | (_, Some(keys)) | (Some((_, keys)), None) => {
                 keys
             }
@@ -143,7 +148,7 @@ impl ProvenUser {
 
 /// The answer to a message of the mechanism.
 pub(crate) enum SaslStep {
-    /// The client has to go on.
+    /// The login needs another message from the client. This is the challenge to send.
     Continue(Vec<u8>),
     /// The client has logged in, with a delegation token if `is_delegated`.
     Done { message: Vec<u8>, user: Str, is_delegated: bool, session: Option<Duration> },
@@ -230,7 +235,8 @@ impl SaslSession {
                 MechanismKind::Bearer => (chosen, self.bearer(realm, message).await?, Vec::new()),
                 MechanismKind::Scram(mechanism) => {
                     let first = ClientFirst::parse(mechanism, message)?;
-                    let (mut random, is_token) = ([0; NONCE_BYTES], first.is_token);
+                    let mut random = [0; NONCE_BYTES];
+                    let is_token = first.is_token;
                     realm.env.fill_random(&mut random);
                     let known = match is_token {
                         true => realm.token_keys(mechanism, &first.user).await,
@@ -262,7 +268,7 @@ impl SaslSession {
         message: &[u8],
     ) -> Result<ProvenUser, LoginRefusal> {
         let login = PlainLogin::parse(message)?;
-        // A change of the configuration is checked before it is stored, so this has users.
+        // This cannot fail, because a change of the configuration is checked before it is stored.
         let users = users::plain_users(realm.config, &self.listener).ok();
         let password = users.as_ref().and_then(|users| users.password(login.user));
         login.check(password)?;

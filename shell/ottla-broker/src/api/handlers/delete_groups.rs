@@ -20,7 +20,8 @@ pub(crate) async fn handle<E: Env>(
     _context: &RequestContext,
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
-    let (mut results, mut named) = (Vec::new(), BTreeSet::new());
+    let mut results = Vec::new();
+    let mut named = BTreeSet::new();
     for group in request.groups_names {
         // A group that is named twice gets one result.
         if named.insert(group.clone()) {
@@ -32,7 +33,8 @@ pub(crate) async fn handle<E: Env>(
 
 async fn delete<E: Env>(node: &Arc<Node<E>>, group: Str) -> DeletableGroupResult {
     if let Some(refusal) = delete_share_state(node, &group).await {
-        let (error_code, error_message) = (refusal.code.code(), refusal.message);
+        let error_code = refusal.code.code();
+        let error_message = refusal.message;
         return DeletableGroupResult {
             group_id: group,
             error_code,
@@ -53,7 +55,7 @@ async fn delete<E: Env>(node: &Arc<Node<E>>, group: Str) -> DeletableGroupResult
     DeletableGroupResult { group_id: group, error_code: error.code(), ..Default::default() }
 }
 
-/// Returns the error if this is a share group whose state stays.
+/// Deletes the state of a share group. Returns the error if that fails.
 async fn delete_share_state<E: Env>(node: &Node<E>, group: &Str) -> Option<Refusal> {
     match node.coordinators.share_groups.change(group, ShareGroupCommand::DeleteOffsets(None)).await
     {

@@ -16,12 +16,12 @@ use ottla_protocol::messages::delete_records_response::{
 use ottla_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use ottla_protocol::{ErrorCode, Str};
 use ottla_replica::leader::Leader;
+use ottla_replica_manager::{HostedPartition, is_internal};
 
 use crate::api::context::RequestContext;
 use crate::api::named_topic::{ANY_EPOCH, led_partition};
 use crate::log::Mark;
 use crate::node::Node;
-use crate::partition::registry::{HostedPartition, is_internal};
 
 /// Offset that stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;
@@ -35,7 +35,8 @@ pub(crate) async fn handle<E: Env>(
     let mut response = DeleteRecordsResponse::default();
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deadline = node.env.now() + timeout;
-    let (mut mark, mut replicated) = (Mark::default(), Vec::new());
+    let mut mark = Mark::default();
+    let mut replicated = Vec::new();
     for topic in request.topics {
         let mut result = DeleteRecordsTopicResult { name: topic.name, ..Default::default() };
         for asked in &topic.partitions {
@@ -64,15 +65,16 @@ pub(crate) async fn handle<E: Env>(
     response
 }
 
-/// Waits until the log start offset of every replica that is alive or may lead is at least `log_start`. Returns the
-/// lowest of these offsets. Gaps at a follower's front do not raise its offset.
+/// Waits until the log start offset of every replica that is alive or may become the leader is at least `log_start`. Returns the
+/// lowest of these offsets. Files that are merely missing at the start of a follower's log do not count as deleted.
 async fn low_watermark<E: Env>(
     node: &Node<E>,
     partition: &HostedPartition<E>,
     log_start: i64,
     deadline: MonoTime,
 ) -> Result<i64, ErrorCode> {
-    let (mut timer, mut images) = (node.env.sleep_until(deadline), node.metadata.watch_image());
+    let mut timer = node.env.sleep_until(deadline);
+    let mut images = node.metadata.watch_image();
     loop {
         let moved = partition.follower_moved();
         tokio::pin!(moved);
@@ -84,7 +86,8 @@ async fn low_watermark<E: Env>(
         // Such a replica could become leader without another fetch, and would return the deleted records.
         let may_lead = |id: i32| known.is_some_and(|known| known.may_lead(id));
         let least = partition.low_watermark(|id| is_alive(id) || may_lead(id))?;
-        // The leader learns of a change before the image shows it, and does not know the eligible replicas.
+        // Also wait for the image to reach the leader's partition epoch. The leader learns of an ISR change first, but only the
+        // image has the eligible replicas.
         let epoch = partition.with_leader(Leader::partition_epoch);
         if least >= log_start && epoch <= known.map(|known| known.partition_epoch) {
             return Ok(least);

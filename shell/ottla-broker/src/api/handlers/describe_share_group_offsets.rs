@@ -44,7 +44,8 @@ pub(crate) async fn handle<E: Env>(
     context: &RequestContext,
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
-    let (mut groups, mut names) = (Vec::new(), RepeatedNames::default());
+    let mut groups = Vec::new();
+    let mut names = RepeatedNames::default();
     let has_given_up = GivenUp::is_asked(&request.unknown_tagged_fields);
     for asked in request.groups {
         let group_id = asked.group_id.clone();
@@ -71,7 +72,8 @@ async fn describe<E: Env>(
     has_lag: bool,
     has_given_up: bool,
 ) -> Result<Vec<TopicStarts>, Refusal> {
-    let (image, group) = (node.metadata.image(), asked.group_id);
+    let image = node.metadata.image();
+    let group = asked.group_id;
     check_feature(&image)?;
     let mut topics = match asked.topics {
         Some(topics) => {
@@ -85,7 +87,7 @@ async fn describe<E: Env>(
         topics.iter().filter_map(|(name, partitions)| Some((image.topics.get(name)?, partitions)));
     let places =
         known.flat_map(|(topic, partitions)| partitions.iter().map(|index| (topic.id, *index)));
-    // No share group has state before the topic exists, and a look must not create it.
+    // No share group has state before the state topic exists, and a read-only request must not create that topic.
     let has_states = !group.is_empty() && image.topics.contains("__share_group_state");
     let places: BTreeSet<TopicPlace> = places
         .filter(|(id, index)| has_states && image.topics.partition(*id, *index).is_some())

@@ -29,7 +29,7 @@ use crate::node::Node;
 /// Longest wait of a heartbeat for its internal topics. The next one asks for those that are still missing.
 const CREATION_MAX: Duration = Duration::from_secs(2);
 const CREATE_TOPICS_VERSION: i16 = 7;
-/// Topics whose errors a status names, and the length of each error.
+/// Limits for the topics whose errors a status lists, and for the length of each error.
 const NAMED_MAX: usize = 3;
 const ERROR_BYTES_MAX: usize = 1_000;
 
@@ -38,7 +38,8 @@ pub(crate) async fn handle<E: Env>(
     context: &RequestContext,
     request: StreamsGroupHeartbeatRequest,
 ) -> StreamsGroupHeartbeatResponse {
-    let (image, config) = (node.metadata.image(), node.config.get());
+    let image = node.metadata.image();
+    let config = node.config.get();
     if !streams::is_on(&config, &image) {
         return failed(ErrorCode::UnsupportedVersion);
     }
@@ -56,7 +57,8 @@ pub(crate) async fn handle<E: Env>(
         client_id: Str::copy_from(context.client_id()),
         client_host: Str::from(context.client_host()),
     };
-    let (group_id, version) = (request.group_id.clone(), context.version);
+    let group_id = request.group_id.clone();
+    let version = context.version;
     let beat = StreamsHeartbeat { version, client, options, request };
     let command = StreamsCommand::Heartbeat(Box::new(beat));
     let command = |token| ShardCommand::Streams { token, image, command };
@@ -74,14 +76,15 @@ pub(crate) async fn handle<E: Env>(
     response
 }
 
-/// An earlier release cannot load a partition of the offsets topic that has a streams group, so a new group waits for
-/// the last upgrade. One that exists goes on while a broker does not answer.
+/// Whether a member may join. A new group must wait until all brokers are upgraded, because an earlier release cannot load a
+/// partition of the offsets topic that has a streams group. An existing group continues even if a broker does not answer.
 async fn may_join<E: Env>(node: &Node<E>, group_id: &Str) -> bool {
     let groups = &node.coordinators.groups;
     if groups.all_serve::<StreamsGroupHeartbeatRequest>(node.identity.node_id).await {
         return true;
     }
-    let (image, command) = (node.metadata.image(), StreamsCommand::Describe(group_id.clone()));
+    let image = node.metadata.image();
+    let command = StreamsCommand::Describe(group_id.clone());
     let described = groups.ask(group_id, |token| ShardCommand::Streams { token, image, command });
     matches!(
         described.await,
@@ -108,7 +111,8 @@ async fn create<E: Env>(
     context: &RequestContext,
     topics: Vec<CreatableTopic>,
 ) -> Option<CreateTopicsResponse> {
-    let (key, version) = (ApiKey::CreateTopics, CREATE_TOPICS_VERSION);
+    let key = ApiKey::CreateTopics;
+    let version = CREATE_TOPICS_VERSION;
     let Route::Controller(call) = table::row::<E>(key, false)?.route else { return None };
     let timeout_ms = CREATION_MAX.as_millis() as i32;
     let mut request = Encoder::new();

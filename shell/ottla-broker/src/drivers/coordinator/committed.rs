@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
-
-use crate::partition::registry::HostedPartition;
+use ottla_replica_manager::HostedPartition;
 
 /// The leader epoch if this node leads the partition, else `None`.
 pub(super) fn led_in<E: Env>(partition: &HostedPartition<E>) -> Option<i32> {
@@ -36,7 +35,7 @@ pub(super) async fn committed<E: Env>(
         return Ok(());
     }
     if led_in(partition) == Some(appends.epoch) && !partition.has_enough_in_sync() {
-        // This may last until a broker is back. Later requests on the same connection must not wait for it.
+        // Fail at once, because the wait could last until a broker is back, and would block later requests on the same connection.
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
     match env.timeout(limit, partition.committed(appends.epoch, appends.offset)).await {

@@ -51,14 +51,16 @@ where
     F: Future<Output = Result<T, ErrorCode>> + Send,
 {
     let mut images = driver.metadata.watch_image();
-    let (mut stopped, began) = (driver.stopped.subscribe(), driver.env.now());
+    let mut stopped = driver.stopped.subscribe();
+    let began = driver.env.now();
     loop {
         images.mark_unchanged();
         let found = driver.env.timeout(deadline - driver.env.now(), attempt()).await;
         let found = found.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable));
         let is_leaderless = matches!(found, Err(ErrorCode::LeaderNotAvailable));
         let found = if is_leaderless { Err(ErrorCode::CoordinatorNotAvailable) } else { found };
-        // An election ends within a pause. A longer wait would hold up the client's fetches from healthy partitions.
+        // If the partition has no leader, wait only briefly. An election is quick, and a longer wait would delay the client's
+        // fetches from healthy partitions.
         let deadline = if is_leaderless { deadline.min(began + FIND_PAUSE) } else { deadline };
         let left = deadline - driver.env.now();
         if found.is_ok() || left.is_zero() {
@@ -100,8 +102,10 @@ async fn find_shard<E: Env, K: CoordinatedTopic>(
         driver.shard_at(index).await.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
         return Ok(own_id);
     }
-    let shard = ((topic.id, index), partition.leader_epoch);
-    let (peers, leader) = (&driver.peers, partition.leader);
-    let serves = driver.elsewhere.serves::<E, K>(peers, leader, shard, key).await;
+    let place = (topic.id, index);
+    let epoch = partition.leader_epoch;
+    let peers = &driver.peers;
+    let leader = partition.leader;
+    let serves = driver.remote_shards.serves::<E, K>(peers, leader, place, epoch, key).await;
     if serves { Ok(leader) } else { Err(ErrorCode::CoordinatorNotAvailable) }
 }

@@ -7,18 +7,17 @@ use std::sync::Arc;
 use ottla_coordinator::CoordinatorMachine;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::ErrorCode;
+use ottla_replica_manager::{HostedPartition, PartitionKey};
 use tokio::sync::watch;
 
 use super::committed::led_in;
-use super::live_shard::{LedPartition, LiveShard, ShardWorld};
+use super::live_shard::{LedPartition, LiveShard, ShardHandles};
 use super::{CoordinatedTopic, CoordinatorDriver, LOAD_WAIT, LiveShardOf, load};
-use crate::partition::registry::HostedPartition;
-use crate::partition::replica_context::PartitionKey;
 
 /// Shards by topic id and partition.
 pub(super) type Shards<E, M> = BTreeMap<PartitionKey, Arc<ShardSlot<E, M>>>;
 
-/// Pause between two looks at a log whose damage has failed a load.
+/// Pause between two checks whether a log is repaired, after its damage has made a load fail.
 const REPAIR_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// A loaded shard. An error is final for its leader epoch, unless the log lacks records.
@@ -29,7 +28,7 @@ pub(super) struct ShardSlot<E: Env, M: CoordinatorMachine> {
     epoch: i32,
     /// The time until which requests wait for the shard to be loaded.
     awaited_until: MonoTime,
-    /// A move to another data directory replaces it.
+    /// The partition with its current log. A move to another data directory creates a new one.
     partition: Arc<HostedPartition<E>>,
     /// `None` until the shard is loaded.
     loaded: watch::Sender<Option<LoadedShard<E, M>>>,
@@ -67,7 +66,7 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         if let Some(live) = slot.live() {
             return Ok(live);
         }
-        // The limit is that of the shard: the groups of a request must not wait for it one after the other.
+        // The deadline belongs to the shard, not to the call. Otherwise the waits for the groups of one request would add up.
         let left = slot.awaited_until - self.env.now();
         let loading = self.env.timeout(left, slot.loaded()).await;
         let live = loading.unwrap_or(Err(ErrorCode::CoordinatorLoadInProgress))?;
@@ -106,12 +105,14 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
             return Err(ErrorCode::NotCoordinator);
         }
         let partition = Arc::clone(partition);
-        let (awaited_until, loaded) = (self.env.now() + LOAD_WAIT, watch::Sender::new(None));
+        let awaited_until = self.env.now() + LOAD_WAIT;
+        let loaded = watch::Sender::new(None);
         let slot = Arc::new(ShardSlot { epoch, awaited_until, partition, loaded });
         if let Some(old) = shards.insert(key, Arc::clone(&slot)) {
             self.unload(&old);
         }
-        let (driver, loading) = (Arc::clone(self), Arc::clone(&slot));
+        let driver = Arc::clone(self);
+        let loading = Arc::clone(&slot);
         self.env.spawn("coordinator load", async move { driver.load(key, &loading).await });
         Ok(slot)
     }
@@ -129,7 +130,7 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         }
     }
 
-    /// A repair or the operator may end the cause of a failed load within the same leader epoch.
+    /// Loads the shard again once its log is complete. A repair or the operator may fix a failed load within the same leader epoch.
     async fn load_again_when_whole(
         self: &Arc<Self>,
         key: PartitionKey,
@@ -183,7 +184,8 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
     ) -> Option<LoadedShard<E, K::Machine>> {
         let config = self.config.get();
         let settings = K::settings(&config, &self.metadata.image());
-        let (partition, epoch) = (Arc::clone(&slot.partition), slot.epoch);
+        let partition = Arc::clone(&slot.partition);
+        let epoch = slot.epoch;
         let index = partition.index();
         if let Some(safe) = K::safe_settings(&partition.log.config())
             && self.topic_warning.is_over(&self.env)
@@ -195,9 +197,10 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
                 K::SUBJECT
             );
         }
-        let (commit_limit, compression) = (K::commit_limit(&config), K::compression(&config));
+        let commit_limit = K::commit_limit(&config);
+        let compression = K::compression(&config);
         let led = LedPartition { partition, epoch, commit_limit, compression };
-        let world = ShardWorld {
+        let world = ShardHandles {
             env: self.env.clone(),
             data_dirs: self.data_dirs.clone(),
             effects: self.effects.clone(),
@@ -206,11 +209,12 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         let is_needed = || !self.is_stopped() && led_in(&slot.partition) == Some(epoch);
         let log_start = slot.partition.log.offsets().log_start;
         let log = &slot.partition.log;
-        // Nothing can bring these records back, and an older offset only repeats records. `health` names them meanwhile.
+        // With one replica nothing can restore damaged records, and an older committed offset only makes consumers read records
+        // again. `ottla cluster health` reports the damage meanwhile.
         let skips_damage = K::TOPIC == "__consumer_offsets" && !log.is_replicated();
         let repairs = log.repairs_in_directory();
         let loaded = load::load(world, led, settings, skips_damage, is_needed).await;
-        // The shard of the last epoch has pruned the log meanwhile, or a repair has been quick.
+        // Retry if the shard of the previous epoch has deleted records during the load, or if the damage is already repaired.
         if loaded.is_err()
             && (log.offsets().log_start > log_start || log.repairs_in_directory() > repairs)
         {
@@ -244,7 +248,7 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
     }
 
     fn unload(&self, slot: &ShardSlot<E, K::Machine>) {
-        // One that is still loading is closed when it is loaded.
+        // A shard that is still loading is closed when its load ends.
         if let Some(live) = slot.live() {
             self.close(live);
         }

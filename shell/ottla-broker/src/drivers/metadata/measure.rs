@@ -7,19 +7,21 @@ use ottla_metadata::image::MetadataImage;
 use super::MetadataDriver;
 
 impl<E: Env> MetadataDriver<E> {
-    /// Call before `next` is published. `records` lead to it, and were written at `written_ms`.
+    /// Counts the changes in `records`, which lead to the image `next` and were written at `written_ms`. Call it before `next` is
+    /// published.
     pub(super) fn measure(
         &self,
         next: &MetadataImage,
         records: &[MetadataRecord],
         written_ms: i64,
     ) {
-        // A node that starts reads old changes again.
+        // A node is not monitored while it starts, so the old changes that it replays are not counted.
         if !self.meters.is_monitored() {
             return;
         }
         self.meters.metadata_lag_ms.set(self.env.wall_ms().saturating_sub(written_ms).max(0));
-        let (image, node_id) = (self.image(), self.config.get().node_id);
+        let image = self.image();
+        let node_id = self.config.get().node_id;
         let is_controller = self.raft.watch().borrow().is_me;
         for record in records {
             let MetadataRecord::PartitionChange(change) = record else { continue };

@@ -11,7 +11,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use super::ShareCoordinator;
 use crate::drivers::coordinator::CommittedEffect;
 
-/// Each shard orders one removal in each interval.
+/// The shards' requests to delete old records. Each shard sends one per interval.
 type Prunes<E> = UnboundedReceiver<CommittedEffect<E, ShareStateShard>>;
 
 pub(crate) struct ShareStatePruner<E: Env> {
@@ -45,7 +45,8 @@ async fn run<E: Env>(shares: Arc<ShareCoordinator<E>>, mut prunes: Prunes<E>) {
             next = prunes.recv() => next,
         };
         let Some(CommittedEffect { live, effect }) = next else { return };
-        let (partition, before) = (live.partition(), effect.0);
+        let partition = live.partition();
+        let before = effect.0;
         if before <= partition.log.offsets().log_start || partition.check_leader().is_err() {
             continue;
         }

@@ -1,5 +1,5 @@
-//! Writes the markers that end transactions. The coordinator's node asks the leader of each partition, until all have
-//! accepted, and tells the shard. The leader's node appends the markers.
+//! Writes the markers that end transactions. The coordinator's node sends WriteTxnMarkers to the leader of each partition until all
+//! have accepted, and then tells the coordinator's shard. The leader's node appends the markers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use ottla_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use ottla_protocol::{ErrorCode, Str};
+use ottla_replica_manager::{HostedPartition, PartitionRegistry};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
@@ -26,7 +27,6 @@ use crate::drivers::coordinator::{
 use crate::drivers::groups::{GroupCoordinator, Groups};
 use crate::drivers::metadata::MetadataDriver;
 use crate::drivers::peers::BrokerConnections;
-use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
 /// Pause before a rejected marker is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -111,7 +111,7 @@ impl<E: Env> MarkerDriver<E> {
         if join_all(writes).await.contains(&false) {
             return;
         }
-        // Until then the shard could not note that the markers are written.
+        // Wait for enough in-sync replicas, because the shard could not record that the markers are written without them.
         while self.is_in_charge(&live) && !live.has_enough_in_sync() {
             self.handles.env.sleep(RETRY_PAUSE_MAX).await;
         }
@@ -126,8 +126,9 @@ impl<E: Env> MarkerDriver<E> {
         mut partitions: MarkersByLeader,
     ) -> bool {
         let mut pause = RETRY_PAUSE;
-        // After a move to another data directory, a new shard ends the transaction in the same coordinator epoch. No
-        // partition would fence a late marker from here, and in the older protocol it would end the next transaction.
+        // Stop when the shard is replaced. After a move to another data directory, a new shard ends the transaction in the same
+        // coordinator epoch. No partition would then fence a late marker from this task, and in the older protocol that marker
+        // would end the producer's next transaction.
         while self.is_in_charge(live) {
             let left = self.write(end, partitions).await;
             if left.is_empty() {
@@ -176,7 +177,7 @@ impl<E: Env> MarkerDriver<E> {
         leaders_in(&image, live.is_led_in(&image), partitions)
     }
 
-    /// Has another node write markers.
+    /// Sends markers to another node.
     async fn write_there(
         &self,
         end: &TransactionEnd,
@@ -266,13 +267,13 @@ impl<E: Env> MarkerDriver<E> {
     ) -> Result<AppendedMarker<E>, ErrorCode> {
         let partition = self.registry.partition(topic, index);
         let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let epoch = partition.term()?.epoch;
+        let epoch = partition.leadership()?.epoch;
         if !partition.has_enough_in_sync() {
             return Err(ErrorCode::NotEnoughReplicas);
         }
         if topic.as_str() == Groups::TOPIC {
-            // The coordinator's own error codes mean something else to the sender. A shard that is being loaded must not
-            // delay the markers for other partitions.
+            // Map every error to NOT_LEADER_OR_FOLLOWER, because the group coordinator's codes mean something else to the sender.
+            // Do not wait for a shard that is loading, which would delay the markers for other partitions.
             let live = self.groups.loaded_shard_at(index);
             let live = live.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
             let (epoch, offset) = live.end_transaction(end).await?;
@@ -288,12 +289,14 @@ impl<E: Env> MarkerDriver<E> {
 
     async fn committed(&self, marker: &AppendedMarker<E>, left: Duration) -> Result<(), ErrorCode> {
         let AppendedMarker { partition, epoch, offset } = marker;
-        // After a change of the leader, another record may have this offset.
+        // The high watermark counts only in the same leader epoch. After a change of the leader, another record may have this
+        // offset.
         if planted(Plant::MarkerAnsweredEarly) {
             return Ok(());
         }
         let is_committed = *offset < partition.log.offsets().high_watermark;
-        if is_committed && partition.term().is_ok_and(|term| term.epoch == *epoch) {
+        if is_committed && partition.leadership().is_ok_and(|leadership| leadership.epoch == *epoch)
+        {
             return Ok(());
         }
         let waited = self.handles.env.timeout(left, partition.committed(*epoch, *offset)).await;
@@ -301,7 +304,7 @@ impl<E: Env> MarkerDriver<E> {
     }
 }
 
-/// Groups partitions by their leader. Deleted ones need no marker, but only a current image proves a deletion: a node
+/// Groups partitions by their leader. Deleted partitions need no marker, but only a current image proves a deletion, because a node
 /// takes its roles before it publishes the image that has them.
 fn leaders_in(
     image: &MetadataImage,
@@ -345,7 +348,8 @@ mod tests {
 
     #[test]
     fn a_partition_that_an_old_image_lacks_keeps_its_marker() {
-        let (image, topic) = (MetadataImage::default(), Str::from("new"));
+        let image = MetadataImage::default();
+        let topic = Str::from("new");
         let partitions = TransactionPartitions::from([(topic.clone(), vec![3])]);
         let waiting = MarkersByLeader::from([(None, vec![(topic, 3)])]);
         assert_eq!(leaders_in(&image, false, partitions.clone()), waiting);

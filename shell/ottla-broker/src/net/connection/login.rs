@@ -133,7 +133,8 @@ impl<E: Env> ClientConnection<E> {
 
     #[cold]
     fn is_revoked(&self, login: &ConnectionLogin) -> bool {
-        let (config, image) = (self.node.config.get(), self.node.metadata.image());
+        let config = self.node.config.get();
+        let image = self.node.metadata.image();
         login.session.is_revoked(&realm(&self.node, &config, &image))
     }
 
@@ -145,7 +146,7 @@ impl<E: Env> ClientConnection<E> {
         if login.session.chosen().is_some_and(|chosen| chosen.is_bare) {
             let (message, failure) = match self.log_in(&frame).await {
                 Ok((message, _)) => (message, None),
-                // No answer of the oldest protocol tells of a failure.
+                // The oldest SASL protocol has no response for a failure, so the connection is just closed.
                 Err(failure) => return Err(ConnectionEnd::LoginFailed(failure)),
             };
             let answer = EncodedResponse { length: message.len(), chunks: vec![message] };
@@ -216,7 +217,8 @@ impl<E: Env> ClientConnection<E> {
         let ClientConnection { node, context, login, limits, .. } = self;
         let login = login.as_mut().expect("the caller has checked it");
         let mechanism = login.session.chosen().map_or("none", ChosenMechanism::name);
-        let (config, image) = (node.config.get(), node.metadata.image());
+        let config = node.config.get();
+        let image = node.metadata.image();
         let realm = realm(node, &config, &image);
         match login.session.step(&realm, message).await {
             Ok(SaslStep::Continue(message)) => Ok((message.into(), None)),

@@ -1,3 +1,5 @@
+//! Tests the queue of unsent responses.
+
 use std::io;
 
 use bytes::Bytes;
@@ -38,7 +40,9 @@ proptest! {
             outgoing.push_parts(parts, length);
         }
         prop_assert_eq!(outgoing.bytes(), expected.len());
-        let (mut taken, mut calls, mut written) = (Vec::new(), 0, 0);
+        let mut taken = Vec::new();
+        let mut calls = 0;
+        let mut written = 0;
         while !outgoing.is_empty() {
             written += outgoing
                 .flush(|next| {

@@ -1,13 +1,14 @@
-//! The part of this node's report for the balancer that Kafka's message has no fields for.
+//! Adds the load figures for the balancer to DescribeLogDirs. They go into a tagged field, because Kafka's message has no place for
+//! them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_balance::{LedTopic, LoadNotes};
 use ottla_env::Env;
+use ottla_replica_manager::HostedTopic;
 
 use crate::node::Node;
-use crate::partition::registry::HostedTopic;
 
 pub(super) fn of<E: Env>(node: &Node<E>, here: &[Arc<HostedTopic<E>>]) -> LoadNotes {
     let dirs = &node.data_dirs;

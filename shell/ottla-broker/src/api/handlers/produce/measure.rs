@@ -1,16 +1,18 @@
 //! Counts produced batches for the metrics of their topic.
 
 use ottla_env::Env;
+use ottla_replica_manager::HostedTopic;
 
 use super::{AppendOutcome, FailedAppend, ProducedBatch};
 use crate::api::context::RequestContext;
 use crate::node::Node;
-use crate::partition::registry::HostedTopic;
 
 /// Topics without a replica here are not counted: clients can make up any number of them.
 #[inline]
 pub(super) fn count<E: Env>(
-    (node, context, now_ms): (&Node<E>, &RequestContext, i64),
+    node: &Node<E>,
+    context: &RequestContext,
+    now_ms: i64,
     topic: Option<&HostedTopic<E>>,
     batch: &ProducedBatch<'_>,
     outcome: &Result<AppendOutcome<E>, FailedAppend>,
@@ -25,10 +27,16 @@ pub(super) fn count<E: Env>(
             meters.records_in.add(records);
             meters.bytes_in.add(batch.records.len());
             if node.meters.writers.is_on(now_ms) {
-                let (names, counts) = (context.quota_names(), (records, batch.records.len()));
-                meters.writers.count(&node.meters.writers, names, counts, now_ms);
+                let names = context.quota_names();
+                meters.writers.count(
+                    &node.meters.writers,
+                    names,
+                    records,
+                    batch.records.len(),
+                    now_ms,
+                );
             }
-            // Only old message formats are appended without the header of a batch.
+            // Only message sets of magic 0 and 1 can be appended although they have no batch header.
             if batch.header.is_err() {
                 meters.converted.add(records);
             }

@@ -1,5 +1,5 @@
-//! The part of transactions in Produce. Before the first records of a transaction in a partition, the coordinator must
-//! confirm that the partition belongs to it (KIP-890). Other requests pay nothing for this.
+//! Transaction verification in Produce (KIP-890). Before a transaction's first records in a partition are appended, the coordinator
+//! must confirm that the partition belongs to the transaction. Other requests pay nothing for this.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,7 @@ use ottla_env::Env;
 use ottla_protocol::messages::produce_request::TopicProduceData;
 use ottla_protocol::records::BatchHeader;
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_replica_manager::PartitionKey;
 
 use super::BY_ID;
 use crate::api::context::RequestContext;
@@ -15,14 +16,13 @@ use crate::api::named_topic::NamedTopic;
 use crate::drivers::transactions::membership::{Participation, by_partition, is_too_early};
 use crate::log::{TransactionGuard, TransactionRule};
 use crate::node::Node;
-use crate::partition::replica_context::PartitionKey;
 
 /// First version that knows TRANSACTION_ABORTABLE.
 const ABORTABLE_VERSION: i16 = 11;
 /// First version that adds partitions to the transaction.
 const ADDING_VERSION: i16 = 12;
 
-/// For each partition that this node led: the guard if the partition was new in the transaction, or the error for the
+/// For each partition that this node led: the verification guard if the partition was new in the transaction, or the error for the
 /// client.
 type GuardOutcomes = BTreeMap<PartitionKey, Result<Option<TransactionGuard>, ErrorCode>>;
 
@@ -54,8 +54,9 @@ struct NewPartition {
     guard: TransactionGuard,
 }
 
-/// Asks the coordinator about the partitions in which the transaction has no records yet. While the producer's last
-/// transaction is being completed, its markers end the guards, so each question has guards of its own.
+/// Asks the coordinator about the partitions in which the transaction has no records yet. Retries while the producer's previous
+/// transaction is being completed. The markers of that transaction invalidate the verification guards, so each attempt takes new
+/// ones.
 pub(super) async fn confirm<E: Env>(
     node: &Node<E>,
     context: &RequestContext,
@@ -124,8 +125,8 @@ async fn confirm_once<E: Env>(
     Confirmed { outcomes, version: context.version }
 }
 
-/// The partitions on this node in which a transaction begins with this request. The others that this node leads need no
-/// question, which is their outcome.
+/// Returns the partitions on this node in which a transaction begins with this request. The other partitions that this node leads
+/// need no verification, and get that outcome in `outcomes`.
 fn new_partitions<E: Env>(
     node: &Node<E>,
     context: &RequestContext,
@@ -147,7 +148,8 @@ fn new_partitions<E: Env>(
             let header = data.records.as_ref().and_then(|records| BatchHeader::parse(records).ok());
             let header = header.filter(|h| h.is_transactional() && h.has_producer_id());
             let Some(header) = header else { continue };
-            let (id, epoch) = (header.producer_id, header.producer_epoch);
+            let id = header.producer_id;
+            let epoch = header.producer_epoch;
             if let Some(guard) = partition.log.guard_transaction(id, epoch) {
                 let partition = NewPartition { topic: topic.name.clone(), place, guard };
                 new.push((TransactionalProducer { id, epoch }, partition));

@@ -1,4 +1,4 @@
-//! A Produce request between its append and its answer.
+//! The state of a Produce request between its append and its response, like Kafka's `DelayedProduce`.
 
 use std::sync::Arc;
 
@@ -6,12 +6,12 @@ use ottla_client::wait_report::WaitCause;
 use ottla_env::MonoTime;
 use ottla_protocol::messages::ProduceResponse;
 use ottla_protocol::{Encoder, ErrorCode};
+use ottla_replica_manager::Ticket;
 
 use super::{NONE, failure};
 use crate::api::answer::{Envelope, RequestError};
 use crate::log::Mark;
 use crate::meters::{AwaitedThing, NodeMeters};
-use crate::partition::commits::Ticket;
 
 /// The wait of a request for other replicas.
 pub(crate) struct ReplicaWait {
@@ -20,8 +20,8 @@ pub(crate) struct ReplicaWait {
     pub(super) places: Vec<(usize, usize)>,
 }
 
-/// A request whose records are appended and not yet committed. It is answered when `mark` is durable on this node and
-/// `awaited` is done.
+/// A request whose records are appended and not yet committed. It is answered when the write-ahead logs of this node are durable up
+/// to the positions in `mark`, and `awaited` is done.
 pub(crate) struct Unacknowledged {
     pub(crate) mark: Mark,
     pub(crate) deadline: MonoTime,
@@ -36,10 +36,10 @@ impl Unacknowledged {
         self.awaited.as_ref().is_none_or(|awaited| awaited.ticket.is_done())
     }
 
-    /// The thing that holds up the answer.
+    /// What the response is waiting for: other replicas, or this node's disk.
     pub(crate) fn awaited_thing(&self) -> AwaitedThing {
         match self.awaited.as_ref().filter(|awaited| !awaited.ticket.is_done()) {
-            Some(awaited) => AwaitedThing::Replicas(Arc::<Ticket>::clone(&awaited.ticket)),
+            Some(awaited) => AwaitedThing::Replicas(Arc::clone(&awaited.ticket)),
             None => AwaitedThing::Known(WaitCause::Disk),
         }
     }
@@ -48,14 +48,14 @@ impl Unacknowledged {
         self.response.throttle_time_ms = wait_ms;
     }
 
-    /// Writes the answer. With `error`, all partitions get it whose records are not known to be committed.
+    /// Writes the response. If there is an `error`, every partition gets it whose records are not known to be committed.
     pub(crate) fn answer(
         mut self,
         error: Option<ErrorCode>,
         meters: &NodeMeters,
         encoder: &mut Encoder,
     ) -> Result<(), RequestError> {
-        // In the order of the answer.
+        // The positions of the committed partitions, in the order of the response.
         let mut committed = Vec::new();
         if let Some(ReplicaWait { ticket, places }) = &self.awaited {
             for (place, (topic, partition)) in places.iter().enumerate() {

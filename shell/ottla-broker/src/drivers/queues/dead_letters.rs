@@ -1,0 +1,150 @@
+//! Writes dead letters: the records in a share group's dead-letter topic for the records that the group has given up. Kafka
+//! archives a record anyway after five failed writes. Here the record waits until its dead letter is written.
+
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_metadata::controller::NewInternalTopic;
+use ottla_plant::{Plant, planted};
+use ottla_protocol::Str;
+use ottla_queue::{DeadLetterBatch, DeadRange, LogReading};
+
+use super::QueueDriver;
+use super::led::LedQueue;
+use super::read::QueueRead;
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Limit for a batch of dead letters, and for the batches that are read for it. Only a single dead letter may be larger.
+const BATCH_BYTES_MAX: usize = 512 << 10;
+/// A dead-letter topic that this node creates accepts batches this much larger than the source topic, to leave room for added
+/// headers.
+const HEADER_ROOM: i32 = 64 << 10;
+
+/// Writes the dead letters for the first offsets of `dead`, and retries until that succeeds. Returns `dead`, and the number of
+/// those offsets.
+pub(super) async fn write_with_retries<E: Env>(
+    driver: &QueueDriver<E>,
+    queue: &LedQueue<E>,
+    dead: Vec<DeadRange>,
+) -> (Vec<DeadRange>, u64) {
+    loop {
+        let written = write(driver, queue, &dead).await;
+        queue.with_state(|state| state.letter_fault = written.clone().err());
+        let error = match written {
+            Ok(count) => return (dead, count),
+            Err(_) if planted(Plant::ShareDeadLetterDropped) => return (dead, u64::MAX),
+            Err(error) => error,
+        };
+        driver.dead_letter_failures.add(1);
+        if driver.warnings.is_over(&driver.env) {
+            tracing::warn!(
+                group = %queue.key.group,
+                partition = %queue.partition.log.id(),
+                topic = queue.settings().dead_letter_topic,
+                error,
+                "cannot write a dead letter; the node tries again, and the partition may stall until then",
+            );
+        }
+        driver.env.sleep(RETRY_PAUSE).await;
+    }
+}
+
+async fn write<E: Env>(
+    driver: &QueueDriver<E>,
+    queue: &LedQueue<E>,
+    dead: &[DeadRange],
+) -> Result<u64, String> {
+    let settings = queue.settings();
+    if !settings.rules.has_dead_letters {
+        // The group has turned dead letters off.
+        return Ok(u64::MAX);
+    }
+    let source_bytes_max = queue.partition.log.config().max_message_bytes;
+    let name = Str::from(&settings.dead_letter_topic);
+    let (partitions, message_bytes_max) = target(driver, &name, source_bytes_max).await?;
+    let originals = match settings.copies_records {
+        true => originals(queue, dead).await?,
+        false => None,
+    };
+    let form = DeadLetterBatch {
+        group: queue.key.group.to_string(),
+        topic: queue.partition.topic().to_string(),
+        partition: queue.key.partition,
+        timestamp: driver.env.wall_ms(),
+        keeps_headers: settings.keeps_headers,
+        log_start: queue.partition.log.offsets().earliest,
+        max_bytes: message_bytes_max.min(BATCH_BYTES_MAX),
+    };
+    let dead = dead.to_vec();
+    let built = driver.env.run_blocking(move || form.build(&dead, originals.as_ref())).await;
+    let (batch, count) = built.map_err(|_| "the node stops")?.map_err(|error| error.to_string())?;
+    if count == 0 {
+        return Err("the log does not return the record".into());
+    }
+    if batch.len() > message_bytes_max {
+        return Err(format!(
+            "a letter has {} bytes: raise the topic's max.message.bytes",
+            batch.len()
+        ));
+    }
+    driver.producer.produce(name, queue.key.partition % partitions, batch).await?;
+    Ok(count as u64)
+}
+
+/// Checks the dead-letter topic, and creates it if that is allowed. Returns its number of partitions and its batch size limit.
+async fn target<E: Env>(
+    driver: &QueueDriver<E>,
+    name: &Str,
+    source_bytes_max: u32,
+) -> Result<(i32, usize), String> {
+    let config = driver.config.get();
+    let prefix = &config.share.dead_letter_topic_prefix;
+    if !name.starts_with(prefix) {
+        return Err(format!("the topic's name must begin with {prefix}"));
+    }
+    if config.share.dead_letter_auto_create && !driver.metadata.image().topics.contains(name) {
+        let usual = config.topic_config(&Default::default()).max_message_bytes;
+        let source = i32::try_from(source_bytes_max).unwrap_or(i32::MAX);
+        let bytes_max = source.max(usual).saturating_add(HEADER_ROOM);
+        let configs = vec![
+            ("errors.deadletterqueue.group.enable", "true".to_owned()),
+            ("max.message.bytes", bytes_max.to_string()),
+        ];
+        let topic = NewInternalTopic { configs, ..NewInternalTopic::auto(name.clone()) };
+        for created in driver.channel.ensure_topics(vec![topic]).await {
+            created.map_err(|refusal| refusal.code.name())?;
+        }
+    }
+    let image = driver.metadata.image();
+    let missing =
+        "the topic does not exist: create it with errors.deadletterqueue.group.enable=true";
+    let partitions = image.topics.get(name).ok_or(missing)?.partitions.len();
+    let topic = config.topic_config(image.configs.topic(name));
+    if !topic.takes_dead_letters {
+        return Err("set errors.deadletterqueue.group.enable=true on the topic".into());
+    }
+    let bytes_max = usize::try_from(topic.max_message_bytes).unwrap_or(0);
+    Ok((i32::try_from(partitions).unwrap_or(1).max(1), bytes_max))
+}
+
+/// Reads the batches that contain the first of the given-up records. `None` if retention has removed them all.
+async fn originals<E: Env>(
+    queue: &LedQueue<E>,
+    dead: &[DeadRange],
+) -> Result<Option<LogReading>, String> {
+    let offsets = queue.partition.log.offsets();
+    let kept =
+        dead.iter().map(|range| range.offsets.start.max(offsets.earliest)..range.offsets.end);
+    let wanted: Vec<_> = kept.filter(|offsets| !offsets.is_empty()).collect();
+    if wanted.is_empty() {
+        return Ok(None);
+    }
+    let reading = LogReading::new(wanted, BATCH_BYTES_MAX, true);
+    let mut offset_bytes = 256;
+    let read = queue.read(reading, offsets.high_watermark, false, true, &mut offset_bytes);
+    match read.await.map_err(|error| error.name())? {
+        QueueRead::Complete(reading) => Ok(Some(reading)),
+        QueueRead::LogChanged => Err("the log has changed during the read".into()),
+        QueueRead::AwaitsTier => Err("the tier does not return the record".into()),
+    }
+}

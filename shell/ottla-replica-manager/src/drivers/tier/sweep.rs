@@ -1,0 +1,122 @@
+//! Removes the objects of deleted topics. A node that reads a topic's deletion in the metadata log writes a deletion mark to the
+//! bucket, and every node removes the objects of marked topics. A topic that is merely unknown keeps its objects.
+//!
+//! Each sweep also renews the node's ownership claim, so that a snapshot of the node's disk can soon be recognized as outdated.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_env::Env;
+
+use super::{RETRY_PAUSE_MAX, TierBackoff, TierDriver};
+use crate::tier::{PAGE_NAMES, TierFault};
+
+impl<E: Env> TierDriver<E> {
+    /// The first sweep also shows at once whether the credentials and the bucket are right. While the object store is failing, the
+    /// sweeps detect when it has recovered.
+    pub(super) async fn sweep_all(&self) {
+        let env = &self.tier.env;
+        let bucket = &self.tier.bucket;
+        let mut due = env.now();
+        let mut retry = TierBackoff::default();
+        let mut reported = None;
+        loop {
+            let has_failed = bucket.fault.lock().is_some() || retry.count > 0;
+            let has_news = self.registry.node_wide().deleted_topics.lock().first().is_some();
+            let has_news =
+                has_news && !self.tier.ownership.is_refused() || !self.tier.are_claims_checked();
+            if env.now() >= retry.until && (env.now() >= due || has_failed || has_news) {
+                let fault = self.sweep().await.err().map(|fault| fault.to_string());
+                let former = std::mem::replace(&mut *self.sweep_fault.lock(), fault.clone());
+                match fault {
+                    Some(fault) => {
+                        retry.lengthen(env.now(), RETRY_PAUSE_MAX);
+                        if former.is_none() {
+                            tracing::error!("the tier at {} fails: {fault}", bucket.store.url());
+                        }
+                    }
+                    None => {
+                        (due, retry) = (env.now() + self.sweep_pause(), TierBackoff::default());
+                        if former.is_some() {
+                            tracing::info!("the tier at {} works again", bucket.store.url());
+                        }
+                    }
+                }
+            }
+            let refusal = self.tier.refusal();
+            if let Some(why) = refusal.as_ref()
+                && refusal != reported
+            {
+                tracing::error!(
+                    "this node leaves the tier alone, and keeps its records on the disk: {why}"
+                );
+            }
+            reported = refusal;
+            env.sleep(CHECK_PAUSE).await;
+        }
+    }
+
+    fn sweep_pause(&self) -> Duration {
+        match self.tier.ownership.is_refused() {
+            true if self.tier.awaits_peers() => CHECK_PAUSE,
+            true => RETRY_PAUSE_MAX,
+            false => SWEEP_PAUSE,
+        }
+    }
+
+    async fn sweep(&self) -> Result<(), TierFault> {
+        if self.tier.renew_claim().await?.is_none() {
+            return Ok(());
+        }
+        let bucket = &self.tier.bucket;
+        let root = &self.tier.root;
+        let (deleted, marks) =
+            (&self.registry.node_wide().deleted_topics, format!("{root}/deleted"));
+        let unmarked = deleted.lock().clone();
+        for id in unmarked {
+            // An upload in progress may still create the topic's first object.
+            let is_busy =
+                self.replicas.lock().range((id, 0)..=(id, i32::MAX)).any(|(_, one)| one.is_busy);
+            if is_busy || self.registry.topic_by_id(id).is_some() {
+                continue;
+            }
+            if !bucket.list(&format!("{root}/{id}"), None).await?.is_empty() {
+                bucket.put(&format!("{marks}/{id}"), Bytes::new()).await?;
+            }
+            deleted.lock().remove(&id);
+        }
+        for mark in bucket.list_all(&marks, None).await? {
+            let id = mark.name.rsplit('/').next().and_then(|id| id.parse().ok());
+            // Spare a marked topic that exists: the metadata may have been restored from a backup.
+            let Some(id) = id.filter(|id| self.registry.topic_by_id(*id).is_none()) else {
+                continue;
+            };
+            self.delete_folder(&format!("{root}/{id}")).await?;
+            if self.tier.env.wall_ms().saturating_sub(mark.modified_ms) > MARK_KEPT_MS {
+                bucket.delete(&[mark.name]).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists each name only once, because some names are still listed after their deletion, such as the placeholder of a folder.
+    async fn delete_folder(&self, folder: &str) -> Result<(), TierFault> {
+        let mut after = None;
+        loop {
+            let page = self.tier.bucket.list(folder, after.as_deref()).await?;
+            let names: Vec<String> = page.into_iter().map(|one| one.name).collect();
+            if !names.is_empty() {
+                self.tier.bucket.delete(&names).await?;
+            }
+            after = names.get(PAGE_NAMES - 1).cloned();
+            if after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+}
+
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
+const SWEEP_PAUSE: Duration = Duration::from_secs(600);
+/// How long a deletion mark is kept, because an upload whose response was lost may take effect late.
+const MARK_KEPT_MS: i64 = 3_600_000;

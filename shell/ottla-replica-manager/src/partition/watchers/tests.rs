@@ -1,0 +1,67 @@
+//! Tests when a waiting fetch is woken.
+
+use std::future::Future;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Waker};
+
+use super::{FetchIsolation, PartitionWatchers, Waiter};
+
+fn is_woken(waiter: &Waiter, bytes: i64) -> bool {
+    let woken = pin!(waiter.arrived(bytes));
+    woken.poll(&mut Context::from_waker(Waker::noop())).is_ready()
+}
+
+/// Goal: a fetch is woken once, when all its partitions together have enough bytes.
+#[test]
+fn a_fetch_is_woken_when_it_has_enough_bytes() {
+    let one = Arc::new(PartitionWatchers::default());
+    let two = Arc::new(PartitionWatchers::default());
+    let waiter = Arc::new(Waiter::default());
+    let registrations = [
+        one.watch(&waiter, FetchIsolation::HighWatermark),
+        two.watch(&waiter, FetchIsolation::HighWatermark),
+    ];
+    waiter.reset();
+    one.appending(60);
+    one.progressed();
+    assert!(!is_woken(&waiter, 100));
+    two.appending(40);
+    assert!(!is_woken(&waiter, 100), "appended bytes are not visible yet");
+    two.progressed();
+    two.progressed();
+    assert!(is_woken(&waiter, 100));
+    assert!(!is_woken(&waiter, 100), "once");
+    waiter.reset();
+    one.progressed();
+    assert!(is_woken(&waiter, 1), "any progress counts as at least one byte");
+    drop(registrations);
+    waiter.reset();
+    one.appending(1000);
+    one.progressed();
+    assert!(!is_woken(&waiter, 1), "the registration has ended");
+    assert!(one.waiting.lock().is_empty() && two.waiting.lock().is_empty());
+}
+
+/// Goal: bytes that were appended before the registration count if they become visible after it.
+#[test]
+fn bytes_that_become_visible_later_count() {
+    let watchers = Arc::new(PartitionWatchers::default());
+    let waiter = Arc::new(Waiter::default());
+    watchers.appending(100);
+    let _registration = watchers.watch(&waiter, FetchIsolation::HighWatermark);
+    waiter.reset();
+    watchers.progressed();
+    assert!(is_woken(&waiter, 100));
+}
+
+/// Goal: a change of the partition's role wakes all waiting fetches.
+#[test]
+fn a_change_of_role_wakes_all_fetches() {
+    let watchers = Arc::new(PartitionWatchers::default());
+    let waiter = Arc::new(Waiter::default());
+    let _registration = watchers.watch(&waiter, FetchIsolation::HighWatermark);
+    waiter.reset();
+    watchers.wake_all();
+    assert!(is_woken(&waiter, i64::MAX));
+}
