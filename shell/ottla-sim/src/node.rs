@@ -2,17 +2,16 @@
 
 use std::net::SocketAddr;
 
-use ottla_config::{Layers, Setting};
-use ottla_env::Env;
+use ottla_config::Layers;
 use ottla_env::sim::{Sim, SimEnv};
-use tokio::sync::oneshot;
+use ottla_on_sim::{NodeLaunch, NodeSettings};
 
 /// Name of the broker's machine.
 pub const BROKER: &str = "broker";
 /// Name of the clients' machine.
 pub const CLIENT: &str = "client";
 /// Port of the broker.
-pub const PORT: u16 = 9092;
+pub const PORT: u16 = ottla_on_sim::CLIENT_PORT;
 
 /// When the broker acknowledges records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +55,7 @@ pub fn layers(flush: Flush, partitions: i32) -> Layers {
         ("log.segment.bytes", "1048576"),
         ("ottla.flush", flush.name()),
     ];
-    Layers::new(settings.map(|(key, value)| Setting::flag(key, value)))
+    NodeSettings::default().with(&settings).layers()
 }
 
 /// Address of the broker for clients.
@@ -66,8 +65,7 @@ pub fn address(env: &SimEnv) -> SocketAddr {
 
 /// Starts the broker on its machine, which must be up. Waits until the broker serves or the machine is down.
 pub async fn start(sim: &Sim, env: SimEnv, layers: Layers) -> NodeStart {
-    let (sender, started) = oneshot::channel();
-    env.spawn("broker", serve(env.clone(), layers, sender));
+    let started = NodeLaunch::new(env, layers).task_name("broker").spawn_stoppable().started;
     let outcome = tokio::select! {
         biased;
         () = sim.until_down(BROKER) => return NodeStart::Down,
@@ -80,19 +78,5 @@ pub async fn start(sim: &Sim, env: SimEnv, layers: Layers) -> NodeStart {
         _ if !sim.is_up(BROKER) => NodeStart::Down,
         Ok(Err(text)) => NodeStart::Refused(text),
         Err(_) => NodeStart::Refused("the start was dropped".to_owned()),
-    }
-}
-
-/// Runs the broker until the machine goes down.
-async fn serve(env: SimEnv, layers: Layers, started: oneshot::Sender<Result<(), String>>) {
-    match ottla_on_sim::start(env, layers).await {
-        Ok(broker) => {
-            let _ = started.send(Ok(()));
-            std::future::pending::<()>().await;
-            drop(broker);
-        }
-        Err(error) => {
-            let _ = started.send(Err(error.to_string()));
-        }
     }
 }

@@ -1,7 +1,6 @@
-//! A simulated cluster with a store.
+//! The fixture of the backup tests: a simulated cluster, an object store for its backups, and client helpers.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,17 +15,16 @@ use ottla_client::{
     Admin, Client, ClientOptions, ConsumedRecord, Consumer, ConsumerOptions, Isolation, Lane,
     NewTopic, OffsetSpec, Producer, ProducerOptions, ProducerRecord, Target, TopicPartition,
 };
-use ottla_config::{Layers, Setting};
+use ottla_config::Layers;
 use ottla_env::Env;
 use ottla_env::sim::{Sim, SimEnv, SimStore};
+use ottla_on_sim::SimCluster;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use tokio::sync::oneshot;
 
 pub(crate) struct Site<'a> {
     pub(crate) sim: &'a Sim,
-    name: String,
-    addresses: Vec<IpAddr>,
+    machines: SimCluster,
     /// The machine of the test's own clients.
     pub(crate) env: SimEnv,
     pub(crate) store: SimStore,
@@ -39,7 +37,7 @@ pub(crate) fn run(seed: u64, nodes: usize, scenario: impl AsyncFnOnce(&Site<'_>)
     sim.set_limits(Duration::from_secs(900), u64::MAX / 2);
     sim.block_on(async {
         let site =
-            Site::new(&sim, "s", nodes, (sim.node("client"), SimStore::new(sim.node("store"))));
+            Site::new(&sim, "s", nodes, sim.node("client"), SimStore::new(sim.node("store")));
         site.start().await;
         scenario(&site).await;
     });
@@ -72,70 +70,44 @@ pub(crate) fn number(record: &ConsumedRecord) -> i64 {
 }
 
 impl<'a> Site<'a> {
-    fn new(sim: &'a Sim, name: &str, nodes: usize, (env, store): (SimEnv, SimStore)) -> Site<'a> {
-        let addresses = (0..nodes).map(|at| sim.node(&format!("{name}{at}")).ip()).collect();
-        Site { sim, name: name.to_owned(), addresses, env, store, settings: Vec::new() }
+    fn new(sim: &'a Sim, name: &str, nodes: usize, env: SimEnv, store: SimStore) -> Site<'a> {
+        let machines = SimCluster::combined(sim, (0..nodes).map(|at| format!("{name}{at}")))
+            .without("process.roles")
+            .set("log.cleaner.backoff.ms", 500)
+            .set("log.retention.check.interval.ms", 1000)
+            .set("default.replication.factor", nodes)
+            .set("offsets.topic.num.partitions", 2)
+            .set("offsets.topic.replication.factor", nodes)
+            .set("transaction.state.log.num.partitions", 3)
+            .set("transaction.state.log.replication.factor", nodes)
+            .set("transaction.state.log.min.isr", 1)
+            .set("share.coordinator.state.topic.num.partitions", 1);
+        Site { sim, machines, env, store, settings: Vec::new() }
     }
 
     /// The machines of another cluster with the same store.
     pub(crate) fn sibling(&self, name: &str, nodes: usize) -> Site<'a> {
-        Site::new(self.sim, name, nodes, (self.env.clone(), self.store.clone()))
+        Site::new(self.sim, name, nodes, self.env.clone(), self.store.clone())
     }
 
     pub(crate) async fn start(&self) {
-        let nodes = 0..self.addresses.len();
-        for started in
-            Vec::from_iter(nodes.map(|at| self.begin(at, self.sim.node(&self.machine(at)))))
-        {
-            started.await.unwrap();
-        }
+        self.machines.start_all(self.sim, &self.settings).await;
     }
 
     pub(crate) fn machine(&self, at: usize) -> String {
-        format!("{}{at}", self.name)
+        self.machines[at].name().to_owned()
     }
 
     pub(crate) async fn restart(&self, at: usize) {
-        self.begin(at, self.sim.restart(&self.machine(at))).await.unwrap();
+        self.machines.launch(self.sim, at, &self.settings).spawn().await.unwrap();
     }
 
     pub(crate) fn layers(&self, at: usize) -> Layers {
-        let voters = (1..).zip(&self.addresses).map(|(id, ip)| format!("{id}@{ip}:9093"));
-        let (ip, replicas) = (self.addresses[at], self.addresses.len().to_string());
-        let settings = [
-            ("node.id", (at + 1).to_string()),
-            ("listeners", format!("PLAINTEXT://{ip}:9092,CONTROLLER://{ip}:9093")),
-            ("controller.listener.names", "CONTROLLER".to_owned()),
-            ("controller.quorum.voters", Vec::from_iter(voters).join(",")),
-            ("log.dirs", "/data".to_owned()),
-            ("log.cleaner.backoff.ms", "500".to_owned()),
-            ("log.retention.check.interval.ms", "1000".to_owned()),
-            ("default.replication.factor", replicas.clone()),
-            ("offsets.topic.num.partitions", "2".to_owned()),
-            ("offsets.topic.replication.factor", replicas.clone()),
-            ("transaction.state.log.num.partitions", "3".to_owned()),
-            ("transaction.state.log.replication.factor", replicas),
-            ("transaction.state.log.min.isr", "1".to_owned()),
-            ("share.coordinator.state.topic.num.partitions", "1".to_owned()),
-        ];
-        let further = self.settings.iter().map(|(key, value)| Setting::flag(*key, *value));
-        Layers::new(
-            settings.map(|(key, value)| Setting::flag(key, value)).into_iter().chain(further),
-        )
-    }
-
-    fn begin(&self, at: usize, env: SimEnv) -> oneshot::Receiver<()> {
-        let ((sender, started), node, layers) = (oneshot::channel(), env.clone(), self.layers(at));
-        drop(env.spawn("node", async move {
-            let _broker = ottla_on_sim::start(node, layers).await.unwrap_or_else(|e| panic!("{e}"));
-            let _ = sender.send(());
-            std::future::pending::<()>().await;
-        }));
-        started
+        self.machines.settings(at).with(&self.settings).layers()
     }
 
     pub(crate) fn client_on(&self, env: &SimEnv) -> Client<SimEnv> {
-        let bootstrap = self.addresses.iter().map(|ip| format!("{ip}:9092")).collect();
+        let bootstrap = self.machines.bootstrap_servers();
         let request_timeout = Duration::from_secs(5);
         Client::new(env.clone(), ClientOptions { bootstrap, request_timeout, ..Default::default() })
     }
@@ -178,7 +150,7 @@ impl<'a> Site<'a> {
         (choice, skips_damage): (PointChoice, bool),
         progress: &BackupProgress,
     ) -> Result<RestoredCluster, BackupError> {
-        let brokers = (1..).take(self.addresses.len()).collect();
+        let brokers = (1..).take(self.machines.len()).collect();
         let nodes = RestoreNodes {
             brokers,
             directories: vec![(at as i32 + 1, "/data".into())],

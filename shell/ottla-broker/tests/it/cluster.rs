@@ -1,13 +1,14 @@
 //! Clusters of several nodes in simulation: the real broker, real network frames and simulated time.
 
-use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use ottla_broker::StartError;
-use ottla_config::{Layers, Setting};
 use ottla_env::Env;
 use ottla_env::sim::{Sim, SimEnv};
+use ottla_on_sim::{
+    CLIENT_PORT, CONTROLLER_PORT, NodeLaunch, NodeSettings, ProcessRoles, SimCluster,
+};
 use ottla_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{
@@ -69,37 +70,17 @@ mod uncommitted;
 
 mod voters;
 
-/// The ports of the client listener and the controller listener.
-const CLIENTS: u16 = 9092;
-const CONTROLLERS: u16 = 9093;
 /// Time limit for an election, a registration or the fencing of a dead broker, in simulated time.
 const FORMING_MAX: Duration = Duration::from_secs(60);
 const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
-/// A machine of the cluster, with the id and roles of its node.
-pub(crate) struct Seat {
-    name: &'static str,
-    id: i32,
-    roles: &'static str,
-    /// Replaced when the machine is started again.
-    env: RefCell<SimEnv>,
-}
-
-impl Seat {
-    fn env(&self) -> SimEnv {
-        self.env.borrow().clone()
-    }
-}
-
 /// Machines, and the settings that make their nodes a cluster.
 pub(crate) struct Cluster {
     pub(crate) sim: Sim,
-    seats: Vec<Seat>,
+    machines: SimCluster,
     pub(crate) client: SimEnv,
     /// The first node founds the quorum and the others join it. The configuration lists no voters.
     is_founded: bool,
-    /// The configuration has the cluster's id.
-    names_cluster: bool,
 }
 
 const NAMES: [&str; 6] = ["n1", "n2", "n3", "n4", "n5", "n6"];
@@ -108,20 +89,16 @@ impl Cluster {
     /// Creates one machine for each entry. Node ids start at 1.
     pub(crate) fn new(seed: u64, roles: &[&'static str]) -> Cluster {
         let sim = Sim::new(seed);
-        let seat = |(at, roles): (usize, &&'static str)| Seat {
-            name: NAMES[at],
-            id: i32::try_from(at).unwrap() + 1,
-            roles,
-            env: RefCell::new(sim.node(NAMES[at])),
-        };
-        let seats = roles.iter().enumerate().map(seat).collect();
+        let names = NAMES[..roles.len()].iter().map(|name| (*name).to_owned());
+        let nodes = names.zip(roles.iter().map(|roles| ProcessRoles::named(roles)));
+        let machines = SimCluster::new(&sim, nodes).set("ottla.cluster.id", CLUSTER_ID);
         let client = sim.node("client");
-        Cluster { sim, seats, client, is_founded: false, names_cluster: true }
+        Cluster { sim, machines, client, is_founded: false }
     }
 
     /// Leaves the cluster's id out of the configuration.
     pub(crate) fn without_id(self) -> Cluster {
-        Cluster { names_cluster: false, ..self }
+        Cluster { machines: self.machines.without("ottla.cluster.id"), ..self }
     }
 
     /// Three nodes, each both broker and controller.
@@ -133,39 +110,15 @@ impl Cluster {
         self.sim.block_on(scenario(&self));
     }
 
-    fn voters(&self) -> String {
-        let voters = self.seats.iter().filter(|seat| seat.roles.contains("controller"));
-        let voter = |seat: &Seat| format!("{}@{}:{CONTROLLERS}", seat.id, seat.env().ip());
-        voters.map(voter).collect::<Vec<_>>().join(",")
-    }
-
-    fn settings(&self, seat: &Seat) -> Vec<(String, String)> {
-        let ip = seat.env().ip();
-        let clients = format!("PLAINTEXT://{ip}:{CLIENTS}");
-        let controllers = format!("CONTROLLER://{ip}:{CONTROLLERS}");
-        let listeners = match seat.roles {
-            "broker" => clients,
-            "controller" => controllers,
-            _ => format!("{clients},{controllers}"),
-        };
-        let settings = [
-            ("node.id", seat.id.to_string()),
-            ("process.roles", seat.roles.to_owned()),
-            ("listeners", listeners),
-            ("controller.listener.names", "CONTROLLER".to_owned()),
-            ("log.dirs", "/data".to_owned()),
-            ("ottla.cluster.id", CLUSTER_ID.to_owned()),
-        ];
-        let quorum = match self.is_founded {
-            false => vec![("controller.quorum.voters", self.voters())],
-            true => vec![
-                ("controller.quorum.bootstrap.servers", self.controller_address(0).to_string()),
-                ("controller.quorum.auto.join.enable", "true".to_owned()),
-            ],
-        };
-        let is_included = |key: &str| self.names_cluster || key != "ottla.cluster.id";
-        let included = settings.into_iter().chain(quorum).filter(|(key, _)| is_included(key));
-        included.map(|(key, value)| (key.to_owned(), value)).collect()
+    fn settings(&self, at: usize) -> NodeSettings {
+        let settings = self.machines.settings(at);
+        if !self.is_founded {
+            return settings;
+        }
+        settings
+            .without("controller.quorum.voters")
+            .set("controller.quorum.bootstrap.servers", self.controller_address(0))
+            .set("controller.quorum.auto.join.enable", true)
     }
 
     /// Starts a node, and waits until it serves or its start fails.
@@ -188,19 +141,10 @@ impl Cluster {
         at: usize,
         settings: &[(&str, &str)],
     ) -> oneshot::Receiver<Result<Node<SimEnv>, StartError>> {
-        let seat = &self.seats[at];
-        let usual = self.settings(seat).into_iter();
-        let own = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-        let flags = usual.chain(own).map(|(key, value)| Setting::flag(key, value));
-        let layers = Layers::new(flags.collect::<Vec<_>>());
-        let (sender, started) = oneshot::channel();
-        let env = seat.env();
-        seat.env().spawn("start", async move {
-            let broker = ottla_on_sim::start(env.clone(), layers).await;
-            let address = SocketAddr::new(env.ip(), CLIENTS);
-            let _ = sender.send(broker.map(|broker| Node { env, broker, address }));
-        });
-        started
+        let env = self.machines[at].env();
+        let address = self.machines[at].client_address();
+        let launch = NodeLaunch::new(env.clone(), self.settings(at).with(settings).layers());
+        launch.task_name("start").spawn_and_return(move |broker| Node { env, broker, address })
     }
 
     /// Starts all nodes at the same time.
@@ -209,7 +153,8 @@ impl Cluster {
     }
 
     pub(crate) async fn start_with(&self, settings: &[(&str, &str)]) -> Vec<Node<SimEnv>> {
-        let starting: Vec<_> = (0..self.seats.len()).map(|at| self.begin(at, settings)).collect();
+        let starting: Vec<_> =
+            (0..self.machines.len()).map(|at| self.begin(at, settings)).collect();
         let mut nodes = Vec::new();
         for started in starting {
             let started = self.client.timeout(FORMING_MAX, started).await;
@@ -221,25 +166,25 @@ impl Cluster {
 
     /// Kills the process. Everything that it wrote to its disk stays.
     pub(crate) fn kill(&self, at: usize) {
-        self.sim.kill(self.seats[at].name);
+        self.sim.kill(self.machines[at].name());
     }
 
     /// Stops the process, as SIGSTOP does, or lets it go on.
     pub(crate) fn set_paused(&self, at: usize, is_paused: bool) {
         match is_paused {
-            true => self.sim.pause(self.seats[at].name),
-            false => self.sim.resume(self.seats[at].name),
+            true => self.sim.pause(self.machines[at].name()),
+            false => self.sim.resume(self.machines[at].name()),
         }
     }
 
     /// Lets a machine run a new process after a kill or a power cut.
     pub(crate) fn revive(&self, at: usize) {
-        *self.seats[at].env.borrow_mut() = self.sim.restart(self.seats[at].name);
+        self.machines[at].power_on(&self.sim);
     }
 
     /// The address of a node's controller listener.
     pub(crate) fn controller_address(&self, at: usize) -> SocketAddr {
-        SocketAddr::new(self.seats[at].env().ip(), CONTROLLERS)
+        self.machines[at].controller_address()
     }
 
     /// The index of the active controller, according to the controller `asked`.

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_config::{Layers, Setting};
 use ottla_env::sim::{Call, DiskFault, Errno, Sim, SimEnv};
 use ottla_env::{Disk, Env};
+use ottla_on_sim::{CONTROLLER_PORT, NodeProcess, ProcessRoles, SimCluster};
 use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use ottla_protocol::messages::describe_quorum_response;
 use ottla_protocol::messages::{
@@ -20,7 +20,6 @@ use tokio::sync::oneshot;
 
 use crate::world::Client;
 
-const PORT: u16 = 9093;
 const CLUSTER: &str = "4L6g3nShT-eMCtK--X86sw";
 const TOPIC: &str = "__cluster_metadata";
 /// Longer than any election among connected nodes.
@@ -30,6 +29,7 @@ const ELECTION: Duration = Duration::from_secs(20);
 struct Quorum {
     sim: Sim,
     probe: SimEnv,
+    machines: SimCluster,
     nodes: Vec<i32>,
 }
 
@@ -38,55 +38,16 @@ type Described = describe_quorum_response::PartitionData;
 impl Quorum {
     fn new(seed: u64, nodes: i32) -> Self {
         let sim = Sim::new(seed);
-        for id in 1..=nodes {
-            let _made = sim.node(&name(id));
-        }
+        let controllers = (1..=nodes).map(|id| (name(id), ProcessRoles::Controller));
+        let machines = SimCluster::new(&sim, controllers).set("ottla.cluster.id", CLUSTER);
         let probe = sim.node("probe");
-        Self { sim, probe, nodes: (1..=nodes).collect() }
-    }
-
-    fn layers(&self, id: i32) -> Layers {
-        let voter = |id: &i32| format!("{id}@{}:{PORT}", self.sim.node(&name(*id)).ip());
-        let voters: Vec<String> = self.nodes.iter().map(voter).collect();
-        let settings = [
-            ("process.roles", "controller".to_owned()),
-            ("node.id", id.to_string()),
-            ("controller.listener.names", "CONTROLLER".to_owned()),
-            ("listeners", format!("CONTROLLER://{}:{PORT}", self.sim.node(&name(id)).ip())),
-            ("controller.quorum.voters", voters.join(",")),
-            ("ottla.cluster.id", CLUSTER.to_owned()),
-            ("log.dirs", "/data".to_owned()),
-        ];
-        Layers::new(settings.map(|(key, value)| Setting::flag(key, value)))
+        Self { sim, probe, machines, nodes: (1..=nodes).collect() }
     }
 
     /// Starts a node. It runs until its machine goes down or the returned sender is used.
     async fn start(&self, id: i32) -> oneshot::Sender<()> {
-        let name = name(id);
-        let env =
-            if self.sim.is_up(&name) { self.sim.node(&name) } else { self.sim.restart(&name) };
-        let layers = self.layers(id);
-        let (stop, stopped) = oneshot::channel::<()>();
-        let (sender, started) = oneshot::channel();
-        let run = {
-            let env = env.clone();
-            async move {
-                let broker =
-                    ottla_on_sim::start(env, layers).await.map_err(|error| error.to_string());
-                let (broker, outcome) = match broker {
-                    Ok(broker) => (Some(broker), Ok(())),
-                    Err(error) => (None, Err(error)),
-                };
-                let _ = sender.send(outcome);
-                if stopped.await.is_err() {
-                    std::future::pending::<()>().await;
-                }
-                if let Some(broker) = broker {
-                    broker.shutdown().await;
-                }
-            }
-        };
-        drop(env.spawn("controller", run));
+        let launch = self.machines.launch(&self.sim, index(id), &[]).task_name("controller");
+        let NodeProcess { started, stop, .. } = launch.spawn_stoppable();
         started.await.expect("the machine is up").unwrap_or_else(|error| panic!("{id}: {error}"));
         stop
     }
@@ -100,7 +61,7 @@ impl Quorum {
     }
 
     async fn connect(&self, id: i32) -> Option<Client<SimEnv>> {
-        let address = (self.sim.node(&name(id)).ip(), PORT).into();
+        let address = self.machines[index(id)].controller_address();
         Client::try_open(&self.probe, address).await.ok()
     }
 
@@ -143,6 +104,10 @@ impl Quorum {
         })
         .await
     }
+}
+
+fn index(id: i32) -> usize {
+    usize::try_from(id - 1).unwrap()
 }
 
 fn name(id: i32) -> String {
@@ -323,7 +288,7 @@ fn fetches_of_the_metadata_log_get_kafkas_error_codes() {
             let found = &rejected.responses[0].partitions[0];
             assert_eq!(found.error_code, error.code());
             assert_eq!(found.current_leader.leader_epoch, epoch);
-            assert_eq!(rejected.node_endpoints[0].port, i32::from(PORT));
+            assert_eq!(rejected.node_endpoints[0].port, i32::from(CONTROLLER_PORT));
         }
         let rejected = to_follower.call(17, &fetch(CLUSTER, epoch, 0, 0)).await;
         let found = &rejected.responses[0].partitions[0];

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_broker::Broker;
-use ottla_config::{Layers, Setting};
 use ottla_env::Env;
 use ottla_env::sim::{Sim, SimEnv};
+use ottla_on_sim::SimCluster;
 use ottla_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -44,10 +44,8 @@ pub(crate) struct Cluster<'a> {
     sim: &'a Sim,
     /// The machine for clients.
     probe: SimEnv,
-    pub(crate) envs: Vec<SimEnv>,
+    pub(crate) machines: SimCluster,
     brokers: Vec<Option<Broker<SimEnv>>>,
-    /// The value of `log.dirs` for each node.
-    folders: &'static str,
     /// Further settings of all nodes.
     settings: &'static [(&'static str, &'static str)],
 }
@@ -66,42 +64,25 @@ impl<'a> Cluster<'a> {
         folders: &'static str,
         settings: &'static [(&'static str, &'static str)],
     ) -> Cluster<'a> {
-        let envs: Vec<SimEnv> = (0..NODES).map(|at| sim.node(&name(at))).collect();
-        let (probe, brokers) = (sim.node("probe"), Vec::new());
-        let mut cluster = Cluster { sim, probe, envs, brokers, folders, settings };
+        let machines = SimCluster::combined(sim, (0..NODES).map(name))
+            .set("log.dirs", folders)
+            .set("replica.lag.time.max.ms", LAG_MAX.as_millis())
+            .set("ottla.cluster.id", "MkU3OEVBNTcwNTJENDM2Qg");
+        let probe = sim.node("probe");
+        let mut cluster = Cluster { sim, probe, machines, brokers: Vec::new(), settings };
         let (one, two, three) = tokio::join!(cluster.boot(0), cluster.boot(1), cluster.boot(2));
         cluster.brokers = vec![Some(one), Some(two), Some(three)];
         cluster
     }
 
     async fn boot(&self, at: usize) -> Broker<SimEnv> {
-        let ip = self.envs[at].ip();
-        let voters: Vec<String> = self
-            .envs
-            .iter()
-            .enumerate()
-            .map(|(at, env)| format!("{}@{}:9093", at + 1, env.ip()))
-            .collect();
-        let settings = [
-            ("node.id", format!("{}", at + 1)),
-            ("process.roles", "broker,controller".to_owned()),
-            ("listeners", format!("PLAINTEXT://{ip}:9092,CONTROLLER://{ip}:9093")),
-            ("controller.listener.names", "CONTROLLER".to_owned()),
-            ("controller.quorum.voters", voters.join(",")),
-            ("log.dirs", self.folders.to_owned()),
-            ("replica.lag.time.max.ms", LAG_MAX.as_millis().to_string()),
-            ("ottla.cluster.id", "MkU3OEVBNTcwNTJENDM2Qg".to_owned()),
-        ];
-        let settings = settings.into_iter().map(|(key, value)| Setting::flag(key, value));
-        let more = self.settings.iter().map(|(key, value)| Setting::flag(*key, *value));
-        let settings = settings.chain(more);
-        let starting = ottla_on_sim::start(self.envs[at].clone(), Layers::new(settings));
+        let starting = self.machines.launch(self.sim, at, self.settings).start();
         let started = self.probe.timeout(PATIENCE, starting).await.expect("a node starts in time");
         started.unwrap_or_else(|error| panic!("{}: {error}", name(at)))
     }
 
     pub(crate) async fn client(&self, at: usize) -> Client<SimEnv> {
-        Client::open(&self.probe, (self.envs[at].ip(), 9092).into()).await
+        Client::open(&self.probe, self.machines[at].client_address()).await
     }
 
     /// Cuts the power of a node. Writes that were not synced are lost.
@@ -116,7 +97,6 @@ impl<'a> Cluster<'a> {
     }
 
     pub(crate) async fn restart(&mut self, at: usize) {
-        self.envs[at] = self.sim.restart(&name(at));
         let broker = self.boot(at).await;
         self.brokers[at] = Some(broker);
     }

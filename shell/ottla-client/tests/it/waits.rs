@@ -9,7 +9,6 @@ use ottla_client::{
     Admin, Client, Consumer, ConsumerOptions, OffsetSpec, Producer, ProducerOptions,
     ProducerRecord, TopicPartition,
 };
-use ottla_config::Setting;
 use ottla_env::sim::SimEnv;
 use ottla_env::{Env, Stream};
 
@@ -103,7 +102,7 @@ fn a_wait_that_ends_with_the_removal_of_a_follower_names_it() {
 
 #[test]
 fn a_request_that_never_gets_its_answer_counts() {
-    let settings = vec![Setting::flag("ottla.replica.delay.max.ms", "0")];
+    let settings = &[("ottla.replica.delay.max.ms", "0")];
     World::run_with(2, 3, settings, async |world| {
         let (leader, follower) = replicas(world).await;
         world.sim.cut(name(leader), name(follower));
@@ -130,7 +129,7 @@ fn quotas_are_named_for_both_kinds_of_requests() {
 
 #[test]
 fn requests_that_wait_for_memory_are_named() {
-    let settings = vec![Setting::flag("ottla.memory.budget", "16777216")];
+    let settings = &[("ottla.memory.budget", "16777216")];
     World::run_with(4, 1, settings, async |world| {
         world.create_topic("t", 1).await;
         let address: SocketAddr = world.client().options().bootstrap[0].parse().unwrap();

@@ -1,15 +1,14 @@
 //! A simulated cluster of real brokers, and a machine for clients.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use ottla_client::{
     Admin, Client, ClientOptions, ConsumedRecord, Consumer, ConsumerOptions, Isolation, Lane,
     NewTopic, OffsetSpec, Target, TopicPartition,
 };
-use ottla_config::{Layers, Setting};
 use ottla_env::Env;
 use ottla_env::sim::{Sim, SimEnv};
+use ottla_on_sim::SimCluster;
 use ottla_protocol::Str;
 use ottla_protocol::messages::UpdateFeaturesRequest;
 use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
@@ -23,28 +22,39 @@ const START_MAX: Duration = Duration::from_secs(60);
 pub(crate) struct World {
     pub(crate) sim: Sim,
     pub(crate) env: SimEnv,
-    addresses: Vec<IpAddr>,
-    settings: Vec<Setting>,
+    machines: SimCluster,
+    /// Further settings of all nodes.
+    settings: &'static [(&'static str, &'static str)],
 }
 
 impl World {
     /// Starts a cluster with this many nodes, and runs a scenario.
     pub(crate) fn run(seed: u64, nodes: usize, scenario: impl AsyncFnOnce(&World)) {
-        World::run_with(seed, nodes, Vec::new(), scenario);
+        World::run_with(seed, nodes, &[], scenario);
     }
 
     /// Like [`World::run`], with further settings for all nodes.
     pub(crate) fn run_with(
         seed: u64,
         nodes: usize,
-        settings: Vec<Setting>,
+        settings: &'static [(&'static str, &'static str)],
         scenario: impl AsyncFnOnce(&World),
     ) {
         let sim = Sim::new(seed);
-        let machines: Vec<SimEnv> = NODES[..nodes].iter().map(|name| sim.node(name)).collect();
-        let addresses = machines.iter().map(SimEnv::ip).collect();
-        let world = World { env: sim.node(CLIENT), addresses, settings, sim };
-        let starting: Vec<_> = (0..).zip(machines).map(|(at, env)| world.begin(at, env)).collect();
+        let machines =
+            SimCluster::combined(&sim, NODES[..nodes].iter().map(|name| (*name).to_owned()))
+                .set("ottla.cluster.id", "4L6g3nShT-eMCtK--X86sw")
+                .set("default.replication.factor", nodes)
+                .set("offsets.topic.num.partitions", 3)
+                .set("offsets.topic.replication.factor", nodes)
+                .set("share.coordinator.state.topic.num.partitions", 3)
+                .set("share.coordinator.state.topic.replication.factor", nodes)
+                .set("share.coordinator.state.topic.min.isr", 1)
+                .set("transaction.state.log.num.partitions", 3)
+                .set("transaction.state.log.replication.factor", nodes)
+                .set("transaction.state.log.min.isr", 1);
+        let world = World { env: sim.node(CLIENT), machines, settings, sim };
+        let starting: Vec<_> = (0..nodes).map(|at| world.begin(at)).collect();
         world.sim.block_on(async {
             for started in starting {
                 world.up(started).await;
@@ -53,40 +63,8 @@ impl World {
         });
     }
 
-    fn begin(&self, at: usize, env: SimEnv) -> oneshot::Receiver<()> {
-        let listeners = |ip| format!("PLAINTEXT://{ip}:9092,CONTROLLER://{ip}:9093");
-        let voter = |(id, ip): (usize, &IpAddr)| format!("{id}@{ip}:9093");
-        let voters: Vec<String> = (1..).zip(&self.addresses).map(voter).collect();
-        let replicas = self.addresses.len().to_string();
-        let settings = [
-            ("node.id", (at + 1).to_string()),
-            ("process.roles", "broker,controller".to_owned()),
-            ("listeners", listeners(self.addresses[at])),
-            ("controller.listener.names", "CONTROLLER".to_owned()),
-            ("controller.quorum.voters", voters.join(",")),
-            ("ottla.cluster.id", "4L6g3nShT-eMCtK--X86sw".to_owned()),
-            ("log.dirs", "/data".to_owned()),
-            ("default.replication.factor", replicas.clone()),
-            ("offsets.topic.num.partitions", "3".to_owned()),
-            ("offsets.topic.replication.factor", replicas.clone()),
-            ("share.coordinator.state.topic.num.partitions", "3".to_owned()),
-            ("share.coordinator.state.topic.replication.factor", replicas.clone()),
-            ("share.coordinator.state.topic.min.isr", "1".to_owned()),
-            ("transaction.state.log.num.partitions", "3".to_owned()),
-            ("transaction.state.log.replication.factor", replicas),
-            ("transaction.state.log.min.isr", "1".to_owned()),
-        ];
-        let settings = settings.map(|(key, value)| Setting::flag(key, value));
-        let layers = Layers::new(settings.into_iter().chain(self.settings.clone()));
-        let (sender, started) = oneshot::channel();
-        let node = env.clone();
-        drop(env.spawn("node", async move {
-            let broker = ottla_on_sim::start(node, layers).await.unwrap_or_else(|e| panic!("{e}"));
-            let _ = sender.send(());
-            std::future::pending::<()>().await;
-            drop(broker);
-        }));
-        started
+    fn begin(&self, at: usize) -> oneshot::Receiver<()> {
+        self.machines.launch(&self.sim, at, self.settings).spawn()
     }
 
     async fn up(&self, started: oneshot::Receiver<()>) {
@@ -102,11 +80,11 @@ impl World {
     /// Starts a killed node again.
     pub(crate) async fn restart(&self, id: i32) {
         let at = usize::try_from(id).unwrap() - 1;
-        self.up(self.begin(at, self.sim.restart(name(id)))).await;
+        self.up(self.begin(at)).await;
     }
 
     fn names(&self) -> impl Iterator<Item = &'static str> {
-        NODES.into_iter().take(self.addresses.len())
+        NODES.into_iter().take(self.machines.len())
     }
 
     /// Breaks all connections of the clients.
@@ -145,7 +123,7 @@ impl World {
 
     /// A client with these time limits. It connects when it is used.
     pub(crate) fn client_with(&self, options: ClientOptions) -> Client<SimEnv> {
-        let bootstrap = self.addresses.iter().map(|ip| format!("{ip}:9092")).collect();
+        let bootstrap = self.machines.bootstrap_servers();
         let options = ClientOptions { bootstrap, ..options };
         Client::new(self.env.clone(), options)
     }

@@ -1,7 +1,6 @@
-//! Simulated clusters, and mirrors on machines of their own.
+//! The fixture of the mirror tests: simulated source and target clusters, and helpers that run a mirror between them.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,20 +9,18 @@ use ottla_client::{
     Admin, Client, ClientOptions, ConsumedRecord, Consumer, ConsumerOptions, Isolation, Lane,
     NewTopic, OffsetSpec, Producer, ProducerOptions, ProducerRecord, Target, TopicPartition,
 };
-use ottla_config::{Layers, Setting};
 use ottla_env::Env;
 use ottla_env::sim::{Sim, SimEnv};
 use ottla_mirror::{Mirror, MirrorOptions, MirrorSummary, NameChoice};
+use ottla_on_sim::SimCluster;
 use ottla_protocol::Str;
 use ottla_protocol::messages::UpdateFeaturesRequest;
 use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
-use tokio::sync::oneshot;
 
 /// One cluster. All have the same id, as clusters from one compose file do.
 pub(crate) struct Site<'a> {
     sim: &'a Sim,
-    name: &'static str,
-    addresses: Vec<IpAddr>,
+    machines: SimCluster,
     /// The machine of the test's own clients.
     pub(crate) env: SimEnv,
 }
@@ -102,61 +99,39 @@ pub(crate) fn record(topic: &'static str, number: i64) -> ProducerRecord {
 
 impl<'a> Site<'a> {
     pub(crate) async fn start(sim: &'a Sim, name: &'static str, nodes: usize) -> Site<'a> {
-        let machines = (0..nodes).map(|at| sim.node(&format!("{name}{at}"))).collect();
-        Site::start_on(sim, name, machines).await
+        let machines = SimCluster::combined(sim, (0..nodes).map(|at| format!("{name}{at}")))
+            .without("process.roles")
+            .set("ottla.cluster.id", "4L6g3nShT-eMCtK--X86sw")
+            .set("default.replication.factor", nodes)
+            .set("offsets.topic.num.partitions", 1)
+            .set("offsets.topic.replication.factor", nodes)
+            .set("transaction.state.log.num.partitions", 1)
+            .set("transaction.state.log.replication.factor", nodes)
+            .set("transaction.state.log.min.isr", 1);
+        let site = Site { sim, machines, env: sim.node(&format!("{name}-client")) };
+        site.machines.start_all(sim, &[]).await;
+        site
     }
 
+    /// Starts a cluster on machines that exist already. They must be called `{name}0`, `{name}1` and so on.
     pub(crate) async fn start_on(
         sim: &'a Sim,
         name: &'static str,
         machines: Vec<SimEnv>,
     ) -> Site<'a> {
-        let addresses = machines.iter().map(SimEnv::ip).collect();
-        let site = Site { sim, name, addresses, env: sim.node(&format!("{name}-client")) };
-        let starting: Vec<_> = (0..).zip(machines).map(|(at, env)| site.begin(at, env)).collect();
-        for started in starting {
-            started.await.unwrap();
-        }
-        site
-    }
-
-    fn begin(&self, at: usize, env: SimEnv) -> oneshot::Receiver<()> {
-        let voters = (1..).zip(&self.addresses).map(|(id, ip)| format!("{id}@{ip}:9093"));
-        let (ip, replicas) = (self.addresses[at], self.addresses.len().to_string());
-        let settings = [
-            ("node.id", (at + 1).to_string()),
-            ("listeners", format!("PLAINTEXT://{ip}:9092,CONTROLLER://{ip}:9093")),
-            ("controller.listener.names", "CONTROLLER".to_owned()),
-            ("controller.quorum.voters", Vec::from_iter(voters).join(",")),
-            ("ottla.cluster.id", "4L6g3nShT-eMCtK--X86sw".to_owned()),
-            ("log.dirs", "/data".to_owned()),
-            ("default.replication.factor", replicas.clone()),
-            ("offsets.topic.num.partitions", "1".to_owned()),
-            ("offsets.topic.replication.factor", replicas.clone()),
-            ("transaction.state.log.num.partitions", "1".to_owned()),
-            ("transaction.state.log.replication.factor", replicas),
-            ("transaction.state.log.min.isr", "1".to_owned()),
-        ];
-        let layers = Layers::new(settings.map(|(key, value)| Setting::flag(key, value)));
-        let ((sender, started), node) = (oneshot::channel(), env.clone());
-        drop(env.spawn("node", async move {
-            let _broker = ottla_on_sim::start(node, layers).await.unwrap_or_else(|e| panic!("{e}"));
-            let _ = sender.send(());
-            std::future::pending::<()>().await;
-        }));
-        started
+        Site::start(sim, name, machines.len()).await
     }
 
     pub(crate) fn machine(&self, at: usize) -> String {
-        format!("{}{at}", self.name)
+        self.machines[at].name().to_owned()
     }
 
     pub(crate) async fn restart(&self, at: usize) {
-        self.begin(at, self.sim.restart(&self.machine(at))).await.unwrap();
+        self.machines.launch(self.sim, at, &[]).spawn().await.unwrap();
     }
 
     pub(crate) fn client_on(&self, env: &SimEnv) -> Client<SimEnv> {
-        let bootstrap = self.addresses.iter().map(|ip| format!("{ip}:9092")).collect();
+        let bootstrap = self.machines.bootstrap_servers();
         let api_timeout = Duration::from_secs(10);
         Client::new(env.clone(), ClientOptions { bootstrap, api_timeout, ..Default::default() })
     }

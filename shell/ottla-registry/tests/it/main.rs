@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::{Client, ClientOptions};
-use ottla_config::{Layers, Setting};
 use ottla_env::Env;
 use ottla_env::sim::{Sim, SimEnv};
+use ottla_on_sim::{NodeLaunch, NodeSettings};
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
 use ottla_registry::{RegistryOptions, SchemaRegistry};
 use ottla_schema::registry::{
@@ -18,7 +18,7 @@ use ottla_schema::registry::{
 use ottla_validation::{
     BatchVerdict, RegistryWait, SchemaDemand, SchemaJudge as _, TopicValidation,
 };
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 const BROKER: &str = "broker";
 const CLIENTS: &str = "clients";
@@ -49,14 +49,8 @@ impl World {
             ("log.cleaner.min.cleanable.ratio", "0"),
             ("log.cleaner.delete.retention.ms", "1000"),
         ];
-        let layers = Layers::new(settings.map(|(key, value)| Setting::flag(key, value)));
-        let ((sender, started), node) = (oneshot::channel(), env.clone());
-        drop(env.spawn("node", async move {
-            let _broker = ottla_on_sim::start(node, layers).await.unwrap_or_else(|e| panic!("{e}"));
-            let _ = sender.send(());
-            std::future::pending::<()>().await;
-        }));
-        started.await.expect("the broker starts");
+        let layers = NodeSettings::default().with(&settings).layers();
+        NodeLaunch::new(env, layers).spawn().await.expect("the broker starts");
     }
 
     fn registry(&self) -> Arc<SchemaRegistry> {

@@ -60,7 +60,7 @@ impl<'a> Trial<'a> {
     async fn begin(cluster: &'a Cluster, configs: &[(&str, &str)]) -> Trial<'a> {
         let nodes = cluster.start_with(&SETTINGS).await;
         let mut request = create_request(TOPIC, -1, -1);
-        let broker_ids = cluster.seats.iter().map(|seat| seat.id).collect();
+        let broker_ids = cluster.machines.iter().map(|machine| machine.id).collect();
         request.topics[0].assignments =
             vec![CreatableReplicaAssignment { broker_ids, ..Default::default() }];
         let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
@@ -78,8 +78,8 @@ impl<'a> Trial<'a> {
     }
 
     fn admin(&self) -> Admin<SimEnv> {
-        let address = |seat: &Seat| format!("{}:{CLIENTS}", seat.env().ip());
-        let bootstrap: Vec<_> = self.cluster.seats.iter().map(address).collect();
+        let address = |seat: &Seat| format!("{}:{CLIENT_PORT}", machine.env().ip());
+        let bootstrap: Vec<_> = self.cluster.machines.iter().map(address).collect();
         Admin::new(ottla_client::Client::new(
             self.cluster.client.clone(),
             ClientOptions::new(&bootstrap.join(",")),
@@ -121,12 +121,7 @@ impl<'a> Trial<'a> {
 
     async fn halt(&mut self, at: usize, moment: Moment) {
         if let (Some(Node { env, broker, .. }), Moment::Stopped) = (self.nodes[at].take(), moment) {
-            let (sender, ended) = oneshot::channel();
-            env.spawn("stop", async move {
-                ottla_on_sim::shutdown(broker).await;
-                let _ = sender.send(());
-            });
-            ended.await.unwrap();
+            ottla_on_sim::shutdown_on(&env, broker).await;
         }
         self.cluster.kill(at);
         self.cluster.revive(at);
@@ -235,7 +230,7 @@ impl<'a> Trial<'a> {
 
     /// Follows the advice of `health` if it says that the last records may be lost. Returns whether it does.
     async fn accept_lost_writes(&mut self, at: usize) -> bool {
-        let env = self.cluster.seats[at].env();
+        let env = self.cluster.machines[at].env();
         let mut aside = ottla_log::inspect::aside_logs(env.disk(), Path::new("/data")).unwrap();
         let Some(log) = aside.pop().filter(|log| log.reason == ottla_log::AsideReason::LostWrites)
         else {

@@ -34,7 +34,8 @@ fn a_lower_min_insync_replicas_commits_nothing_on_a_deposed_leader() {
         until(cluster, DEPOSED, DEPOSED, 2).await;
         assert_eq!(write(cluster, DEPOSED).await, 0);
 
-        let [deposed, successor] = [DEPOSED, SUCCESSOR].map(|id| cluster.seats[index_of(id)].name);
+        let [deposed, successor] =
+            [DEPOSED, SUCCESSOR].map(|id| cluster.machines[index_of(id)].name());
         cluster.sim.cut(deposed, successor);
         let mut producer = client_of(cluster, DEPOSED).await;
         let mut waiting = produce_request("t", batch(BatchOptions::default(), &["waiting"]));

@@ -127,7 +127,7 @@ fn reset_connections_cost_no_leader() {
         let epoch = quorum_epoch(cluster, active).await;
         for round in 0..40 {
             for other in (0..3).filter(|at| *at != active) {
-                let [one, other] = [active, other].map(|at| cluster.seats[at].name);
+                let [one, other] = [active, other].map(|at| cluster.machines[at].name());
                 cluster.sim.reset_connections(one, other);
             }
             cluster.client.sleep(Duration::from_millis(round * 7)).await;

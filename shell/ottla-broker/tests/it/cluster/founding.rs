@@ -60,7 +60,7 @@ impl Cluster {
     /// Reads all records from the topic's leader.
     async fn read(&self, asked: &Node<SimEnv>) -> Vec<String> {
         let leader = self.leader_of_topic(asked).await;
-        let address = SocketAddr::new(self.seats[leader].env().ip(), CLIENTS);
+        let address = SocketAddr::new(self.machines[leader].env().ip(), CLIENT_PORT);
         let partition = FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() };
         let topic = FetchTopic {
             topic: Str::from(TOPIC),

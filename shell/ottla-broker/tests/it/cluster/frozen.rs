@@ -117,7 +117,7 @@ fn a_frozen_broker_delays_no_markers_of_others() {
 
         let mut consumer = cluster.connect(&nodes[healthy]).await;
         assert!(!is_readable(&mut consumer, led(healthy)).await, "the transaction is open");
-        cluster.sim.pause(cluster.seats[frozen].name);
+        cluster.sim.pause(cluster.machines[frozen].name());
         let begun = cluster.client.now();
         let ended = cluster.connect(&nodes[coordinator]).await.call(5, &end).await;
         assert_eq!(ended.error_code, 0);

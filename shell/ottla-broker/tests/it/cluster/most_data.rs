@@ -25,7 +25,7 @@ pub(super) fn index_of(id: i32) -> usize {
 }
 
 pub(super) async fn client_of(cluster: &Cluster, id: i32) -> Client<SimEnv> {
-    let address = SocketAddr::new(cluster.seats[index_of(id)].env().ip(), CLIENTS);
+    let address = SocketAddr::new(cluster.machines[index_of(id)].env().ip(), CLIENT_PORT);
     Client::open(&cluster.client, address).await
 }
 
@@ -95,7 +95,7 @@ fn a_broker_with_a_replaced_disk_copies_the_replica_with_the_most_data() {
         Cluster::new(seed, &ROLES).run(async |cluster| {
             let mut nodes = cluster.start().await;
             lose_all_replicas(cluster).await;
-            let env = cluster.seats[index_of(LEADER)].env();
+            let env = cluster.machines[index_of(LEADER)].env();
             env.disk().remove_dir_all(Path::new("/data")).unwrap();
             for id in order {
                 let lost = [("ottla.log.dirs.lost", if id == LEADER { "*" } else { "" })];
@@ -142,7 +142,7 @@ fn a_leader_does_not_go_on_without_one_of_its_segments() {
             assert_eq!(client.produce(9, "t", records).await.error_code, 0);
         }
         cluster.client.sleep(Duration::from_secs(6)).await;
-        let env = cluster.seats[index_of(LEADER)].env();
+        let env = cluster.machines[index_of(LEADER)].env();
         env.disk().remove_file(Path::new("/data/t-0/00000000000000000003.log")).unwrap();
         until(cluster, WITNESS, COMPLETE, 2).await;
         assert_eq!(write(cluster, COMPLETE).await, 9);
@@ -196,7 +196,7 @@ fn a_former_leader_does_not_win_with_a_record_that_nobody_copied() {
         complete.broker.shutdown().await;
         kill(COMPLETE, LEADER, 1).await;
         kill(LEADER, -1, 0).await;
-        let env = |id| cluster.seats[index_of(id)].env();
+        let env = |id| cluster.machines[index_of(id)].env();
         env(LEADER).disk().remove_dir_all(Path::new("/data")).unwrap();
         env(COMPLETE).disk().remove_file(Path::new("/data/ottla.run")).unwrap();
         for (id, lost) in [(LEADER, "*"), (COMPLETE, ""), (BEHIND, "")] {

@@ -74,7 +74,7 @@ async fn set_aside(cluster: &Cluster, replicas: &[i32]) -> usize {
         assert!(cluster.client.now() < deadline, "{answer:?}");
         cluster.client.sleep(Duration::from_millis(50)).await;
     }
-    let env = cluster.seats[index_of(OLD)].env();
+    let env = cluster.machines[index_of(OLD)].env();
     let entries = env.disk().read_dir(Path::new("/data")).unwrap();
     entries.iter().filter(|entry| entry.name.ends_with("-stray")).count()
 }

@@ -35,14 +35,14 @@ fn read_tree(disk: &SimDisk, folder: &Path, backup: &mut Backup) {
 impl Cluster {
     fn backup(&self, at: usize) -> Backup {
         let mut backup = Vec::new();
-        read_tree(self.seats[at].env().disk(), Path::new(DATA), &mut backup);
+        read_tree(self.machines[at].env().disk(), Path::new(DATA), &mut backup);
         backup
     }
 
     /// Kills the node and replaces its data directory.
     fn restore(&self, at: usize, backup: &Backup) {
         self.halt(at);
-        let env = self.seats[at].env();
+        let env = self.machines[at].env();
         if env.disk().try_exists(Path::new(DATA)).unwrap() {
             env.disk().remove_dir_all(Path::new(DATA)).unwrap();
         }
@@ -61,9 +61,7 @@ impl Cluster {
     }
 
     fn config(&self, at: usize) -> BrokerConfig {
-        let settings = self.settings(&self.seats[at]).into_iter();
-        let flags: Vec<_> = settings.map(|(key, value)| Setting::flag(key, value)).collect();
-        BrokerConfig::build(Layers::new(flags)).unwrap()
+        BrokerConfig::build(self.settings(at).layers()).unwrap()
     }
 
     /// Runs a command on the machine of a stopped node.
@@ -73,8 +71,8 @@ impl Cluster {
         command: impl FnOnce(SimEnv, BrokerConfig) -> F,
     ) -> T {
         let (sender, outcome) = oneshot::channel();
-        let running = command(self.seats[at].env(), self.config(at));
-        self.seats[at].env().spawn("command", async move { drop(sender.send(running.await)) });
+        let running = command(self.machines[at].env(), self.config(at));
+        self.machines[at].env().spawn("command", async move { drop(sender.send(running.await)) });
         let outcome = outcome.await.unwrap();
         self.halt(at);
         outcome
@@ -82,16 +80,14 @@ impl Cluster {
 
     /// Starts and kills a node with these settings left out, and the first `servers` nodes as bootstrap servers.
     async fn start_without(&self, at: usize, keys: &[&str], servers: usize) -> Result<(), String> {
-        let mut settings = self.settings(&self.seats[at]);
-        settings.retain(|(key, _)| !keys.contains(&key.as_str()));
+        let mut settings =
+            keys.iter().fold(self.settings(at), |settings, key| settings.without(key));
         let servers: Vec<_> =
             (0..servers).map(|at| self.controller_address(at).to_string()).collect();
         if !servers.is_empty() {
-            settings.push(("controller.quorum.bootstrap.servers".to_owned(), servers.join(",")));
+            settings = settings.with(&[("controller.quorum.bootstrap.servers", servers.join(","))]);
         }
-        let flags: Vec<_> =
-            settings.into_iter().map(|(key, value)| Setting::flag(key, value)).collect();
-        let start = async |env, _| ottla_on_sim::start(env, Layers::new(flags)).await.map(drop);
+        let start = async |env, _| NodeLaunch::new(env, settings.layers()).start().await.map(drop);
         self.on_machine(at, start).await.map_err(|error| error.to_string())
     }
 
@@ -215,8 +211,9 @@ fn a_copy_of_a_running_voter_is_refused() {
             let nodes = cluster.start_these(&[0, 1, 2], &[]).await;
             cluster.until_voters(&nodes[0], &[1, 2, 3]).await;
             cluster.restore(3, &cluster.backup(2));
-            let ip = cluster.seats[3].env().ip();
-            let listeners = format!("PLAINTEXT://{ip}:{CLIENTS},CONTROLLER://{ip}:{CONTROLLERS}");
+            let ip = cluster.machines[3].env().ip();
+            let listeners =
+                format!("PLAINTEXT://{ip}:{CLIENT_PORT},CONTROLLER://{ip}:{CONTROLLER_PORT}");
             let copy = [("node.id", "3"), ("process.roles", roles[2]), ("listeners", &listeners)];
             let refusal = cluster.try_start(3, &copy).await.err().unwrap().to_string();
             let original = cluster.controller_address(2);
@@ -385,7 +382,7 @@ fn a_log_that_a_snapshot_lacks_survives_a_failed_call() {
         cluster.halt(0);
         cluster.recover(0, &saved).await.unwrap();
         let set_aside = || {
-            let entries = cluster.seats[1].env().disk().read_dir(Path::new(DATA)).unwrap();
+            let entries = cluster.machines[1].env().disk().read_dir(Path::new(DATA)).unwrap();
             entries.iter().filter(|entry| entry.name.ends_with("-stray")).count()
         };
         let lack = DiskFault::new(Errno::ProcessFiles).on(&[Call::Open]).at("ottla.aside");
@@ -421,7 +418,7 @@ fn nothing_goes_back_with_a_controller_from_a_backup() {
         assert_eq!(cluster.write_as_new_producer(&brokers[1]).await, (0, 0));
         for at in [1, 2] {
             cluster.halt(at);
-            cluster.seats[at].env().disk().remove_dir_all(Path::new("/metadata")).unwrap();
+            cluster.machines[at].env().disk().remove_dir_all(Path::new("/metadata")).unwrap();
         }
         cluster.restore(0, &backup);
         let _controller = cluster.start_one(0).await;
@@ -512,7 +509,8 @@ fn a_node_gives_up_its_metadata_and_keeps_its_partitions() {
             cluster.create_on(&nodes[at], TOPIC, &[at as i32 + 1]).await;
             assert_eq!(cluster.write_as_new_producer(&nodes[at]).await.1, 0);
             cluster.halt(at);
-            let (env, folder) = (cluster.seats[at].env(), Path::new("/data/__cluster_metadata-0"));
+            let (env, folder) =
+                (cluster.machines[at].env(), Path::new("/data/__cluster_metadata-0"));
             env.disk().remove_dir_all(folder).unwrap();
             let give_up = async |env, config| give_up_metadata(&env, &config).map(drop);
             assert_eq!(cluster.on_machine(at, give_up).await, Ok(()));

@@ -64,7 +64,7 @@ fn controllers_are_described_at_controllers() {
         };
         let ids: Vec<i32> = answer.brokers.iter().map(|broker| broker.broker_id).collect();
         assert_eq!(ids, [1, 2, 3]);
-        assert!(answer.brokers.iter().all(|broker| broker.port == i32::from(CONTROLLERS)));
+        assert!(answer.brokers.iter().all(|broker| broker.port == i32::from(CONTROLLER_PORT)));
         let mut client = cluster.connect(&nodes[3]).await;
         let request = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
         let answer = client.call(1, &request).await;

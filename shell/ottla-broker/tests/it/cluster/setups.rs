@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use ottla_client::{Admin, Client, ClientOptions, NodeBuild};
-use ottla_config::{Layers, Setting};
 use ottla_env::Env;
 use ottla_env::sim::SimEnv;
 use tokio::sync::oneshot;
@@ -15,7 +14,7 @@ const QUIET: Duration = Duration::from_secs(8);
 
 impl Cluster {
     fn admin_at(&self, at: usize) -> Admin<SimEnv> {
-        let options = ClientOptions::new(&format!("{}:9092", self.seats[at].env().ip()));
+        let options = ClientOptions::new(&format!("{}:9092", self.machines[at].env().ip()));
         Admin::new(Client::new(self.client.clone(), options))
     }
 
@@ -29,17 +28,9 @@ impl Cluster {
 
     /// Starts a node whose only setting about the quorum is this one. It runs until its machine is killed.
     fn begin_with_only(&self, at: usize, key: &str, value: &str) -> oneshot::Receiver<()> {
-        let mut settings = self.settings(&self.seats[at]);
-        settings.retain(|(key, _)| !key.starts_with("controller.quorum."));
-        let flags = settings.into_iter().map(|(key, value)| Setting::flag(key, value));
-        let layers = Layers::new(flags.chain([Setting::flag(key, value)]));
-        let (env, (sender, started)) = (self.seats[at].env(), oneshot::channel());
-        env.clone().spawn("start", async move {
-            let _running = ottla_on_sim::start(env, layers).await.unwrap();
-            let _ = sender.send(());
-            std::future::pending::<()>().await;
-        });
-        started
+        let settings =
+            self.machines.settings(at).without("controller.quorum.voters").set(key, value);
+        NodeLaunch::new(self.machines[at].env(), settings.layers()).task_name("start").spawn()
     }
 }
 
@@ -52,7 +43,7 @@ fn listed_controllers_become_voters_and_can_be_removed() {
     {
         Cluster::combined(5).run(async |cluster| {
             let servers = [0, 1, 2].map(|at| cluster.controller_address(at).to_string()).join(",");
-            let list = if rejoins { cluster.voters() } else { servers };
+            let list = if rejoins { cluster.machines.voters() } else { servers };
             for started in [0, 1, 2].map(|at| cluster.begin_with_only(at, key, &list)) {
                 started.await.unwrap();
             }
@@ -141,7 +132,7 @@ fn a_broker_follows_leaders_that_lack_its_listener() {
         nodes.remove(1).broker.shutdown().await;
         cluster.kill(1);
         cluster.revive(1);
-        let ip = cluster.seats[1].env().ip();
+        let ip = cluster.machines[1].env().ip();
         let listeners = format!("PLAINTEXT://{ip}:9092,NEW://{ip}:9094");
         let settings = [
             ("listeners", listeners.as_str()),

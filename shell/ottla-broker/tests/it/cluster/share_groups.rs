@@ -287,7 +287,7 @@ fn a_slow_load_belongs_to_its_leader_epoch() {
             .nodes
             .push(cluster.try_start(2, &SETTINGS).await.unwrap_or_else(|error| panic!("{error}")));
         place.move_shards(0).await;
-        let disk = cluster.sim.disk(cluster.seats[2].name);
+        let disk = cluster.sim.disk(cluster.machines[2].name());
         disk.plan(DiskFault::new(Errno::NoMemory).on(&[Call::Read]).at(STATE).times(u64::MAX));
         place.move_shards(2).await;
         place.move_shards(0).await;
@@ -315,7 +315,7 @@ fn a_frozen_coordinator_deletes_nothing_of_a_new_group() {
         let restarted = cluster.try_start(slow, &SETTINGS).await;
         place.nodes.insert(slow, restarted.unwrap_or_else(|error| panic!("{error}")));
         place.move_shards(frozen).await;
-        let disk = cluster.sim.disk(cluster.seats[slow].name);
+        let disk = cluster.sim.disk(cluster.machines[slow].name());
         disk.plan(DiskFault::new(Errno::NoMemory).on(&[Call::Read]).at(STATE).times(u64::MAX));
         place.move_shards(slow).await;
         // From then on requests do not wait for the load.
@@ -325,7 +325,7 @@ fn a_frozen_coordinator_deletes_nothing_of_a_new_group() {
         let mut client = cluster.connect(&place.nodes[frozen]).await;
         let posted = client.post(2, &delete).await;
         cluster.client.sleep(Duration::from_secs(1)).await;
-        cluster.sim.pause(cluster.seats[frozen].name);
+        cluster.sim.pause(cluster.machines[frozen].name());
         disk.clear_faults();
         place.alive = slow;
         let others: Vec<i32> = (1..=3).filter(|id| *id != frozen as i32 + 1).collect();
@@ -334,7 +334,7 @@ fn a_frozen_coordinator_deletes_nothing_of_a_new_group() {
         place.join().await;
         place.write(0, 5).await.unwrap();
 
-        cluster.sim.resume(cluster.seats[frozen].name);
+        cluster.sim.resume(cluster.machines[frozen].name());
         assert_ne!(client.answer::<DeleteGroupsRequest>(2, posted).await.results[0].error_code, 0);
         let stored =
             place.state::<ReadShareGroupStateSummaryRequest>(1, 0, StateOperation::Summarize).await;

@@ -21,8 +21,9 @@ enum Hiccup {
 
 impl Hiccup {
     fn set(self, cluster: &Cluster, at: usize, is_on: bool) {
-        let name = cluster.seats[at].name;
-        let others = cluster.seats.iter().map(|seat| seat.name).filter(|other| *other != name);
+        let name = cluster.machines[at].name();
+        let others =
+            cluster.machines.iter().map(|machine| machine.name()).filter(|other| *other != name);
         match (self, is_on) {
             (Hiccup::Frozen, _) => cluster.set_paused(at, is_on),
             (Hiccup::CutOff, true) => others.for_each(|other| cluster.sim.cut(name, other)),
@@ -51,7 +52,7 @@ impl Written<'_> {
         }
         let controller = cluster.active_controller(0).await;
         let [leader, other] = [1, 2].map(|step| (controller + step) % 3);
-        let broker_ids = [leader, other, controller].map(|at| cluster.seats[at].id).to_vec();
+        let broker_ids = [leader, other, controller].map(|at| cluster.machines[at].id).to_vec();
         let mut request = create_request("t", -1, -1);
         request.topics[0].assignments =
             vec![CreatableReplicaAssignment { broker_ids, ..Default::default() }];
@@ -119,7 +120,7 @@ fn a_follower_with_a_hiccup_leaves_soon_and_returns() {
                 "{hiccup:?} {leads_quorum}: {longest:?}, {error}"
             );
             assert!(
-                !written.state().await.isr_nodes.contains(&cluster.seats[hit].id),
+                !written.state().await.isr_nodes.contains(&cluster.machines[hit].id),
                 "{hiccup:?}"
             );
 
@@ -186,7 +187,7 @@ fn a_leader_with_a_slow_disk_hands_over() {
 fn a_follower_behind_a_slow_link_gets_back_in_sync_and_stays() {
     Cluster::combined(563).run(async |cluster| {
         let written = Written::start(cluster, &[]).await;
-        let [leader, slow] = [written.leader, written.other].map(|at| &cluster.seats[at]);
+        let [leader, slow] = [written.leader, written.other].map(|at| &cluster.machines[at]);
         cluster.sim.set_link_delay(leader.name, slow.name, Some((2 * SLOW, 2 * SLOW)));
         written.write_for(FAULT * 2).await;
         for _ in 0..10 {
@@ -203,7 +204,7 @@ fn a_leader_whose_disk_hangs_disconnects_its_producers_when_another_leads() {
     Cluster::combined(564).run(async |cluster| {
         let written = Written::start(cluster, &[]).await;
         let old = &written.nodes[written.leader];
-        let disk = cluster.sim.disk(cluster.seats[written.leader].name);
+        let disk = cluster.sim.disk(cluster.machines[written.leader].name());
         let mut client = cluster.connect(old).await;
         let mut request = produce_request("t", batch(BatchOptions::default(), &["a"]));
         request.timeout_ms = 60_000;

@@ -126,7 +126,7 @@ fn two_of_three_nodes_elect_leaders_after_a_full_stop() {
             let mut client = cluster.connect(&restarted[0]).await;
             for partition in metadata(&mut client, &["t"]).await.topics.remove(0).partitions {
                 assert!(partition.leader_id > 0, "seed {seed}: {partition:?}");
-                assert!(!partition.isr_nodes.contains(&cluster.seats[order[2]].id));
+                assert!(!partition.isr_nodes.contains(&cluster.machines[order[2]].id));
             }
         });
     }

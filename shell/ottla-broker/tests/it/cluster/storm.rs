@@ -43,7 +43,8 @@ impl Storm<'_> {
     async fn cause_failure(&mut self) {
         let running_nodes = self.running_nodes();
         let at = self.random_below(3);
-        let (one, other) = (self.cluster.seats[at].name, self.cluster.seats[(at + 1) % 3].name);
+        let (one, other) =
+            (self.cluster.machines[at].name(), self.cluster.machines[(at + 1) % 3].name());
         match self.random_below(7) {
             0 if running_nodes.contains(&at) => {
                 self.cluster.kill(at);
@@ -68,7 +69,7 @@ impl Storm<'_> {
 
     fn repair(&mut self) {
         for at in 0..3 {
-            let name = |at: usize| self.cluster.seats[at % 3].name;
+            let name = |at: usize| self.cluster.machines[at % 3].name();
             self.cluster.sim.heal(name(at), name(at + 1));
             if matches!(self.states[at], State::Down) {
                 self.cluster.revive(at);

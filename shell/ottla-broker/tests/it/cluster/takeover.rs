@@ -20,7 +20,7 @@ fn another_controller_takes_over() {
         let answer = metadata(&mut other, &["before", "after"]).await;
         assert!(answer.topics.iter().all(|topic| topic.error_code == 0), "{answer:?}");
         assert_ne!(cluster.active_controller(survivors[0]).await, active);
-        let live: Vec<i32> = survivors.iter().map(|at| cluster.seats[*at].id).collect();
+        let live: Vec<i32> = survivors.iter().map(|at| cluster.machines[*at].id).collect();
         cluster.until_live(&nodes[survivors[0]], &live).await;
         cluster.revive(active);
         let back = cluster.start_one(active).await;
@@ -43,7 +43,7 @@ fn one_election_replaces_a_controller_without_power() {
             let survivor = (active + 1) % 3;
             let mut client = cluster.connect(&nodes[survivor]).await;
             assert_eq!(create(&mut client, "before", 1, 1).await.topics[0].error_code, 0);
-            cluster.sim.power_cut(cluster.seats[active].name);
+            cluster.sim.power_cut(cluster.machines[active].name());
             let began = cluster.client.now();
             assert_eq!(create(&mut client, "after", 1, 1).await.topics[0].error_code, 0);
             let took = cluster.client.now() - began;
@@ -93,7 +93,7 @@ fn a_cluster_recovers_from_a_power_cut() {
             assert_eq!(create(&mut client, &name, 3, 1).await.topics[0].error_code, 0);
         }
         for at in 0..3 {
-            cluster.sim.power_cut(cluster.seats[at].name);
+            cluster.sim.power_cut(cluster.machines[at].name());
         }
         drop(nodes);
         (0..3).for_each(|at| cluster.revive(at));
@@ -171,7 +171,7 @@ fn an_unregistered_live_broker_registers_again() {
         let other = (active + 1) % 3;
         let mut client = cluster.connect(&nodes[active]).await;
         assert_eq!(create(&mut client, "spread", 3, 1).await.topics[0].error_code, 0);
-        let broker_id = cluster.seats[other].id;
+        let broker_id = cluster.machines[other].id;
         let request = UnregisterBrokerRequest { broker_id, ..Default::default() };
         let answer = client.call(0, &request).await;
         assert_eq!(answer.error_code, 0, "{answer:?}");
@@ -196,11 +196,11 @@ fn a_broker_that_dies_slowly_is_fenced_soon() {
             let address = nodes[dying].address;
             cluster.kill(dying);
             cluster.revive(dying);
-            let listening = cluster.seats[dying].env().listen(address).await.unwrap();
+            let listening = cluster.machines[dying].env().listen(address).await.unwrap();
             let began = cluster.client.now();
             cluster.client.sleep(Duration::from_millis(listens_ms)).await;
             drop(listening);
-            let left = (0..3).filter(|at| *at != dying).map(|at| cluster.seats[at].id);
+            let left = (0..3).filter(|at| *at != dying).map(|at| cluster.machines[at].id);
             let left: Vec<i32> = left.collect();
             cluster.until_live(&nodes[active], &left).await;
             let took = cluster.client.now() - began;

@@ -61,7 +61,7 @@ impl<'a> Stage<'a> {
 
     /// Creates the topic `t`, and waits until its first replica leads.
     async fn create_on(&self, replicas: &[usize]) {
-        let broker_ids = replicas.iter().map(|at| self.cluster.seats[*at].id).collect();
+        let broker_ids = replicas.iter().map(|at| self.cluster.machines[*at].id).collect();
         let mut request = create_request("t", -1, -1);
         request.topics[0].assignments =
             vec![CreatableReplicaAssignment { broker_ids, ..Default::default() }];
@@ -195,7 +195,7 @@ fn a_partition_without_a_leader_gets_its_marker_later() {
         stage.create_on(&[other]).await;
         stage.add_partition().await;
         cluster.kill(other);
-        let live: Vec<i32> = (2..=4).filter(|id| *id != cluster.seats[other].id).collect();
+        let live: Vec<i32> = (2..=4).filter(|id| *id != cluster.machines[other].id).collect();
         cluster.until_live(&stage.nodes[coordinator], &live).await;
         let answer = stage.client(coordinator).await.call(4, &stage.commit_request()).await;
         assert_eq!(answer.error_code, 0);

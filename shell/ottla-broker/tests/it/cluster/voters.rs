@@ -73,7 +73,7 @@ impl Cluster {
     }
 
     fn snapshots(&self, at: usize) -> Vec<String> {
-        let entries = self.seats[at].env().disk().read_dir(Path::new(LOG)).unwrap();
+        let entries = self.machines[at].env().disk().read_dir(Path::new(LOG)).unwrap();
         let names = entries.into_iter().map(|entry| entry.name);
         names.filter(|name| name.ends_with(".checkpoint")).collect()
     }
@@ -172,14 +172,14 @@ fn a_controller_with_a_new_disk_joins_as_a_new_replica() {
         let lost = (usize::try_from(before.leader_id).unwrap()) % 3;
         cluster.kill(lost);
         cluster.revive(lost);
-        let disk = cluster.seats[lost].env().disk().clone();
+        let disk = cluster.machines[lost].env().disk().clone();
         disk.remove_dir_all(Path::new("/data")).unwrap();
         let _back = cluster.start_one(lost).await;
         let other = &nodes[(lost + 1) % 3];
         let deadline = cluster.client.now() + FORMING_MAX;
         let directory = |quorum: &Quorum| {
             let voters = quorum.current_voters.iter();
-            let mut mine = voters.filter(|voter| voter.replica_id == cluster.seats[lost].id);
+            let mut mine = voters.filter(|voter| voter.replica_id == cluster.machines[lost].id);
             mine.next().map(|voter| voter.replica_directory_id)
         };
         loop {

@@ -42,6 +42,6 @@ fn a_broker_that_cannot_report_a_failed_disk_ends() {
         let failed = (cluster.leader().await + 1) % NODES;
         sim.disk(&name(failed)).lose_folder(Path::new(BUSY));
         cluster.produce("two").await;
-        assert!(cluster.envs[failed].is_node_failed());
+        assert!(cluster.machines[failed].env().is_node_failed());
     });
 }

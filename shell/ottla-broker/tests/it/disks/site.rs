@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_broker::{Broker, StartError};
-use ottla_config::{Layers, Setting};
 use ottla_env::sim::{Sim, SimDisk, SimEnv};
 use ottla_env::{Disk, Env};
+use ottla_on_sim::{ProcessRoles, SimCluster};
 use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
 use ottla_protocol::messages::create_topics_request::{
@@ -35,10 +35,14 @@ pub(crate) struct Site<'a> {
     sim: &'a Sim,
     /// The machine for clients.
     probe: SimEnv,
-    envs: BTreeMap<i32, SimEnv>,
+    machines: SimCluster,
     brokers: BTreeMap<i32, Broker<SimEnv>>,
     /// Further settings of all nodes.
     settings: &'a Pairs<'a>,
+}
+
+fn index(id: i32) -> usize {
+    usize::try_from(id - 1).unwrap()
 }
 
 fn name(id: i32) -> String {
@@ -47,43 +51,30 @@ fn name(id: i32) -> String {
 
 impl<'a> Site<'a> {
     pub(crate) async fn start(sim: &'a Sim, nodes: i32, settings: &'a Pairs<'a>) -> Site<'a> {
-        let envs = (1..=nodes).map(|id| (id, sim.node(&name(id)))).collect();
-        let (probe, brokers) = (sim.node("probe"), BTreeMap::new());
-        let mut site = Site { sim, probe, envs, brokers, settings };
+        let roles = |id| if id == 1 { ProcessRoles::Combined } else { ProcessRoles::Broker };
+        let machines = SimCluster::new(sim, (1..=nodes).map(|id| (name(id), roles(id))));
+        let probe = sim.node("probe");
+        let mut site = Site { sim, probe, machines, brokers: BTreeMap::new(), settings };
         for id in 1..=nodes {
-            site.boot(id, &[]).await.unwrap();
+            site.restart(id, &[]).await.unwrap();
         }
         site
     }
 
     pub(crate) fn listeners(&self, id: i32, listener: &str) -> String {
-        let ip = self.envs[&id].ip();
+        let ip = self.machines[index(id)].ip();
         let quorum = if id == 1 { format!(",CONTROLLER://{ip}:9093") } else { String::new() };
         format!("{listener}://{ip}:9092{quorum}")
     }
 
-    async fn boot(&mut self, id: i32, more: &Pairs<'_>) -> Result<(), StartError> {
-        let own = [
-            ("node.id", &*id.to_string()),
-            ("process.roles", if id == 1 { "broker,controller" } else { "broker" }),
-            ("listeners", &self.listeners(id, "PLAINTEXT")),
-            ("controller.listener.names", "CONTROLLER"),
-            ("controller.quorum.voters", &format!("1@{}:9093", self.envs[&1].ip())),
-            ("log.dirs", "/data"),
-        ];
-        let all = own.iter().chain(self.settings).chain(more);
-        let layers = Layers::new(all.map(|(key, value)| Setting::flag(*key, *value)));
-        let starting = ottla_on_sim::start(self.envs[&id].clone(), layers);
+    /// Starts a node that is down, with further settings for this run.
+    pub(crate) async fn restart(&mut self, id: i32, more: &Pairs<'_>) -> Result<(), StartError> {
+        let starting =
+            self.machines.launch(self.sim, index(id), &[self.settings, more].concat()).start();
         let broker =
             self.probe.timeout(PATIENCE, starting).await.expect("a node starts in time")?;
         self.brokers.insert(id, broker);
         Ok(())
-    }
-
-    /// Starts a node that is down, with further settings for this run.
-    pub(crate) async fn restart(&mut self, id: i32, more: &Pairs<'_>) -> Result<(), StartError> {
-        self.envs.insert(id, self.sim.restart(&name(id)));
-        self.boot(id, more).await
     }
 
     pub(crate) async fn stop(&mut self, id: i32) {
@@ -101,7 +92,7 @@ impl<'a> Site<'a> {
     }
 
     pub(crate) async fn client(&self, id: i32) -> Client<SimEnv> {
-        Client::open(&self.probe, (self.envs[&id].ip(), 9092).into()).await
+        Client::open(&self.probe, self.machines[index(id)].client_address()).await
     }
 
     pub(crate) async fn create(&self, topic: &str, replicas: &[i32], configs: &Pairs<'_>) {

@@ -17,7 +17,6 @@ use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use ottla_protocol::records::{BatchBuilder, BatchOptions, batches, records};
 use ottla_protocol::{ErrorCode, Str};
 use ottla_tier::TierObject;
-use tokio::sync::oneshot;
 
 use super::store::RuledStore;
 use crate::cluster::{Cluster, metadata};
@@ -106,12 +105,7 @@ impl TierSite<'_> {
 
     pub(super) async fn stop(&mut self, at: usize) {
         let Node { env, broker, .. } = self.nodes[at].take().unwrap();
-        let (sender, ended) = oneshot::channel();
-        env.spawn("stop", async move {
-            ottla_on_sim::shutdown(broker).await;
-            let _ = sender.send(());
-        });
-        ended.await.unwrap();
+        ottla_on_sim::shutdown_on(&env, broker).await;
         self.kill(at);
     }
 

@@ -1,10 +1,11 @@
 //! The nodes of a run: five brokers, and either a controller of its own or the first three brokers as voters.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use ottla_config::{Layers, Setting};
-use ottla_env::Env;
-use ottla_env::sim::{Random, Sim, SimEnv};
+use ottla_config::Layers;
+use ottla_env::sim::{Random, Sim};
+use ottla_on_sim::{NodeLaunch, NodeSettings, ProcessRoles, quorum_voters};
 
 use crate::node::{Flush, PORT};
 
@@ -59,54 +60,39 @@ impl<'a> BalanceMachines<'a> {
         let (sim, name) = (self.sim, name(id));
         let env = sim.node(&name);
         let env = if sim.is_up(&name) { env } else { sim.restart(&name) };
-        env.spawn("node", serve(env.clone(), self.layers(id)));
+        NodeLaunch::new(env, self.layers(id)).spawn_until_failure();
     }
 
     fn layers(&self, id: i32) -> Layers {
         let voters = if self.has_own_controller { CONTROLLER..=CONTROLLER } else { 1..=3 };
         let ip = |id| self.sim.node(&name(id)).ip();
-        let (roles, listeners) = match (id != CONTROLLER, voters.contains(&id)) {
-            (true, true) => {
-                ("broker,controller", "PLAINTEXT://0.0.0.0:9092,CONTROLLER://0.0.0.0:9093")
-            }
-            (true, false) => ("broker", "PLAINTEXT://0.0.0.0:9092"),
-            (false, _) => ("controller", "CONTROLLER://0.0.0.0:9093"),
+        let roles = match id {
+            CONTROLLER => ProcessRoles::Controller,
+            _ if voters.contains(&id) => ProcessRoles::Combined,
+            _ => ProcessRoles::Broker,
         };
-        let voters: Vec<String> = voters.map(|id| format!("{id}@{}:9093", ip(id))).collect();
+        let voters = quorum_voters(voters.map(|id| (id, ip(id))));
         let dirs = if self.has_two_dirs && id != CONTROLLER { "/data,/more" } else { "/data" };
-        let mut settings = vec![
-            ("node.id", id.to_string()),
-            ("process.roles", roles.to_owned()),
-            ("listeners", listeners.to_owned()),
-            ("controller.listener.names", "CONTROLLER".to_owned()),
-            ("controller.quorum.voters", voters.join(",")),
-            ("log.dirs", dirs.to_owned()),
-            ("min.insync.replicas", "2".to_owned()),
-            ("ottla.flush", self.flush.name().to_owned()),
-            ("log.retention.check.interval.ms", "1000".to_owned()),
-            ("log.segment.delete.delay.ms", "0".to_owned()),
-            ("ottla.balance", "on".to_owned()),
-            ("ottla.balance.interval.ms", INTERVAL.as_millis().to_string()),
-            ("ottla.balance.absent.ms", ABSENT.as_millis().to_string()),
-        ];
+        let mut settings = NodeSettings::member(id, roles, Ipv4Addr::UNSPECIFIED.into(), &voters)
+            .set("log.dirs", dirs)
+            .set("min.insync.replicas", 2)
+            .set("ottla.flush", self.flush.name())
+            .set("log.retention.check.interval.ms", 1000)
+            .set("log.segment.delete.delay.ms", 0)
+            .set("ottla.balance", "on")
+            .set("ottla.balance.interval.ms", INTERVAL.as_millis())
+            .set("ottla.balance.absent.ms", ABSENT.as_millis());
         if id != CONTROLLER {
-            settings.push(("advertised.listeners", format!("PLAINTEXT://{}:{PORT}", ip(id))));
-            settings
-                .extend((id <= self.racks_up_to).then(|| ("broker.rack", format!("r{}", id % 2))));
+            settings =
+                settings.set("advertised.listeners", format!("PLAINTEXT://{}:{PORT}", ip(id)));
+            if id <= self.racks_up_to {
+                settings = settings.set("broker.rack", format!("r{}", id % 2));
+            }
         }
-        Layers::new(settings.into_iter().map(|(key, value)| Setting::flag(key, value)))
+        settings.layers()
     }
 }
 
 pub(super) fn name(id: i32) -> String {
     format!("n{id}")
-}
-
-/// Runs a node until its machine goes down.
-async fn serve(env: SimEnv, layers: Layers) {
-    let reason = match ottla_on_sim::start(env.clone(), layers).await {
-        Ok(broker) => broker.failed().await,
-        Err(error) => error.to_string(),
-    };
-    env.fail_node(&reason);
 }

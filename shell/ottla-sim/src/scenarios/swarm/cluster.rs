@@ -2,17 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use ottla_config::{Layers, Setting};
 use ottla_env::sim::{LossPlan, Sim, SimDisk, SimEnv, SimStore};
 use ottla_env::store::Store;
 use ottla_env::{Env, MonoTime};
+use ottla_on_sim::{
+    ClusterMachine, NodeLaunch, NodeProcess, NodeSettings, ProcessRoles, SimCluster, StartResult,
+};
 use tokio::sync::oneshot;
 
 use super::choice::{Choice, CompactionWork, Moves, SwarmFault};
@@ -25,8 +27,6 @@ use crate::node::{Flush, PORT};
 pub(super) const DATA: &str = "/data";
 /// Second log directory, if there is one.
 pub(super) const MORE: &str = "/more";
-/// Port of the controller listeners.
-const CONTROLLER_PORT: u16 = 9093;
 /// Setting that limits the speed of copying between log directories.
 pub(super) const MOVE_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// Limit for an orderly stop, after which the process is killed.
@@ -37,15 +37,12 @@ const STOP_LIMIT: Duration = Duration::from_secs(20);
 enum Process {
     #[default]
     None,
-    Starting(oneshot::Receiver<Result<(), String>>),
+    Starting(StartResult),
     Serving,
     Refused(String),
 }
 
-pub(super) type CloneProcess = (oneshot::Receiver<Result<(), String>>, oneshot::Sender<()>);
-
 struct SwarmNode {
-    name: String,
     process: Process,
     /// The start of its last process.
     started: MonoTime,
@@ -69,6 +66,8 @@ pub(super) struct SwarmCluster<'a> {
     scrub_interval: Option<Duration>,
     /// Number of brokers; they are the first nodes.
     brokers: usize,
+    machines: SimCluster,
+    /// The state of the node on each machine.
     members: Vec<SwarmNode>,
     /// Addresses of the brokers.
     addresses: Vec<SocketAddr>,
@@ -79,21 +78,24 @@ pub(super) struct SwarmCluster<'a> {
 impl<'a> SwarmCluster<'a> {
     /// Creates machines with empty disks and no processes. Separate controllers come last.
     pub(super) fn new(sim: &'a Sim, flush: Flush, choice: &Choice) -> SwarmCluster<'a> {
-        let names = (1..=choice.nodes).map(|number| format!("n{number}"));
-        let names = names.chain((1..=choice.controllers).map(|number| format!("k{number}")));
-        let member = |name| SwarmNode {
-            name,
+        let roles =
+            if choice.controllers == 0 { ProcessRoles::Combined } else { ProcessRoles::Broker };
+        let brokers = (1..=choice.nodes).map(|number| (format!("n{number}"), roles));
+        let controllers =
+            (1..=choice.controllers).map(|number| (format!("k{number}"), ProcessRoles::Controller));
+        let machines = SimCluster::new(sim, brokers.chain(controllers));
+        let member = |_| SwarmNode {
             process: Process::None,
             started: sim.now(),
             edited: BTreeMap::new(),
             stop: None,
         };
-        let members: Vec<SwarmNode> = names.map(member).collect();
-        let ips: Vec<_> = members.iter().map(|member| sim.node(&member.name).ip()).collect();
-        for member in &members {
-            sim.disk(&member.name).set_large_write_bytes(choice.large_write_bytes);
+        let members = machines.iter().map(member).collect();
+        for machine in machines.iter() {
+            sim.disk(machine.name()).set_large_write_bytes(choice.large_write_bytes);
         }
-        let addresses = ips[..choice.nodes].iter().map(|ip| SocketAddr::new(*ip, PORT)).collect();
+        let addresses =
+            machines[..choice.nodes].iter().map(ClusterMachine::client_address).collect();
         let &Choice { nodes: brokers, begins_at, moves, compaction, .. } = choice;
         SwarmCluster {
             sim,
@@ -109,6 +111,7 @@ impl<'a> SwarmCluster<'a> {
                 false => choice.tier.and_then(|tier| tier.scrub_interval),
             },
             brokers,
+            machines,
             members,
             addresses,
             cuts: 0,
@@ -122,7 +125,7 @@ impl<'a> SwarmCluster<'a> {
     }
 
     pub(super) fn name(&self, index: usize) -> &str {
-        &self.members[index].name
+        self.machines[index].name()
     }
 
     pub(super) fn addresses(&self) -> &[SocketAddr] {
@@ -131,8 +134,7 @@ impl<'a> SwarmCluster<'a> {
 
     /// Addresses of all brokers, separated by commas.
     pub(super) fn bootstrap(&self) -> String {
-        let addresses: Vec<String> = self.addresses.iter().map(ToString::to_string).collect();
-        addresses.join(",")
+        self.machines.bootstrap_servers().join(",")
     }
 
     pub(super) fn is_up(&self, index: usize) -> bool {
@@ -165,28 +167,18 @@ impl<'a> SwarmCluster<'a> {
 
     /// Starts a process on a machine that has none. Turns the machine on if necessary.
     pub(super) fn start(&mut self, index: usize) {
-        let name = self.members[index].name.clone();
-        let env =
-            if self.sim.is_up(&name) { self.sim.node(&name) } else { self.sim.restart(&name) };
-        let (report, started) = oneshot::channel();
-        let (stop, stopping) = oneshot::channel();
-        let (ended, end) = oneshot::channel();
-        let layers = self.layers(index, env.ip());
-        env.spawn("node", serve(env.clone(), layers, self.store.clone(), report, stopping, ended));
+        let env = self.machines[index].power_on(self.sim);
+        let NodeProcess { started, stop, stopped } = self.start_on(index, &env);
         self.members[index].process = Process::Starting(started);
         self.members[index].started = self.sim.now();
-        self.members[index].stop = Some((stop, end));
+        self.members[index].stop = Some((stop, stopped));
     }
 
-    /// Starts a process with the settings of a node on another machine. The receiver reports the result of its start.
-    /// The process ends when the sender is dropped.
-    pub(super) fn start_clone(&self, index: usize, env: &SimEnv) -> CloneProcess {
-        let (report, started) = oneshot::channel();
-        let (stop, stopping) = oneshot::channel();
-        let layers = self.layers(index, env.ip());
-        let (store, ended) = (self.store.clone(), oneshot::channel().0);
-        env.spawn("node", serve(env.clone(), layers, store, report, stopping, ended));
-        (started, stop)
+    /// Starts a process with the settings of a node on the machine `env`, which need not be the node's own.
+    pub(super) fn start_on(&self, index: usize, env: &SimEnv) -> NodeProcess {
+        let layers = self.settings(index, env.ip()).layers();
+        let store = self.store.clone().map(|store| Arc::new(store) as Arc<dyn Store>);
+        NodeLaunch::new(env.clone(), layers).spawn_like_binary(store)
     }
 
     /// Changes a setting for the next starts of a node. `None` takes the change back.
@@ -200,9 +192,8 @@ impl<'a> SwarmCluster<'a> {
 
     /// The value of a setting at the next start of a node.
     pub(super) fn setting(&self, index: usize, key: &str) -> String {
-        let settings = self.settings(index, self.sim.node(self.name(index)).ip());
-        let found = settings.into_iter().find(|(other, _)| *other == key);
-        found.map(|(_, value)| value).unwrap_or_default()
+        let settings = self.settings(index, self.machines[index].ip());
+        settings.first(key).unwrap_or_default().to_owned()
     }
 
     /// Kills the node's process, if there is one, and starts a new one.
@@ -304,18 +295,11 @@ impl<'a> SwarmCluster<'a> {
         }
     }
 
-    fn layers(&self, index: usize, own: IpAddr) -> Layers {
-        let settings = self.settings(index, own).into_iter();
-        Layers::new(settings.map(|(key, value)| Setting::flag(key, value)))
-    }
-
     /// Settings of a node on the machine with the address `own`.
-    fn settings(&self, index: usize, own: IpAddr) -> Vec<(&'static str, String)> {
+    fn settings(&self, index: usize, own: IpAddr) -> NodeSettings {
         let copies = self.brokers.min(3).to_string();
         let copies_of_transactions = copies.clone();
         let mut settings = vec![
-            ("node.id", (index + 1).to_string()),
-            ("log.dirs", self.directories(index).join(",")),
             ("offsets.topic.num.partitions", "2".to_owned()),
             ("offsets.topic.replication.factor", copies.clone()),
             ("default.replication.factor", copies),
@@ -329,29 +313,14 @@ impl<'a> SwarmCluster<'a> {
             ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "1000".to_owned()),
             ("ottla.flush", self.flush.name().to_owned()),
         ];
-        let is_broker = index < self.brokers;
-        let mut listeners = Vec::new();
-        if is_broker {
+        if index < self.brokers {
             settings.push(("advertised.listeners", format!("PLAINTEXT://{own}:{PORT}")));
-            listeners.push(format!("PLAINTEXT://0.0.0.0:{PORT}"));
         }
         if let Some(rate) = self.moves.and_then(|moves| moves.bytes_per_second) {
             settings.push((MOVE_RATE, rate.to_string()));
         }
         if self.members.len() > 1 {
-            let is_controller = self.controllers().contains(&index);
-            if is_controller {
-                listeners.push(format!("CONTROLLER://0.0.0.0:{CONTROLLER_PORT}"));
-            }
-            let roles = match (is_broker, is_controller) {
-                (true, true) => "broker,controller",
-                (true, false) => "broker",
-                _ => "controller",
-            };
             settings.extend([
-                ("process.roles", roles.to_owned()),
-                ("controller.listener.names", "CONTROLLER".to_owned()),
-                ("controller.quorum.voters", self.voters()),
                 ("min.insync.replicas", self.brokers.min(2).to_string()),
                 ("transaction.state.log.min.isr", self.brokers.min(2).to_string()),
             ]);
@@ -361,13 +330,26 @@ impl<'a> SwarmCluster<'a> {
         settings.extend(self.store.iter().map(|store| ("ottla.tier.url", store.url().to_owned())));
         let interval = self.scrub_interval.map(|interval| interval.as_millis().to_string());
         settings.extend(interval.map(|interval| ("ottla.scrub.interval.ms", interval)));
-        settings.push(("listeners", listeners.join(",")));
         settings.extend(self.begins_at.map(|name| ("ottla.metadata.version", name.to_owned())));
         settings.extend(self.operator.iter().flat_map(OperatorWork::settings));
-        let edited = &self.members[index].edited;
-        settings.retain(|(key, _)| !edited.contains_key(key));
-        settings.extend(edited.clone());
-        settings
+        let settings = self.member_settings(index).with(&settings);
+        self.members[index]
+            .edited
+            .iter()
+            .fold(settings, |settings, (key, value)| settings.set(key, value))
+    }
+
+    /// The id, roles, listeners, voters and log directories of a node. A single node runs without any quorum settings.
+    fn member_settings(&self, index: usize) -> NodeSettings {
+        let machine = &self.machines[index];
+        let any = IpAddr::from(Ipv4Addr::UNSPECIFIED);
+        let settings = match self.len() {
+            1 => NodeSettings::default()
+                .set("node.id", machine.id)
+                .set("listeners", format!("PLAINTEXT://{any}:{PORT}")),
+            _ => NodeSettings::member(machine.id, machine.roles, any, &self.machines.voters()),
+        };
+        settings.set("log.dirs", self.directories(index).join(","))
     }
 
     /// Log directories of a node. Separate controllers have only one.
@@ -380,49 +362,6 @@ impl<'a> SwarmCluster<'a> {
     pub(super) fn controllers(&self) -> Range<usize> {
         let apart = self.brokers < self.members.len();
         if apart { self.brokers..self.members.len() } else { 0..self.members.len() }
-    }
-
-    fn voters(&self) -> String {
-        let voter = |index: usize| {
-            let ip = self.sim.node(self.name(index)).ip();
-            format!("{}@{ip}:{CONTROLLER_PORT}", index + 1)
-        };
-        self.controllers().map(voter).collect::<Vec<_>>().join(",")
-    }
-}
-
-/// Runs a node until the machine goes down or a stop is requested.
-async fn serve(
-    env: SimEnv,
-    layers: Layers,
-    store: Option<SimStore>,
-    started: oneshot::Sender<Result<(), String>>,
-    stopping: oneshot::Receiver<()>,
-    ended: oneshot::Sender<()>,
-) {
-    match ottla_on_sim::start(env.clone(), layers).await {
-        Ok(mut broker) => {
-            if let Some(store) = store {
-                ottla_on_sim::attach_tier(&mut broker, Arc::new(store));
-            }
-            let _ = started.send(Ok(()));
-            let asked = tokio::select! {
-                biased;
-                asked = stopping => asked.is_ok(),
-                reason = broker.failed() => {
-                    env.fail_node(&reason);
-                    false
-                }
-            };
-            // A failed node is shut down too, as in the binary.
-            ottla_on_sim::shutdown(broker).await;
-            if asked {
-                let _ = ended.send(());
-            }
-        }
-        Err(error) => {
-            let _ = started.send(Err(error.to_string()));
-        }
     }
 }
 

@@ -134,11 +134,11 @@ impl SwarmRun<'_> {
         self.pause(2_000, 2_500).await;
         let name = format!("copy{}", self.probes);
         let env = self.sim.node_on(&name, disks::back_up(&self.cluster, node));
-        let (mut started, _running) = self.cluster.start_clone(node, &env);
+        let mut clone = self.cluster.start_on(node, &env);
         // Longer than a session, so that the copy has the chance to outlast the original's.
         self.pause(5_000, 7_000).await;
         self.write_everywhere().await?;
-        if started.try_recv() == Ok(Ok(())) {
+        if clone.started.try_recv() == Ok(Ok(())) {
             self.wrong(&format!("a copy of n{} serves beside the original", node + 1));
         }
         self.sim.kill(&name);
