@@ -1,5 +1,5 @@
-//! Checkers, one file per promise. A checker compares the final state with the clients' history, and knows nothing
-//! about the run itself.
+//! The checkers, one file per invariant. A checker compares the final state with the clients' history, and knows nothing about
+//! the run itself.
 
 mod acknowledged;
 mod committed;
@@ -18,7 +18,7 @@ use crate::history::{ClientHistory, FinalState};
 
 type HistoryCheck = fn(&ClientHistory, &FinalState) -> Vec<String>;
 
-/// Every promise and its checker.
+/// Every invariant and its checker.
 const PROMISES: &[(&str, HistoryCheck)] = &[
     ("acknowledged", acknowledged::check),
     ("observed", observed::check),
@@ -29,7 +29,7 @@ const PROMISES: &[(&str, HistoryCheck)] = &[
     ("surprises", surprises::check),
 ];
 
-/// Runs all checkers. The result is empty if every promise was kept.
+/// Runs all checkers. The result is empty if every invariant held.
 pub fn check(history: &ClientHistory, ending: &FinalState) -> Vec<Violation> {
     let violations = |(promise, check): &(&'static str, HistoryCheck)| {
         let promise = *promise;

@@ -89,7 +89,7 @@ pub struct FinalState {
     pub partitions: BTreeMap<PartitionIndex, PartitionEnd>,
 }
 
-/// The history during a run. Locked only for moments.
+/// The history that clients share during a run. The lock is held only briefly.
 pub type SharedHistory = Arc<Mutex<ClientHistory>>;
 
 impl ClientHistory {

@@ -1,5 +1,7 @@
-//! The log of simulated brokers. The sink formats every line, and prints it with `--log LEVEL`, with the machine and
-//! the virtual time. A disabled sink drops all lines. No run may depend on which of them is used.
+//! The `tracing` subscriber ("sink") for the log lines of simulated brokers.
+//!
+//! It formats every line. With `--log LEVEL` it also prints the line, with the machine and the virtual time. A disabled sink
+//! drops all lines. A seed must give the same run in all of these modes.
 
 use std::cell::{Cell, RefCell};
 use std::fmt::{Debug, Write};
@@ -15,7 +17,7 @@ use tracing::{Event, Level, Metadata, Subscriber};
 /// Lines below this level are not formatted unless they are printed.
 const LEAST: Level = Level::INFO;
 
-/// Name of the line of a follower that begins its log anew.
+/// Name of the log event of a follower that truncates its log fully and starts again.
 const RESTART: &str = "log_restart";
 
 static INSTALLED: Once = Once::new();
@@ -42,15 +44,15 @@ pub fn with_disabled_sink<T>(run: impl FnOnce() -> T) -> T {
     outcome
 }
 
-/// The replicas that have begun their logs anew on this thread since the last call. No request shows that, so the judge learns it
-/// here, also with a disabled sink.
+/// The replicas that have fully truncated their logs on this thread since the last call. No response shows such a truncation,
+/// so the history checker learns of it here, even with a disabled sink.
 pub(crate) fn take_restarts() -> Vec<(MonoTime, RestartLine)> {
     RESTARTS.take()
 }
 
 #[derive(Default)]
 pub(crate) struct RestartLine {
-    /// As in `topic-0`.
+    /// The partition's name, such as `topic-0`.
     pub(crate) partition: String,
     pub(crate) at: i64,
     is_copy: bool,
@@ -108,7 +110,7 @@ impl Subscriber for Sink {
         if event.metadata().name() == RESTART {
             let mut restart = RestartLine::default();
             event.record(&mut restart);
-            // The copy of a move gets the producers of its original.
+            // Ignore future replicas (KIP-113), because they get the producer state of the current replica.
             if !restart.is_copy {
                 RESTARTS.with_borrow_mut(|all| all.push((here().1, restart)));
             }

@@ -36,7 +36,7 @@ const USAGE: &str =
   --log LEVEL print the brokers' log from this level up (info, debug), with machine and time
   -v          print each seed's figures";
 
-/// Most violations to print for a failed seed.
+/// Maximum number of violations to print for a failed seed.
 const SHOWN: usize = 20;
 
 fn main() -> ExitCode {
@@ -85,7 +85,7 @@ fn plants(_args: &[String]) -> ExitCode {
 /// `plants [--seeds N] [--short] [--only NAME]`
 #[cfg(feature = "planted")]
 fn plants(args: &[String]) -> ExitCode {
-    let mut hunt = ottla_sim::plants::Hunt { seeds: 1000, short: false, only: None };
+    let mut hunt = ottla_sim::plants::PlantSearch { seeds: 1000, short: false, only: None };
     let mut args = args.iter();
     while let Some(flag) = args.next() {
         let value = if flag == "--short" { None } else { args.next() };

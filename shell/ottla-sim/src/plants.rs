@@ -1,5 +1,5 @@
-//! Searches for the first seed that detects each planted bug. A bug that no seed detects shows that a scenario or a
-//! checker is weak.
+//! Searches for the first seed that detects each planted bug: a known bug that a switch turns on in the real code
+//! (`ottla-plant`). A bug that no seed detects shows that a scenario or a checker is weak.
 
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)] // Measures the real time of the search.
 
@@ -11,13 +11,13 @@ use ottla_env::os::on_all_processors;
 use ottla_plant::{Plant, activate};
 
 use crate::node::Flush;
-use crate::passing;
 use crate::scenarios::swarm::Focus;
 use crate::scenarios::{controller, group_life, log_life, partition, power_cut, quorum, swarm};
+use crate::temporary_faults;
 
 /// The first seed that detects each bug, as written by `ottla-sim plants`.
 const KNOWN: &str = include_str!("../seeds/plants.tsv");
-/// Seeds to try after the known one in the short form, because a change of the workload changes what a seed does.
+/// With `--short`, the number of seeds to try after the known one. A change of the workload changes what a seed does.
 const WINDOW: u64 = 40;
 
 /// The scenario that can detect a planted bug.
@@ -69,13 +69,13 @@ impl PlantScenario {
         }
     }
 
-    /// Returns the first broken promise of a run.
+    /// Returns the first violated invariant of a run.
     fn run(self, seed: u64) -> Option<(String, String)> {
         let run_scenario = || self.run_scenario(seed);
         if self == PlantScenario::LivingOn {
             run_scenario()
         } else {
-            passing::without(run_scenario)
+            temporary_faults::without(run_scenario)
         }
     }
 
@@ -227,8 +227,8 @@ impl PlantScenario {
 
 /// Options of the search.
 #[derive(Debug, Clone)]
-pub struct Hunt {
-    /// Most seeds to try for each bug.
+pub struct PlantSearch {
+    /// Maximum number of seeds to try for each bug.
     pub seeds: u64,
     /// Begin at the known seeds, and try only a few more.
     pub short: bool,
@@ -273,7 +273,7 @@ impl std::fmt::Display for SearchedPlant {
 
 /// Searches for every planted bug that has no test, and prints a table. Returns whether all were detected, and whether
 /// the same seeds without a bug are free of violations.
-pub fn hunt(hunt: &Hunt) -> bool {
+pub fn hunt(hunt: &PlantSearch) -> bool {
     std::panic::set_hook(Box::new(|_| {}));
     println!(
         "{:<28} {:<10} {:>5} {:>6} {:>7}  {:<13} lesson",
@@ -281,17 +281,19 @@ pub fn hunt(hunt: &Hunt) -> bool {
     );
     let is_wanted = |plant: &Plant| match &hunt.only {
         Some(only) => only == plant.name(),
-        None => match lane(*plant) {
+        None => match known_entry(*plant) {
             "long" => !hunt.short,
-            lane => !lane.starts_with("test "),
+            known_entry => !known_entry.starts_with("test "),
         },
     };
     let plants: Vec<Plant> = Plant::ALL.iter().copied().filter(is_wanted).collect();
-    // A planted bug belongs to its thread.
+    // A planted bug is switched on per thread, so the searches can run in parallel.
     let searched = on_all_processors(&plants, |plant| {
         let searched = search(hunt, *plant);
         println!("{searched}");
-        if let Some(finding) = searched.finding.as_ref().filter(|_| hunt.only.is_some()) {
+        if hunt.only.is_some()
+            && let Some(finding) = &searched.finding
+        {
             println!("  {}", finding.text);
         }
         let _ = std::io::stdout().flush();
@@ -313,22 +315,22 @@ pub fn hunt(hunt: &Hunt) -> bool {
     all_found && wrong.is_empty()
 }
 
-/// The row of a bug: its seed, `long` if it is too rare or too slow for the short form, or `test PACKAGE NAME` if it is
-/// too rare for any search.
-fn lane(plant: Plant) -> &'static str {
+/// A bug's entry in `seeds/plants.tsv`: the seed that detects it, `long` if the search is too slow for `--short`, or `test
+/// PACKAGE NAME` if it is too rare for any search and has a test instead.
+fn known_entry(plant: Plant) -> &'static str {
     let mut rows = KNOWN.lines().filter_map(|line| line.split_once('\t'));
-    rows.find(|(name, _)| *name == plant.name()).map_or("", |(_, lane)| lane.trim())
+    rows.find(|(name, _)| *name == plant.name()).map_or("", |(_, known_entry)| known_entry.trim())
 }
 
-fn range(hunt: &Hunt, plant: Plant) -> (u64, u64) {
-    let seed = lane(plant).parse::<u64>().ok();
+fn range(hunt: &PlantSearch, plant: Plant) -> (u64, u64) {
+    let seed = known_entry(plant).parse::<u64>().ok();
     match (hunt.short, seed) {
         (true, Some(seed)) => (seed, WINDOW),
         _ => (0, hunt.seeds),
     }
 }
 
-fn search(hunt: &Hunt, plant: Plant) -> SearchedPlant {
+fn search(hunt: &PlantSearch, plant: Plant) -> SearchedPlant {
     let scenario = PlantScenario::of(plant);
     let (start, seeds) = range(hunt, plant);
     let begun = Instant::now();
@@ -340,7 +342,7 @@ fn search(hunt: &Hunt, plant: Plant) -> SearchedPlant {
     SearchedPlant { plant, scenario, tried, took: begun.elapsed(), finding }
 }
 
-/// Returns the first broken promise of a seed.
+/// Returns the first violated invariant of a seed.
 fn judge(plant: Option<Plant>, scenario: PlantScenario, seed: u64) -> Option<(String, String)> {
     activate(plant);
     let outcome = catch_unwind(AssertUnwindSafe(|| scenario.run(seed)));

@@ -11,7 +11,7 @@ use crate::scenarios::{
     quorum, swarm,
 };
 
-/// The part of the system that is simulated.
+/// The scenario, or part of the system, that is simulated. This is the value of `--height`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Height {
     /// The whole broker, with clients on the network.
@@ -30,17 +30,17 @@ pub enum Height {
     Controller,
     /// A cluster with this many nodes, and all kinds of faults.
     Swarm(u8),
-    /// The same with transactional clients.
+    /// Like `Swarm`, with transactional clients.
     Transactions(u8),
-    /// The same with consumer groups of KIP-848.
+    /// Like `Swarm`, with consumer groups of KIP-848.
     Consumers(u8),
-    /// The same with compaction and transactions.
+    /// Like `Swarm`, with compaction and transactions.
     Compaction(u8),
-    /// The same with the workers of a share group.
+    /// Like `Swarm`, with the workers of a share group.
     Queues(u8),
     /// A cluster whose operator replaces, restores and mixes up disks, and moves replicas.
     Operator(u8),
-    /// A swarm or an operator, with tiered topics and an object store that fails.
+    /// Like `Swarm` or `Operator`, with tiered topics and an object store that fails.
     Tier(u8),
     /// A cluster with the balancer on, in which a broker joins, one dies and a disk fills.
     Balance,
@@ -130,7 +130,7 @@ pub fn run(plan: &RunPlan) -> SeedSummary {
     summary
 }
 
-/// Runs one seed. A panic counts as a broken promise.
+/// Runs one seed. A panic counts as a violated invariant.
 fn run_one(seed: u64, plan: &RunPlan) -> ScenarioReport {
     let swarm =
         |nodes: u8, focus| from_swarm(swarm::run_with(seed, usize::from(nodes), plan.flush, focus));
@@ -249,7 +249,7 @@ pub fn replay(seed: u64, plan: &RunPlan) -> String {
     format!("cargo run -p ottla-sim -- run --height {height} --flush {flush} --seed {seed}")
 }
 
-/// Figures of one seed for programs, separated by tabs, with the first broken promise at the end.
+/// Figures of one seed for programs, separated by tabs, with the first violated invariant at the end.
 fn row(seed: u64, report: &ScenarioReport) -> String {
     let numbers = [
         seed,

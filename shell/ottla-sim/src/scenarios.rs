@@ -19,7 +19,7 @@ use crate::history::{ClientHistory, FinalState};
 /// Result of a run.
 #[derive(Debug, Clone, Default)]
 pub struct ScenarioReport {
-    /// Broken promises; empty if all were kept.
+    /// Violated invariants; empty if all held.
     pub violations: Vec<Violation>,
     /// Numbers of records that were acknowledged, read by consumers, and read back at the end.
     pub acknowledged: usize,

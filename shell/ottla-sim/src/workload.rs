@@ -33,7 +33,7 @@ pub struct WorkloadSetup {
     pub address: SocketAddr,
     pub partitions: i32,
     pub history: SharedHistory,
-    /// Clients must begin nothing new.
+    /// Set at the end of the run: clients must begin no new work.
     pub stopping: AtomicBool,
     /// Whether it is a violation if the broker forgets a producer. False with `ottla.flush=none`.
     pub must_keep_producers: bool,

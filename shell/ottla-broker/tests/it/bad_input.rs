@@ -1,4 +1,4 @@
-//! Invalid requests. The node closes the connection or returns Kafka's error, and continues to serve other clients.
+//! Tests of invalid requests. The node closes the connection or returns Kafka's error, and continues to serve other clients.
 
 use bytes::Bytes;
 use ottla_env::Env;
@@ -68,11 +68,11 @@ async fn random_bytes<E: Env>(place: Place<E>) {
     for round in 0..40_usize {
         let mut bytes = vec![0; 20 + round * 7];
         place.env.fill_random(&mut bytes);
-        // One of 65,536 random frames is an ApiVersions request. The node answers it in any version (KIP-511).
+        // One in 65,536 random frames is an ApiVersions request, which the node answers in any version (KIP-511).
         if bytes[..2] == ApiKey::ApiVersions.code().to_be_bytes() {
             bytes[0] = !bytes[0];
         }
-        // With a valid length field, so that the node decodes header and body.
+        // Send the bytes again with a valid length field, so that the node decodes the header and the body.
         assert_closes(&node, &framed(&bytes)).await;
         let key = i16::from_be_bytes([0, bytes[0] % 96]);
         let mut known = header(key, i16::from(bytes[1] % 12));
@@ -139,7 +139,7 @@ fn unknown_requests_close_the_connection() {
     everywhere!(unknown_requests);
 }
 
-/// Receives an answer and decodes its body in `version`.
+/// Receives a response and decodes its body in `version`.
 async fn body<E: Env>(client: &mut Client<E>, version: i16) -> ApiVersionsResponse {
     let frame: Bytes = client.frame().await.unwrap();
     let mut decoder = Decoder::new(frame.slice(4..));

@@ -1,5 +1,5 @@
-//! Deletes committed offsets of large groups: by request, by expiration, and with their topic. The tombstones do not
-//! fit into one batch.
+//! Tests that the committed offsets of large groups are deleted: by request, by expiration, and with their topic. The groups
+//! are so large that the tombstones do not fit into one batch.
 
 use std::time::Duration;
 

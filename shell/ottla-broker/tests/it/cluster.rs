@@ -1,4 +1,4 @@
-//! Clusters of several nodes in simulation: the real broker, real network frames and simulated time.
+//! The fixture for tests of clusters with several nodes: the real broker, real network frames and simulated time.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -74,12 +74,12 @@ mod voters;
 const FORMING_MAX: Duration = Duration::from_secs(60);
 const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
-/// Machines, and the settings that make their nodes a cluster.
+/// A simulated cluster, and one more machine for the test's clients.
 pub(crate) struct Cluster {
     pub(crate) sim: Sim,
     machines: SimCluster,
     pub(crate) client: SimEnv,
-    /// The first node founds the quorum and the others join it. The configuration lists no voters.
+    /// If set, the first node bootstraps the quorum alone and the others join it (KIP-853). The configuration lists no voters.
     is_founded: bool,
 }
 
@@ -169,7 +169,7 @@ impl Cluster {
         self.sim.kill(self.machines[at].name());
     }
 
-    /// Stops the process, as SIGSTOP does, or lets it go on.
+    /// Pauses the process, as SIGSTOP does, or resumes it.
     pub(crate) fn set_paused(&self, at: usize, is_paused: bool) {
         match is_paused {
             true => self.sim.pause(self.machines[at].name()),
@@ -177,7 +177,7 @@ impl Cluster {
         }
     }
 
-    /// Lets a machine run a new process after a kill or a power cut.
+    /// Turns a machine on again after a kill or a power cut, so that it can run a new process.
     pub(crate) fn revive(&self, at: usize) {
         self.machines[at].power_on(&self.sim);
     }

@@ -1,5 +1,5 @@
-//! Goal: the node compacts the logs that need it by itself, also those of groups, and both clients and the next start find
-//! what is left.
+//! Tests that a node compacts logs by itself, including `__consumer_offsets`, and that clients and the next start find the
+//! remaining records.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! DeleteRecords for partitions with several replicas, and while the leader changes.
+//! Tests DeleteRecords for partitions with several replicas, and while the leader changes.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::replication::{Cluster, NODES, TOPIC, name, values};
 use crate::world::{batch, produce_request};
 
 const ROUNDS: i64 = 150;
-/// Before this round the election is delayed, from this round on the deletion.
+/// In rounds before this one the test delays the election. From this round on it delays the deletion.
 const TURN: i64 = 30;
 
 /// Goal: after a successful DeleteRecords, no later leader returns the deleted records. Method: delete records while

@@ -1,5 +1,4 @@
-//! Nodes with several data directories: one of them fails (KIP-112, KIP-858), or replicas move between them
-//! (KIP-113).
+//! Tests nodes with several data directories: one of them fails (KIP-112, KIP-858), or replicas move between them (KIP-113).
 
 use std::cell::Cell;
 use std::path::Path;
@@ -117,7 +116,7 @@ async fn alter(cluster: &Cluster<'_>, at: usize, path: &str, topic: &str) -> Err
     ErrorCode::from_code_or_unknown(response.results[0].partitions[0].error_code)
 }
 
-/// Returns the directory of a node's replica, and the lag of its copy in another one.
+/// Returns the directory of a node's replica, and the lag of its future replica in another directory.
 async fn place(cluster: &Cluster<'_>, at: usize) -> (String, Option<i64>) {
     let (mut current, mut copy) = (None, None);
     for result in directories(cluster, at).await.results {
@@ -150,9 +149,8 @@ async fn until_moved(sim: &Sim, cluster: &Cluster<'_>, at: usize, path: &str) {
     }
 }
 
-/// Goal: replicas of the leader and of followers move to another directory and back during writes. No acknowledged
-/// record is lost or duplicated, all replicas stay in sync, the throttle works, and DescribeLogDirs shows the lagging
-/// copy.
+/// Goal: replicas of the leader and of followers move to another directory and back during writes. No acknowledged record is
+/// lost or duplicated, all replicas stay in sync, the throttle works, and DescribeLogDirs shows the lagging future replica.
 #[test]
 fn replicas_move_between_directories_during_writes() {
     for seed in [41, 42, 43] {
@@ -253,7 +251,8 @@ fn a_copy_that_lacks_the_first_records_begins_again() {
     move_with_changed_copy(|copy| assert_eq!(copy.delete_records_before(1).unwrap().log_start, 1));
 }
 
-/// A crash can take a record from the original alone, whose offset another record gets in the same leader epoch.
+/// A crash can remove a record from the current replica but not from its future replica. Another record then gets that offset
+/// in the same leader epoch.
 #[test]
 fn a_move_brings_no_record_back_that_its_original_has_lost() {
     move_with_changed_copy(|copy| {
@@ -268,7 +267,8 @@ fn a_move_brings_no_record_back_that_its_original_has_lost() {
     });
 }
 
-/// Goal: a move ends with the records of the original. Method: change the copy while its node is down.
+/// Goal: after a move, the replica has exactly the records that it had before. Method: change the future replica while its node
+/// is down.
 fn move_with_changed_copy(change: impl FnOnce(&Arc<PartitionLog<SimEnv>>)) {
     let sim = Sim::new(53);
     sim.block_on(async {
@@ -304,8 +304,8 @@ fn move_with_changed_copy(change: impl FnOnce(&Arc<PartitionLog<SimEnv>>)) {
     });
 }
 
-/// Goal: a key that is deleted during a move stays deleted, also if the move takes longer than `delete.retention.ms`.
-/// Method: the copy gets the value, and is throttled while the cleaner has time to remove the tombstone.
+/// Goal: a key that is deleted during a move stays deleted, also if the move takes longer than `delete.retention.ms`. Method:
+/// the future replica gets the value, and is throttled while the cleaner has time to remove the tombstone.
 #[test]
 fn a_slow_move_revives_no_deleted_key() {
     for cuts_power in [false, true] {
@@ -365,8 +365,8 @@ fn a_slow_move_revives_no_deleted_key() {
     }
 }
 
-/// Goal: a move ends although the original has begun again without any epoch. Method: the leader deletes all records
-/// while the moving follower is down.
+/// Goal: a move completes although the current replica was truncated fully, and so has no leader epoch left. Method: the leader
+/// deletes all records while the moving follower is down.
 #[test]
 fn a_move_ends_after_its_original_has_begun_again() {
     let sim = Sim::new(58);
@@ -398,8 +398,8 @@ fn a_move_ends_after_its_original_has_begun_again() {
     });
 }
 
-/// Goal: a copy replaces its replica only after the controller knows about it (KIP-858). If its disk failed earlier,
-/// the controller would not notice that the replica is offline. Method: move a replica while its node is cut off from
+/// Goal: a future replica replaces the current one only after the controller knows about it (KIP-858). If its disk failed
+/// earlier, the controller would not notice that the replica is offline. Method: move a replica while its node is cut off from
 /// the others.
 #[test]
 fn a_move_waits_until_the_controller_knows_the_new_directory() {
@@ -444,7 +444,7 @@ fn a_replica_can_move_back_at_once() {
             let moving = cluster.leader().await;
             let (from, _) = place(&cluster, moving).await;
             let to = other(&from);
-            // The old files are deleted when the move is durable.
+            // The old files are deleted only when the move is durable, so a slow disk keeps them for a while.
             sim.disk(&name(moving))
                 .set_latency(Duration::from_millis(20), Duration::from_millis(60));
             assert_eq!(alter(&cluster, moving, to, TOPIC).await, ErrorCode::None);

@@ -1,4 +1,4 @@
-//! Mistakes and repairs of an operator between two starts of a broker: other disks, backups, and old metadata.
+//! Tests an operator's mistakes and repairs between two starts of a broker: other disks, backups, and old metadata.
 
 use std::path::Path;
 use std::time::Duration;
@@ -35,8 +35,8 @@ async fn delete_topic(site: &Site<'_>) {
     assert_eq!(site.client(1).await.call(5, &request).await.responses[0].error_code, 0);
 }
 
-/// Goal: a broker takes no role from a snapshot, which may be older than its logs. Method: the last snapshot has an
-/// earlier topic of the same name, and the broker must fetch it.
+/// Goal: a broker does not act on a metadata snapshot, which may be older than its logs. Method: the last snapshot has an
+/// earlier topic of the same name, and the broker must fetch that snapshot.
 #[test]
 fn an_old_snapshot_removes_no_log() {
     let sim = Sim::new(1);
@@ -77,10 +77,10 @@ fn an_empty_log_gets_no_epoch_from_an_old_snapshot() {
     });
 }
 
-/// Goal: the log of a topic that was deleted while its broker was away goes by the committed record, or by a snapshot
-/// that provably continues the broker's own metadata.
+/// Goal: a broker deletes the log of a topic that was deleted while it was down. It learns of the deletion from the committed
+/// record, or from a snapshot that provably continues the broker's own metadata.
 #[test]
-fn the_log_of_a_deleted_topic_goes_also_after_snapshots() {
+fn the_log_of_a_deleted_topic_is_removed_also_after_snapshots() {
     for snapshots in [0, 3] {
         let sim = Sim::new(3);
         sim.block_on(async {
@@ -100,8 +100,8 @@ fn the_log_of_a_deleted_topic_goes_also_after_snapshots() {
     }
 }
 
-/// Goal: the only replica of a partition gets no empty log while its disk is not mounted, unless the operator gives the
-/// disk up.
+/// Goal: a broker does not create an empty log for the only replica of a partition while its disk is not mounted, unless the
+/// operator declares the disk lost.
 #[test]
 fn a_broker_without_its_disk_makes_no_empty_log() {
     let sim = Sim::new(4);
@@ -126,8 +126,8 @@ fn a_broker_without_its_disk_makes_no_empty_log() {
     });
 }
 
-/// Goal: a broker from a backup does not lead while intact replicas are down, whether the backup was taken while it ran
-/// or not. It was the last to stop.
+/// Goal: a broker that was restored from a backup does not lead while intact replicas are down, even if it was the last to
+/// stop. The backup may have been taken while the broker ran or not.
 #[test]
 fn a_restored_broker_does_not_lead() {
     for is_hot in [false, true] {
@@ -158,7 +158,7 @@ fn a_restored_broker_does_not_lead() {
     }
 }
 
-/// Goal: a crash costs a broker with a durable log no trust: it leads again while the other replica is down.
+/// Goal: a broker with a durable log stays eligible after a crash: it leads again while the other replica is down.
 #[test]
 fn a_broker_leads_again_after_a_crash() {
     let sim = Sim::new(6);
@@ -173,7 +173,7 @@ fn a_broker_leads_again_after_a_crash() {
     });
 }
 
-/// Goal: a dynamic setting that is invalid on a node does not take the cluster's retention out of force.
+/// Goal: if one dynamic setting is invalid on a node, the node still applies the others, such as the cluster's retention.
 #[test]
 fn one_bad_setting_leaves_the_others_in_force() {
     let sim = Sim::new(7);
@@ -238,7 +238,8 @@ fn a_follower_that_missed_a_tombstone_revives_no_key() {
         site.until(|partition| partition.isr_nodes.len() == 2).await;
         site.stop(2).await;
         assert!(!has_alice(site.batches().await));
-        // The leader might have been lost before the follower had fetched the log again.
+        // The follower reports the truncated records, because the leader could have been lost before the follower had fetched
+        // them again.
         assert_eq!(site.findings(3).await, ["t-0 (truncated)"]);
     });
 }

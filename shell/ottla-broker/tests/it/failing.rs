@@ -1,5 +1,5 @@
-//! Nodes that cannot continue: they report why, acknowledge nothing more, and other nodes take over. A cancelled
-//! start leaves nothing running.
+//! Tests nodes that cannot continue: they report why, acknowledge nothing more, and other nodes take over. A cancelled start
+//! leaves nothing running.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Fetch: returned records, waiting for new records, fetch sessions, and ListOffsets.
+//! Tests Fetch and ListOffsets: returned records, waiting for new records, and fetch sessions.
 
 use std::time::Duration;
 
@@ -226,7 +226,7 @@ async fn session<E: Env>(place: Place<E>) {
     let id = first.session_id;
     assert_ne!(id, 0);
     assert_eq!(values(one(&first).records.as_ref().unwrap()), ["a"]);
-    // The client continues at offset 1. There are no new records, so the answer has no partitions.
+    // The client continues at offset 1. There are no new records, so the response has no partitions.
     let next = FetchRequest { session_id: id, session_epoch: 1, ..request("t", 1) };
     let second = client.call(12, &next).await;
     assert_eq!((second.error_code, second.session_id, second.responses.len()), (0, id, 0));
@@ -301,7 +301,7 @@ fn offsets_are_found_by_position_and_timestamp() {
     everywhere!(offsets);
 }
 
-/// Goal: if there are more records than the answer can hold, it is sent at once, even if it has less than `min.bytes`.
+/// Goal: if there are more records than the response can hold, it is sent at once, even if it has less than `min.bytes`.
 /// Otherwise the fetch would wait longer than the test.
 async fn backlog<E: Env>(place: Place<E>) {
     let node = place.start(&[]).await;
@@ -374,8 +374,9 @@ fn a_consumer_does_not_wait_for_a_partition_that_it_left_out() {
     everywhere!(left_out);
 }
 
-/// The first answer fills the connection's queue while the other requests have arrived. No further byte wakes it.
-async fn pipelined_behind_a_large_answer<E: Env>(place: Place<E>) {
+/// The first response fills the connection's send queue after all other requests have arrived. The connection must resume
+/// reading by itself, because no further bytes wake it.
+async fn pipelined_after_a_large_response<E: Env>(place: Place<E>) {
     let node = place.start(&[]).await;
     node.create_topic("t", &[]).await;
     let mut client = node.connect().await;
@@ -395,8 +396,8 @@ async fn pipelined_behind_a_large_answer<E: Env>(place: Place<E>) {
 }
 
 #[test]
-fn requests_behind_a_large_answer_are_served() {
-    everywhere!(pipelined_behind_a_large_answer);
+fn requests_after_a_large_response_are_served() {
+    everywhere!(pipelined_after_a_large_response);
 }
 
 /// Goal: the node keeps no session that mostly has partitions that do not exist, whether it is new or has grown.

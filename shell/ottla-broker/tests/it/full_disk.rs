@@ -1,4 +1,4 @@
-//! Full disks: when there is room again, the nodes recover without a restart.
+//! Tests full disks: when there is room again, the nodes recover without a restart.
 
 use std::time::Duration;
 
@@ -113,7 +113,7 @@ fn a_node_with_a_full_disk_stops() {
         };
         let disk = place.env.disk();
         disk.set_capacity(disk.used_bytes());
-        // Each answer waits for the disk, so each request needs a connection of its own.
+        // Each response waits for the disk, so each request needs a connection of its own.
         let mut clients = Vec::new();
         for _ in 0..200 {
             let mut client = node.connect().await;

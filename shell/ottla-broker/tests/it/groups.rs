@@ -1,4 +1,4 @@
-//! Consumer groups: the first group of a cluster, rebalances, restarts, expired members, and committed offsets.
+//! Tests consumer groups: the first group of a cluster, rebalances, restarts, expired members, and committed offsets.
 
 use std::time::Duration;
 
@@ -393,7 +393,8 @@ fn consumer_beat(member_epoch: i32) -> ConsumerGroupHeartbeatRequest {
     }
 }
 
-/// Goal: a member gets no error while the topics of its regular expression do not fit into a batch.
+/// Goal: a member's heartbeat gets no error even if the record with the resolved topics of its regular expression is too large
+/// to write.
 #[test]
 fn a_write_that_a_heartbeat_does_not_need_may_fail() {
     on_sim(async |place: Place<SimEnv>| {

@@ -1,4 +1,4 @@
-//! Regression tests for bugs with which other brokers lost data.
+//! Regression tests for known bugs of Kafka that made data unavailable.
 
 use bytes::Bytes;
 use ottla_env::Env;

@@ -1,4 +1,4 @@
-//! Limits of connections, memory and idle time.
+//! Tests the limits on connections, memory and idle time.
 
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ fn an_address_has_a_limit() {
 async fn idle<E: Env>(place: Place<E>) {
     let node = place.start(&[("connections.max.idle.ms", "5000")]).await;
     let mut client = node.connect().await;
-    // Before the request, because the node's idle time begins before the client has read the answer.
+    // Take the time before the request, because the node's idle time begins before the client has read the response.
     let started = place.env.now();
     client.call(0, &ApiVersionsRequest::default()).await;
     assert!(client.is_closed().await);
@@ -89,8 +89,8 @@ fn length_fields_allocate_no_memory() {
     on_os(large_lengths);
 }
 
-/// Goal: partial requests that use up the memory budget do not block other clients. Method: with a small budget, 40
-/// connections send parts of requests and then nothing. Another client must get an answer.
+/// Goal: partial requests that use up the memory budget do not block other clients. Method: with a small budget, 40 connections
+/// send parts of requests and then nothing. Another client must get a response.
 async fn partial_requests<E: Env>(place: Place<E>) {
     let node = place.start(&[("ottla.memory.budget", "8388608")]).await;
     let mut clients = Vec::new();

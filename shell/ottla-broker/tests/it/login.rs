@@ -1,4 +1,5 @@
-//! Logins by SASL: PLAIN and SCRAM, the oldest protocol, wrong passwords, renewed sessions, and mistakes in the users.
+//! Tests SASL authentication: PLAIN and SCRAM, SaslHandshake v0, wrong passwords, re-authentication, and invalid user
+//! definitions.
 
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule req
     user_ann=\"ann's password\" user_bob=\"b\";";
 const MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
 
-/// Starts a node with a listener for everybody and one for users.
+/// Starts a node with one anonymous listener and one SASL listener.
 async fn start<E: Env>(place: &Place<E>, settings: &[(&str, &str)]) -> Node<E> {
     let listeners = format!("PLAINTEXT://{0}:0,LOGIN://{0}:0", place.ip);
     let own = [
@@ -111,7 +112,7 @@ async fn users_log_in<E: Env>(place: Place<E>) {
     assert_eq!(handshake(&mut client, "GSSAPI").await, ErrorCode::UnsupportedSaslMechanism);
     assert!(client.is_closed().await);
 
-    // The oldest protocol has no headers after the handshake.
+    // After SaslHandshake v0, the SASL tokens are sent without request headers.
     let mut old = connect(&node).await;
     let request = SaslHandshakeRequest { mechanism: Str::from("PLAIN") };
     assert_eq!(old.call(0, &request).await.error_code, 0);

@@ -2,7 +2,8 @@
 
 #![allow(clippy::unwrap_used, clippy::disallowed_macros)]
 
-// Scenarios that run in both environments are generic. With this line they link the broker, and do not compile it.
+// Scenarios that run in both environments are generic. This import lets them link the broker that `ottla-on-os` has compiled,
+// instead of compiling it again.
 use ottla_on_os as _;
 
 #[macro_use]

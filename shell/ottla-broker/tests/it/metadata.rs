@@ -1,4 +1,4 @@
-//! Topics, settings and producer ids: changes are visible as soon as they are answered, and survive a restart.
+//! Tests topics, settings and producer ids: changes are visible as soon as they are acknowledged, and survive a restart.
 
 use std::collections::BTreeSet;
 

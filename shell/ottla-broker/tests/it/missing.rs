@@ -1,4 +1,4 @@
-//! Replicas whose files an operator has removed.
+//! Tests replicas whose segment files an operator has removed. The missing offsets are called a gap.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ async fn filled(sim: &Sim) -> Cluster<'_> {
     cluster
 }
 
-/// No records yet, on the nodes at `places`. A replica with a gap may lead.
+/// A cluster with an empty topic on the nodes at `places`. A replica with a gap may become leader.
 async fn placed<'a>(sim: &'a Sim, places: &[usize]) -> Cluster<'a> {
     let cluster = Cluster::start(sim).await;
     let settings = [("segment.bytes", "1048576"), ("unclean.leader.election.enable", "true")];
@@ -60,7 +60,7 @@ async fn served(sim: &Sim, cluster: &Cluster<'_>, at: usize) -> Vec<i64> {
     offsets
 }
 
-/// The ranges and stages of the losses in a node's manifest.
+/// The losses of records that a node's manifest lists, each with its offsets and its state.
 fn on_record(sim: &Sim, at: usize) -> Vec<String> {
     let bytes = sim.disk(&name(at)).read_file_if_any(Path::new("/data/ottla.manifest"), 1 << 20);
     let text = String::from_utf8(bytes.unwrap().unwrap_or_default()).unwrap();
@@ -68,7 +68,7 @@ fn on_record(sim: &Sim, at: usize) -> Vec<String> {
     losses.map(|line| line.splitn(4, ' ').last().unwrap().to_owned()).collect()
 }
 
-/// Waits until a node has set a log aside. Returns its offsets.
+/// Waits until a node has moved records to a `-stray` folder. Returns their offsets.
 async fn until_aside(sim: &Sim, at: usize) -> Range<i64> {
     let deadline = sim.now() + Duration::from_secs(60);
     loop {
@@ -81,7 +81,7 @@ async fn until_aside(sim: &Sim, at: usize) -> Range<i64> {
     }
 }
 
-/// Stops a node in order, removes segments, and starts it.
+/// Stops a node cleanly, removes segments, and starts it.
 async fn remove(sim: &Sim, cluster: &mut Cluster<'_>, at: usize, base_offsets: &[i64]) {
     stop(cluster, at).await;
     for base_offset in base_offsets {
@@ -90,7 +90,7 @@ async fn remove(sim: &Sim, cluster: &mut Cluster<'_>, at: usize, base_offsets: &
     cluster.restart(at).await;
 }
 
-/// Waits until a node has no loss on record.
+/// Waits until a node's manifest lists no lost records.
 async fn until_whole(sim: &Sim, cluster: &Cluster<'_>, at: usize) {
     let deadline = sim.now() + Duration::from_secs(60);
     while !on_record(sim, at).is_empty() {
@@ -102,7 +102,7 @@ async fn until_whole(sim: &Sim, cluster: &Cluster<'_>, at: usize) {
 
 /// Goal: a follower fetches all that it lacks, also before and between the segments that it still has.
 #[test]
-fn a_follower_fetches_missing_segments_anew() {
+fn a_follower_fetches_missing_segments_again() {
     for removed in [&[0][..], &[1], &[3], &[0, 1, 2, 3]] {
         let sim = Sim::new(41);
         sim.block_on(async {
@@ -110,7 +110,7 @@ fn a_follower_fetches_missing_segments_anew() {
             let at = (cluster.leader().await + 1) % NODES;
             remove(&sim, &mut cluster, at, removed).await;
             until_whole(&sim, &cluster, at).await;
-            // A middle segment counts as damaged, and the follower repairs it while it is in sync.
+            // A missing middle segment counts as damage, which the follower repairs while it stays in the ISR.
             let deadline = sim.now() + Duration::from_secs(60);
             while served(&sim, &cluster, at).await != [0, 1, 2, 3] {
                 assert!(sim.now() < deadline, "without {removed:?}");
@@ -127,14 +127,15 @@ fn a_follower_fetches_missing_segments_anew() {
     }
 }
 
-/// Stops a node in order, accepts its losses, and starts it.
+/// Stops a node cleanly, accepts the loss of its missing records as an operator would, and starts it.
 async fn accept(sim: &Sim, cluster: &mut Cluster<'_>, at: usize) {
     stop(cluster, at).await;
     ottla_log::inspect::accept(&sim.disk(&name(at)), Path::new("/data"), None).unwrap();
     cluster.restart(at).await;
 }
 
-/// Goal: a follower whose log ends in an accepted gap of its leader gets the leader's log, and its own records are set aside.
+/// Goal: if a follower's log ends inside a gap of the leader that the operator has accepted, the follower takes the leader's
+/// log, and moves its own records to a `-stray` folder.
 #[test]
 fn a_follower_does_not_go_on_from_within_a_gap() {
     let cases: [(&[i64], &[i64], Range<i64>); 3] =
@@ -151,7 +152,7 @@ fn a_follower_does_not_go_on_from_within_a_gap() {
             cluster.partition(|now| now.leader_id == 1).await;
             cluster.restart(1).await;
             cluster.partition(|now| now.isr_nodes.len() == 2).await;
-            // A follower serves consumers only behind its last gap.
+            // A follower serves consumers only the records after its last gap.
             let behind = &left[usize::from(left[0] == 0)..];
             assert_eq!(served(&sim, &cluster, 1).await, behind, "without {removed:?}");
             assert_eq!(until_aside(&sim, 1).await, aside, "without {removed:?}");
@@ -159,9 +160,9 @@ fn a_follower_does_not_go_on_from_within_a_gap() {
     }
 }
 
-/// Goal: a leader gets its missing records from a whole follower that returns, without a person.
+/// Goal: a leader gets its missing records from an intact follower when that returns, without an operator's help.
 #[test]
-fn a_leader_that_lacks_files_becomes_whole() {
+fn a_leader_that_lacks_files_gets_them_back() {
     for removed in [&[0][..], &[1], &[3], &[0, 2]] {
         let sim = Sim::new(43);
         sim.block_on(async {
@@ -213,7 +214,7 @@ fn a_new_replica_copies_no_gap_until_it_is_accepted_or_filled() {
     }
 }
 
-/// Goal: the follower is not cut back while it has the only copy of the leader's last records.
+/// Goal: the follower does not truncate its log while it has the only copy of the leader's last records.
 #[test]
 fn a_follower_without_its_first_segment_and_a_leader_without_its_last_end_whole() {
     let sim = Sim::new(48);
@@ -231,7 +232,8 @@ fn a_follower_without_its_first_segment_and_a_leader_without_its_last_end_whole(
     });
 }
 
-/// Goal: a deletion within a gap at the front is on the follower's disk when it is answered, so files that are back revive nothing.
+/// Goal: DeleteRecords to an offset inside a gap at the start of the log is durable on the follower before it is acknowledged.
+/// So the deleted records do not return if the missing files are put back.
 #[test]
 fn a_deletion_within_a_gap_reaches_the_follower() {
     let sim = Sim::new(46);
@@ -257,7 +259,8 @@ fn a_deletion_within_a_gap_reaches_the_follower() {
     });
 }
 
-/// Goal: the leader has deleted other records at the same offsets, so those of a passed-over replica are set aside.
+/// Goal: a replica that lost an unclean election moves its diverging records to a `-stray` folder, although the new leader has
+/// deleted its own records at the same offsets.
 #[test]
 fn a_gap_does_not_make_a_passed_over_replica_delete_its_records() {
     let sim = Sim::new(49);

@@ -1,4 +1,4 @@
-//! Produce: appended and rejected batches, acknowledgements, and the order of answers.
+//! Tests Produce: appended and rejected batches, acknowledgements, and the order of responses.
 
 use bytes::{Bytes, BytesMut};
 use ottla_env::sim::SimEnv;

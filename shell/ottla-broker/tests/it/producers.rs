@@ -1,4 +1,4 @@
-//! The state of producers, as brokers describe it.
+//! Tests DescribeProducers.
 
 use ottla_env::sim::Sim;
 use ottla_protocol::Str;

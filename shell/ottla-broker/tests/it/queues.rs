@@ -1,4 +1,4 @@
-//! Share groups on the leader: sessions, waiting fetches, stored state, dead letters, and Ottla's additions.
+//! Tests share groups on the partition leader: sessions, waiting fetches, stored state, dead letters, and Ottla's extensions.
 
 use std::time::Duration;
 
@@ -132,7 +132,7 @@ async fn prepare(node: &Node<SimEnv>, settings: &[(&str, &str)]) {
     join(std::slice::from_ref(node)).await;
 }
 
-/// Writes one batch. Each record has a key, and perhaps a header `at` with a time so many milliseconds from now.
+/// Writes one batch. Each record has a key, and perhaps a header `at` with a time in milliseconds from now.
 async fn produce(node: &Node<SimEnv>, jobs: &[(&str, Option<i64>)]) {
     let (mut batch, now_ms) = (BatchBuilder::new(BatchOptions::default()), node.env.wall_ms());
     for (key, after_ms) in jobs {
@@ -257,7 +257,7 @@ fn health_reports_a_delay_that_retention_cuts() {
     });
 }
 
-/// KAFKA-19476. Method: a read with a later leader epoch makes the share coordinator reject this leader's writes.
+/// Tests KAFKA-19476. Method: a read with a later leader epoch makes the share coordinator reject this leader's writes.
 #[test]
 fn an_acknowledgement_fails_if_it_cannot_be_stored() {
     on_sim(async |place| {
@@ -278,7 +278,7 @@ fn an_acknowledgement_fails_if_it_cannot_be_stored() {
     });
 }
 
-/// KAFKA-19389, KAFKA-20505.
+/// Regression test for KAFKA-19389 and KAFKA-20505.
 #[test]
 fn a_record_wakes_one_worker_and_passes_to_the_next_when_that_one_leaves_or_stalls() {
     on_sim(async |place| {
@@ -324,7 +324,7 @@ fn a_fetch_waits_for_its_bytes_and_gets_one_batch_of_any_size() {
     });
 }
 
-/// KAFKA-20672, and Kafka's pull request 22849.
+/// Regression test for KAFKA-20672, and for the bug of Kafka's pull request 22849.
 #[test]
 fn a_dead_letter_waits_for_its_topic_over_a_restart_and_keeps_its_headers() {
     on_sim(async |place| {
@@ -468,7 +468,7 @@ async fn reset(node: &Node<SimEnv>, start_offset: i64) {
     assert_eq!(client.call(0, &request).await.responses[0].partitions[0].error_code, 0);
 }
 
-/// A worker that has stalled is no member, but its session keeps the queue loaded.
+/// A stalled worker is no longer a member, but its share session keeps the share partition loaded on the leader.
 #[test]
 fn changed_offsets_hold_at_once_although_an_old_session_lives() {
     on_sim(async |place| {
@@ -480,7 +480,7 @@ fn changed_offsets_hold_at_once_although_an_old_session_lives() {
         assert_eq!(ann.fetch(&[]).await, [(0, 3, 1)]);
         assert_eq!(ann.fetch(&[(0, 3, ACCEPT)]).await, []);
 
-        // The new group has the same epoch and the same start offset.
+        // Delete the group and create it again. It then has the same epoch and the same start offset as before.
         let delete = DeleteGroupsRequest { groups_names: vec![GROUP.into()], ..Default::default() };
         assert_eq!(node.connect().await.call(2, &delete).await.results[0].error_code, 0);
         reset(&node, 0).await;
@@ -502,7 +502,7 @@ fn changed_offsets_hold_at_once_although_an_old_session_lives() {
     });
 }
 
-/// Method: the share coordinator is on another node, which is paused.
+/// Goal: the leader delivers nothing while it cannot confirm its state with the share coordinator, whose node is paused.
 #[test]
 fn a_queue_that_cannot_be_confirmed_delivers_nothing() {
     Cluster::combined(31).run(async |cluster| {
@@ -542,7 +542,7 @@ fn a_queue_that_cannot_be_confirmed_delivers_nothing() {
     });
 }
 
-/// Goal: after a kill of both replicas, the leader's high watermark stays behind until its follower is back.
+/// Goal: a new group does not start at the stale high watermark that a restarted leader has until its follower is back.
 #[test]
 fn a_new_group_does_not_begin_at_a_high_watermark_that_lags() {
     Cluster::new(32, &["broker,controller", "broker", "broker"]).run(async |cluster| {
@@ -576,7 +576,7 @@ fn a_new_group_does_not_begin_at_a_high_watermark_that_lags() {
 
         let leader = cluster.start_one(1).await;
         cluster.until_live(&leader, &[1, 2]).await;
-        // The controller first waits for the other replica.
+        // The controller waits for the other replica before it elects this one.
         let mut asker = leader.connect().await;
         while metadata(&mut asker, &["jobs"]).await.topics[0].partitions[0].leader_id != 2 {
             leader.env.sleep(Duration::from_millis(50)).await;

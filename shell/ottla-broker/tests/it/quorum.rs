@@ -1,4 +1,4 @@
-//! Three controllers without brokers elect a leader over real network frames, and replicate its log.
+//! Tests that three controllers without brokers elect a leader over real network frames, and replicate its log.
 
 use std::path::Path;
 use std::time::Duration;
@@ -155,7 +155,8 @@ fn a_power_cut_of_all_nodes_loses_no_record() {
         quorum.sim.block_on(async {
             let _stops = quorum.start_all().await;
             let mut before = quorum.settled(0, 3).await;
-            // After this time the log has written to the folder that also has the file with the votes.
+            // Wait until the log has written its files to the folder that also holds `quorum-state`. That must not remove the
+            // file.
             quorum.sim.sleep(Duration::from_secs(15)).await;
             for id in &quorum.nodes {
                 let votes = Path::new("/data/__cluster_metadata-0/quorum-state");
@@ -210,8 +211,8 @@ fn a_follower_that_was_cut_off_catches_up() {
     });
 }
 
-/// Goal: if a voter's disk is full, it votes when there is room, and a leader is elected. If the disk fails, the node
-/// fails, because it could not keep its votes.
+/// Goal: if a voter's disk is full, it votes when there is room, and a leader is elected. If the disk fails, the node fails,
+/// because it cannot store its votes.
 #[test]
 fn a_voter_with_a_full_disk_votes_later() {
     let quorum = Quorum::new(45, 3);

@@ -1,4 +1,4 @@
-//! Partitions with several replicas on three nodes in simulation.
+//! Tests partitions with several replicas on three simulated nodes.
 
 use std::time::Duration;
 
@@ -476,13 +476,13 @@ fn a_lagging_follower_leaves_the_isr_until_it_has_caught_up() {
         cluster.create_topic(3, &[]).await;
         cluster.produce("before").await;
         let leader = cluster.leader().await;
-        // The other node must not be the controller: cut off from that, the leader would be fenced.
+        // The follower must not be the active controller, because a leader that is cut off from the controller would be fenced.
         let controller = cluster.controller().await;
         let other = (0..NODES).find(|at| *at != leader && *at != controller).unwrap();
         let id = i32::try_from(other + 1).unwrap();
         sim.cut(&name(leader), &name(other));
         let began = sim.now();
-        // The leader waits for the follower until that has left the ISR.
+        // The leader acknowledges this record only after the follower has left the ISR.
         cluster.produce("meanwhile").await;
         let found = cluster.partition(|now| !now.isr_nodes.contains(&id)).await;
         assert_eq!(found.isr_nodes.len(), NODES - 1);
@@ -547,7 +547,7 @@ fn a_throttle_limits_only_replicas_that_catch_up() {
                 .reassign(&[leader.min((leader + 1) % NODES), leader.max((leader + 1) % NODES)])
                 .await;
             let took = sim.now() - began;
-            // The bytes of one second may pass at once, and one response may exceed the limit.
+            // The throttle allows a burst of one second's bytes, and one response may exceed the limit.
             let (least, most) = match side {
                 "" => (Duration::ZERO, Duration::from_secs(2)),
                 _ => (Duration::from_secs(4), Duration::from_secs(12)),

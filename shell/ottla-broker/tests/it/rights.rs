@@ -1,4 +1,5 @@
-//! A node that enforces ACLs. Requests and answers are in Kafka's JSON, so that one text serves all versions.
+//! The fixture of the ACL tests. Requests and responses are written in Kafka's JSON format, so that one text serves all
+//! versions.
 
 use ottla_env::Env;
 use ottla_protocol::acl::{AclOperation, AclPermission, AclResourceType, CLUSTER_NAME};
@@ -46,9 +47,9 @@ fn prefix(resource_type: AclResourceType) -> &'static str {
 struct Stage<E: Env> {
     admin: Client<E>,
     client: Client<E>,
-    /// The same client on the controller listener.
+    /// The unprivileged client's connection to the controller listener.
     controller: Client<E>,
-    /// Such a client with a login.
+    /// An unprivileged client that has authenticated.
     user: Client<E>,
 }
 
@@ -129,7 +130,7 @@ fn all_acls() -> Value {
 fn creations(grants: &[Grant]) -> Value {
     let creations = grants.iter().map(|(permission, operation, on)| {
         let (name, pattern) = match on {
-            // The ids of tokens are random.
+            // The ids of delegation tokens are random, so the ACL uses a wildcard.
             AclResourceType::DelegationToken => ("*".to_owned(), 3),
             AclResourceType::User => (format!("User:{}", prefix(*on)), 4),
             _ => (prefix(*on).to_owned(), 4),
@@ -155,7 +156,7 @@ fn records(producer_id: Option<i64>) -> Value {
     batch(options.unwrap_or_default(), &["v"]).to_json(0)
 }
 
-/// All error codes in an answer, except 0.
+/// All error codes in a response, except 0.
 fn errors(answer: &Value) -> Vec<i64> {
     let of_field = |(name, value): (&String, &Value)| match value.as_i64() {
         Some(code) if code != 0 && name.to_lowercase().ends_with("errorcode") => vec![code],

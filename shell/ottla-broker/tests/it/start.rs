@@ -1,4 +1,4 @@
-//! Starts and restarts: errors name their cause, and acknowledged records survive.
+//! Tests starts and restarts: errors name their cause, and acknowledged records survive.
 
 use ottla_broker::StartError;
 use ottla_env::sim::{Call, DiskFault, Errno, SimEnv};
@@ -106,7 +106,7 @@ async fn unreadable(place: Place<SimEnv>) {
         (Call::Open, "quorum-state", alone),
     ];
     for (call, part, settings) in cases {
-        // Some of these files have a copy.
+        // Some of these files have a second copy, so the fault must last and hit every matching path.
         place
             .env
             .disk()

@@ -1,4 +1,5 @@
-//! A copy in another data directory replaces its replica (KIP-113) at a bad moment.
+//! Tests the last step of a move between data directories (KIP-113), the swap: the future replica ("copy") replaces the current
+//! replica. Each test makes the swap happen at a bad moment.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,11 +19,12 @@ use crate::cluster::create_request;
 use crate::replication::{Cluster, NODES, TOPIC, name};
 use crate::world::{batch, produce_request};
 
-/// The first one has the metadata log, so a new replica begins in the second.
+/// The first directory has the metadata log, so a new replica is created in the second.
 const FOLDERS: &str = "/a,/b";
 const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Long, but short enough that tasks write to the disk themselves.
+/// Latency of a disk call. It is long, but still short enough that tasks write to the disk themselves instead of using another
+/// thread.
 const DISK_STEP: Duration = Duration::from_millis(3);
 
 async fn begin_move(cluster: &Cluster<'_>, at: usize, path: &'static str) {

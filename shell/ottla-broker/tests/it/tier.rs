@@ -1,4 +1,5 @@
-//! Tiered storage on simulated clusters. Many tests repeat a bug of Kafka, of Aiven's plugin or of Redpanda, and name it.
+//! Tests tiered storage on simulated clusters. Many tests reproduce a bug of Kafka, of Aiven's plugin or of Redpanda, and name
+//! it.
 
 mod store;
 mod site;

@@ -1,4 +1,4 @@
-//! Listeners with TLS: records in both directions, refused clients, and changed certificates.
+//! Tests TLS listeners: records in both directions, rejected clients, and changed certificates.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use ottla_protocol::messages::{
 
 use crate::world::{self, Node, Place, on_sim};
 
-/// A file of ottla-tls's tests.
+/// The path of a key store or trust store from the tests of `ottla-tls`.
 pub(crate) fn store(name: impl AsRef<Path>) -> String {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../ottla-tls/tests/stores");
     std::fs::read_to_string(folder.join(name)).unwrap()
@@ -138,7 +138,8 @@ fn records_of_all_sizes_pass_in_both_directions() {
 
 #[test]
 fn a_bad_certificate_or_protocol_is_refused() {
-    // rustls writes an alert only once, and the simulated network may take a part of it.
+    // Runs only on the operating system: rustls writes an alert only once, and the simulated network may accept only a part of
+    // it.
     world::on_os(strangers_are_refused);
 }
 

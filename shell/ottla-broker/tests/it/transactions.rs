@@ -1,4 +1,4 @@
-//! Transactions in both protocols: commits, aborts, offsets, late requests, and a restart between them.
+//! Tests transactions in both protocols, before and with KIP-890: commits, aborts, offsets, late requests, and restarts.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -27,7 +27,7 @@ use crate::world::{Client, Node, Place, batch, produce_request};
 
 const ID: &str = "copier";
 const GROUP: &str = "readers";
-/// The last Produce versions of the older and the newer protocol that name topics.
+/// The last Produce versions with topic names, for the transaction protocols before and with KIP-890.
 pub(crate) const OLDER: i16 = 11;
 const NEWER: i16 = 12;
 
@@ -119,7 +119,7 @@ impl<E: Env> Writer<E> {
             };
             assert_eq!(self.client.call(3, &request).await.error_code, 0);
         }
-        // Clients look for the group's coordinator only here.
+        // Like real clients, look up the group's coordinator only at this point.
         let find = FindCoordinatorRequest {
             coordinator_keys: vec![Str::from(GROUP)],
             ..Default::default()
@@ -290,7 +290,8 @@ fn transactions_are_atomic_in_both_protocols() {
     everywhere!(transactions);
 }
 
-/// Markers of a transaction arrive while the next one's first records wait for the coordinator.
+/// The markers of one transaction arrive while the first records of the next one wait for their verification by the
+/// coordinator.
 async fn transactions_follow_at_once<E: Env>(place: Place<E>) {
     let node = place.start(&[]).await;
     node.create_topic("t", &[]).await;
@@ -301,7 +302,7 @@ async fn transactions_follow_at_once<E: Env>(place: Place<E>) {
         loop {
             match writer.produce(&value).await {
                 ErrorCode::None => break,
-                // Clients retry these two.
+                // Clients retry after these two errors.
                 ErrorCode::ConcurrentTransactions | ErrorCode::NotEnoughReplicas => {}
                 error => panic!("transaction {round}: {error:?}"),
             }
@@ -354,7 +355,8 @@ fn internal_segments<E: Env>(place: &Place<E>) -> Vec<(PathBuf, u64)> {
     ["__transaction_state", "__consumer_offsets"].map(segment).into()
 }
 
-/// Both coordinators lose their last records: the marker of aborted offsets, and the epochs of later producers.
+/// The group coordinator and the transaction coordinator both lose their last records: the marker that aborts some offsets, and
+/// the epochs of later producers.
 async fn missing_records_of_coordinators<E: Env>(place: Place<E>) {
     let settings =
         [("offsets.topic.num.partitions", "1"), ("transaction.state.log.num.partitions", "1")];
@@ -377,7 +379,7 @@ async fn missing_records_of_coordinators<E: Env>(place: Place<E>) {
         file.set_len(length).unwrap();
     }
 
-    // The files may still come back, so the coordinators decide nothing.
+    // The missing records may still be restored, so the coordinators stay unavailable.
     let node = place.start(&settings).await;
     let describe = DescribeTransactionsRequest {
         transactional_ids: vec![Str::from(ID)],
@@ -404,7 +406,7 @@ async fn missing_records_of_coordinators<E: Env>(place: Place<E>) {
     assert_eq!(read(&node, 1).await, (vec!["a".into(), "b".into()], 0));
     node.broker.shutdown().await;
 
-    // The new records come after the gap, so they hold.
+    // The new records come after the gap, so they survive a restart.
     let node = place.start(&settings).await;
     let next = Writer::begin(&node, OLDER).await;
     assert_eq!((next.id, next.epoch), (writer.id, writer.epoch + 1));
@@ -416,7 +418,8 @@ fn coordinators_distrust_the_records_before_a_gap() {
     everywhere!(missing_records_of_coordinators);
 }
 
-/// A coordinator that was restored may give an epoch twice. The second producer begins with the same sequence number.
+/// A coordinator that was restored from a backup may reuse a producer epoch. The second producer begins with the same sequence
+/// number.
 async fn an_epoch_is_given_twice<E: Env>(place: Place<E>) {
     let node = place.start(&[]).await;
     node.create_topic("t", &[]).await;

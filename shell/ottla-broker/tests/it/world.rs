@@ -1,4 +1,4 @@
-//! Starts a node and a simple client, on the operating system or in simulation.
+//! The basic fixture: starts a single node and a simple client, on the operating system or in simulation.
 
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -22,7 +22,7 @@ use ottla_protocol::records::{BatchBuilder, BatchOptions};
 use ottla_protocol::{Decoder, Encoder, Message, Request, Str};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Limit for a single answer. Tests fail if a node takes longer.
+/// Limit for a single response. Tests fail if a node takes longer.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Environment, IP address and data directory of a node.
@@ -135,11 +135,11 @@ impl<E: Env> Client<E> {
     }
 
     pub(crate) async fn send(&mut self, bytes: &[u8]) {
-        // Fails if the node has closed the connection. The test then notices that when it reads the answer.
+        // Fails if the node has closed the connection. The test then notices that when it reads the response.
         let _ = self.stream.write_all(bytes).await;
     }
 
-    /// Sends a request without waiting for the answer.
+    /// Sends a request without waiting for the response.
     pub(crate) async fn post<R: Request>(&mut self, version: i16, request: &R) -> i32 {
         self.correlation_id += 1;
         let header = RequestHeader {
@@ -156,7 +156,7 @@ impl<E: Env> Client<E> {
         self.correlation_id
     }
 
-    /// Receives the next answer, which must have this correlation id.
+    /// Receives the next response, which must have this correlation id.
     pub(crate) async fn answer<R: Request>(
         &mut self,
         version: i16,
@@ -172,7 +172,7 @@ impl<E: Env> Client<E> {
         response
     }
 
-    /// The same, but returns `None` if the node closes the connection.
+    /// Like `answer`, but returns `None` if the node closes the connection.
     pub(crate) async fn try_answer<R: Request>(
         &mut self,
         version: i16,
@@ -191,7 +191,7 @@ impl<E: Env> Client<E> {
         self.answer::<R>(version, correlation_id).await
     }
 
-    /// The same, but returns `None` if the node closes the connection.
+    /// Sends a request and receives its response. Returns `None` if the node closes the connection.
     pub(crate) async fn try_call<R: Request>(
         &mut self,
         version: i16,
@@ -204,7 +204,7 @@ impl<E: Env> Client<E> {
         R::Response::decode(&mut decoder, version).ok()
     }
 
-    /// Receives the next answer without its length field. `None` if the node has closed the connection.
+    /// Receives the next response without its length field. `None` if the node has closed the connection.
     pub(crate) async fn frame(&mut self) -> Option<Bytes> {
         let stream = &mut self.stream;
         let frame = async {

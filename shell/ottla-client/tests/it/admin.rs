@@ -1,4 +1,4 @@
-//! Admin work that takes several requests: resets, lag, throttles and health.
+//! Tests admin operations that take several requests: offset resets, lag, throttles and health.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use crate::world::World;
 
-/// A server runs such calls in tasks.
+/// Checks at compile time that a call is `Send`, because servers run such calls in spawned tasks.
 fn sendable<F: Send>(call: F) -> F {
     call
 }

@@ -1,4 +1,5 @@
-//! Copiers share a topic while connections break and nodes die. Each record must be copied once.
+//! Tests exactly-once copying: several consume-transform-produce loops ("copiers") share a topic while connections break and
+//! nodes die.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::world::World;
 const RECORDS: usize = 120;
 const PARTITIONS: i32 = 4;
 
-/// Copies until it is dropped. Begins anew after an error that it cannot handle.
+/// Copies until it is dropped. Begins again after an error that it cannot handle.
 async fn copy(world: &World, id: &'static str, protocol: GroupProtocol) {
     loop {
         let mut writer = loop {
@@ -58,7 +59,7 @@ async fn copy_some(
             value: record.value,
             ..ProducerRecord::default()
         };
-        // The commit returns the errors of both.
+        // The result can be ignored, because the commit returns the error of any failed send.
         let _ = transaction.send(copied).await;
     }
     let _ = transaction.commit_offsets(&consumer.consumed_offsets()?).await;
@@ -107,7 +108,7 @@ async fn produce(world: &World) {
     }
 }
 
-/// Waits until all records are copied, and a little longer for those that come twice.
+/// Waits until all records are copied, and a little longer so that duplicates would show.
 async fn until_copied(world: &World) {
     let mut read = 0;
     while read < RECORDS {
@@ -117,7 +118,7 @@ async fn until_copied(world: &World) {
     world.env.sleep(Duration::from_secs(30)).await;
 }
 
-/// With `older`, transactions use the older protocol, and one of the copiers the classic protocol of groups.
+/// With `older`, transactions use the protocol from before KIP-890, and one of the copiers uses the classic group protocol.
 fn run(seed: u64, older: bool) {
     World::run(seed, 3, async |world| {
         if older {

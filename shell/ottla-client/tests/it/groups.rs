@@ -1,4 +1,4 @@
-//! Consumers with `group.protocol=consumer`: partitions move without a stop, and no record is lost.
+//! Tests consumers with `group.protocol=consumer`: partitions move without stopping the group, and no record is lost.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -211,7 +211,7 @@ fn a_member_that_does_not_poll_gives_up_its_partitions() {
     });
 }
 
-/// Goal: the coordinator's refusals reach the application, with the reason.
+/// Goal: the coordinator's errors reach the application, with the reason.
 #[test]
 fn refusals_are_explained() {
     World::run(6, 1, async |world| {
@@ -249,7 +249,7 @@ fn both_protocols_share_a_group() {
     });
 }
 
-/// Goal: a member keeps its partitions and its place when the coordinator dies.
+/// Goal: a member keeps its partitions and its membership when the coordinator dies.
 #[test]
 fn members_outlive_their_coordinator() {
     World::run(8, 3, async |world| {

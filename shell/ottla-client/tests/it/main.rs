@@ -1,4 +1,4 @@
-//! The client against real brokers in simulation: lost connections, moved coordinators, time-outs.
+//! Tests the client against real brokers in simulation: lost connections, moved coordinators and timeouts.
 
 #![allow(clippy::unwrap_used)] // Unwrapping fails the test.
 

@@ -1,4 +1,4 @@
-//! The share consumer and the admin calls for share groups.
+//! Tests the share consumer and the admin calls for share groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -70,7 +70,7 @@ fn only_a_released_record_comes_again() {
         let [again] = take(&mut consumer).await;
         assert_eq!((value(&again), again.delivery_count()), ("1".to_owned(), 2));
         consumer.accept(again);
-        // The poll sends it, and the outcome waits for the next commit.
+        // The poll sends the acknowledgement. Its result is reported by the next commit, here by `close`.
         assert!(consumer.poll(SECOND).await.unwrap().is_empty());
         assert_eq!(lag(&admin).await, Some(0));
         assert_eq!(confirmed(consumer.close().await), [(1, true)].into());

@@ -1,4 +1,4 @@
-//! Surveys of groups and traffic on three nodes.
+//! Tests the admin calls that summarize all groups and the traffic of a cluster with three nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -83,7 +83,7 @@ fn markers_and_aborted_or_deleted_records_are_no_lag() {
         world.create_topic("t", 1).await;
         let (admin, at) = (Admin::new(world.client()), TopicPartition::new("t", 0));
         let group = Str::from("g");
-        // The offsets that Kafka's tools show, the lag, and whether it has an age above zero.
+        // Returns the offsets that Kafka's tools show, the lag in records, and whether the lag in time is above zero.
         let lag_at = async |offset: i64| {
             admin.set_group_offsets(&group, &[(at.clone(), offset)].into()).await.unwrap();
             world.env.sleep(Duration::from_secs(1)).await;

@@ -1,4 +1,4 @@
-//! The transactional producer: atomic commits in both protocols, whatever happens in between.
+//! Tests the transactional producer: commits are atomic despite faults, in the protocols before and with KIP-890.
 
 use std::time::Duration;
 
@@ -77,8 +77,8 @@ fn only_committed_transactions_are_read() {
     });
 }
 
-/// Goal: the first transaction of the newer protocol has another epoch than the last of the older one. Otherwise its
-/// records could be appended before that one's marker, and be committed with it.
+/// Goal: the first transaction of the newer protocol has another epoch than the last of the older one. Otherwise its records
+/// could be appended before the older transaction's marker, and be committed with that transaction.
 #[test]
 fn a_writer_raises_its_epoch_when_the_protocol_is_upgraded() {
     World::run(6, 1, async |world| {
@@ -123,7 +123,7 @@ fn a_dropped_transaction_does_not_hold_up_consumers() {
     });
 }
 
-/// Goal: a program that ignores the error of a record does not commit the others.
+/// Goal: if a program ignores the error of one record, the commit fails, so the other records are not committed either.
 #[test]
 fn a_record_that_cannot_be_sent_fails_the_commit() {
     in_both_protocols(5, 1, async |world, _| {
@@ -186,8 +186,8 @@ fn a_transaction_that_takes_too_long_is_aborted() {
     });
 }
 
-/// Goal: a commit whose answer was lost is repeated, and finds the result. Method: all connections break at many
-/// different moments.
+/// Goal: a commit whose response was lost is repeated, and finds the result. Method: all connections break at many different
+/// moments.
 #[test]
 fn transactions_outlive_lost_connections() {
     for seed in 0..4 {
@@ -218,8 +218,8 @@ fn transactions_outlive_lost_connections() {
     }
 }
 
-/// Goal: if nobody answers a commit in time, the writer finds out later whether it took place. Method: either the request
-/// is lost or its answer.
+/// Goal: if nobody answers a commit in time, the writer finds out later whether it took place. Method: either the request is
+/// lost or its response.
 #[test]
 fn an_unknown_outcome_is_found_out() {
     for is_committed in [false, true] {
@@ -248,8 +248,8 @@ fn an_unknown_outcome_is_found_out() {
             world.set_reachable(true);
             assert_eq!(writer.was_committed().await, Ok(is_committed));
             if !is_newer {
-                // The older protocol gets a new epoch before the next transaction. If that answer is lost too, the
-                // outcome stays known, and the writer can go on later.
+                // With the older protocol, the writer requests a new epoch before the next transaction. If that response is
+                // lost too, the writer still knows the outcome of the commit, and can continue later.
                 world.lose_answers();
                 assert!(writer.begin().await.is_err());
                 world.reset_connections();
@@ -336,7 +336,7 @@ fn a_copier_copies_each_record_once() {
             };
             let mut consumer = Consumer::new(world.client(), consumer).with_protocol(protocol);
             consumer.subscribe(["t".into()]).unwrap();
-            // The second transaction of each life is left open, or aborted by the program.
+            // The second transaction of each run of the copier is left open, or aborted by the program.
             for round in 0..2 {
                 let records = consumer.poll(Duration::from_secs(5)).await.unwrap();
                 let transaction = writer.begin().await.unwrap();

@@ -1,4 +1,5 @@
-//! Each wait of produce and fetch requests is caused, and must then be the longest.
+//! Tests the report of where produce and fetch requests wait. Each test causes one kind of wait, which must then be the
+//! longest.
 
 use std::io::IoSlice;
 use std::net::SocketAddr;
@@ -17,7 +18,7 @@ use crate::world::{World, name};
 const WATCHED: Duration = Duration::from_secs(3);
 const SLOW: Duration = Duration::from_millis(80);
 
-/// The waits while `load` runs, for some seconds at most.
+/// Runs `load` for a few seconds at most, and returns where requests waited meanwhile.
 async fn watch(world: &World, load: impl Future) -> WaitSplit {
     let admin = Admin::new(world.client());
     let earlier = admin.waits().await.unwrap();
@@ -133,7 +134,7 @@ fn requests_that_wait_for_memory_are_named() {
     World::run_with(4, 1, settings, async |world| {
         world.create_topic("t", 1).await;
         let address: SocketAddr = world.client().options().bootstrap[0].parse().unwrap();
-        // Two requests that never end take all memory for requests, and more.
+        // Two incomplete requests together exceed the memory budget for requests.
         let hoard = async || {
             let stream = world.env.connect(address).await.unwrap();
             let bytes = [&(8i32 << 20).to_be_bytes()[..], &vec![0; 7 << 20]].concat();
@@ -160,7 +161,7 @@ fn a_slow_consumer_is_told_from_a_slow_link_and_from_an_idle_one() {
         let far = Client::new(world.sim.node("far"), world.client().options().clone());
         world.sim.set_link_delay("n1", "far", Some((SLOW, SLOW)));
         assert_longest(&watch(world, read(far, 4 << 20, Duration::ZERO)).await.fetch, "socket", 1);
-        // Its last answer may still be on its way.
+        // The last response to the distant client may still be in flight, so close its connections.
         world.sim.reset_connections("n1", "far");
         let pausing = read(world.client(), 1000, Duration::from_millis(500));
         assert_longest(&watch(world, pausing).await.fetch, "consumer", 1);

@@ -1,4 +1,4 @@
-//! A simulated cluster of real brokers, and a machine for clients.
+//! The fixture of the client tests: a simulated cluster of real brokers, and a machine for clients.
 
 use std::time::Duration;
 
@@ -112,7 +112,7 @@ impl World {
         self.sim.resume(CLIENT);
     }
 
-    /// Lets requests of the clients arrive, but no answers, until the nodes are reachable again.
+    /// Lets requests of the clients arrive, but no responses, until the nodes are reachable again.
     pub(crate) fn lose_answers(&self) {
         self.names().for_each(|node| self.sim.cut_one_way(node, CLIENT));
     }
@@ -133,7 +133,7 @@ impl World {
         admin.create_topic(&NewTopic::new(topic).partitions(partitions), false).await.unwrap();
     }
 
-    /// Lets transactions use the older protocol.
+    /// Makes transactions use the protocol from before KIP-890.
     pub(crate) async fn use_older_transactions(&self) {
         self.set_transaction_version(1).await;
     }
@@ -170,7 +170,7 @@ impl World {
         let mut consumer = Consumer::new(client, options);
         consumer.assign(partitions.clone());
         let mut values = vec![Vec::new(); count];
-        // The end may be that of a marker, which the position must pass too.
+        // The last offset may be a transaction marker, so compare positions and not the offsets of records.
         while partitions.iter().any(|at| consumer.position(at).unwrap_or(0) < ends[at].offset) {
             for record in consumer.poll(Duration::from_secs(1)).await.unwrap() {
                 values[usize::try_from(record.partition).unwrap()].push(value(&record));

@@ -1,4 +1,4 @@
-//! Several registries on a simulated broker. `conformance/schemas` has the routes and real clusters.
+//! Tests several schema registries on one simulated broker. `conformance/schemas` tests the HTTP routes and real clusters.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ impl World {
         });
     }
 
-    /// The broker compacts everything within minutes.
+    /// Starts the broker, with settings that compact every log within minutes.
     async fn start(&self, env: SimEnv) {
         let settings = [
             ("listeners", &*format!("PLAINTEXT://{}", self.address)),
@@ -73,10 +73,10 @@ fn ids(registry: &Registry) -> Result<BTreeMap<String, i32>, RegistryError> {
         .collect()
 }
 
-/// Goal: rival writers get each id once, while answers are lost and the broker is killed, and while the offsets pass
-/// from one producer id to the next.
+/// Goal: concurrent registries never assign a schema id twice, while responses are lost and the broker is killed. Seed 0 also
+/// crosses the offset at which the registries switch to the next producer id.
 #[test]
-fn rivals_never_get_the_same_id() {
+fn concurrent_writers_never_get_the_same_id() {
     for seed in 0..4 {
         World::run(seed, async |world| {
             let noop =
@@ -134,7 +134,8 @@ fn rivals_never_get_the_same_id() {
     }
 }
 
-/// Goal: a registry that was idle while compaction took a tombstone still loses the schema, and its id stays used.
+/// Goal: a registry that was idle while compaction removed a tombstone still drops the deleted schema, and does not reuse its
+/// id.
 #[test]
 fn an_idle_registry_does_not_miss_a_delete() {
     World::run(1, async |world| {
@@ -146,7 +147,7 @@ fn an_idle_registry_does_not_miss_a_delete() {
                 busy.write(|known| known.delete_subject(&Subject::new("gone"), is_permanent)).await;
             assert_eq!(deleted, Ok((vec![1], true)));
         }
-        // Each write closes a segment, and gives the cleaner a reason.
+        // Each write rolls a segment, so that the cleaner has work.
         for level in ["NONE", "FULL", "NONE", "FULL"] {
             world.env.sleep(Duration::from_secs(60)).await;
             let update = ottla_schema::registry::SubjectSettings {
@@ -194,9 +195,9 @@ fn a_registry_that_cannot_read_does_not_guess() {
     });
 }
 
-/// Goal: a change is carried out while another caller's long question runs, and that question keeps its state.
+/// Goal: a write completes while another caller's long read runs, and that read keeps seeing the earlier state.
 #[test]
-fn a_long_question_holds_up_no_change() {
+fn a_long_read_blocks_no_write() {
     World::run(1, async |world| {
         let registry = world.registry();
         assert_eq!(register(&registry, "a").await, Ok(1));

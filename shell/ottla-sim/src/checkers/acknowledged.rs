@@ -12,7 +12,7 @@ pub(super) fn check(history: &ClientHistory, ending: &FinalState) -> Vec<String>
     for (index, partition) in &history.partitions {
         let end = ending.partitions.get(index);
         let records = end.map(|end| end.records.as_slice()).unwrap_or_default();
-        // The first offset of a duplicate counts here; `doubled` reports the others.
+        // If a record is in the log twice, its first offset counts here. The `doubled` checker reports the duplicate.
         let by_record: BTreeMap<_, _> =
             records.iter().rev().map(|(at, record)| (*record, *at)).collect();
         for batch in &partition.acknowledged {

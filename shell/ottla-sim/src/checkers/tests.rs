@@ -7,7 +7,7 @@ fn record(number: u64) -> Written {
     Written { producer: 1, number }
 }
 
-/// Records 0, 1 and 2 at these offsets, acknowledged; one was read, and offset 2 is committed.
+/// A correct run: records 0, 1 and 2 are acknowledged at these offsets, one of them was read, and offset 2 is committed.
 fn good() -> (ClientHistory, FinalState) {
     let mut history = ClientHistory::default();
     let partition = history.partition(0);

@@ -1,6 +1,8 @@
-//! A cluster with the balancer on, and no command. While a producer writes, a broker joins, one dies for good and a disk
-//! fills, in any order; in between, nodes crash and links break. The cluster must become whole and even by itself, never
-//! have fewer replicas, and lose no record. A rolling restart at the end must move nothing.
+//! Scenario: a cluster with automatic balancing, and no admin commands.
+//!
+//! While a producer writes, a broker joins, one dies permanently and a disk fills, in any order. In between, nodes crash and
+//! links break. The cluster must become fully replicated and balanced by itself, never reduce a partition's replicas, and lose
+//! no record. A rolling restart at the end must move nothing.
 
 mod machines;
 mod records;
@@ -26,7 +28,7 @@ use machines::{BROKERS, BalanceMachines, INTERVAL, name};
 use records::TOPICS;
 pub use unequal::run as run_unequal;
 
-/// Limits for a whole run, which only an endless loop or wait reaches.
+/// Limits for a whole run, which only an endless loop or an endless wait reaches.
 const TIME_LIMIT: Duration = Duration::from_secs(900);
 const STEP_LIMIT: u64 = 20_000_000;
 /// Limit for the cluster to reach a state.
@@ -44,7 +46,7 @@ struct BalanceRun<'a> {
     random: Random,
     machines: BalanceMachines<'a>,
     admin: Admin<SimEnv>,
-    /// The nodes that are meant to run.
+    /// The nodes that should be running.
     running: Vec<i32>,
     report: ScenarioReport,
 }
@@ -94,7 +96,7 @@ impl BalanceRun<'_> {
             layout.values().flatten().any(|one| one.replicas.contains(&FILLED))
         };
         self.until("the enlarged disk gets replicas", is_used).await?;
-        // The report must be that of a plan which knows the new size.
+        // Wait for a new round of the balancer, so that its report reflects the new size.
         self.sim.sleep(INTERVAL * 3).await;
         self.until("the topics are even", Self::is_even).await?;
         self.restart_in_turn().await?;
@@ -123,7 +125,7 @@ impl BalanceRun<'_> {
         Ok(())
     }
 
-    /// The three events with troubles in between, until the balancer has dealt with all.
+    /// Causes the three events, with faults in between, and waits until the balancer has dealt with all of them.
     async fn make_events(&mut self) -> Result<(), String> {
         let mut events = vec![0, 1, 2];
         while !events.is_empty() {
@@ -150,8 +152,8 @@ impl BalanceRun<'_> {
         self.sim.sleep(Duration::from_millis(self.random.below(most_ms))).await;
     }
 
-    /// Stays below the share at which the broker rejects records and has itself fenced. With the dead one, over a third of
-    /// the brokers would then be missing, and the balancer would rest.
+    /// Fills a disk, but stays below the level at which the broker rejects records and asks to be fenced. Together with the
+    /// dead broker, over a third of the brokers would then be missing, and the balancer would pause.
     fn fill_disk(&mut self) -> std::io::Result<()> {
         let disk = self.sim.disk(&name(FILLED));
         let wanted = SMALL_BYTES / 100 * self.random.between(81, 83);
@@ -159,7 +161,8 @@ impl BalanceRun<'_> {
         ballast.reserve(wanted.saturating_sub(disk.used_bytes()))
     }
 
-    /// Nothing can replace the only replica in sync, so each partition must have another.
+    /// Kills a broker permanently. Each partition must first have another in-sync replica, because the only one could not be
+    /// replaced.
     async fn kill_for_good(&mut self) -> Result<(), String> {
         let id = 1 + self.random.below(3) as i32;
         let has_others = |_: &Self, layout: &TopicLayout, _: &BalanceReport| {
@@ -175,7 +178,7 @@ impl BalanceRun<'_> {
         Ok(())
     }
 
-    /// Crashes a node or breaks a link, for less time than makes a broker absent.
+    /// Crashes a node or breaks a link, for less than `ottla.balance.absent.ms`.
     async fn trouble(&mut self) {
         let [id, other] = [(); 2].map(|()| self.running[self.random.index(self.running.len())]);
         if id != other && self.random.chance(30) {
@@ -224,7 +227,8 @@ impl BalanceRun<'_> {
         rests && layout.values().flatten().all(is_whole)
     }
 
-    /// The ballast takes most of the disk, so it may stay full without any replica.
+    /// Like `is_whole`, and the full disk is dealt with. The filler files take most of that disk, so it may stay full without
+    /// any replica.
     fn is_healed(&self, layout: &TopicLayout, report: &BalanceReport) -> bool {
         let holds = layout.values().flatten().any(|one| one.replicas.contains(&FILLED));
         self.is_whole(layout, report) && (report.hindrances.is_empty() || !holds)
@@ -259,7 +263,7 @@ impl BalanceRun<'_> {
             let is_known = |layout: &TopicLayout, &(topic, count, _): &(&str, i32, i16)| {
                 layout.get(topic).map(Vec::len) == Some(count as usize)
             };
-            if let Some((layout, report)) = look(self.admin.client()).await
+            if let Some((layout, report)) = fetch_state(self.admin.client()).await
                 && TOPICS.iter().all(|topic| is_known(&layout, topic))
             {
                 for (topic, _, factor) in TOPICS {
@@ -290,8 +294,8 @@ async fn check_nodes(sim: &Sim, running: &[i32]) -> Result<(), String> {
     Ok(())
 }
 
-/// `None` if the cluster does not answer.
-async fn look(client: &Client<SimEnv>) -> Option<(TopicLayout, BalanceReport)> {
+/// Fetches the partitions and the balancer's report. `None` if the cluster does not respond.
+async fn fetch_state(client: &Client<SimEnv>) -> Option<(TopicLayout, BalanceReport)> {
     let topics = client.metadata(None).await.ok()?;
     let layout = topics.topics.values().map(|one| (one.name.to_string(), one.partitions.clone()));
     let layout: TopicLayout = layout.collect();

@@ -1,7 +1,6 @@
-//! The controller's state machine alone (`ottla-metadata`). Brokers register, stop sending heartbeats, stop in good
-//! order, and return with or without their disk. Leaders change their ISR, partitions are reassigned, leaders are
-//! elected, and controllers die between two records. Every record is checked, and at the end no decision may be
-//! missing.
+//! Scenario: the controller's state machine alone (`ottla-metadata`). Brokers register, stop sending heartbeats, stop cleanly,
+//! and return with or without their disk. Leaders change their ISR, partitions are reassigned, leaders are elected, and
+//! controllers die between two records. Every record is checked, and at the end no decision may be missing.
 
 mod promises;
 mod world;
@@ -17,7 +16,7 @@ const EVENTS: usize = 120;
 /// Result of a run.
 #[derive(Debug, Clone, Default)]
 pub struct ControllerOutcome {
-    /// Broken promises; empty if all were kept.
+    /// Violated invariants; empty if all held.
     pub violations: Vec<Violation>,
     /// Options that the seed chose.
     pub choice: String,

@@ -1,9 +1,9 @@
-//! One shard of the group coordinator alone, for hours of virtual time. Members join, leave, die and restart, or
+//! Scenario: one shard of the group coordinator alone, for hours of virtual time. Members join, leave, die and restart, or
 //! continue with outdated state; offsets are committed, topics deleted, and the broker crashes.
 //!
-//! Promises: no partition has two owners in one generation. Requests of an old generation or of a replaced static
-//! member are rejected. A group settles once its members stay the same. Committed offsets stay while the group has
-//! members, and are deleted with their topic.
+//! Invariants: no partition has two owners in one generation. Requests of an old generation or of a replaced static member are
+//! rejected. A group settles once its members stay the same. Committed offsets stay while the group has members, and are
+//! deleted with their topic.
 
 mod member;
 mod world;
@@ -32,7 +32,7 @@ const VERSIONS: [i16; 7] = [0, 1, 3, 4, 5, 8, 9];
 const INSTANCES: [&str; 2] = ["one", "two"];
 /// How long offsets are kept after the last member has left.
 const RETENTION_MS: i64 = 120_000;
-/// Longer than the retention time. All members stay during it.
+/// Length of a phase in which no member joins or leaves. It is longer than the retention time.
 const QUIET_MS: i64 = 150_000;
 /// Time between two steps of the clients.
 const TICK_MS: i64 = 500;
@@ -40,7 +40,7 @@ const TICK_MS: i64 = 500;
 /// Result of a run.
 #[derive(Debug, Clone, Default)]
 pub struct GroupLifeOutcome {
-    /// Broken promises; empty if all were kept.
+    /// Violated invariants; empty if all held.
     pub violations: Vec<Violation>,
     pub records: usize,
     pub crashes: u32,
@@ -75,9 +75,9 @@ struct GroupLifeRun {
     random: Random,
     members: Vec<SimMember>,
     probes: Vec<Probe>,
-    /// Replaced static members, whose successor has joined.
+    /// Static members that were replaced by a new member with the same instance id, which has joined.
     fenced: Vec<Identity>,
-    /// Restarted static members, until their successor has joined.
+    /// The old identities of restarted static members, until the new process has joined.
     former: BTreeMap<&'static str, Identity>,
     /// Owner of each partition, by generation.
     owners: BTreeMap<(i32, u8), Str>,
@@ -191,7 +191,9 @@ impl GroupLifeRun {
         let member = &mut self.members[index];
         let was = member.identity.clone();
         member.start_over(true);
-        if let Some(instance) = was.instance.filter(|_| !was.member_id.is_empty()) {
+        if !was.member_id.is_empty()
+            && let Some(instance) = was.instance
+        {
             self.former.insert(instance, was);
         }
     }
@@ -202,7 +204,7 @@ impl GroupLifeRun {
             self.report("replay", text);
         }
         self.probes.clear();
-        // A replacement is durable only with the next assignment. A crash before that undoes it.
+        // The replacement of a static member becomes durable only with the next assignment, so this crash may have undone it.
         self.fenced.clear();
         for member in &mut self.members {
             member.beating = None;
@@ -393,7 +395,7 @@ impl GroupLifeRun {
             let Some(GroupReply::Heartbeat(answer)) = self.world.answer(token) else { return };
             member.beating = None;
             if !matches!(member.stage, MemberStage::Owning(_)) {
-                // The response to SyncGroup decides.
+                // The member is rebalancing, so ignore this heartbeat response and wait for the response to SyncGroup.
                 return;
             }
             match code(answer.error_code) {

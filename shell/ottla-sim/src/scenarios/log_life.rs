@@ -1,6 +1,6 @@
-//! The log alone, with all operations and faults: repeated and rejected batches, DeleteRecords, retention, lookups by
-//! time, topics that are deleted and created again, orderly stops, power cuts, failing disks, flipped bits. After each
-//! start, the log is compared with a model.
+//! Scenario: the log alone, with all operations and faults: repeated and rejected batches, DeleteRecords, retention, lookups by
+//! time, topics that are deleted and created again, clean shutdowns, power cuts, failing disks, flipped bits. After each start,
+//! the log is compared with a model.
 
 mod files;
 mod living_on;
@@ -24,23 +24,23 @@ use crate::node::BROKER;
 use living_on::WorkerProgress;
 use model::{TopicLife, violation};
 
-/// Least and most stops of the machine in a run.
+/// Minimum and maximum number of stops of the machine in a run.
 const STOPS: (u64, u64) = (2, 7);
-/// Most effects on the disk before a power cut.
+/// Maximum number of write operations on the disk before a power cut.
 const EFFECTS_MAX: u64 = 300;
 const UP_MS_MAX: u64 = 300;
-/// Percentages of lives in which the disk fails, and that end in good order.
+/// Percentages of process runs in which the disk fails, and of those that end with a clean shutdown.
 const FAULTY_PERCENT: u64 = 20;
 const CLOSED_PERCENT: u64 = 20;
 /// Percentage of runs in which a bit is flipped at the end.
 const FLIPPED_PERCENT: u64 = 40;
-/// Limit for an orderly stop.
+/// Limit for a clean shutdown.
 const CLOSE_LIMIT: Duration = Duration::from_secs(60);
 
 /// Result of a run.
 #[derive(Debug, Clone, Default)]
 pub struct LogLifeOutcome {
-    /// Broken promises; empty if all were kept.
+    /// Violated invariants; empty if all held.
     pub violations: Vec<Violation>,
     /// Numbers of records that were acknowledged, read during the run, and read back at the end.
     pub acknowledged: usize,
@@ -67,7 +67,7 @@ struct LogLifeJob {
     is_faulty: AtomicBool,
     /// Whether a bit of a segment was flipped.
     is_flipped: AtomicBool,
-    /// Progress on each topic in the current life.
+    /// Progress on each topic since the process last started.
     progress: Mutex<Vec<WorkerProgress>>,
 }
 
@@ -132,7 +132,8 @@ fn options(random: &mut Random) -> DataDirOptions {
         retention_check_ms: 1 << 40,
         ..DataDirOptions::new(Path::new("/data"))
     };
-    // All, some or no records go straight to segments. The choice draws no number, so that older seeds keep theirs.
+    // Decides whether all, some or no appends are direct appends, which write to the segment instead of the write-ahead log.
+    // The choice uses no random number, so that older seeds keep their runs.
     let stored_bytes_min = [1, 2_000, usize::MAX, usize::MAX][(options.flush_age_ms % 4) as usize];
     DataDirOptions { stored_bytes_min: Some(stored_bytes_min), ..options }
 }

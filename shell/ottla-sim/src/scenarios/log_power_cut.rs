@@ -1,7 +1,7 @@
-//! The log alone, without a broker, with power cuts at thousands of different moments per second.
+//! Scenario: the log alone, without a broker, with power cuts at thousands of different moments per second.
 //!
-//! All sizes are as small as possible, so that every run rolls segments, recycles files of the write-ahead log, and
-//! takes checkpoints.
+//! All sizes are as small as possible, so that every run rolls segments, recycles files of the write-ahead log, and takes
+//! checkpoints.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,16 +26,16 @@ use crate::node::{BROKER, Flush};
 use crate::workload::reader::unpack;
 
 const TOPIC_ID: Uuid = Uuid(*b"the one topic!!!");
-/// Least and most failures in a run.
+/// Minimum and maximum number of failures in a run.
 const FAILURES: (u64, u64) = (1, 6);
-/// Most effects on the disk before a power cut.
+/// Maximum number of write operations on the disk before a power cut.
 const EFFECTS_MAX: u64 = 300;
 const UP_MS_MAX: u64 = 200;
-/// Percentage of lives in which the disk also returns errors.
+/// Percentage of process runs in which the disk also returns errors.
 const FAULTY_PERCENT: u64 = 25;
-/// Most attempts to start at the end that may be interrupted by another power cut.
+/// At the end of a seed, at most this many starts may be interrupted by another power cut.
 const STARTS_MAX: u32 = 8;
-/// Most batches to append before waiting for the first one to be durable.
+/// Maximum number of batches to append before waiting for the first one to be durable.
 const AHEAD_MAX: usize = 5;
 const PADDING_MAX: usize = 1200;
 
@@ -90,8 +90,9 @@ pub fn run(seed: u64, flush: Flush) -> ScenarioReport {
     report(&sim, &history.lock(), &ending)
 }
 
-/// Sizes from which on records go straight to segments: all, some or none of them.
-const STORED_BYTES_MIN: [usize; 3] = [1, 2_000, usize::MAX];
+/// Thresholds for direct appends, which write to the segment instead of the write-ahead log: all, some or no appends are
+/// direct.
+const DIRECT_APPEND_BYTES_MIN: [usize; 3] = [1, 2_000, usize::MAX];
 
 fn options(flush: Flush, random: &mut Random) -> DataDirOptions {
     DataDirOptions {
@@ -105,7 +106,9 @@ fn options(flush: Flush, random: &mut Random) -> DataDirOptions {
         flush_age_ms: random.between(5, 200),
         checkpoint_bytes: random.between(1 << 13, 1 << 16),
         handles_max: random.between(8, 40) as usize,
-        stored_bytes_min: Some(STORED_BYTES_MIN[random.index(STORED_BYTES_MIN.len())]),
+        stored_bytes_min: Some(
+            DIRECT_APPEND_BYTES_MIN[random.index(DIRECT_APPEND_BYTES_MIN.len())],
+        ),
         ..DataDirOptions::new(Path::new("/data"))
     }
 }
@@ -206,7 +209,7 @@ fn fail(sim: &Sim, job: &PowerCutJob, random: &mut Random) {
     }
 }
 
-/// One life of the process: opens the log, writes and reads. Ends with the machine.
+/// One run of the process: opens the log, writes and reads. Ends when the machine goes down.
 #[allow(clippy::manual_async_fn)] // `async fn` cannot state the bound `Send`.
 fn live<E: Env>(
     env: E,

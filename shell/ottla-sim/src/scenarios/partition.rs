@@ -1,5 +1,5 @@
-//! The state machines of one partition alone (`ottla-replica`). Leaders and followers crash, fall behind, are
-//! disconnected and return, under a controller that is always right but late. Every promise is checked at each step. At
+//! Scenario: the replication state machines of one partition alone (`ottla-replica`). Leaders and followers crash, fall behind,
+//! are disconnected and return, under a controller that is always right but late. Every invariant is checked at each step. At
 //! the end, without faults, the partition must recover and all replicas must have the same log.
 
 mod controller;
@@ -20,7 +20,7 @@ const CALM_MS: i64 = 60_000;
 /// Result of a run.
 #[derive(Debug, Clone, Default)]
 pub struct PartitionOutcome {
-    /// Broken promises; empty if all were kept.
+    /// Violated invariants; empty if all held.
     pub violations: Vec<Violation>,
     /// Options that the seed chose.
     pub choice: String,

@@ -1,5 +1,5 @@
-//! Cuts the broker's power, or kills its process, while clients work: at random moments, between two effects on its
-//! disk or in the middle of one. At the end, everything is read back.
+//! Scenario: cuts the broker's power, or kills its process, while clients work: at random moments, between two write operations
+//! on its disk or in the middle of one. At the end, everything is read back.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,13 +17,13 @@ use crate::wire::RawConnection;
 use crate::workload::producer::WorkloadProducer;
 use crate::workload::{TOPIC, WorkloadSetup, committer, consumer, reader};
 
-/// Least and most failures in a run.
+/// Minimum and maximum number of failures in a run.
 const FAILURES: (u64, u64) = (1, 4);
-/// Most effects on the disk before a power cut.
+/// Maximum number of write operations on the disk before a power cut.
 const EFFECTS_MAX: u64 = 400;
-/// Most virtual time before a power cut.
+/// Maximum virtual time before a power cut.
 const UP_MS_MAX: u64 = 400;
-/// Most starts after one failure that may be interrupted by another power cut.
+/// Maximum number of starts after one failure that may be interrupted by another power cut.
 const STARTS_MAX: u32 = 6;
 /// Limit for clients to get their last responses.
 const STOP_LIMIT: Duration = Duration::from_secs(60);

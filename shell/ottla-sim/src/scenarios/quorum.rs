@@ -1,5 +1,5 @@
-//! The state machines of a metadata quorum alone (`ottla-raft`), with millions of steps per minute. The network drops,
-//! duplicates, delays and blocks messages, disks lose unsynced data, and every promise is checked at each step. At the
+//! Scenario: the state machines of a metadata quorum alone (`ottla-raft`), with millions of steps per minute. The network
+//! drops, duplicates, delays and blocks messages, disks lose unsynced data, and every invariant is checked at each step. At the
 //! end, without faults, a leader must be elected and all logs must become equal.
 
 mod disk;
@@ -21,7 +21,7 @@ const SPREAD_MS: i64 = 10_000;
 /// Result of a run.
 #[derive(Debug, Clone, Default)]
 pub struct QuorumOutcome {
-    /// Broken promises; empty if all were kept.
+    /// Violated invariants; empty if all held.
     pub violations: Vec<Violation>,
     /// Options that the seed chose.
     pub choice: String,

@@ -1,6 +1,6 @@
-//! Whole clusters of one or more nodes, with real brokers, real clients and all kinds of faults, of which each seed
-//! enables a random part. After the last fault, everything must recover: every call ends, groups become stable, and
-//! replicas agree. Finally the judge checks the history.
+//! The swarm scenario: whole clusters of one or more nodes, with real brokers, real clients and all kinds of faults. Each seed
+//! enables a random subset of the faults ("swarm testing"). After the last fault, everything must recover: every call ends,
+//! groups become stable, and replicas agree. Finally `ottla-judge` checks the history.
 //!
 //! A run has limits for virtual time and steps, so that endless loops and endless waits are detected.
 
@@ -11,8 +11,8 @@ mod cluster;
 mod compacted;
 mod dead_ends;
 mod decided;
-mod deeds;
-mod diary;
+mod operator_actions;
+mod recorder;
 mod directories;
 mod files;
 mod operator;
@@ -20,7 +20,7 @@ mod owned;
 mod queue;
 mod rebuilt;
 mod replicas;
-mod rot;
+mod bit_flips;
 mod settled;
 mod tier;
 mod trouble;
@@ -43,7 +43,7 @@ use crate::node::Flush;
 use choice::Choice;
 pub use choice::Focus;
 use cluster::SwarmCluster;
-use diary::Diary;
+use recorder::HistoryRecorder;
 pub use tier::TierCounts;
 use tier::TroubledStore;
 use trouble::SwarmTrouble;
@@ -51,7 +51,7 @@ use work::{FLEETING, SHORT, STEADY, SwarmSetup};
 
 /// Number of machines for clients.
 const CLIENTS: usize = 2;
-/// Limits for a whole run, which only an endless loop or wait reaches.
+/// Limits for a whole run, which only an endless loop or an endless wait reaches.
 const TIME_LIMIT: Duration = Duration::from_secs(900);
 const STEP_LIMIT: u64 = 20_000_000;
 const OPERATOR_STEP_LIMIT: u64 = 500_000;
@@ -68,7 +68,7 @@ const START_LIMIT: Duration = Duration::from_secs(30);
 /// Result of a run.
 #[derive(Debug, Clone, Default)]
 pub struct SwarmOutcome {
-    /// Broken promises; empty if all were kept.
+    /// Violated invariants; empty if all held.
     pub violations: Vec<Violation>,
     /// Options that the seed chose.
     pub choice: String,
@@ -97,13 +97,13 @@ struct SwarmRun<'a> {
     random: Random,
     /// Random numbers for parts that were added later, so that older seeds keep their runs.
     later: Random,
-    /// Random numbers for the clients that the run is about.
+    /// Random numbers for the clients of the run's [`Focus`].
     focused: Random,
     /// The object store, if the run has tiered topics.
     store: Option<TroubledStore<'a>>,
     /// The losses that the operator has caused, if any.
     losses: Option<Kept>,
-    /// Number of rounds of probes so far.
+    /// Number of times so far that a test record was written to every partition.
     probes: u32,
 }
 
@@ -120,9 +120,9 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
     sim.set_spin_limits(BUSY);
     let mut random = Random::new(seed.rotate_left(32) ^ 0x7377_6172_6d00 ^ nodes as u64);
     let mut later = Random::new(seed.rotate_left(16) ^ 0x6d6f_7665 ^ nodes as u64);
-    let mut passing = Random::new(seed.rotate_left(48) ^ 0x7061_7373 ^ nodes as u64);
+    let mut temporary = Random::new(seed.rotate_left(48) ^ 0x7061_7373 ^ nodes as u64);
     let mut focused = Random::new(seed.rotate_left(8) ^ 0x666f_6375 ^ nodes as u64);
-    let choice = Choice::new(nodes, &mut random, &mut later).and_passing(&mut passing);
+    let choice = Choice::new(nodes, &mut random, &mut later).and_temporary_faults(&mut temporary);
     let choice = choice.and_focus(focus, &mut focused);
     let steps = if choice.operator.is_some() { OPERATOR_STEP_LIMIT } else { STEP_LIMIT };
     sim.set_limits(TIME_LIMIT, steps);
@@ -130,7 +130,7 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
     let clients: Vec<SimEnv> = (1..=CLIENTS).map(|n| cluster::client(&sim, n)).collect();
     let store = choice.tier.map(|tier| TroubledStore::new(&sim, tier, &mut focused));
     cluster.store = store.as_ref().map(|troubled| troubled.store.clone());
-    let troubled = [Random::new(random.next_u64()), passing];
+    let troubled = [Random::new(random.next_u64()), temporary];
     let trouble = SwarmTrouble::new(&sim, &choice, &cluster, CLIENTS, troubled);
     let setup = setup(&choice, &cluster);
     let mut run = SwarmRun {
@@ -147,22 +147,22 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
         probes: 0,
     };
     if let Err(text) = sim.block_on(run.run_all()) {
-        run.setup.diary.wrong(sim.now(), "the end", &text);
+        run.setup.recorder.wrong(sim.now(), "the end", &text);
     }
     let mut violations = std::mem::take(&mut run.setup.queue.lock().violations);
-    violations.extend(run.setup.diary.judge().violations);
-    if nodes == 1 && !run.trouble.rotten.is_empty() {
+    violations.extend(run.setup.recorder.judge().violations);
+    if nodes == 1 && !run.trouble.flipped.is_empty() {
         // The flipped bit may have destroyed records, so only contradictions count.
         violations.retain(|violation| ["invented", "one_value"].contains(&violation.promise));
     }
     if run.losses.is_some() {
-        // `Kept` judges the losses instead, record by record.
+        // The operator has caused losses on purpose, so `Kept` checks them instead, record by record.
         violations.retain(|violation| !["lost", "one_value"].contains(&violation.promise));
     }
     if run.store.is_some() && run.has_destroyed() {
         violations.retain(|violation| violation.promise != "contiguous");
     }
-    let (records, jobs) = (run.setup.diary.counts(), run.setup.queue.lock().counts());
+    let (records, jobs) = (run.setup.recorder.counts(), run.setup.queue.lock().counts());
     let [acknowledged, observed, read_back] = [0, 1, 2].map(|at| records[at] + jobs[at]);
     let tiered = run.setup.tier.lock().counts;
     SwarmOutcome {
@@ -186,7 +186,7 @@ fn setup(choice: &Choice, cluster: &SwarmCluster<'_>) -> Arc<SwarmSetup> {
         choice: choice.clone(),
         bootstrap: cluster.bootstrap(),
         nodes: cluster.addresses().to_vec(),
-        diary: Diary::default(),
+        recorder: HistoryRecorder::default(),
         seen: Mutex::default(),
         table: Mutex::default(),
         queue: Mutex::default(),
@@ -215,7 +215,7 @@ impl SwarmRun<'_> {
         self.warm_up_tier().await;
         let store = self.store.clone();
         TroubledStore::during(store.as_ref(), self.trouble.make(&mut self.cluster)).await;
-        self.trouble.cure_all(&mut self.cluster);
+        self.trouble.end_all_faults(&mut self.cluster);
         self.confirm_tier_start().await;
         self.until_repaired().await?;
         TroubledStore::during(store.as_ref(), self.operate()).await?;
@@ -239,7 +239,7 @@ impl SwarmRun<'_> {
         }
     }
 
-    /// No task may be busy in a cluster that has nothing to do.
+    /// Checks that no task spins in a cluster that has nothing to do.
     async fn watch_idle(&self) {
         self.sim.set_spin_limits(IDLE);
         self.sim.sleep(IDLE_TIME).await;
@@ -253,7 +253,7 @@ impl SwarmRun<'_> {
             let mut all = true;
             for index in 0..self.cluster.len() {
                 let name = self.cluster.name(index).to_owned();
-                // A fault may have its effect only now.
+                // A planned fault may take the machine down only now.
                 if !self.cluster.is_up(index) {
                     self.cluster.down(index);
                     self.cluster.start(index);
@@ -279,7 +279,8 @@ impl SwarmRun<'_> {
         let env = self.clients[0].clone();
         let admin = Admin::new(work::connect(&env, &self.setup.bootstrap));
         if self.first_offset() > 0 {
-            // No broker has run before, so the controller trusts none of their empty logs.
+            // The disks were prepared by the test and no broker has run on them, so only an unclean election gives the
+            // partitions leaders.
             let elected = admin.elect_leaders(Election::Unclean, None).await;
             elected.map_err(|error| format!("the first leaders: {error}"))?;
         }
@@ -298,13 +299,17 @@ impl SwarmRun<'_> {
                 self.setup.fleeting_ids.lock().push(id);
             }
             let id = format!("{id:?}");
-            self.setup.diary.note(self.sim.now(), "begin", What::TopicCreated { topic, id: &id });
+            self.setup.recorder.note(
+                self.sim.now(),
+                "begin",
+                What::TopicCreated { topic, id: &id },
+            );
             if work::has_transactions(topic) {
-                self.setup.diary.note(self.sim.now(), "begin", What::Transactional { topic });
+                self.setup.recorder.note(self.sim.now(), "begin", What::Transactional { topic });
             }
             if topic == SHORT {
                 let keep = self.setup.kept_records();
-                self.setup.diary.note(self.sim.now(), "begin", What::Retention { topic, keep });
+                self.setup.recorder.note(self.sim.now(), "begin", What::Retention { topic, keep });
             }
         }
         Ok(())

@@ -18,7 +18,7 @@ use crate::wire::{RawConnection, WireError};
 
 /// Pause between two rounds of commits.
 const PACE: Duration = Duration::from_millis(3);
-/// Most attempts to read committed offsets while the coordinator is loading.
+/// Maximum number of attempts to read committed offsets while the coordinator is loading.
 const READ_TRIES: u32 = 100;
 
 /// Commits until the run stops.

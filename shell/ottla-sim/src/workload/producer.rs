@@ -18,7 +18,7 @@ use crate::wire::{RawConnection, WireError};
 
 /// With more than five batches in flight, the broker could not tell a retry from a gap.
 const IN_FLIGHT_MAX: u64 = 5;
-/// Least and most records in a batch.
+/// Minimum and maximum number of records in a batch.
 const BATCH_RECORDS: (u64, u64) = (1, 8);
 /// Longest padding of a record. Makes batches cross page boundaries.
 const PADDING_MAX: usize = 1500;

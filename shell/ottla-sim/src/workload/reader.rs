@@ -11,7 +11,7 @@ use super::{FETCH_NEWEST, TOPIC};
 use crate::history::{PartitionEnd, Written};
 use crate::wire::{RawConnection, WireError};
 
-/// Most bytes per fetch: few, so that fetches begin and end within segments.
+/// Maximum number of bytes per fetch: few, so that fetches begin and end within segments.
 const FETCH_BYTES: i32 = 64 * 1024;
 /// Limit for the size of a decompressed batch.
 const UNPACKED_MAX: usize = 16 << 20;

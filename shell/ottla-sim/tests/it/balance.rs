@@ -1,4 +1,4 @@
-//! Clusters with the balancer on.
+//! Short simulations of clusters with automatic balancing.
 
 use ottla_sim::runner::Height;
 

@@ -1,4 +1,4 @@
-//! The whole broker, with clients on the network.
+//! Short simulations of a whole broker, with clients on the network.
 
 use ottla_sim::node::Flush;
 use ottla_sim::runner::Height;

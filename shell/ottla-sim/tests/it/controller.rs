@@ -1,4 +1,4 @@
-//! The controller's state machine alone, with random events of its brokers.
+//! Short simulations of the controller's state machine alone, with random events of its brokers.
 
 use ottla_sim::scenarios::controller;
 

@@ -1,4 +1,4 @@
-//! The log alone, and one shard of the group coordinator alone.
+//! Short simulations of the log alone, and of one shard of the group coordinator alone.
 
 use ottla_sim::log::with_disabled_sink;
 use ottla_sim::node::Flush;

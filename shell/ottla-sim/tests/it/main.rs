@@ -15,7 +15,7 @@ mod transactions;
 use ottla_sim::node::Flush;
 use ottla_sim::runner::{Height, RunPlan, SeedSummary, replay, run};
 
-/// Runs seeds, all of which must keep every promise.
+/// Runs seeds, all of which must keep every invariant.
 fn keeps_its_promises(height: Height, start: u64, seeds: u64) -> SeedSummary {
     let plan = RunPlan { start, seeds, flush: Flush::Wal, height, verbose: false, each: false };
     let summary = run(&plan);

@@ -1,4 +1,5 @@
-//! Rare orders of events in which the log has failed. Each test forces its order, so it needs no lucky seed.
+//! Regression tests for rare orders of events that have broken the log. Each test forces its order, so it does not depend on a
+//! seed.
 
 #![allow(clippy::unwrap_used)] // Unwrapping fails the test.
 
@@ -15,13 +16,13 @@ use ottla_log::{
 use ottla_protocol::Uuid;
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
 
-/// Pause between two looks at the checkpoint.
+/// Pause between two checks of the checkpoint file.
 const STEP: Duration = Duration::from_micros(20);
 const NODE: &str = "n";
 /// Longer than any pause between two attempts.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Opens a directory whose files a few appends fill.
+/// Opens a data directory whose files are so small that a few appends fill them.
 fn open(env: SimEnv) -> DataDir<SimEnv> {
     let options = DataDirOptions {
         wal_file_bytes: 64 << 10,
@@ -52,7 +53,7 @@ async fn append(dir: &DataDir<SimEnv>, partition: &Arc<PartitionLog<SimEnv>>, by
         match partition.append(batch.clone(), &AppendOptions::client(0, 1)) {
             Ok(appended) => return dir.wait_durable(appended.lsn).await.unwrap(),
             Err(AppendError::Busy) => dir.wait_for_space().await,
-            // The disk is in trouble, and the client retries.
+            // The disk has a fault. A client would retry; this call just never completes.
             Err(AppendError::Refused { .. }) => std::future::pending().await,
             Err(error) => panic!("{error}"),
         }
@@ -78,8 +79,8 @@ fn a_full_log_goes_on_once_its_files_can_be_removed() {
     });
 }
 
-/// Goal: a partition returns whole if a power cut undoes its deletion. Method: delete it at each moment before a
-/// checkpoint ends, keep the deletion from the disk, and cut the power as soon as the checkpoint is there.
+/// Goal: a partition comes back with all of its records if a power cut undoes its deletion. Method: delete it at each moment
+/// before a checkpoint ends, keep the deletion from becoming durable, and cut the power as soon as the checkpoint exists.
 #[test]
 fn a_checkpoint_syncs_a_partition_that_is_deleted_meanwhile() {
     let (end, _) = delete_and_cut(Duration::MAX);

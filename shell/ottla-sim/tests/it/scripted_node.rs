@@ -1,4 +1,5 @@
-//! Rare orders of events in which a node or a client has failed. Each test forces its order, so it needs no lucky seed.
+//! Regression tests for rare orders of events that have broken a node or a client. Each test forces its order, so it does not
+//! depend on a seed.
 
 #![allow(clippy::unwrap_used)] // Unwrapping fails the test.
 
@@ -86,7 +87,7 @@ fn a_request_for_a_dead_controller_does_not_spin() {
         sim.set_spin_limits(SpinLimits { steps_per_second: 1_000, calls_per_step: 10_000 });
         sim.panic_at(BROKER, "controller", 0);
         let (env, topic) = (sim.node(CLIENT), NewTopic::new(TOPIC));
-        // The first request meets the panic, and the second the dead task.
+        // The first request triggers the panic, and the second finds the task dead.
         for admin in [admin, connect(&sim)] {
             let made = env.timeout(Duration::from_secs(1), admin.create_topic(&topic, false)).await;
             assert!(!matches!(made, Ok(Ok(_))), "{made:?}");
@@ -95,7 +96,7 @@ fn a_request_for_a_dead_controller_does_not_spin() {
     });
 }
 
-/// Goal: DescribeLogDirs shows one moment. Method: ask without a pause on a slow disk, while the replica moves.
+/// Goal: DescribeLogDirs gives a consistent view. Method: ask without a pause on a slow disk, while the replica moves.
 #[test]
 fn a_moving_replica_is_always_in_one_directory() {
     let sim = Sim::new(3);

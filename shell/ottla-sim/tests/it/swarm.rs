@@ -29,7 +29,7 @@ fn an_operator_does_the_same_every_time() {
     assert_eq!(first.trace_hash, second.trace_hash);
 }
 
-/// Goal: the judge detects losses. Method: acknowledge records before they are durable.
+/// Goal: `ottla-judge` detects losses. Method: acknowledge records before they are durable.
 #[test]
 fn without_flush_losses_are_detected() {
     let loses = |seed: u64| {

@@ -1,4 +1,4 @@
-//! The addresses that nodes register for each other.
+//! Tests of the addresses that nodes register, and that other nodes use to reach them.
 
 use super::*;
 use crate::world::batch;

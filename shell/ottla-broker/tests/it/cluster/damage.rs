@@ -1,8 +1,11 @@
-//! Goal: each kind of damage to each kind of file, at each place and moment, is healed, or is a named loss of exactly its
-//! records. A start is refused only if a single node has no other copy, or if the disk fails reads, and then has a cure.
-//! Method: a simulated cluster for each cell of that table.
+//! Tests recovery from damaged files, for every combination ("cell") of file, kind of damage, replica and moment.
 //!
-//! `cargo test` walks a part of the cells. `OTTLA_DAMAGE_CELLS=all` walks all, and any other text those whose name has it.
+//! Goal: the cluster either repairs the damage, or reports the loss of exactly the damaged records. A node may refuse to start
+//! only if it is a single node without another copy, or if its disk fails reads. The documented recovery steps must then work.
+//! Method: each cell runs on its own simulated cluster.
+//!
+//! `cargo test` runs a sample of the cells. `OTTLA_DAMAGE_CELLS=all` runs all of them, and any other value runs the cells whose
+//! name contains that value.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -31,11 +34,12 @@ const SETTINGS: [(&str, &str); 4] = [
     ("broker.session.timeout.ms", "4000"),
     ("broker.heartbeat.interval.ms", "1000"),
 ];
-/// An orderly stop puts so many records into segments. The later ones are in the write-ahead log.
+/// Number of records that a clean shutdown has moved into segments. Later records are only in the write-ahead log.
 const CHECKPOINTED: i64 = 30;
 /// Time in which the scrubber finds any damage, and the node repairs it.
 const SCRUBBED: Duration = Duration::from_secs(8);
-/// `cargo test` walks every so many cells. It shares no factor with the table's sides.
+/// `cargo test` runs one in this many cells. The number shares no factor with the table's dimensions, so the sample varies in
+/// each.
 const STRIDE: usize = 37;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,7 +49,7 @@ enum CellOutcome {
     Cured(&'static str),
 }
 
-/// A cluster whose first node leads the only partition. The record at each offset has that number.
+/// A cluster whose first node leads the only partition. The value of each record is its offset.
 struct Trial<'a> {
     cluster: &'a Cluster,
     nodes: Vec<Option<Node<SimEnv>>>,
@@ -133,7 +137,7 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
-    /// Waits until the cluster is healthy, or names records that no replica has. Returns those problems.
+    /// Waits until the cluster is healthy, or only reports records that no replica has. Returns the reported problems.
     async fn settle(&self) -> Vec<String> {
         let (admin, deadline) = (self.admin(), self.cluster.client.now() + FORMING_MAX);
         loop {
@@ -159,7 +163,7 @@ impl<'a> Trial<'a> {
         found.unwrap()[&asked[0].0].offset
     }
 
-    /// The offsets that a replica serves, each with its right value.
+    /// The offsets that a replica serves. Checks that each record has the right value.
     async fn offsets_of(&self, at: usize) -> BTreeSet<i64> {
         let mut client = self.cluster.connect(self.nodes[at].as_ref().unwrap()).await;
         let (mut found, mut next, deadline) =
@@ -205,7 +209,7 @@ impl<'a> Trial<'a> {
         found
     }
 
-    /// Accepts each loss that `health` names. Returns those offsets.
+    /// Accepts each loss of records that `ottla cluster health` reports. Returns the lost offsets.
     async fn accept_losses(&self) -> BTreeSet<i64> {
         let mut lost = BTreeSet::new();
         for _ in 0..3 {
@@ -228,7 +232,8 @@ impl<'a> Trial<'a> {
         panic!("not healthy: {:?}", self.settle().await)
     }
 
-    /// Follows the advice of `health` if it says that the last records may be lost. Returns whether it does.
+    /// If a single node reports that it may have lost its last writes, clears that report as an operator would. Returns whether
+    /// it did.
     async fn accept_lost_writes(&mut self, at: usize) -> bool {
         let env = self.cluster.machines[at].env();
         let mut aside = ottla_log::inspect::aside_logs(env.disk(), Path::new("/data")).unwrap();
@@ -236,7 +241,7 @@ impl<'a> Trial<'a> {
         else {
             return false;
         };
-        // The other replicas have the records, so the folder is only a note.
+        // In a cluster the other replicas still have the records, so the operator has nothing to accept.
         if self.nodes.len() > 1 {
             return false;
         }
@@ -257,13 +262,13 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Follows `docs/guide/recovery.md` after a start has refused.
-    async fn cure(&mut self, at: usize, cell: Cell, backup: &SimDisk) -> &'static str {
+    /// Follows `docs/guide/recovery.md` after a node has refused to start. Returns the name of the fix.
+    async fn fix(&mut self, at: usize, cell: Cell, backup: &SimDisk) -> &'static str {
         self.halt(at, Moment::Killed).await;
         assert_eq!(self.nodes.len(), 1, "a node of a cluster needs no person");
         let (disk, root) = (self.cluster.sim.disk(NAMES[at]), Path::new("/data"));
         disk.clear_faults();
-        let cure = match cell.file {
+        let fix = match cell.file {
             DamagedFile::WriteAheadLog => {
                 assert!(ottla_log::inspect::accept_lost_wal(&disk, root).unwrap().is_some());
                 "accepting the lost file"
@@ -277,7 +282,7 @@ impl<'a> Trial<'a> {
             other => panic!("{other:?} has another copy"),
         };
         self.start(at, &[]).await.unwrap();
-        cure
+        fix
     }
 }
 
@@ -293,7 +298,7 @@ async fn walk(cluster: &Cluster, cell: Cell) -> CellOutcome {
         trial.admin().elect_leaders(Election::Preferred, None).await.unwrap();
     }
     trial.write(5).await;
-    // A round of the scrubber would put the new records into a checkpoint.
+    // Let the scrubber run, which moves the new records into segments. Skip that if the write-ahead log is to be damaged.
     if cell.file != DamagedFile::WriteAheadLog {
         cluster.client.sleep(Duration::from_secs(4)).await;
     }
@@ -309,7 +314,7 @@ async fn walk(cluster: &Cluster, cell: Cell) -> CellOutcome {
         Ok(()) => CellOutcome::Healed,
         Err(refusal) => {
             println!("  {refusal}");
-            CellOutcome::Cured(trial.cure(at, cell, &backup).await)
+            CellOutcome::Cured(trial.fix(at, cell, &backup).await)
         }
     };
     let has_lost_writes = trial.accept_lost_writes(at).await;
@@ -318,7 +323,7 @@ async fn walk(cluster: &Cluster, cell: Cell) -> CellOutcome {
     let lost = trial.accept_losses().await;
     assert!(lost.is_subset(&struck.offsets), "lost {lost:?}, damaged {:?}", struck.offsets);
     trial.assert_lacks_only(&lost).await;
-    // The repair is on the disk.
+    // Kill and restart the node, to check that the repair is durable.
     trial.halt(at, Moment::Killed).await;
     trial.start(at, &[]).await.unwrap();
     assert_eq!(trial.settle().await, [""; 0]);
@@ -330,7 +335,7 @@ async fn walk(cluster: &Cluster, cell: Cell) -> CellOutcome {
 }
 
 #[test]
-fn each_cell_is_healed_or_named_or_has_a_cure() {
+fn each_kind_of_damage_is_repaired_reported_or_fixable() {
     let wanted = std::env::var("OTTLA_DAMAGE_CELLS").ok();
     let is_wanted = |(number, cell): &(usize, Cell)| match wanted.as_deref() {
         None => number % STRIDE == 0,

@@ -1,4 +1,4 @@
-//! A leader learns of its successor and of new settings at once, from a snapshot.
+//! Tests a deposed leader that learns of its successor and of new settings at the same time, from a metadata snapshot.
 
 use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::messages::create_topics_request::CreatableTopicConfig;

@@ -1,4 +1,4 @@
-//! How long writes stop after the process of a node died, and what a broken connection alone must not do.
+//! Tests how long writes stall after a node's process has died, and that a broken connection alone causes no failover.
 
 use ottla_client::{ClientOptions, Producer, ProducerOptions, ProducerRecord};
 use ottla_protocol::messages::DescribeQuorumRequest;
@@ -49,7 +49,7 @@ fn writes_go_on_soon_after_a_process_died() {
                 _ => (active, QUORUM_LEADER_GAP_MAX),
             };
             cluster.kill(victim);
-            // Its machine goes on, and refuses connections.
+            // The machine stays up without a process, so it refuses connections.
             cluster.revive(victim);
             let took = time_to_write(cluster, &producer).await;
             assert!(took < limit, "seed {seed}: writes stopped for {took:?}");
@@ -57,7 +57,7 @@ fn writes_go_on_soon_after_a_process_died() {
     }
 }
 
-/// Goal: a client that asks just after its leader died is told the successor.
+/// Goal: a client that requests metadata just after its leader died gets the new leader.
 #[test]
 fn metadata_does_not_name_a_leader_that_has_just_died() {
     for victim in 0..3 {
@@ -67,7 +67,7 @@ fn metadata_does_not_name_a_leader_that_has_just_died() {
             let mut client = cluster.connect(&nodes[(victim + 1) % 3]).await;
             cluster.kill(victim);
             cluster.revive(victim);
-            // The news of a closed connection travels like any packet.
+            // The other nodes need a network delay to learn that their connections were closed.
             cluster.client.sleep(Duration::from_millis(2)).await;
             let answer = metadata(&mut client, &["t"]).await;
             for partition in &answer.topics[0].partitions {
@@ -77,8 +77,8 @@ fn metadata_does_not_name_a_leader_that_has_just_died() {
     }
 }
 
-/// Goal: the answer that names the successors still lists the dead broker, as librdkafka needs it. A tool's question, and a
-/// later one, get only the live brokers.
+/// Goal: for a moment, the Metadata response with the new leaders still lists the dead broker, because librdkafka needs that. A
+/// request from an admin tool (no auto-creation of topics) gets only the live brokers, and so do all later requests.
 #[test]
 fn a_leader_that_has_just_died_stays_among_the_brokers_for_a_moment() {
     Cluster::combined(221).run(async |cluster| {

@@ -1,4 +1,4 @@
-//! A follower fetches many partitions from one leader. None of them may hold up the acknowledgements of another.
+//! Tests a follower that fetches many partitions from one leader. No partition may delay the acknowledgements of another.
 
 use ottla_protocol::messages::AlterPartitionReassignmentsRequest;
 use ottla_protocol::messages::alter_partition_reassignments_request::{
@@ -30,8 +30,8 @@ async fn time_to_write(cluster: &Cluster, leader: &mut Client<SimEnv>, topic: &s
     cluster.client.now() - began
 }
 
-/// Goal: a follower that learns of a partition before its leader asks again after its backoff. It does not wait until the
-/// fetch for its idle partitions ends (`replica.fetch.wait.max.ms`).
+/// Goal: a follower that learns of a partition before the leader does retries after its backoff. It does not wait until the
+/// long poll for its idle partitions ends (`replica.fetch.wait.max.ms`).
 #[test]
 fn a_fetch_ends_with_the_backoff_of_another_partition() {
     Cluster::new(230, &ROLES).run(async |cluster| {
@@ -77,8 +77,8 @@ async fn until_in_sync(cluster: &Cluster, client: &mut Client<SimEnv>, topics: &
     }
 }
 
-/// Goal: an in-sync replica does not wait for its turn among replicas that catch up, also if it was one of them before.
-/// Method: a response has room for one batch, and takes long.
+/// Goal: the fetches of an in-sync partition do not queue with those of partitions that are catching up, even if it was
+/// catching up itself before. Method: each fetch response holds only one batch, and the link is slow.
 #[test]
 fn replicas_that_catch_up_do_not_delay_those_in_sync() {
     const BEHIND: [&str; 6] = ["a", "b", "c", "d", "e", "f"];

@@ -1,4 +1,4 @@
-//! Nodes with empty data directories find out which cluster they belong to.
+//! Tests how nodes with empty data directories find out which cluster they belong to.
 
 use super::*;
 
@@ -18,7 +18,7 @@ fn voters_agree_on_a_cluster_id() {
     });
 }
 
-/// Goal: the same settings on empty disks make another cluster, so that it cannot pass for one that was lost.
+/// Goal: the same settings on empty disks give a new cluster id, so that the new cluster cannot be mistaken for the lost one.
 #[test]
 fn voters_that_have_lost_all_disks_get_another_cluster_id() {
     Cluster::combined(55).without_id().run(async |cluster| {
@@ -35,7 +35,7 @@ fn voters_that_have_lost_all_disks_get_another_cluster_id() {
     });
 }
 
-/// Goal: an empty voter that starts before the others waits for their id, whatever that is.
+/// Goal: a voter with an empty disk that starts before the others waits for them, and takes their cluster id.
 #[test]
 fn an_empty_voter_that_starts_first_joins_the_cluster_of_the_others() {
     Cluster::combined(56).without_id().run(async |cluster| {
@@ -110,10 +110,10 @@ fn the_error_names_the_controllers_that_did_not_answer() {
     });
 }
 
-/// Goal: if the configuration has only bootstrap servers, the first of them founds the cluster. The others wait for
-/// it and join, in any order of their starts.
+/// Goal: if the configuration has only bootstrap servers, the first of them bootstraps the cluster. The others wait for it and
+/// join, in any order of their starts.
 #[test]
-fn the_first_bootstrap_server_founds_the_cluster() {
+fn the_first_bootstrap_server_creates_the_cluster() {
     let roles = ["broker,controller", "broker,controller", "broker"];
     let cluster = Cluster { is_founded: true, ..Cluster::new(54, &roles) };
     cluster.without_id().run(async |cluster| {

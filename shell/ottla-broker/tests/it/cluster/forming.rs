@@ -1,4 +1,4 @@
-//! Clusters start, and changes that a client got acknowledged are visible on all nodes.
+//! Tests that clusters start, and that acknowledged metadata changes are visible on all nodes.
 
 use std::collections::BTreeSet;
 
@@ -107,7 +107,7 @@ fn an_auto_created_topic_is_visible_on_all_nodes() {
     });
 }
 
-/// Goal: no coordinator's topic gets the single replica of an auto-created one.
+/// Goal: a Metadata request does not auto-create a coordinator's internal topic with the default of a single replica.
 #[test]
 fn metadata_creates_no_internal_topic_with_the_usual_settings() {
     for at in 0..3 {

@@ -1,5 +1,5 @@
-//! Nodes that start while their disks are not mounted. An empty voter must not found a new cluster while others may
-//! have data.
+//! Tests nodes that start while their disks are not mounted. A voter with an empty disk must not bootstrap a new cluster while
+//! other voters may have data.
 
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -19,9 +19,10 @@ const A_WHILE: Duration = Duration::from_secs(20);
 type Starting = oneshot::Receiver<Result<Node<SimEnv>, StartError>>;
 
 impl Cluster {
-    /// Creates a topic with three replicas and writes records to it. Then restarts all machines without their nodes.
+    /// Creates a topic with three replicas and writes records to it. Then ends all processes, and leaves the machines up.
     async fn fill(&self) -> Vec<String> {
-        // With 1, the replica that stays away may be the last in sync, and the partition then waits for it.
+        // With a minimum of 1, the replica that stays down could be the last in-sync replica, and the partition would wait for
+        // it.
         let nodes = self.start_with(&[("min.insync.replicas", "2")]).await;
         let mut client = self.connect(&nodes[0]).await;
         assert_eq!(create(&mut client, TOPIC, 1, 3).await.topics[0].error_code, 0);
@@ -100,10 +101,10 @@ impl Cluster {
     }
 }
 
-/// Goal: two nodes that start before their disks are mounted found no new cluster: not alone, not with the third
+/// Goal: two nodes that start before their disks are mounted do not bootstrap a new cluster: not alone, not with the third
 /// node, and not after restarts. When the disks are back, no record is lost.
 #[test]
-fn two_nodes_without_their_disks_found_no_new_cluster() {
+fn two_nodes_without_their_disks_bootstrap_no_new_cluster() {
     for restarts in [0, 3] {
         Cluster::combined(60 + restarts).run(async |cluster| {
             let sent = cluster.fill().await;
@@ -150,7 +151,7 @@ fn a_node_without_its_disk_joins_those_with_data() {
     });
 }
 
-/// Goal: a new cluster begins only when all voters are up, or without one that `--begin-without` names. That one can
+/// Goal: a new cluster is bootstrapped only when all voters are up, except a voter that `--begin-without` names. That voter can
 /// join later.
 #[test]
 fn a_new_cluster_waits_for_all_voters_that_are_not_excluded() {
@@ -181,9 +182,9 @@ fn a_new_cluster_waits_for_all_voters_that_are_not_excluded() {
     });
 }
 
-/// Goal: the same holds if only bootstrap servers are configured (KIP-853). The first of them founds the cluster, but
-/// waits until the others are up, and joins them if they have data and its own disk is missing. The cluster id may be
-/// configured or not.
+/// Goal: a new cluster also waits for all nodes if only bootstrap servers are configured (KIP-853). The first server bootstraps
+/// the cluster, but waits until the others are up. It joins them if they have data and its own disk is missing. The cluster id
+/// may be configured or not.
 #[test]
 fn the_first_bootstrap_server_waits_for_the_others() {
     for names_cluster in [true, false] {
@@ -223,7 +224,8 @@ fn the_first_bootstrap_server_waits_for_the_others() {
     }
 }
 
-/// Goal: an empty node whose list of voters is from before the quorum grew does not elect itself beside that quorum.
+/// Goal: a node with an empty disk whose configuration lists only itself, from before the quorum grew, does not elect itself as
+/// the leader of a second quorum.
 #[test]
 fn an_empty_voter_with_a_list_of_one_does_not_begin_beside_its_bootstrap_servers() {
     Cluster::new(77, &["broker,controller"; 2]).run(async |cluster| {

@@ -1,4 +1,4 @@
-//! Brokers that are frozen or gone delay nothing that does not need them.
+//! Tests that paused (SIGSTOP) or dead brokers do not delay work that does not need them.
 
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::metadata_response::MetadataResponsePartition;
@@ -11,7 +11,7 @@ use super::*;
 use crate::world::{batch, produce_request};
 
 const ID: &str = "copier";
-/// Shorter than the time after which a broker gives up to connect to a frozen one.
+/// Shorter than the timeout for connecting to a paused broker.
 const SOON: Duration = Duration::from_secs(1);
 
 /// Starts three nodes whose transactions need only their coordinator.
@@ -92,7 +92,7 @@ async fn is_readable(client: &mut Client<SimEnv>, partition: i32) -> bool {
     answer.records.as_ref().is_some_and(|records| !records.is_empty())
 }
 
-/// Goal: a frozen broker does not hold back the markers of a transaction for other brokers.
+/// Goal: a paused broker does not hold back the markers of a transaction for other brokers.
 #[test]
 fn a_frozen_broker_delays_no_markers_of_others() {
     Cluster::combined(51).run(async |cluster| {

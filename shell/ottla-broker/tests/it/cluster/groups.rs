@@ -1,5 +1,5 @@
-//! Consumer groups in a cluster: their coordinator is found when it can serve them, and another one takes over if it
-//! dies.
+//! Tests consumer groups in a cluster: FindCoordinator names a coordinator only when it can serve, and another broker takes
+//! over if it dies.
 
 use ottla_client::{Admin, ClientOptions};
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -100,8 +100,8 @@ fn the_first_group_has_a_working_coordinator_at_once() {
     });
 }
 
-/// Goal: acknowledged offsets survive the death of their
-/// coordinator, and of the next one. They would be lost if coordinators answered before the commit.
+/// Goal: acknowledged offsets survive the death of their coordinator, and of its successor. They would be lost if a coordinator
+/// answered before the offsets were replicated.
 #[test]
 fn committed_offsets_outlive_two_coordinators() {
     Cluster::combined(42).run(async |cluster| {
@@ -143,7 +143,7 @@ fn the_offsets_topic_waits_for_its_brokers() {
         }
         let refused = find(cluster, &nodes[0]).await;
         assert_eq!(refused, Err(ErrorCode::CoordinatorNotAvailable));
-        // A request with many groups gets its answer as soon.
+        // A request for many groups is answered just as quickly.
         let coordinator_keys = (0..30).map(|at| Str::from(format!("{GROUP}-{at}"))).collect();
         let request = FindCoordinatorRequest { coordinator_keys, ..Default::default() };
         let response = cluster.connect(&nodes[0]).await.call(6, &request).await;
@@ -161,7 +161,7 @@ fn the_offsets_topic_waits_for_its_brokers() {
 }
 
 /// Goal: while fewer replicas are in sync than `min.insync.replicas`, the coordinator rejects commits at once, and still
-/// answers questions about committed offsets.
+/// answers OffsetFetch.
 #[test]
 fn offsets_can_be_read_while_too_few_replicas_are_in_sync() {
     Cluster::combined(44).run(async |cluster| {
@@ -197,7 +197,7 @@ fn offsets_can_be_read_while_too_few_replicas_are_in_sync() {
     });
 }
 
-/// Goal: the search for a coordinator without a leader does not hold up the other requests of its connection.
+/// Goal: FindCoordinator for a coordinator partition without a leader does not delay the other requests of its connection.
 #[test]
 fn a_coordinator_without_a_leader_is_not_waited_for() {
     Cluster::combined(45).run(async |cluster| {
@@ -213,7 +213,7 @@ fn a_coordinator_without_a_leader_is_not_waited_for() {
     });
 }
 
-/// Goal: a member that outlasts its session again and again is named with its reason, and so is a refused join.
+/// Goal: the group's event log shows each member whose session timed out and each rejected join, with the reason.
 #[test]
 fn a_group_says_why_it_rebalances() {
     Cluster::new(590, &["broker,controller"]).run(async |cluster| {

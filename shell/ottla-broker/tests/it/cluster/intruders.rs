@@ -1,4 +1,4 @@
-//! Nodes and clients that do not belong to a cluster are rejected with the reason.
+//! Tests that nodes and clients that do not belong to a cluster are rejected with the reason.
 
 use ottla_protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest};
 

@@ -1,5 +1,5 @@
-//! The steps of docs/guide/recovery.md for a replaced disk and for a partition without a leader. Node 1 is only a
-//! controller, so it learns about the logs from heartbeats alone.
+//! Tests the steps of docs/guide/recovery.md for a replaced disk and for a partition without a leader: the replica with the
+//! most data must win. Node 1 is only a controller, so it learns about the logs from heartbeats alone.
 
 use std::path::Path;
 
@@ -57,7 +57,7 @@ pub(super) async fn write(cluster: &Cluster, leader: i32) -> i64 {
     answer.base_offset
 }
 
-/// Fails if the partition has a leader already.
+/// Requests an unclean election. Fails if the partition already has a leader.
 async fn elect_uncleanly(cluster: &Cluster) {
     let request = ElectLeadersRequest {
         election_type: 1,
@@ -115,7 +115,7 @@ fn the_operator_elects_the_live_replica_with_the_most_data() {
         for id in [BEHIND, COMPLETE] {
             nodes.push(cluster.start_one(index_of(id)).await);
         }
-        // A new controller has no reports, so the request has to wait for them.
+        // A restarted controller does not know the replicas' log ends yet, so the election has to wait for their reports.
         cluster.kill(0);
         cluster.revive(0);
         nodes.push(cluster.start_one(0).await);
@@ -125,7 +125,7 @@ fn the_operator_elects_the_live_replica_with_the_most_data() {
     });
 }
 
-/// Goal: a leader that would need more than one fetch to get a segment back hands over.
+/// Goal: a leader that has lost a segment gives up its leadership if it would need more than one fetch to get the records back.
 #[test]
 fn a_leader_does_not_go_on_without_one_of_its_segments() {
     Cluster::new(273, &ROLES).run(async |cluster| {
@@ -149,8 +149,9 @@ fn a_leader_does_not_go_on_without_one_of_its_segments() {
     });
 }
 
-/// Goal: the latest record does not win over committed ones. Method: `LEADER` and then `BEHIND` append records that
-/// nobody copies. `LEADER` leads again, commits its own without a new one, and loses its disk.
+/// Goal: in an unclean election, a replica with committed records wins over a replica with a later, uncommitted record. Method:
+/// `LEADER` and then `BEHIND` append records that no follower replicates. `LEADER` leads again, commits its old records without
+/// appending a new one, and loses its disk.
 #[test]
 fn a_former_leader_does_not_win_with_a_record_that_nobody_copied() {
     Cluster::new(274, &ROLES).run(async |cluster| {
@@ -209,11 +210,12 @@ fn a_former_leader_does_not_win_with_a_record_that_nobody_copied() {
     });
 }
 
-/// Goal: consumers notice offsets that are given again. The controller's own node stays the leader when it registers.
+/// Goal: the only replica gets a new leader epoch if it may have lost records, so that consumers notice reused offsets. This
+/// needs care on the controller's own node, which stays the partition's leader when it registers again.
 #[test]
 fn the_only_replica_begins_a_new_epoch_if_it_may_have_lost_records() {
     let cases = [(&["broker,controller", "broker"][..], "none"), (&["broker,controller"], "wal")];
-    // With some seeds the controller fences the old process first, which begins epochs too.
+    // Try several seeds, because with some the controller fences the old process first, which raises the epoch anyway.
     for ((roles, flush), seed) in
         cases.into_iter().flat_map(|case| (270..274).map(move |seed| (case, seed)))
     {

@@ -1,4 +1,5 @@
-//! A replica that an unclean election has passed over keeps its records. One that is only moved away does not.
+//! Tests that a replica that lost an unclean election keeps its records in a `-stray` folder ("sets them aside"). A replica
+//! that is only reassigned away deletes its records.
 
 use std::path::Path;
 
@@ -49,7 +50,7 @@ async fn move_to_new(cluster: &Cluster) {
     until(cluster, NEW, NEW, 1).await;
 }
 
-/// Returns the log start afterwards.
+/// Deletes the records before `offset`, and returns the new log start offset.
 async fn delete_before(cluster: &Cluster, leader: i32, offset: i64) -> i64 {
     let partitions = vec![DeleteRecordsPartition { offset, ..Default::default() }];
     let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions, ..Default::default() }];
@@ -62,7 +63,7 @@ fn kill(cluster: &Cluster, id: i32) {
     cluster.revive(index_of(id));
 }
 
-/// The number of logs that `OLD` has set aside, once it has applied these replicas.
+/// The number of logs that `OLD` has moved to a `-stray` folder, once its metadata shows these replicas.
 async fn set_aside(cluster: &Cluster, replicas: &[i32]) -> usize {
     let deadline = cluster.client.now() + FORMING_MAX;
     let mut client = client_of(cluster, OLD).await;
@@ -79,8 +80,8 @@ async fn set_aside(cluster: &Cluster, replicas: &[i32]) -> usize {
     entries.iter().filter(|entry| entry.name.ends_with("-stray")).count()
 }
 
-/// Goal: a node that runs and a node that starts decide alike. Method: the partition moves away while its leader is cut
-/// off or dead. The election is clean if the new replica was in sync before.
+/// Goal: a running node and a starting node make the same decision about a removed replica. Method: the partition is reassigned
+/// while its leader is cut off or dead. The election is clean if the new replica was in sync before.
 #[test]
 fn a_removed_replica_is_set_aside_only_after_an_unclean_election() {
     for (replicas, expected) in [(&[OLD][..], 1), (&[OLD, NEW][..], 0)] {
@@ -116,7 +117,7 @@ fn an_ordinary_move_leaves_no_copy() {
     });
 }
 
-/// Goal: an acknowledged record is set aside although the leader died before it had stored its high watermark.
+/// Goal: an acknowledged record is kept in a `-stray` folder, although the leader died before it had stored its high watermark.
 #[test]
 fn the_last_records_before_a_crash_are_set_aside_after_an_unclean_election() {
     Cluster::new(282, &ROLES).run(async |cluster| {
@@ -134,7 +135,7 @@ fn the_last_records_before_a_crash_are_set_aside_after_an_unclean_election() {
     });
 }
 
-/// Goal: the log start of a leader that never had a replica's records is no proof for their removal.
+/// Goal: a replica keeps records that the unclean leader never had, even if they are below that leader's log start offset.
 #[test]
 fn records_below_the_log_start_of_an_unclean_leader_are_set_aside() {
     Cluster::new(283, &ROLES).run(async |cluster| {
@@ -154,7 +155,7 @@ fn records_below_the_log_start_of_an_unclean_leader_are_set_aside() {
     });
 }
 
-/// Goal: the log start of an empty replica deletes no records that an unclean leader has written below it.
+/// Goal: an empty replica whose log start offset is higher than an unclean leader's still fetches that leader's whole log.
 #[test]
 fn an_empty_replica_fetches_the_whole_log_of_an_unclean_leader() {
     for end in [2, 3] {
@@ -185,7 +186,8 @@ fn an_empty_replica_fetches_the_whole_log_of_an_unclean_leader() {
     }
 }
 
-/// Goal: a start reads the removal of a replica again, and must not apply it to a folder that came later.
+/// Goal: a starting node replays the metadata record that removed its replica, and must not delete a folder that was put back
+/// later.
 #[test]
 fn an_earlier_removal_deletes_no_folder_that_was_put_back() {
     Cluster::new(285, &ROLES).run(async |cluster| {
@@ -206,7 +208,7 @@ fn an_earlier_removal_deletes_no_folder_that_was_put_back() {
         let disk = cluster.sim.disk("n2");
         disk.create_dir_all(folder).unwrap();
         disk.replace_file(&folder.join(segment), &records).unwrap();
-        // As `ottla storage aside restore` leaves the file.
+        // Write the file as `ottla storage aside restore` would leave it.
         let text = text.split_once("\nottla_log").unwrap().0;
         disk.replace_file(&folder.join(owner), text.as_bytes()).unwrap();
         nodes.push(cluster.start_one(index_of(OLD)).await);

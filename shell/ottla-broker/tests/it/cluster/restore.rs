@@ -1,4 +1,4 @@
-//! Copies of nodes, controllers from backups, and lost quorums: the steps of `docs/guide/recovery.md`.
+//! Tests the steps of `docs/guide/recovery.md` for cloned nodes, controllers that are restored from backups, and lost quorums.
 
 use std::path::Path;
 
@@ -91,13 +91,13 @@ impl Cluster {
         self.on_machine(at, start).await.map_err(|error| error.to_string())
     }
 
-    /// `ottla storage save-metadata`.
+    /// Does what `ottla storage save-metadata` does.
     async fn save(&self, at: usize) -> SavedMetadata {
         let saved = self.on_machine(at, async |env, config| save_metadata(&env, &config).await);
         SavedMetadata::decode(saved.await.unwrap().encode(0).unwrap()).unwrap()
     }
 
-    /// `ottla storage recover-quorum`.
+    /// Does what `ottla storage recover-quorum` does.
     async fn recover(&self, at: usize, saved: &SavedMetadata) -> Result<(), String> {
         let saved = saved.clone();
         let recover =
@@ -163,8 +163,8 @@ impl Cluster {
     }
 }
 
-/// Goal: the copy is refused, and the original leads in the same epoch. Once the original's process is gone, the same
-/// directories register at another address without waiting for its session.
+/// Goal: a clone of a running broker is rejected, and the original keeps leading in the same epoch. Once the original's process
+/// is gone, the clone registers at its own address without waiting for the original's session to expire.
 #[test]
 fn a_copy_of_a_running_broker_is_refused() {
     Cluster::new(81, &APART).run(async |cluster| {
@@ -222,8 +222,8 @@ fn a_copy_of_a_running_voter_is_refused() {
     }
 }
 
-/// Goal: the node would lead a quorum of its own, and acknowledge records that the cluster never gets. So would the
-/// first of the bootstrap servers.
+/// Goal: a voter refuses to start if its list of voters was removed. Otherwise it would lead a quorum of its own, and
+/// acknowledge records that the cluster never gets. The same holds if it is only listed as the first bootstrap server.
 #[test]
 fn a_voter_without_its_list_of_voters_is_refused() {
     Cluster::combined(92).run(async |cluster| {
@@ -237,7 +237,8 @@ fn a_voter_without_its_list_of_voters_is_refused() {
     });
 }
 
-/// Goal: the same for a broker that never had the list. Without its roles it is a controller too.
+/// Goal: a broker refuses to start if its bootstrap servers and roles were removed. Without `process.roles` it would also be a
+/// controller, and lead a quorum of its own.
 #[test]
 fn a_broker_without_its_bootstrap_servers_is_refused() {
     Cluster::new(94, &APART[..2]).run(async |cluster| {
@@ -250,7 +251,8 @@ fn a_broker_without_its_bootstrap_servers_is_refused() {
     });
 }
 
-/// Goal: the list is not needed at `kraft.version` 1, although `quorum-state` has it until the next election.
+/// Goal: a voter starts without a configured list of voters at `kraft.version` 1, although `quorum-state` still has that list
+/// until the next election.
 #[test]
 fn a_voter_needs_no_list_once_the_log_has_the_voters() {
     Cluster::combined(93).run(async |cluster| {
@@ -270,9 +272,9 @@ fn a_voter_needs_no_list_once_the_log_has_the_voters() {
     });
 }
 
-/// Goal: a broker follows no controller that has forgotten committed metadata. `restarts` decides whether the lost
-/// history has an earlier epoch than the new one, the same, or a later one.
-/// The new log is the longer one, so offsets prove nothing.
+/// Goal: a broker does not follow a controller that has lost committed metadata. `restarts` decides whether the lost records
+/// have an earlier epoch than the controller's new records, the same, or a later one. The controller's new log is the longer
+/// one, so the broker cannot tell from offsets alone.
 #[test]
 fn a_broker_refuses_a_controller_from_a_backup_or_without_a_disk() {
     for (has_backup, restarts) in [(true, 0), (true, 1), (true, 4), (false, 0), (false, 4)] {
@@ -284,7 +286,7 @@ fn a_broker_refuses_a_controller_from_a_backup_or_without_a_disk() {
                 nodes[0] = cluster.start_one(0).await;
             }
             cluster.create_on(&nodes[1], TOPIC, &[2]).await;
-            // Its batch stores that the first topic is committed.
+            // With this second batch, the broker stores that the first topic is committed.
             cluster.create_on(&nodes[1], "next", &[2]).await;
             cluster.halt(1);
             cluster.restore(0, &backup);
@@ -300,7 +302,8 @@ fn a_broker_refuses_a_controller_from_a_backup_or_without_a_disk() {
     }
 }
 
-/// Goal: the broker has deleted all records that the new controller has, so only the epochs can be compared.
+/// Goal: a broker rejects a controller that has lost its disk, even if the broker's metadata log no longer has the offsets that
+/// the controller has. Only the epochs can be compared then.
 #[test]
 fn a_broker_refuses_a_controller_that_stays_in_an_old_epoch() {
     Cluster::new(85, &APART[..2]).run(async |cluster| {
@@ -319,8 +322,9 @@ fn a_broker_refuses_a_controller_that_stays_in_an_old_epoch() {
     });
 }
 
-/// Goal: the controller has run from its backup for so long that it can only offer a snapshot. The broker keeps its own
-/// metadata, also in a second start, and takes a snapshot of the right history.
+/// Goal: a broker rejects the snapshot of a controller that was restored from an old backup, and has run for so long that it
+/// can only offer a snapshot. The broker keeps its own metadata, also in a second start, and later accepts a snapshot of the
+/// right log.
 #[test]
 fn a_broker_refuses_the_snapshot_of_a_controller_from_a_backup() {
     Cluster::new(89, &APART[..2]).run(async |cluster| {
@@ -348,8 +352,9 @@ fn a_broker_refuses_the_snapshot_of_a_controller_from_a_backup() {
     });
 }
 
-/// Goal: the old voter has returned after the recovery, and its brokers have run on. The saved copy names a leader that
-/// lacks the records of that time, and that broker starts first.
+/// Goal: a recovered quorum does not trust the leader and ISR in the saved metadata. Method: the old controller runs on after
+/// the metadata was saved, and another broker becomes leader and gets a record. After the recovery, the former leader starts
+/// first.
 #[test]
 fn a_recovered_quorum_trusts_no_old_in_sync_replicas() {
     Cluster::new(90, &APART).run(async |cluster| {
@@ -369,7 +374,8 @@ fn a_recovered_quorum_trusts_no_old_in_sync_replicas() {
     });
 }
 
-/// Goal: a running broker gets a snapshot without its topic, and cannot set the log aside. The next start does that.
+/// Goal: a running broker gets a snapshot without its topic, and a disk error keeps it from moving the log to a `-stray`
+/// folder. The broker keeps running, and its next start moves the log.
 #[test]
 fn a_log_that_a_snapshot_lacks_survives_a_failed_call() {
     Cluster::new(91, &APART[..2]).run(async |cluster| {
@@ -398,8 +404,8 @@ fn a_log_that_a_snapshot_lacks_survives_a_failed_call() {
     });
 }
 
-/// Goal: the operator has deleted the brokers' newer metadata. Still no producer id and no epoch is given twice, and
-/// the replica that the old ISR prefers does not lead without the records that it has missed.
+/// Goal: after a controller was restored from a backup and the operator has deleted the brokers' newer metadata, no producer id
+/// and no epoch is reused. The replica that the old ISR prefers does not lead without the records that it has missed.
 #[test]
 fn nothing_goes_back_with_a_controller_from_a_backup() {
     Cluster::new(86, &APART).run(async |cluster| {
@@ -432,7 +438,8 @@ fn nothing_goes_back_with_a_controller_from_a_backup() {
     });
 }
 
-/// Goal: a broker's copy replaces the only controller's, whether that has an empty disk or has run from a backup.
+/// Goal: a broker's copy of the metadata can replace that of the only controller, whether the controller has an empty disk or
+/// has run from a backup.
 #[test]
 fn a_quorum_is_recovered_from_a_broker() {
     for has_backup in [false, true] {
@@ -463,7 +470,8 @@ fn a_quorum_is_recovered_from_a_broker() {
     }
 }
 
-/// Goal: one of three voters is left. Listed voters are all recovered; otherwise the first is, and the others join.
+/// Goal: a quorum is recovered from the last of its three voters. With a static list of voters, all are recovered from that
+/// copy. Otherwise only the first is, and the others join it.
 #[test]
 fn a_quorum_is_recovered_from_its_last_voter() {
     for is_founded in [false, true] {
@@ -486,7 +494,7 @@ fn a_quorum_is_recovered_from_its_last_voter() {
 }
 
 impl Cluster {
-    /// The topic has its one record, and its epoch and the next producer id are above all earlier ones.
+    /// Checks that the topic has its one record, and that its leader epoch and the next producer id are above all earlier ones.
     async fn assert_continues(&self, nodes: &[Node<SimEnv>], replicas: usize) {
         let (leader, epoch) = self.until_led(&nodes[2], replicas).await;
         let leader = &nodes[usize::try_from(leader - 1).unwrap()];
@@ -517,7 +525,7 @@ fn a_node_gives_up_its_metadata_and_keeps_its_partitions() {
             let back = cluster.start_these(&[at], &[]).await;
             cluster.until_led(&back[0], 1).await;
             assert_eq!(cluster.write_as_new_producer(&back[0]).await.1, 1);
-            // A majority needs the voter that is back.
+            // Kill another voter, so that a majority needs the node that has just returned.
             cluster.client.sleep(Duration::from_secs(2)).await;
             cluster.kill(1);
             cluster.client.sleep(Duration::from_secs(10)).await;
@@ -526,7 +534,7 @@ fn a_node_gives_up_its_metadata_and_keeps_its_partitions() {
     }
 }
 
-/// Goal: a voter that has given up its metadata does not elect one that lacks committed records.
+/// Goal: a voter that has discarded its metadata does not vote for a candidate that lacks committed records.
 #[test]
 fn a_voter_that_gave_up_its_metadata_gives_no_vote() {
     for is_founded in [false, true] {

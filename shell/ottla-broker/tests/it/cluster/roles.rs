@@ -1,4 +1,4 @@
-//! Clusters whose controllers and brokers run on separate nodes.
+//! Tests clusters whose controllers and brokers run on separate nodes.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Clusters that have TLS and logins on all of their listeners.
+//! Tests clusters that have TLS and SASL on all of their listeners.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ async fn client(
     .await
 }
 
-/// Needs every kind of connection: forwarding, replication, the check of a transaction, and its markers.
+/// Commits transactions. That uses every kind of connection: forwarding, replication, transaction verification and markers.
 async fn commit_everywhere(client: Client<SimEnv>, rounds: usize) {
     let request = create_request("t", 3, 3);
     let created = client.call(Target::Any, Lane(0), &request, Duration::ZERO).await.unwrap();
@@ -73,9 +73,9 @@ async fn commit_everywhere(client: Client<SimEnv>, rounds: usize) {
     assert_eq!(values(client, rounds).await, vec!["v"; rounds]);
 }
 
-/// Goal: empty controllers log in to each other by SCRAM, before there is a cluster that could store a user.
+/// Goal: controllers with empty disks authenticate to each other by SCRAM, before there is a cluster that could store a user.
 #[test]
-fn a_cluster_is_founded_over_tls_and_scram() {
+fn a_cluster_bootstraps_over_tls_and_scram() {
     Cluster { is_founded: true, ..Cluster::combined(1).without_id() }.run(async |cluster| {
         let servers = [0, 1, 2].map(|at| cluster.controller_address(at).to_string()).join(",");
         let mut settings = settings("SCRAM-SHA-256");

@@ -1,4 +1,4 @@
-//! Ordinary set-ups are safe, or say that they are not.
+//! Tests that common deployments are safe, or report that they are not.
 
 use std::time::Duration;
 
@@ -34,8 +34,8 @@ impl Cluster {
     }
 }
 
-/// Goal: three controllers become three voters by either list alone. One that is removed stays out, and only the list of
-/// initial controllers brings it back at its next start.
+/// Goal: three controllers become three voters with only bootstrap servers, or with only a list of initial controllers. A
+/// removed voter stays out. Only the list of initial controllers makes it join again at its next start.
 #[test]
 fn listed_controllers_become_voters_and_can_be_removed() {
     for (key, rejoins) in
@@ -64,9 +64,9 @@ fn listed_controllers_become_voters_and_can_be_removed() {
     }
 }
 
-/// Goal: a broker that is cut off does not pass for one in sync, and another one gives the cluster's metrics.
+/// Goal: a broker that is cut off does not report itself as in sync, and another broker takes over the cluster-wide metrics.
 #[test]
-fn a_broker_that_is_cut_off_holds_the_budget_and_is_replaced_as_speaker() {
+fn a_broker_that_is_cut_off_is_not_synced_and_another_reports_cluster_metrics() {
     for roles in [&["broker,controller"; 3][..], &["broker", "broker", "controller"]] {
         Cluster::new(6, roles).run(async |cluster| {
             let nodes = cluster.start().await;
@@ -89,7 +89,7 @@ fn a_broker_that_is_cut_off_holds_the_budget_and_is_replaced_as_speaker() {
 }
 
 #[test]
-fn a_broker_with_an_empty_disk_names_the_cure() {
+fn a_broker_with_an_empty_disk_names_the_fix() {
     Cluster::new(7, &["broker", "controller"]).run(async |cluster| {
         let mut nodes = cluster.start().await;
         assert_eq!(
@@ -122,7 +122,7 @@ fn a_broker_with_an_empty_disk_names_the_cure() {
     });
 }
 
-/// Goal: one rolling restart can give the brokers a listener of their own.
+/// Goal: a single rolling restart can switch the brokers to a new inter-broker listener.
 #[test]
 fn a_broker_follows_leaders_that_lack_its_listener() {
     Cluster::new(8, &["broker", "broker", "controller"]).run(async |cluster| {

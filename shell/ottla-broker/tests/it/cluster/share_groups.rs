@@ -1,4 +1,4 @@
-//! Share groups in a cluster: the group's coordinator and the share coordinators are on different nodes, and move.
+//! Tests share groups in a cluster: the group's coordinator and the share coordinators are on different nodes, and move.
 
 use ottla_coordinator::share_state::wire::ShareStateRequest;
 use ottla_coordinator::{ShareProgress, ShareStateKey, StateAnswer, StateOperation};
@@ -34,14 +34,14 @@ const SETTINGS: [(&str, &str); 4] = [
 ];
 
 /// Three nodes with the topic `t`, and the index of one that stays alive.
-struct Workplace<'a> {
+struct ShareGroupCluster<'a> {
     cluster: &'a Cluster,
     nodes: Vec<Node<SimEnv>>,
     alive: usize,
     topic_id: Uuid,
 }
 
-impl<'a> Workplace<'a> {
+impl<'a> ShareGroupCluster<'a> {
     async fn start(cluster: &'a Cluster) -> Self {
         let nodes = cluster.start_with(&SETTINGS).await;
         for node in &nodes {
@@ -159,7 +159,7 @@ impl<'a> Workplace<'a> {
         records
     }
 
-    /// Makes a node the leader of all shards, once it is in sync.
+    /// Makes a node the leader of all partitions of `__share_group_state`, once it is in sync.
     async fn move_shards(&self, to: usize) {
         let replicas: Vec<i32> = (to..to + 3).map(|at| at as i32 % 3 + 1).collect();
         let shard = |partition_index| ReassignablePartition {
@@ -200,7 +200,7 @@ impl<'a> Workplace<'a> {
 #[test]
 fn offsets_are_altered_described_and_deleted_across_nodes() {
     Cluster::combined(1).run(async |cluster| {
-        let place = Workplace::start(cluster).await;
+        let place = ShareGroupCluster::start(cluster).await;
         place.join().await;
         assert_eq!(place.offsets().await, [(-1, -1); 6]);
         place.beat(-1).await;
@@ -239,7 +239,7 @@ fn offsets_are_altered_described_and_deleted_across_nodes() {
 #[test]
 fn a_pruned_state_survives_its_coordinator_and_goes_with_its_topic() {
     Cluster::combined(2).run(async |cluster| {
-        let mut place = Workplace::start(cluster).await;
+        let mut place = ShareGroupCluster::start(cluster).await;
         place.join().await;
         for start in 0..30 {
             place.write(0, start).await.unwrap();
@@ -274,14 +274,16 @@ fn a_pruned_state_survives_its_coordinator_and_goes_with_its_topic() {
     });
 }
 
-/// In Kafka 4.4.0 the end of an old load activated a shard during a newer load, and its groups stalled.
+/// Regression test for a bug in Kafka 4.4.0: an old load finished during a newer load and activated the coordinator shard,
+/// whose groups then stalled.
 #[test]
 fn a_slow_load_belongs_to_its_leader_epoch() {
     Cluster::combined(3).run(async |cluster| {
-        let mut place = Workplace::start(cluster).await;
+        let mut place = ShareGroupCluster::start(cluster).await;
         place.join().await;
         place.write(0, 5).await.unwrap();
-        // After a restart the records come from the disk, and a read that fails is repeated.
+        // After a restart the coordinator loads its records from the disk, and retries reads that fail. So disk errors can hold
+        // up a load.
         place.nodes.pop().unwrap().broker.shutdown().await;
         place
             .nodes
@@ -301,12 +303,12 @@ fn a_slow_load_belongs_to_its_leader_epoch() {
     });
 }
 
-/// Goal: a coordinator that freezes during a deletion cannot delete the state of a later group with the same id. Method:
-/// the share coordinator cannot load, so the group's coordinator still repeats its request when it freezes.
+/// Goal: a group coordinator that is paused during a deletion cannot delete the state of a later group with the same id.
+/// Method: the share coordinator cannot load, so the group coordinator is still retrying its request when it is paused.
 #[test]
 fn a_frozen_coordinator_deletes_nothing_of_a_new_group() {
     Cluster::combined(4).run(async |cluster| {
-        let mut place = Workplace::start(cluster).await;
+        let mut place = ShareGroupCluster::start(cluster).await;
         place.join().await;
         place.beat(-1).await;
         let frozen = place.find(0, GROUP).await;
@@ -318,7 +320,7 @@ fn a_frozen_coordinator_deletes_nothing_of_a_new_group() {
         let disk = cluster.sim.disk(cluster.machines[slow].name());
         disk.plan(DiskFault::new(Errno::NoMemory).on(&[Call::Read]).at(STATE).times(u64::MAX));
         place.move_shards(slow).await;
-        // From then on requests do not wait for the load.
+        // After this time, requests fail at once instead of waiting for the load.
         cluster.client.sleep(Duration::from_secs(11)).await;
 
         let delete = DeleteGroupsRequest { groups_names: vec![GROUP.into()], ..Default::default() };

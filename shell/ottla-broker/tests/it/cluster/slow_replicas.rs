@@ -1,5 +1,6 @@
-//! Goal: no hiccup of one replica of three reaches a producer. Method: a producer writes one record after another, while a
-//! replica is frozen, cut off or has a slow disk. The times are those of the simulation.
+//! Tests that a producer does not notice a short problem of one replica of three.
+//!
+//! A producer writes one record after another, while a replica is paused, cut off or has a slow disk. All times are simulated.
 
 use ottla_protocol::messages::create_topics_request::CreatableTopicConfig;
 use ottla_protocol::messages::metadata_response::MetadataResponsePartition;
@@ -68,7 +69,7 @@ impl Written<'_> {
         written
     }
 
-    /// Returns the longest wait, and the first error, which ends the writes.
+    /// Writes records for this time, or until the first error. Returns the longest wait and that error.
     async fn write_for(&self, time: Duration) -> (Duration, i16) {
         let clock = &self.cluster.client;
         let mut client = self.cluster.connect(&self.nodes[self.leader]).await;

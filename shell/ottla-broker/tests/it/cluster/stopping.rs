@@ -1,4 +1,4 @@
-//! Stops and restarts as Docker and Kubernetes make them.
+//! Tests stops and restarts as Docker and Kubernetes perform them.
 
 use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::records::BatchOptions;
@@ -57,8 +57,8 @@ fn all_nodes_stop_at_once_in_a_few_seconds() {
     }
 }
 
-/// Goal: a rolling update can wait until the restarted broker is in sync. A later lag counts too, once the partition
-/// can spare no other replica.
+/// Goal: a restarted broker reports that it is not in sync yet, so that a rolling update can wait for it. It also reports a
+/// later lag, if the partition cannot afford to lose another replica.
 #[test]
 fn a_broker_that_is_out_of_sync_says_so() {
     Cluster::new(720, &["broker", "broker", "controller"]).run(async |cluster| {
@@ -100,7 +100,8 @@ fn a_broker_that_is_out_of_sync_says_so() {
     });
 }
 
-/// Goal: with `min.insync.replicas=1`, the first two nodes of an orderly stop serve all records without the last one.
+/// Goal: with `min.insync.replicas=1`, after all nodes were stopped one by one, the two that stopped first serve all records
+/// without the third.
 #[test]
 fn two_of_three_nodes_elect_leaders_after_a_full_stop() {
     for seed in 0..6 {

@@ -1,4 +1,4 @@
-//! Random failures of nodes and network. After them, all acknowledged topics exist, and all nodes have the same
+//! Tests random failures of nodes and of the network. Afterwards all acknowledged topics exist, and all nodes have the same
 //! metadata.
 
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! Nodes die, and start again.
+//! Tests controller failover, and nodes that die and start again.
 
 use ottla_protocol::messages::UnregisterBrokerRequest;
 
@@ -31,9 +31,9 @@ fn another_controller_takes_over() {
     });
 }
 
-/// Goal: when the machine of the active controller loses power, one election is enough, even if both survivors got its
-/// last message at the same time. They miss it after two seconds, one election follows, and the answer waits one second
-/// for the dead broker to apply the change.
+/// Goal: when the machine of the active controller loses power, one election is enough, even if both survivors got its last
+/// message at the same time. They time out after two seconds, one election follows, and the response waits one second for the
+/// dead broker to apply the change.
 #[test]
 fn one_election_replaces_a_controller_without_power() {
     for seed in 0..6 {

@@ -1,4 +1,4 @@
-//! Transactions whose coordinator, group and records are on different nodes.
+//! Tests transactions whose coordinator, group and records are on different nodes.
 
 use ottla_metadata::image::ResourceType;
 use ottla_protocol::messages::alter_replica_log_dirs_request::{
@@ -39,7 +39,7 @@ async fn coordinator(client: &mut Client<SimEnv>, kind: i8, key: &str) -> usize 
     usize::try_from(found.node_id).unwrap() - 1
 }
 
-/// A transactional producer of the older protocol, which keeps its epoch.
+/// A transactional producer with the protocol from before KIP-890, which keeps its epoch between transactions.
 struct Committer {
     id: Str,
     producer_id: i64,
@@ -56,7 +56,8 @@ impl Committer {
         let mut client = cluster.connect(&nodes[0]).await;
         let group_node = coordinator(&mut client, GROUPS, GROUP).await;
         let mut number = 0;
-        // The answer of another node takes time, in which the transaction may end.
+        // Pick an id whose coordinator is not on the group's node. The verification then takes time, in which the transaction
+        // may end.
         let (id, node) = loop {
             let id = format!("copier-{number}");
             let node = coordinator(&mut client, TRANSACTIONS, &id).await;
@@ -111,7 +112,7 @@ impl Committer {
         }
     }
 
-    /// Writes a marker of the last transaction once more, as its coordinator does if it misses the answer.
+    /// Writes a marker of the last transaction once more, as its coordinator does if it misses the response.
     async fn repeat_marker(&mut self) {
         let topic = WritableTxnMarkerTopic {
             name: Str::from("__consumer_offsets"),
@@ -199,8 +200,8 @@ fn commit_error(answer: &TxnOffsetCommitResponse) -> ErrorCode {
     ErrorCode::from_code_or_unknown(answer.topics[0].partitions[0].error_code)
 }
 
-/// Goal: offsets of a transaction that ends meanwhile are part of it, or refused. They never open a transaction that
-/// nobody ends: the group's consumers could not read their offsets any more.
+/// Goal: offsets that are committed while their transaction ends are either part of it, or rejected. They never open a
+/// transaction that nobody ends, because the group's consumers could then no longer fetch their offsets.
 #[test]
 fn late_offsets_do_not_stay_open() {
     Cluster::combined(44).run(async |cluster| {
@@ -210,7 +211,7 @@ fn late_offsets_do_not_stay_open() {
             committer.add_offsets().await;
             let (offsets, end) = (committer.commit_request(round), committer.end_request(true));
             let asked = committer.groups.post(3, &offsets).await;
-            // The end comes a little later each time, to meet every step of the commit.
+            // End the transaction a little later in each round, so that the end races with every step of the offset commit.
             cluster.client.sleep(STEP * u32::try_from(round).unwrap()).await;
             assert_eq!(committer.transactions.call(4, &end).await.error_code, 0);
             let answer = committer.groups.answer::<TxnOffsetCommitRequest>(3, asked).await;
@@ -229,10 +230,10 @@ fn late_offsets_do_not_stay_open() {
     });
 }
 
-/// Goal: if a marker arrives between the coordinator's answer and the append, the answer may be outdated. The client
-/// retries, and its offsets are committed with the transaction.
+/// Goal: if a marker arrives between the verification of a transaction and the append, the verification may be outdated. The
+/// client gets a retriable error, and its offsets are committed with the transaction.
 #[test]
-fn a_marker_during_the_question_causes_a_retry() {
+fn a_marker_during_verification_causes_a_retry() {
     Cluster::combined(45).run(async |cluster| {
         let (_nodes, mut committer) = start(cluster).await;
         let mut retried = 0;
@@ -272,9 +273,9 @@ async fn require_replicas(client: &mut Client<SimEnv>, count: &'static str) {
     assert_eq!(client.call(1, &alter).await.responses[0].error_code, 0);
 }
 
-/// Goal: a shard whose log has moved to another data directory sends no more markers. Its successor has the same
-/// coordinator epoch, so a late marker would commit the next transaction. Method: the markers of a commit are rejected
-/// until the move is over. The next transaction stays open for longer than the pause between two attempts.
+/// Goal: a coordinator shard whose log has moved to another data directory sends no more markers. The shard that replaces it
+/// has the same coordinator epoch, so a late marker would commit the next transaction. Method: the markers of a commit are
+/// rejected until the move is over. The next transaction stays open for longer than the pause between two attempts.
 #[test]
 fn a_moved_coordinator_ends_no_later_transaction() {
     Cluster::combined(46).run(async |cluster| {
@@ -297,7 +298,7 @@ fn a_moved_coordinator_ends_no_later_transaction() {
             require_replicas(&mut committer.markers, "3").await;
             let end = committer.end_request(true);
             assert_eq!(committer.transactions.call(4, &end).await.error_code, 0);
-            // The old shard has just tried again, and pauses for a second. The new one begins with short pauses.
+            // Wait until the old shard has just retried and backs off for a second. The new shard begins with short backoffs.
             cluster.client.sleep(Duration::from_millis(2_300)).await;
             let topic = AlterReplicaLogDirTopic {
                 name: Str::from("__transaction_state"),
@@ -311,7 +312,7 @@ fn a_moved_coordinator_ends_no_later_transaction() {
             cluster.client.sleep(Duration::from_millis(250)).await;
             assert!(committer.stable_offset().await.is_err(), "the marker must wait");
             require_replicas(&mut committer.markers, "1").await;
-            // The new shard needs no request to begin its work.
+            // The new shard must send the markers by itself, without any request from a client.
             let deadline = cluster.client.now() + Duration::from_secs(5);
             while committer.stable_offset().await != Ok(offset) {
                 assert!(cluster.client.now() < deadline, "no shard writes the marker");
@@ -330,6 +331,6 @@ fn a_moved_coordinator_ends_no_later_transaction() {
     });
 }
 
-/// Transactions of each test, and how much later something happens in each.
+/// Number of transactions in each test, and the extra delay of the racing request in each further round.
 const ROUNDS: i64 = 60;
 const STEP: Duration = Duration::from_micros(50);

@@ -1,4 +1,4 @@
-//! Records and markers that a partition cannot commit yet, and markers that come late.
+//! Tests records and transaction markers that a partition cannot commit yet, and markers that arrive late.
 
 use ottla_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -14,7 +14,8 @@ use ottla_protocol::records::BatchOptions;
 use super::*;
 use crate::world::{batch, produce_request};
 
-/// A cut between two brokers fences neither, so both stay in the ISR for `replica.lag.time.max.ms`.
+/// The controller is a separate node, so cutting the link between two brokers fences neither. Both stay in the ISR for
+/// `replica.lag.time.max.ms`.
 const ROLES: [&str; 4] = ["controller", "broker", "broker", "broker"];
 const SETTINGS: [(&str, &str); 2] =
     [("transaction.state.log.num.partitions", "1"), ("ottla.replica.delay.max.ms", "0")];
@@ -120,7 +121,7 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Writes an abort marker of the newer protocol to `t` on the coordinator's node.
+    /// Writes an abort marker of transaction version 2 (KIP-890) to `t` on the coordinator's node.
     async fn write_marker(&self, producer_epoch: i16) -> ErrorCode {
         let topic = WritableTxnMarkerTopic {
             name: "t".into(),
@@ -157,7 +158,7 @@ fn the_latest_offset_leaves_out_uncommitted_records() {
     });
 }
 
-/// KAFKA-17507.
+/// Regression test for KAFKA-17507.
 #[test]
 fn a_marker_is_acknowledged_only_when_it_is_committed() {
     Cluster::new(2, &ROLES).run(async |cluster| {
@@ -170,7 +171,8 @@ fn a_marker_is_acknowledged_only_when_it_is_committed() {
     });
 }
 
-/// Goal: no marker is written while the next coordinator may not know the decision.
+/// Goal: no marker is written before the decision to commit or abort is replicated, because the next coordinator might not know
+/// it.
 #[test]
 fn markers_wait_until_the_decision_is_committed() {
     Cluster::new(3, &ROLES).run(async |cluster| {
@@ -205,7 +207,8 @@ fn a_partition_without_a_leader_gets_its_marker_later() {
     });
 }
 
-/// Goal: a marker with the epoch of an open transaction belongs to the one before it, and is rejected (KIP-890).
+/// Goal: a marker with the producer epoch of the open transaction belongs to the previous transaction, and is rejected
+/// (KIP-890).
 #[test]
 fn a_late_marker_ends_no_later_transaction() {
     Cluster::new(5, &ROLES).run(async |cluster| {

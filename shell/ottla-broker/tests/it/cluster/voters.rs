@@ -1,4 +1,4 @@
-//! Snapshots of the metadata (KIP-630), and voters that join and leave (KIP-853).
+//! Tests snapshots of the metadata (KIP-630), and voters that join and leave (KIP-853).
 
 use std::cell::Cell;
 use std::path::Path;
@@ -39,7 +39,7 @@ fn ids(quorum: &Quorum) -> Vec<i32> {
 }
 
 impl Cluster {
-    /// A cluster whose first node founds the quorum, so that others can join it.
+    /// A cluster whose first node bootstraps the quorum alone, so that others can join it.
     fn founder(seed: u64, roles: &[&'static str]) -> Cluster {
         Cluster { is_founded: true, ..Cluster::new(seed, roles) }
     }

@@ -1,9 +1,9 @@
-//! The controller must not go on counting on a replica whose disk has failed.
+//! Tests that the controller stops relying on a replica whose disk has failed.
 
 use super::*;
 
-/// Goal: the controller learns that a replica is offline, though it was about to leave the disk that has failed. Method: the
-/// report of the new directory arrives only after that failure.
+/// Goal: the controller learns that a replica is offline, although the replica was about to move off the disk that has failed.
+/// Method: the node's report of the new directory arrives only after that failure.
 #[test]
 fn a_move_whose_old_disk_fails_takes_the_replica_offline() {
     let sim = Sim::new(61);
@@ -30,7 +30,8 @@ fn a_move_whose_old_disk_fails_takes_the_replica_offline() {
     });
 }
 
-/// Goal: another replica leads, though the controller ignores failed directories at this level.
+/// Goal: another replica becomes leader, although the metadata version is too old for the controller to handle failed
+/// directories.
 #[test]
 fn a_broker_that_cannot_report_a_failed_disk_ends() {
     let sim = Sim::new(62);

@@ -1,4 +1,5 @@
-//! A simulated cluster whose node 1 is the only controller, so that all other nodes can be down at once.
+//! The fixture of the disk tests: a simulated cluster whose node 1 is the only controller, so that all other nodes can be down
+//! at once.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -183,7 +184,7 @@ impl<'a> Site<'a> {
         let topics = vec![FetchTopic { topic: Str::from(TOPIC), partitions, ..Default::default() }];
         let request =
             FetchRequest { max_bytes: 1 << 20, session_epoch: -1, topics, ..Default::default() };
-        // A new leader learns from its followers how far the records are committed.
+        // Give a new leader time to learn the high watermark from the fetches of its followers.
         self.leader().await;
         self.sim.sleep(Duration::from_secs(2)).await;
         let answer =
@@ -192,7 +193,7 @@ impl<'a> Site<'a> {
         answer.records.unwrap_or_default()
     }
 
-    /// The places of the problems that a node reports to `ottla cluster health`.
+    /// The partitions or paths of the problems that a node reports to `ottla cluster health`.
     pub(crate) async fn findings(&self, id: i32) -> Vec<String> {
         let unknown_tagged_fields = vec![NodeFinding::field(&[])];
         let request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields };

@@ -1,4 +1,4 @@
-//! Delegation tokens in simulated time. `conformance/security` has the answers of their APIs.
+//! Tests delegation tokens in simulated time. `conformance/security` checks the responses of their APIs.
 
 use std::time::Duration;
 

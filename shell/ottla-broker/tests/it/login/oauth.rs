@@ -1,5 +1,5 @@
-//! OAUTHBEARER in simulated time: sessions that end, keys that change, an issuer that fails. `conformance/security`
-//! has the bad tokens.
+//! Tests OAUTHBEARER in simulated time: sessions that expire, keys that change, and an issuer that fails.
+//! `conformance/security` tests invalid tokens.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +40,7 @@ fn signed_token(key: u8, claims: serde_json::Value) -> String {
     format!("{signed}.{}", BASE64.encode(pair(key).sign(signed.as_bytes())))
 }
 
-/// A web server with one answer. It hangs while that is empty. `/moved` redirects to the page.
+/// A web server with one page. It hangs while the page is empty. `/moved` redirects to the page.
 #[derive(Default)]
 struct WebPage {
     answer: String,
@@ -97,7 +97,7 @@ fn put_keys(place: &Place<SimEnv>, text: &str) -> &'static str {
     "file:/etc/keys"
 }
 
-/// The whole seconds of the session, or the error code.
+/// Authenticates with a token. Returns the session's lifetime in whole seconds, or the error code.
 async fn show(client: &mut Client<SimEnv>, token: &str) -> Result<i64, i16> {
     client.call(1, &SaslHandshakeRequest { mechanism: "OAUTHBEARER".into() }).await;
     let answer = authenticate(client, &oauth::message(token, &[])).await;
@@ -121,7 +121,7 @@ fn a_session_ends_with_its_token() {
     on_sim(async |place| {
         let node = start(&place, put_keys(&place, &key_set(1))).await;
         let mut client = connect(&node).await;
-        // The second token has expired, but within the tolerated difference of clocks.
+        // The second token has expired, but within the tolerated clock skew.
         for life_ms in [10_500, -19_500] {
             assert_eq!(show(&mut client, &token(&node.env, 1, life_ms)).await, Ok(10));
             pass(&node, 9).await;

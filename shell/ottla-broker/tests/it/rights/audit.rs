@@ -1,4 +1,4 @@
-//! The audit log in a file and in a topic.
+//! Tests the audit log, in a file and in a topic.
 
 use std::path::Path;
 

@@ -62,7 +62,7 @@ async fn prepare<E: Env>(Stage { admin, .. }: &mut Stage<E>) -> Value {
     admin.ask(ApiKey::ConsumerGroupHeartbeat, 1, &join).await;
     let join =
         json!({"groupId": "billing-queue", "memberId": "m", "subscribedTopicNames": ["orders"]});
-    // The second heartbeat gets the partitions.
+    // The member gets its partitions with the second heartbeat.
     for _ in 0..2 {
         admin.ask(ApiKey::ShareGroupHeartbeat, 1, &join).await;
     }
@@ -87,7 +87,7 @@ async fn prepare<E: Env>(Stage { admin, .. }: &mut Stage<E>) -> Value {
 struct Matrix<E: Env> {
     stage: Stage<E>,
     topic_id: Value,
-    /// Number of the latest `$new`.
+    /// Counter for the names of new topics (`$new` in `requests.json`).
     topics: usize,
     faults: Vec<String>,
     tried: Vec<(ApiKey, Right)>,
@@ -163,7 +163,7 @@ impl<E: Env> Matrix<E> {
     }
 }
 
-/// Sets of ACLs, each with the right that the answer must miss.
+/// The sets of ACLs to try. Each comes with the right that the request must be denied for, or `None` if it must be allowed.
 fn trials(needed: &[Right]) -> Vec<(Vec<Grant>, Option<Right>)> {
     let own = |permission, right: &Right| (permission, right.operation, right.resource_type);
     let instead = |permission, right: &Right| Some((permission, right.or_cluster?, Cluster));

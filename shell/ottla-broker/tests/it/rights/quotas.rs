@@ -1,4 +1,4 @@
-//! Quotas against clients that ignore their throttle times. The rates are measured in simulated time.
+//! Tests quotas with clients that ignore their throttle times. The rates are measured in simulated time.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ impl<E: Env> Client<E> {
     }
 }
 
-/// Repeats a step that returns its amount, and compares the amount a second with the limit.
+/// Repeats a step that returns the amount that it has used, and compares the amount per second with the limit.
 async fn assert_rate(env: &impl Env, limit: f64, mut step: impl AsyncFnMut() -> usize) {
     let (began, mut sum) = (env.now(), 0);
     while env.now() - began < Duration::from_secs(SECONDS.into()) {
@@ -77,7 +77,7 @@ fn producers_and_consumers_get_their_byte_rates() {
     });
 }
 
-/// KAFKA-9677.
+/// Regression test for KAFKA-9677.
 #[test]
 fn a_batch_larger_than_the_quota_passes_and_is_paid_for() {
     on_sim(async |place| {
@@ -99,7 +99,7 @@ fn a_batch_larger_than_the_quota_passes_and_is_paid_for() {
     });
 }
 
-/// On the operating system, because a request takes no simulated time. Any time at all exceeds this quota.
+/// Runs on the operating system, because a request takes no simulated time. The quota is so low that any request exceeds it.
 #[test]
 fn request_time_throttles_for_a_second_at_most() {
     on_os(async |place| {

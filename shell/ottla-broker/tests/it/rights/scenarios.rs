@@ -1,4 +1,4 @@
-//! Denied requests change nothing and reveal nothing, also in sessions, through other nodes and after a restart.
+//! Tests that denied requests change nothing and reveal nothing, also in sessions, through other nodes and after a restart.
 
 use ottla_protocol::ApiKey::*;
 use ottla_protocol::acl::AclOperation::{All, Alter, Create, Describe, Read, Write};
@@ -192,7 +192,8 @@ fn acls_are_kept_but_not_served_without_an_authorizer() {
     });
 }
 
-/// Goal: the controller judges a forwarded request by its client and the client's address, not by the broker.
+/// Goal: the controller authorizes a forwarded request with the principal and address of its client, not with those of the
+/// broker.
 #[test]
 fn forwarded_requests_have_the_rights_of_their_client() {
     Cluster::new(1, &["controller", "broker"]).run(async |cluster| {

@@ -1,4 +1,4 @@
-//! Clients that do not log in.
+//! Tests clients that do not authenticate.
 
 use std::time::Duration;
 

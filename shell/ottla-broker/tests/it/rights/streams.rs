@@ -1,4 +1,4 @@
-//! The internal topics of a streams group are created with the rights of its member.
+//! Tests that the internal topics of a streams group are created with the rights of its member.
 
 use ottla_protocol::ApiKey::{DescribeConfigs, FindCoordinator, StreamsGroupHeartbeat};
 use ottla_protocol::acl::AclOperation::{Create, Describe, Read};

@@ -1,10 +1,10 @@
-//! Uploads, their settings, and a store that fails them.
+//! Tests uploads to tiered storage, their settings, and an object store that fails them.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::BatchOptions;
 
 use super::site::*;
-use super::store::{CallFate, DENIAL, StoreVerb};
+use super::store::{CallOutcome, DENIAL, StoreVerb};
 use crate::world::{batch, produce_request};
 
 /// Aiven's issue 820: an upload hung, and the disk filled.
@@ -12,12 +12,12 @@ use crate::world::{batch, produce_request};
 fn an_upload_that_hangs_is_given_up_and_retried() {
     on_site(ONE, &[], async |site| {
         site.create(&[TIERED, EVICT_OLD]).await;
-        site.store.set_for(StoreVerb::Put, CallFate::Hangs);
+        site.store.set_for(StoreVerb::Put, CallOutcome::Hangs);
         site.write(20).await;
         let is_put = |(verb, _): &(StoreVerb, String)| *verb == StoreVerb::Put;
         site.until("an upload begins", async || site.store.take_requests().iter().any(is_put))
             .await;
-        site.store.set(CallFate::Works);
+        site.store.set(CallOutcome::Works);
         site.until_evicted(16).await;
         site.assert_serves(0, 0).await;
     });
@@ -27,14 +27,14 @@ fn an_upload_that_hangs_is_given_up_and_retried() {
 #[test]
 fn health_and_metrics_name_wrong_keys_and_a_missing_url() {
     on_site(ONE, &[], async |site| {
-        site.store.set(CallFate::Denied);
+        site.store.set(CallOutcome::Denied);
         site.create(&[TIERED, EVICT_OLD]).await;
         site.write(20).await;
         site.until_problem(DENIAL).await;
         site.sleep(40).await;
         assert!(site.metric(0, "ottla_tier_waiting_seconds").await >= 25.0);
         assert!(site.metric(0, "ottla_tier_failures_total").await > 0.0);
-        site.store.set(CallFate::Works);
+        site.store.set(CallOutcome::Works);
         site.until_evicted(16).await;
         site.until_healthy().await;
         assert_eq!(site.metric(0, "ottla_tier_waiting_seconds").await, 0.0);
@@ -49,18 +49,18 @@ fn health_and_metrics_name_wrong_keys_and_a_missing_url() {
     });
 }
 
-/// Redpanda's issue 29674: local records could go before their upload.
+/// Redpanda's issue 29674: local records could be deleted before their upload.
 #[test]
 fn a_topic_that_is_tiered_while_the_store_is_down_keeps_its_local_records() {
     on_site(THREE, &[], async |site| {
         site.create(&[]).await;
         site.write(20).await;
-        site.store.set(CallFate::Fails);
+        site.store.set(CallOutcome::Fails);
         site.set(&[TIERED, EVICT_ALL]).await;
         site.sleep(10).await;
         assert_eq!(site.offset(LOCAL).await, 0);
         site.assert_all_serve(0).await;
-        site.store.set(CallFate::Works);
+        site.store.set(CallOutcome::Works);
         let all_evict =
             async || (0..3).all(|at| site.first_segment(at).is_none_or(|base| base == 20));
         site.until("all replicas evict", all_evict).await;
@@ -83,7 +83,7 @@ fn a_power_cut_at_any_request_loses_nothing() {
             let mut count = 0;
             site.store.set_rule(move |_| {
                 count += 1;
-                if count > answered { CallFate::Unanswered } else { CallFate::Works }
+                if count > answered { CallOutcome::Unanswered } else { CallOutcome::Works }
             });
             site.set(&[TIERED, EVICT_ALL]).await;
             site.sleep(3).await;
@@ -91,7 +91,7 @@ fn a_power_cut_at_any_request_loses_nothing() {
             site.sleep(2).await;
             has_cut = site.store.take_requests().len() > answered;
             site.cut_power(0);
-            site.store.set(CallFate::Works);
+            site.store.set(CallOutcome::Works);
             site.start(0).await;
             site.until_evicted(10).await;
             let ranges =
@@ -129,7 +129,7 @@ fn copying_goes_on_at_the_log_start_after_a_pause() {
     });
 }
 
-/// KIP-950.
+/// Tests the disabling of tiered storage (KIP-950).
 #[test]
 fn disabling_deletes_the_tiered_records_only_if_asked_to() {
     on_site(THREE, &[], async |site| {

@@ -1,4 +1,4 @@
-//! The requests and the bytes that a store bills.
+//! Tests how many requests and bytes tiered storage sends to the object store, which bills for them.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const DEFAULT_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "1073741824");
 const RECORD_BYTES: usize = 100_000;
 
 impl TierSite<'_> {
-    /// Tiers so many records of each partition.
+    /// Writes `count` records to each partition, and waits until they are in the object store.
     async fn fill(&self, partitions: usize, count: usize) {
         self.create_on(vec![vec![1]; partitions], &[TIERED, DEFAULT_SEGMENTS]).await;
         let mut builder = BatchBuilder::new(BatchOptions::default());
@@ -35,7 +35,7 @@ impl TierSite<'_> {
         self.sleep(10).await;
     }
 
-    /// Reads all partitions with one consumer, which pauses after each answer. No answer may have an error.
+    /// Reads all partitions with one consumer, which pauses after each response. No response may have an error.
     async fn replay(&self, partitions: i32, count: i64, partition_max_bytes: i32) {
         let mut request = FetchRequest { max_bytes: 50 << 20, ..self.fetch_request(0) };
         let wanted =

@@ -1,4 +1,4 @@
-//! Local files and objects that are damaged, missing or moved.
+//! Tests tiered storage with local files and objects that are damaged, missing or moved.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::records::batches;
 
 use super::site::*;
-use super::store::CallFate;
+use super::store::CallOutcome;
 
 const TWO_DIRECTORIES: (&str, &str) = ("log.dirs", "/data,/more");
 const SCRUB_OFTEN: (&str, &str) = ("ottla.scrub.interval.ms", "3000");
@@ -32,14 +32,14 @@ fn a_folder_that_is_moved_by_hand_loses_no_tiered_record() {
         on_site(ONE, &[TWO_DIRECTORIES], async |site| {
             fill(site, local).await;
             move_by_hand(site);
-            site.store.set(CallFate::Fails);
+            site.store.set(CallOutcome::Fails);
             site.start(0).await;
             if local == EVICT_OLD {
-                // The log cannot know its start yet, so it must not confirm a deletion.
+                // The log cannot know its log start offset while the object store is down, so it must not confirm a deletion.
                 let refusal = site.admin().delete_records(&site.partition(), 8).await.unwrap_err();
                 assert_eq!(refusal.code(), Some(ErrorCode::KafkaStorageError), "{refusal}");
             }
-            site.store.set(CallFate::Works);
+            site.store.set(CallOutcome::Works);
             assert_goes_on(site).await;
         });
     }
@@ -52,10 +52,10 @@ fn a_log_that_must_ask_for_its_start_takes_no_empty_store_for_an_empty_tier() {
         move_by_hand(site);
         let objects = site.store.bucket.objects();
         site.store.bucket.delete(&Vec::from_iter(objects.keys().cloned())).await.unwrap();
-        // A wrong store may have a start from the time before the first upload.
+        // Leave only the object with the log start offset. A wrong bucket may have such an object from before the first upload.
         let (start, _) = objects.iter().find(|(name, _)| name.contains("/start-")).unwrap();
         site.store.bucket.put(start, Default::default()).await.unwrap();
-        // The doubt must outlive a restart.
+        // The node must still report the problem after a restart.
         for _ in 0..2 {
             site.start(0).await;
             site.until_problem("the store has no records of t-0").await;
@@ -99,11 +99,11 @@ fn a_topic_that_is_tiered_while_the_store_fails_knows_its_start_after_a_restart(
         site.create(&[]).await;
         site.write(10).await;
         site.admin().delete_records(&site.partition(), 8).await.unwrap();
-        site.store.set(CallFate::Fails);
+        site.store.set(CallOutcome::Fails);
         site.set(&[TIERED, EVICT_ALL]).await;
         site.until_problem("tiered storage fails").await;
         site.stop(0).await;
-        site.store.set(CallFate::Works);
+        site.store.set(CallOutcome::Works);
         site.start(0).await;
         site.until_evicted(10).await;
         site.assert_serves(0, 8).await;
@@ -136,7 +136,7 @@ fn move_by_hand(site: &TierSite<'_>) {
     site.disk(0).rename(folders[0], folders[1]).unwrap();
 }
 
-/// Leaves a stopped node whose log begins at 6, with two leader epochs in the tier.
+/// Writes records in two leader epochs to the tier, so that the local log start offset is 6, and stops the node.
 async fn fill(site: &mut TierSite<'_>, local: (&str, &str)) {
     site.create(&[TIERED, local]).await;
     site.write(10).await;
@@ -236,7 +236,7 @@ fn a_damaged_segment_is_not_uploaded() {
 
 #[test]
 fn a_missing_or_damaged_object_is_an_error_and_a_finding() {
-    // No bytes: the object is deleted. The others are in its records and in its footer.
+    // `None` deletes the object. The other two positions flip a byte in its records and in its footer.
     for flipped in [None, Some(1_000), Some(4 * BATCH_BYTES + 9)] {
         on_site(ONE, &[SCRUB_OFTEN], async |site| {
             site.create(&[TIERED, EVICT_ALL]).await;
@@ -282,7 +282,8 @@ fn a_store_that_is_emptied_under_its_leader_gets_no_records() {
     });
 }
 
-/// The store is empty during some writes, like a folder that is not mounted. No reader makes the leader list it.
+/// The bucket is empty during some writes, like a folder that is not mounted. No consumer reads from it, so the leader has to
+/// notice the missing objects by itself.
 async fn lose_the_store_for_a_while(site: &mut TierSite<'_>, restarts: bool) {
     site.create(&[TIERED, EVICT_ALL]).await;
     site.write(12).await;

@@ -1,4 +1,4 @@
-//! Nodes that are restored from a copy of their files, while the bucket has gone on.
+//! Tests nodes that are restored from an old copy of their files, while the bucket has newer objects.
 
 use std::path::Path;
 
@@ -33,7 +33,7 @@ impl TierSite<'_> {
         self.admin().alter_configs(&Resource::Broker(None), &[change], false).await.unwrap();
     }
 
-    /// Runs the command that `health` names.
+    /// Makes the node the owner of the partition's objects, with the setting that `ottla cluster health` suggests.
     async fn claim(&self) {
         self.until_problem(REFUSED).await;
         let problems = self.problems().await.concat();
@@ -103,7 +103,7 @@ fn a_copy_deletes_no_object_and_a_second_claimant_is_refused() {
     });
 }
 
-/// Release 0.4.0 has written no claims.
+/// Release 0.4.0 wrote no `.claim` objects, which mark the owner of a partition's objects.
 #[test]
 fn an_object_with_other_records_is_found_without_a_claim() {
     on_site(ONE, &[], async |site| {

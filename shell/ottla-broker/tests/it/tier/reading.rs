@@ -1,4 +1,4 @@
-//! Fetches, searches and queues in the tier.
+//! Tests fetches, searches by timestamp and share groups that read from tiered storage.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
 
 use super::site::*;
-use super::store::{CallFate, StoreVerb};
+use super::store::{CallOutcome, StoreVerb};
 use crate::queues::{self, ACCEPT, QueueWorker, REJECT};
 use crate::transactions::{OLDER, Writer};
 use crate::world::produce_request;
 
-/// A node that waits for no store answers within this simulated time.
+/// A node that does not wait for the object store responds within this simulated time.
 const AT_ONCE: Duration = Duration::from_millis(200);
 
 #[test]
@@ -97,11 +97,11 @@ fn an_object_knows_the_transactions_that_are_aborted_in_later_ones() {
         site.until_healthy().await;
         // The aborted transaction has the offsets 2 to 13.
         for (number, offset) in [2, 7, 12, 14, 20].into_iter().enumerate() {
-            // The first read gets two requests: for an index and for a chunk.
+            // The first read may make only two requests to the object store: one for an index and one for a chunk.
             let mut gets = 0;
             site.store.set_rule(move |verb| {
                 gets += usize::from(matches!(verb, StoreVerb::Get(_)));
-                if number == 0 && gets > 2 { CallFate::Fails } else { CallFate::Works }
+                if number == 0 && gets > 2 { CallOutcome::Fails } else { CallOutcome::Works }
             });
             site.sleep(1).await;
             let request = site.fetch_request(offset);
@@ -121,7 +121,7 @@ fn a_slow_download_outlives_its_fetches() {
         site.create(&[TIERED, EVICT_ALL]).await;
         site.write(4).await;
         site.until_evicted(4).await;
-        site.store.set(CallFate::Slow(Duration::from_secs(2)));
+        site.store.set(CallOutcome::Slow(Duration::from_secs(2)));
         site.store.take_requests();
         let answer = site.fetch(0, 0).await;
         assert_eq!(values(&answer)[0], (0, site.written[0].0.clone()));
@@ -138,10 +138,10 @@ fn a_failed_download_is_an_error_to_retry() {
         site.create(&[TIERED, EVICT_ALL]).await;
         site.write(12).await;
         site.until_evicted(12).await;
-        for (offset, fate) in [(8, CallFate::Fails), (0, CallFate::Hangs)] {
-            site.store.set(fate);
+        for (offset, outcome) in [(8, CallOutcome::Fails), (0, CallOutcome::Hangs)] {
+            site.store.set(outcome);
             assert_eq!(site.fetch(0, offset).await.error_code, STORAGE_ERROR);
-            site.store.set(CallFate::Works);
+            site.store.set(CallOutcome::Works);
         }
         site.assert_serves(0, 0).await;
         site.until_healthy().await;
@@ -176,7 +176,7 @@ fn a_hundred_cold_partitions_share_a_fetch_with_a_hot_one() {
             .rev()
             .map(|partition| FetchPartition { partition, ..wanted.clone() })
             .collect();
-        site.store.set(CallFate::Slow(Duration::from_millis(300)));
+        site.store.set(CallOutcome::Slow(Duration::from_millis(300)));
         let (began, mut rounds) = (site.cluster.client.now(), Vec::new());
         while !request.topics[0].partitions.is_empty() {
             let mut served = client.call(12, &request).await.responses.remove(0).partitions;
@@ -202,7 +202,7 @@ fn searches_in_a_store_that_hangs_delay_no_other_request() {
         site.create(&[TIERED, EVICT_OLD]).await;
         site.write(20).await;
         site.until_evicted(16).await;
-        site.store.set(CallFate::Hangs);
+        site.store.set(CallOutcome::Hangs);
         let mut searches = Vec::new();
         for (_, time_ms) in site.written[..16].iter().cycle().take(50) {
             let mut client = site.node(0).connect().await;
@@ -287,16 +287,16 @@ fn a_queue_and_its_dead_letters_read_the_tier() {
         .await;
         worker.fetch(&[(0, 4, ACCEPT), (5, 5, REJECT), (6, 9, ACCEPT)]).await;
 
-        // The letter is written by a process that has never had the record.
+        // Restart, so that the dead letter is written by a process that has never had the record in memory.
         site.stop(0).await;
         site.start(0).await;
-        site.store.set(CallFate::Fails);
+        site.store.set(CallOutcome::Fails);
         let node = site.node(0);
         node.create_topic("dlq.jobs", &[("errors.deadletterqueue.group.enable", "true")]).await;
         let mut worker = QueueWorker::new(node, "bob").await;
         assert_eq!(worker.fetch(&[]).await, []);
         site.sleep(3).await;
-        site.store.set(CallFate::Works);
+        site.store.set(CallOutcome::Works);
         site.sleep(30).await;
         let [letter] = &queues::dead_letters(node).await[..] else { panic!("there is one letter") };
         assert_eq!(letter.value, Some(site.written[5].0.clone()));
@@ -310,7 +310,7 @@ fn a_queue_with_tiered_records_is_never_called_empty() {
         site.create(&[TIERED, EVICT_ALL]).await;
         site.write(1).await;
         site.until_evicted(1).await;
-        site.store.set(CallFate::Fails);
+        site.store.set(CallOutcome::Fails);
         queues::configure(site.node(0), &[queues::EARLIEST]).await;
         queues::join(std::slice::from_ref(site.node(0))).await;
         let mut worker = QueueWorker::new(site.node(0), "ann").await;
@@ -321,7 +321,7 @@ fn a_queue_with_tiered_records_is_never_called_empty() {
         .await;
 
         // The index and the chunk together take longer than the fetch wants to wait.
-        site.store.set(CallFate::Slow(Duration::from_millis(600)));
+        site.store.set(CallOutcome::Slow(Duration::from_millis(600)));
         site.sleep(1).await;
         assert_eq!(worker.fetch(&[]).await, [(0, 0, 1)]);
     });

@@ -1,4 +1,4 @@
-//! New replicas and new leaders of a tiered partition.
+//! Tests new replicas and new leaders of a tiered partition.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,8 @@ fn a_new_replica_copies_only_the_local_part_and_knows_the_producers() {
         let retried = site.write_as(idempotent(1), 500).await;
         site.write(20).await;
         site.until_evicted(16).await;
-        // A replica that fetched the older records would keep them.
+        // Turn off local retention. If the new replica fetched the tiered records, it would then keep them, and the test would
+        // notice.
         site.set(&[("local.retention.bytes", "-2")]).await;
         let moves = BTreeMap::from([(site.partition(), vec![2])]);
         site.admin().move_replicas(&moves).await.unwrap();
@@ -58,7 +59,7 @@ fn the_objects_of_a_lost_history_are_never_served() {
         site.until_evicted(24).await;
         site.assert_serves(1, 0).await;
 
-        // The former leader has evicted beyond the offset at which the histories part.
+        // The former leader has already deleted its local records beyond the offset at which the two logs diverge.
         site.start(0).await;
         site.write(1).await;
         site.until("both replicas are in sync", async || {
@@ -86,7 +87,7 @@ fn nodes_with_different_stores_lose_nothing() {
         site.until_evicted(30).await;
         site.assert_serves(1, 0).await;
 
-        // The first node's store lacks the last records, so it must not pass for a replica that has them.
+        // The first node's bucket lacks the last records, so that node must not join the ISR.
         site.start(0).await;
         site.until_problem("tier").await;
         let topic = site.admin().describe_topic(&site.topic.into()).await.unwrap();

@@ -1,11 +1,11 @@
-//! The start of a tiered log: retention, DeleteRecords and deleted topics.
+//! Tests the log start offset of a tiered log: retention, DeleteRecords and deleted topics.
 
 use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
 
 use super::site::*;
-use super::store::{CallFate, StoreVerb};
+use super::store::{CallOutcome, StoreVerb};
 
 /// Room for 30 records.
 const THIRTY: (&str, &str) = ("retention.bytes", "17100");
@@ -17,12 +17,12 @@ fn a_new_leader_with_a_slow_listing_counts_each_byte_once() {
         site.create(&[TIERED, THIRTY, ("local.retention.bytes", "9000")]).await;
         site.write(28).await;
         site.until_evicted(12).await;
-        site.store.set_for(StoreVerb::List, CallFate::Slow(Duration::from_secs(8)));
+        site.store.set_for(StoreVerb::List, CallOutcome::Slow(Duration::from_secs(8)));
         site.kill(0);
         site.sleep(25).await;
-        site.store.set(CallFate::Works);
+        site.store.set(CallOutcome::Works);
         site.assert_all_serve(0).await;
-        // Whole segments go, as long as 30 records stay.
+        // Retention deletes whole segments, as long as 30 records remain.
         site.write(16).await;
         site.until("retention deletes", async || site.offset(EARLIEST).await >= 12).await;
         site.sleep(5).await;
@@ -37,10 +37,10 @@ fn failed_uploads_do_not_count_as_size() {
         site.create(&[TIERED, THIRTY, EVICT_OLD]).await;
         site.write(12).await;
         site.until_evicted(8).await;
-        site.store.set_for(StoreVerb::Put, CallFate::LosesAnswer);
+        site.store.set_for(StoreVerb::Put, CallOutcome::LosesAnswer);
         site.write(16).await;
         site.sleep(40).await;
-        site.store.set(CallFate::Works);
+        site.store.set(CallOutcome::Works);
         site.until_evicted(24).await;
         site.assert_serves(0, 0).await;
         let bytes: u64 = site.objects().iter().map(|(_, object)| object.bytes).sum();
@@ -48,7 +48,7 @@ fn failed_uploads_do_not_count_as_size() {
     });
 }
 
-/// KAFKA-16890 and KAFKA-16511: overlapping objects gave a wrong log start, and were never deleted.
+/// KAFKA-16890 and KAFKA-16511: overlapping objects gave a wrong log start offset, and were never deleted.
 #[test]
 fn the_start_only_rises_through_overlapping_objects() {
     on_site(APART, &[], async |site| {
@@ -78,14 +78,14 @@ fn the_start_only_rises_through_overlapping_objects() {
     });
 }
 
-/// KAFKA-16146: the log start was not in the checkpoint.
+/// KAFKA-16146: the log start offset was not in the checkpoint.
 #[test]
 fn a_start_within_the_tier_outlasts_a_power_cut() {
     on_site(ONE, &[], async |site| {
         site.create(&[TIERED, EVICT_OLD]).await;
         site.write(20).await;
         site.until_evicted(16).await;
-        site.store.set(CallFate::Fails);
+        site.store.set(CallOutcome::Fails);
         assert_eq!(site.admin().delete_records(&site.partition(), 6).await.unwrap(), 6);
         site.cut_power(0);
         site.start(0).await;
@@ -93,7 +93,7 @@ fn a_start_within_the_tier_outlasts_a_power_cut() {
         site.stop(0).await;
         site.start(0).await;
         assert_eq!(site.fetch(0, 5).await.error_code, ErrorCode::OffsetOutOfRange.code());
-        site.store.set(CallFate::Works);
+        site.store.set(CallOutcome::Works);
         site.assert_serves(0, 6).await;
         site.until("the first object goes", async || site.objects()[0].1.offsets == (4..8)).await;
     });
@@ -107,11 +107,11 @@ fn followers_take_a_start_within_the_tier() {
         site.until_evicted(12).await;
         site.until("all replicas evict", async || (0..3).all(|at| site.segments(at).is_empty()))
             .await;
-        site.store.set(CallFate::Fails);
+        site.store.set(CallOutcome::Fails);
         assert_eq!(site.admin().delete_records(&site.partition(), 6).await.unwrap(), 6);
         site.kill(0);
         assert_eq!(site.offset(EARLIEST).await, 6);
-        site.store.set(CallFate::Works);
+        site.store.set(CallOutcome::Works);
         site.assert_all_serve(6).await;
     });
 }
@@ -138,18 +138,18 @@ fn the_objects_of_a_deleted_topic_go_also_after_a_restart() {
         site.write(12).await;
         site.until_evicted(12).await;
         let former = site.objects();
-        site.store.set(CallFate::Fails);
+        site.store.set(CallOutcome::Fails);
         site.admin().delete_topic(&site.topic.into()).await.unwrap();
         site.create(&[TIERED, EVICT_ALL]).await;
         site.written.clear();
         site.write(6).await;
-        site.store.set_for(StoreVerb::Delete, CallFate::Fails);
+        site.store.set_for(StoreVerb::Delete, CallOutcome::Fails);
         site.until_evicted(6).await;
         for at in 0..3 {
             site.stop(at).await;
             site.start(at).await;
         }
-        site.store.set(CallFate::Works);
+        site.store.set(CallOutcome::Works);
         let are_gone =
             async || site.objects().iter().all(|(name, _)| former.iter().all(|one| one.0 != *name));
         site.until("the former objects go", are_gone).await;

@@ -1,4 +1,4 @@
-//! A cluster with a store and a tiered topic, whose records the test knows.
+//! The fixture of the tiered storage tests: a cluster with an object store and a tiered topic, whose records the test knows.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,10 +24,10 @@ use crate::world::Node;
 
 pub(super) const ONE: &[&str] = &["broker,controller"];
 pub(super) const THREE: &[&str] = &["broker,controller"; 3];
-/// The nodes 1 and 2 can both be down.
+/// Only the third node is a controller, so nodes 1 and 2 can both be down.
 pub(super) const APART: &[&str] = &["broker", "broker", "broker,controller"];
 
-/// Times with a meaning in ListOffsets.
+/// The special timestamps of ListOffsets.
 pub(super) const LATEST: i64 = -1;
 pub(super) const EARLIEST: i64 = -2;
 pub(super) const LOCAL: i64 = -4;
@@ -85,7 +85,7 @@ pub(super) fn on_site(
     });
 }
 
-/// The nodes and their disks.
+/// Control of the nodes and their disks.
 impl TierSite<'_> {
     pub(super) fn node(&self, at: usize) -> &Node<SimEnv> {
         self.nodes[at].as_ref().unwrap()
@@ -148,7 +148,7 @@ impl TierSite<'_> {
     }
 }
 
-/// Waiting.
+/// Functions that wait for a state.
 impl TierSite<'_> {
     pub(super) async fn sleep(&self, seconds: u64) {
         self.cluster.client.sleep(Duration::from_secs(seconds)).await;
@@ -173,14 +173,14 @@ impl TierSite<'_> {
         self.until("the cluster is healthy", async || self.problems().await.is_empty()).await;
     }
 
-    /// Waits until `health` names a problem with this text.
+    /// Waits until `ottla cluster health` reports a problem with this text.
     pub(super) async fn until_problem(&self, text: &str) {
         let is_named = async || self.problems().await.iter().any(|one| one.contains(text));
         self.until(&format!("a problem with {text:?}"), is_named).await;
     }
 }
 
-/// The administrator.
+/// Admin operations.
 impl TierSite<'_> {
     pub(super) fn admin(&self) -> Admin<SimEnv> {
         let addresses = self.nodes.iter().flatten().map(|node| node.address.to_string());
@@ -220,7 +220,7 @@ impl TierSite<'_> {
         self.try_set(configs).await.unwrap();
     }
 
-    /// The problems that `health` names, each with its places.
+    /// The problems that `ottla cluster health` reports, each with the affected replicas.
     pub(super) async fn problems(&self) -> Vec<String> {
         match self.admin().cluster_status().await {
             Ok(status) => status.problems().iter().map(|one| format!("{one:?}")).collect(),
@@ -228,7 +228,7 @@ impl TierSite<'_> {
         }
     }
 
-    /// The objects with records, by their whole names.
+    /// The objects with records, each with its full key.
     pub(super) fn objects(&self) -> Vec<(String, TierObject)> {
         let parse = |name: String| {
             let object = TierObject::parse(name.rsplit('/').next()?)?;
@@ -269,7 +269,7 @@ impl TierSite<'_> {
         }
     }
 
-    /// Writes one record of so many bytes. Returns its batch.
+    /// Writes one record of the given size. Returns its batch.
     pub(super) async fn write_as(&mut self, options: BatchOptions, bytes: usize) -> Bytes {
         self.cluster.client.sleep(Duration::from_millis(2)).await;
         let time_ms = self.cluster.client.wall_ms();
@@ -368,7 +368,7 @@ impl TierSite<'_> {
     }
 }
 
-/// The offsets and values in an answer, without markers.
+/// The offsets and values in a response, without markers.
 pub(super) fn values(answer: &PartitionData) -> Vec<(i64, Bytes)> {
     let (bytes, mut found) = (answer.records.clone().unwrap_or_default(), Vec::new());
     for (header, batch) in batches(&bytes).map_while(Result::ok) {

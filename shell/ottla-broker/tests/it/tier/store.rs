@@ -1,4 +1,4 @@
-//! A simulated store that notes each request, and lets a test decide its fate.
+//! A simulated object store that records each request, and lets a test decide its outcome.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,17 +11,17 @@ use ottla_env::store::{
 };
 use parking_lot::Mutex;
 
-/// Clones are the same store.
+/// An object store with a rule that decides the outcome of each call. Clones share the same store.
 #[derive(Clone)]
 pub(super) struct RuledStore {
-    /// The objects. Calls to it pass no rule.
+    /// The underlying store. Direct calls to it bypass the rule.
     pub(super) bucket: SimStore,
     env: SimEnv,
     requests: Arc<Mutex<Vec<StoreRequest>>>,
     rule: Arc<Mutex<StoreRule>>,
 }
 
-type StoreRule = Box<dyn FnMut(&StoreVerb) -> CallFate + Send>;
+type StoreRule = Box<dyn FnMut(&StoreVerb) -> CallOutcome + Send>;
 pub(super) type StoreRequest = (StoreVerb, String);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub(super) enum StoreVerb {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) enum CallFate {
+pub(super) enum CallOutcome {
     Works,
     Slow(Duration),
     Fails,
@@ -51,23 +51,23 @@ pub(super) const DENIAL: &str = "the store does not know the access key";
 impl RuledStore {
     pub(super) fn new(sim: &Sim, machine: &str) -> RuledStore {
         let env = sim.node(machine);
-        let rule: StoreRule = Box::new(|_| CallFate::Works);
+        let rule: StoreRule = Box::new(|_| CallOutcome::Works);
         let (bucket, rule) = (SimStore::new(env.clone()), Arc::new(Mutex::new(rule)));
         RuledStore { bucket, env, requests: Arc::default(), rule }
     }
 
-    pub(super) fn set_rule(&self, rule: impl FnMut(&StoreVerb) -> CallFate + Send + 'static) {
+    pub(super) fn set_rule(&self, rule: impl FnMut(&StoreVerb) -> CallOutcome + Send + 'static) {
         *self.rule.lock() = Box::new(rule);
     }
 
-    /// Gives all further calls this fate.
-    pub(super) fn set(&self, fate: CallFate) {
-        self.set_rule(move |_| fate);
+    /// Gives all further calls this outcome.
+    pub(super) fn set(&self, outcome: CallOutcome) {
+        self.set_rule(move |_| outcome);
     }
 
-    /// Gives the calls with this verb a fate. The others work.
-    pub(super) fn set_for(&self, verb: StoreVerb, fate: CallFate) {
-        self.set_rule(move |other| if *other == verb { fate } else { CallFate::Works });
+    /// Gives the calls with this verb an outcome. All other calls succeed.
+    pub(super) fn set_for(&self, verb: StoreVerb, outcome: CallOutcome) {
+        self.set_rule(move |other| if *other == verb { outcome } else { CallOutcome::Works });
     }
 
     /// The requests since the last call of this function.
@@ -81,21 +81,21 @@ impl RuledStore {
         name: &str,
         call: impl FnOnce() -> StoreCall<'a, T> + Send + 'a,
     ) -> StoreCall<'a, T> {
-        let fate = self.rule.lock()(&verb);
+        let outcome = self.rule.lock()(&verb);
         self.requests.lock().push((verb, name.to_owned()));
         let failed = || StoreError::new(StoreFault::Failed, "the store is down");
         Box::pin(async move {
-            match fate {
-                CallFate::Works => call().await,
-                CallFate::Slow(delay) => {
+            match outcome {
+                CallOutcome::Works => call().await,
+                CallOutcome::Slow(delay) => {
                     self.env.sleep(delay).await;
                     call().await
                 }
-                CallFate::Fails => Err(failed()),
-                CallFate::Denied => Err(StoreError::new(StoreFault::Denied, DENIAL)),
-                CallFate::Hangs => std::future::pending().await,
-                CallFate::LosesAnswer => call().await.and(Err(failed())),
-                CallFate::Unanswered => {
+                CallOutcome::Fails => Err(failed()),
+                CallOutcome::Denied => Err(StoreError::new(StoreFault::Denied, DENIAL)),
+                CallOutcome::Hangs => std::future::pending().await,
+                CallOutcome::LosesAnswer => call().await.and(Err(failed())),
+                CallOutcome::Unanswered => {
                     drop(call().await);
                     std::future::pending().await
                 }

@@ -1,4 +1,4 @@
-//! The nodes of a run: five brokers, and either a controller of its own or the first three brokers as voters.
+//! The nodes of the balancer scenarios: five brokers, and either a separate controller or the first three brokers as voters.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -45,7 +45,7 @@ impl<'a> BalanceMachines<'a> {
         )
     }
 
-    /// All nodes but the broker that joins.
+    /// The nodes that start first: all except the broker that joins later.
     pub(super) fn founders(&self) -> Vec<i32> {
         (1..BROKERS).chain(self.has_own_controller.then_some(CONTROLLER)).collect()
     }

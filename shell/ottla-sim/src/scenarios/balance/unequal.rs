@@ -1,9 +1,11 @@
-//! A cluster with the balancer on, whose brokers have unequal disks and links. Producers write in bursts, and retention makes the
-//! partitions swing. One thing happens at a time: a link becomes slow for good, a broker pauses, racks are set one by one, a
-//! broker joins, or one dies.
+//! Scenario: a cluster with automatic balancing, whose brokers have unequal disks and links.
 //!
-//! There are two promises. The balancer makes no partition unwritable: it begins no copy on a disk without room, and no disk
-//! rejects records. And after each event the cluster comes to rest under its load, with all replicas on running brokers in sync.
+//! Producers write in bursts, and retention makes the sizes of partitions fluctuate. One thing happens at a time: a link
+//! becomes permanently slow, a broker pauses, racks are set one by one, a broker joins, or one dies.
+//!
+//! There are two invariants. The balancer makes no partition unwritable: it adds no replica to a disk without room, and no disk
+//! rejects records. And after each event the balancer stops moving replicas despite the load, with all replicas on running
+//! brokers in sync.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -17,16 +19,16 @@ use ottla_env::sim::{Random, Sim, SimEnv};
 use ottla_env::{Disk, Env, File, OpenOptions};
 
 use super::machines::{BROKERS, BalanceMachines, INTERVAL, name};
-use super::{TopicLayout, check_nodes, connect, look};
+use super::{TopicLayout, check_nodes, connect, fetch_state};
 use crate::checkers::Violation;
 use crate::log;
 use crate::node::Flush;
 use crate::scenarios::ScenarioReport;
 
-/// Limits for a whole run, which only an endless loop or wait reaches.
+/// Limits for a whole run, which only an endless loop or an endless wait reaches.
 const TIME_LIMIT: Duration = Duration::from_secs(1800);
 const STEP_LIMIT: u64 = 40_000_000;
-/// The cluster must begin its rest within the first time, and keep it for the second.
+/// After an event, the balancer must stop moving replicas within `REST_WITHIN`, and move none for `REST_FOR`.
 const REST_WITHIN: Duration = Duration::from_secs(240);
 const REST_FOR: Duration = Duration::from_secs(8);
 const TOPIC: &str = "bursts";
@@ -50,7 +52,7 @@ struct UnequalRun<'a> {
     machines: BalanceMachines<'a>,
     admin: Admin<SimEnv>,
     running: Vec<i32>,
-    /// The partition and the broker of each replica at the last look.
+    /// The partition and the broker of each replica at the last check.
     replicas: BTreeSet<(i32, i32)>,
     report: ScenarioReport,
 }
@@ -127,7 +129,7 @@ impl UnequalRun<'_> {
         use UnequalEvent::{Death, Join, Pause, Racks, SlowLink};
         self.until_at_rest("the start").await?;
         self.fill_disks().map_err(|error| restless(format!("the ballast: {error}")))?;
-        // The balancer's reports must be of the filled disks.
+        // Wait until the balancer's reports reflect the filled disks.
         self.sim.sleep(INTERVAL * 10).await;
         self.replicas.clear();
         self.until_at_rest("the ballast").await?;
@@ -207,7 +209,7 @@ impl UnequalRun<'_> {
         let mut last = None;
         while resting_since.is_some() || self.sim.now().since(began) < REST_WITHIN {
             check_nodes(self.sim, &self.running).await.map_err(restless)?;
-            let seen = look(self.admin.client()).await;
+            let seen = fetch_state(self.admin.client()).await;
             if let Some((layout, _)) = &seen {
                 self.check_room(layout).await?;
             }
@@ -222,7 +224,8 @@ impl UnequalRun<'_> {
         Err(restless(format!("not within {REST_WITHIN:?} after {after}; last seen {last:?}")))
     }
 
-    /// A replica may stay on the dead broker only if the balancer says why.
+    /// Whether all replicas are in sync and the balancer has no moves left. A replica may stay on the dead broker only if the
+    /// balancer's report gives a reason.
     fn rests(&self, layout: &TopicLayout, report: &BalanceReport) -> bool {
         let is_explained = |index: i32| {
             let partition = Some((TOPIC.to_owned(), index));

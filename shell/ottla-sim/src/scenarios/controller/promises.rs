@@ -1,4 +1,4 @@
-//! Promises of the controller about every partition, checked for each record that it writes.
+//! The controller's invariants ("promises") about every partition, checked for each record that it writes.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use ottla_metadata::image::{
     MetadataImage, NO_LEADER, PartitionId, PartitionRegistration, RECOVERING,
 };
 
-/// Broken promises, and the facts needed to detect them.
+/// The violations so far, and the state that is needed to detect more.
 #[derive(Debug, Default)]
 pub(super) struct Promises {
     pub(super) found: Vec<Violation>,
@@ -16,9 +16,10 @@ pub(super) struct Promises {
     leaders: BTreeMap<(PartitionId, i32), i32>,
     /// The length that each broker reports for all its logs.
     pub(super) log_ends: BTreeMap<i32, i64>,
-    /// The broker whose request says that it may have lost records.
+    /// The broker that is registering and may have lost records.
     pub(super) suspect: Option<i32>,
-    /// The brokers that the current decision fences. Their record follows those of their partitions.
+    /// The brokers that the current decision fences. The record that fences a broker comes after the records that change its
+    /// partitions.
     pub(super) being_fenced: Vec<i32>,
 }
 
@@ -99,7 +100,8 @@ impl Promises {
         if is.leader == was.leader || is.leader == NO_LEADER {
             return;
         }
-        // Eligible replicas left the ISR when it was already too small to commit anything new.
+        // Eligible leader replicas left the ISR when it was already too small to commit anything new, so they have all
+        // committed records.
         let had_it =
             was.isr.contains(&is.leader) || was.eligible_leader_replicas.contains(&is.leader);
         let by_isr = was.leader != NO_LEADER && is.isr.contains(&is.leader);
@@ -163,7 +165,7 @@ impl Promises {
         }
     }
 
-    /// With no timer due, every failed broker has been dealt with.
+    /// Checks that every failed broker has been dealt with once no timer is due.
     pub(super) fn rest(&mut self, image: &MetadataImage) {
         let has_eligible = image.features.has_eligible_leader_replicas();
         for topic in image.topics.iter() {

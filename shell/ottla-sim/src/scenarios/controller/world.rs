@@ -31,7 +31,7 @@ use ottla_protocol::{Str, Uuid};
 
 use super::promises::Promises;
 
-/// Most topics in a run.
+/// Maximum number of topics in a run.
 const TOPICS_MAX: usize = 8;
 /// Limit for ticks in a row. A timer that is always due would never end.
 const TICKS_MAX: usize = 10_000;
@@ -51,7 +51,7 @@ pub(super) struct ControllerWorld {
     topics: usize,
     /// Id of each broker's log directory.
     disks: BTreeMap<i32, Uuid>,
-    /// Broker epoch of the previous life, for brokers that were restarted.
+    /// The broker epoch of the previous process, for brokers that were restarted.
     former_epochs: BTreeMap<i32, i64>,
 }
 
@@ -103,7 +103,7 @@ impl ControllerWorld {
                 if self.random.chance(20) {
                     self.disks.insert(id, Uuid::from_u128(900_000 + self.lives));
                 }
-                // A broker of Apache Kafka may call its stop clean although one of its disks is new.
+                // A broker of Apache Kafka may report a clean shutdown although one of its disks is new.
                 let is_clean = self.random.chance(50);
                 self.restart(id, is_clean);
             }
@@ -168,7 +168,7 @@ impl ControllerWorld {
             incarnation_id: Uuid::from_u128(100_000 + self.lives),
             features: features.collect(),
             log_dirs: vec![self.disks[&id]],
-            previous_broker_epoch: former.filter(|_| is_clean).unwrap_or(-1),
+            previous_broker_epoch: if is_clean { former.unwrap_or(-1) } else { -1 },
             unknown_tagged_fields: log_report::fields(&[]),
             ..Default::default()
         };
@@ -249,8 +249,7 @@ impl ControllerWorld {
         (!all.is_empty()).then(|| all[self.random.index(all.len())].clone())
     }
 
-    /// The leader requests a random ISR. Some members carry the broker epoch of their previous life, which must be
-    /// rejected.
+    /// The leader requests a random ISR. Some members carry the broker epoch of their previous process, which must be rejected.
     fn alter_isr(&mut self) {
         let Some((_, topic_id, index, partition)) = self.pick() else { return };
         let Some(broker_epoch) = self.epoch_of(partition.leader) else { return };
@@ -285,7 +284,7 @@ impl ControllerWorld {
         };
         let accepted =
             response.topics.iter().any(|t| t.partitions.iter().any(|p| p.error_code == 0));
-        if let Some(id) = stale.filter(|_| accepted) {
+        if accepted && let Some(id) = stale {
             self.promises.broken(
                 "former-life",
                 format!("{id} joined the ISR with the broker epoch of its previous life"),

@@ -1,5 +1,5 @@
-//! A shard with its log and its clock. A crash discards records that are not durable, and all delayed requests.
-//! Responses are delivered once all earlier records are durable, as in the broker.
+//! A shard of the group coordinator, with a model of its log and its clock. A crash discards records that are not durable, and
+//! all delayed requests. Responses are delivered once all earlier records are durable, as in the broker.
 
 use std::collections::BTreeMap;
 

@@ -13,8 +13,8 @@ use super::model::violation;
 /// Largest segment of the scenario.
 const SEGMENT_BYTES_MAX: u64 = 1 << 20;
 
-/// Reports a segment with anything but whole batches, or with records behind the log end. A segment that begins behind a
-/// gap may stay until the next flush.
+/// Reports a segment that has anything but whole batches, or has records after the log end offset. A segment whose base offset
+/// is above the log end offset is not checked, because it may stay until the next flush.
 pub(super) fn judge<E: Env>(env: &E, root: &Path, log: &PartitionLog<E>) -> Option<Violation> {
     let (folder, log_end) = (root.join(log.id().to_string()), log.offsets().log_end);
     let entries = env.disk().read_dir(&folder).unwrap_or_default();

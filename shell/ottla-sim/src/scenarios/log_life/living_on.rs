@@ -1,5 +1,5 @@
-//! Lives with temporary faults: calls fail, the disk is full or a task panics, but the process continues. Afterwards
-//! the log must work again, or must have reported that it failed.
+//! Runs the log with temporary faults: calls fail, the disk is full or a task panics, but the process continues. Afterwards the
+//! log must work again, or must have reported that it failed.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,9 +11,9 @@ use tokio::sync::{oneshot, watch};
 
 use super::{LogLifeJob, LogLifeOutcome, fail, work};
 use crate::node::BROKER;
-use crate::passing::{Passing, is_chosen};
+use crate::temporary_faults::{TemporaryFault, is_chosen};
 
-/// Percentage of runs with such lives, and percentage of such lives in these runs.
+/// Percentage of seeds with temporary faults, and percentage of the process runs of those seeds that have one.
 const RUNS_PERCENT: u64 = 40;
 const LIVES_PERCENT: u64 = 60;
 /// Longest duration of a fault.
@@ -23,21 +23,21 @@ const DYING_US_MAX: u64 = 20_000;
 /// After the fault, every topic must accept a batch within this time.
 const CALM_LIMIT: Duration = Duration::from_secs(60);
 /// Pause between two checks.
-const LOOK: Duration = Duration::from_millis(5);
-/// Time without faults after the log works again, in which no error is excused.
-const WELL: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+/// Time without faults after the log works again. Any error in this time is a violation.
+const FAULT_FREE_TIME: Duration = Duration::from_millis(100);
 
-/// Progress of the worker on one topic, in the current life.
+/// Progress of the worker on one topic since the process last started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct WorkerProgress {
     /// Number of acknowledged batches.
     pub(super) acknowledged: u64,
     pub(super) has_ended: bool,
-    /// The data directory is offline for good.
+    /// The data directory is offline permanently.
     pub(super) is_offline: bool,
 }
 
-/// Decides which lives have temporary faults. It has its own random numbers, so that other decisions do not change.
+/// Decides which process runs have temporary faults. It has its own random numbers, so that other decisions do not change.
 pub(super) struct LivingOnChance(Option<Random>);
 
 impl LivingOnChance {
@@ -46,7 +46,7 @@ impl LivingOnChance {
         LivingOnChance(is_chosen(&mut random, RUNS_PERCENT).then_some(random))
     }
 
-    /// The random numbers for the next life, if it has a temporary fault.
+    /// The random numbers for the next process run, if that run has a temporary fault.
     pub(super) fn next_life(&mut self) -> Option<&mut Random> {
         let random = self.0.as_mut()?;
         random.chance(LIVES_PERCENT).then_some(random)
@@ -60,7 +60,7 @@ enum ProcessEnd {
     WorksOn,
 }
 
-/// Runs one life with a temporary fault.
+/// Runs the process once, with a temporary fault.
 pub(super) async fn live_on(
     sim: &Sim,
     job: &Arc<LogLifeJob>,
@@ -70,7 +70,7 @@ pub(super) async fn live_on(
 ) -> Result<(), String> {
     job.is_faulty.store(true, Ordering::Relaxed);
     *job.progress.lock() = vec![WorkerProgress::default(); job.lives.len()];
-    let kind = Passing::ALL[random.index(Passing::ALL.len())];
+    let kind = TemporaryFault::ALL[random.index(TemporaryFault::ALL.len())];
     let is_in_start = random.chance(40);
     let mut text = String::new();
     if is_in_start {
@@ -95,17 +95,17 @@ pub(super) async fn live_on(
         // A failed process runs for another moment, in which it may still do damage.
         sim.sleep(Duration::from_micros(random.below(DYING_US_MAX))).await;
     }
-    Passing::end_all(sim, BROKER);
+    TemporaryFault::end_all(sim, BROKER);
     tracing::info!(has_failed, "fault ends");
     let end = until_it_works(sim, job, env, &mut refusal).await;
     let end = end.map_err(|error| format!("{error} after a temporary fault: {text}"))?;
     let is_offline = job.progress.lock().iter().any(|topic| topic.is_offline);
-    if is_offline && matches!(kind, Passing::Full | Passing::FewFiles) {
+    if is_offline && matches!(kind, TemporaryFault::Full | TemporaryFault::FewFiles) {
         return Err(format!("liveness: the log went offline because of a temporary fault: {text}"));
     }
     if matches!(end, ProcessEnd::WorksOn) {
         job.is_faulty.store(false, Ordering::Relaxed);
-        sim.sleep(WELL).await;
+        sim.sleep(FAULT_FREE_TIME).await;
     }
     fail(sim, random, outcome);
     Ok(())
@@ -131,6 +131,6 @@ async fn until_it_works(
         if sim.now().since(began) > CALM_LIMIT {
             return Err(format!("liveness: the log neither works nor reports a failure, {now:?}"));
         }
-        sim.sleep(LOOK).await;
+        sim.sleep(CHECK_INTERVAL).await;
     }
 }

@@ -11,7 +11,7 @@ use ottla_protocol::records::{BatchBuilder, BatchOptions};
 
 /// Longest padding of a record.
 const PADDING_MAX: usize = 1200;
-/// Most records in a batch.
+/// Maximum number of records in a batch.
 const RECORDS_MAX: u64 = 6;
 /// Number of batches that Kafka remembers for each producer.
 const REMEMBERED: usize = 5;
@@ -62,13 +62,13 @@ pub(super) struct TopicLife {
 pub(super) struct ReadLog {
     pub(super) log_start: i64,
     pub(super) high_watermark: i64,
-    /// The offsets that a flipped bit has cost, and that the start has named.
+    /// The offsets that were lost to a flipped bit, and that the log reported as a gap at its start.
     pub(super) lost: Range<i64>,
     pub(super) records: Vec<(i64, RecordNumber)>,
 }
 
 impl ReadLog {
-    /// The first offset from this one on that must have a record.
+    /// The first offset at or after `offset` that must have a record.
     pub(super) fn past_lost(&self, offset: i64) -> i64 {
         if self.lost.contains(&offset) { self.lost.end } else { offset }
     }

@@ -1,4 +1,4 @@
-//! The work of one life: opens the data directory, and appends, reads and deletes in its topics.
+//! The workload of one process run: opens the data directory, and appends, reads and deletes in its topics.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,9 +20,9 @@ use tokio::sync::{oneshot, watch};
 use super::model::{ReadLog, RecordNumber, TopicLife, violation};
 use super::{LogLifeJob, files};
 
-/// Most batches to append before waiting for the first one to be durable.
+/// Maximum number of batches to append before waiting for the first one to be durable.
 const AHEAD_MAX: usize = 5;
-/// Long enough for the machine to go down if its disk has failed because of that.
+/// Long enough for the machine to go down, if a power cut was the cause of a disk error.
 const DYING: Duration = Duration::from_millis(1);
 /// Pause before a retry on a failing disk.
 const TRY_AGAIN: Duration = Duration::from_millis(5);
@@ -40,7 +40,7 @@ pub(super) fn new_id(random: &mut Random) -> Uuid {
     Uuid(id)
 }
 
-/// One life of the process. Ends with the machine, or after an orderly stop.
+/// One run of the process. Ends when the machine goes down, or after a clean shutdown.
 #[allow(clippy::manual_async_fn)] // `async fn` cannot state the bound `Send`.
 pub(super) fn live<E: Env>(
     env: E,
@@ -133,7 +133,7 @@ fn inspect<E: Env>(job: &LogLifeJob, data_dir: &DataDir<E>) -> Result<usize, Str
     Ok(count)
 }
 
-/// Checks the topics that the previous life left, and creates missing ones.
+/// Checks the topics that the previous process left, and creates missing ones.
 async fn begin<E: Env>(
     env: &E,
     job: &Arc<LogLifeJob>,
@@ -238,7 +238,7 @@ fn unpack(bytes: &Bytes, from: i64) -> Result<Vec<(i64, i64, RecordNumber)>, Str
 fn read_all<E: Env>(job: &LogLifeJob, log: &Arc<PartitionLog<E>>) -> Result<ReadLog, ReadFault> {
     let offsets = log.offsets();
     let (log_start, high_watermark) = (offsets.log_start, offsets.high_watermark);
-    // Nothing but the flipped bit excuses a gap, and it excuses one.
+    // The log may have a gap only if a bit was flipped, and then only one.
     let gap = log.gaps().into_iter().find(|_| job.is_flipped.load(Ordering::Relaxed));
     let lost = gap.map_or(0..0, |gap| gap.offsets);
     let mut found = ReadLog { log_start, high_watermark, lost, records: Vec::new() };
@@ -281,7 +281,7 @@ impl<E: Env> Worker<E> {
     }
 
     async fn run(&self, (index, mut partition): WorkTopic<E>) -> Result<(), Over> {
-        // Batches of an earlier life come first.
+        // Batches that were pending before the restart are sent first.
         self.produce(index, &partition, 0).await?;
         loop {
             match self.random(|random| random.below(100)) {
@@ -293,7 +293,7 @@ impl<E: Env> Worker<E> {
                 58..61 => self.leave_gap(index, &partition).await?,
                 61..66 => self.trim(index, &partition).await?,
                 66..68 => partition = self.make_again(index, &partition).await?,
-                68..85 => self.look(index, &partition).await,
+                68..85 => self.read_some(index, &partition).await,
                 85..90 => self.ask_time(&partition).await,
                 90..94 => self.retain(index, &partition),
                 94..96 => self.take_back(index, &partition).await?,
@@ -358,7 +358,7 @@ impl<E: Env> Worker<E> {
                 answer = self.append(partition, bytes).await?;
             }
             if self.random(|random| random.chance(10)) {
-                self.look(index, partition).await;
+                self.read_some(index, partition).await;
             }
             match answer {
                 Ok(answer) => answers.push(answer),
@@ -398,8 +398,8 @@ impl<E: Env> Worker<E> {
         Ok(())
     }
 
-    /// Appends a batch and truncates it before it is committed, as a new leader may request. Sent again, it counts as
-    /// new: the log must not remember anything about the first attempt.
+    /// Appends a batch and truncates it before it is committed, as a new leader may request. If the batch is sent again, it
+    /// counts as new: the log must not remember anything about the first attempt.
     async fn take_back(&self, index: usize, partition: &Arc<PartitionLog<E>>) -> Result<(), Over> {
         let batch = {
             let mut life = self.job.lives[index].lock();
@@ -512,7 +512,7 @@ impl<E: Env> Worker<E> {
     }
 
     /// Reads a few records from a random offset, with random limits.
-    async fn look(&self, index: usize, partition: &Arc<PartitionLog<E>>) {
+    async fn read_some(&self, index: usize, partition: &Arc<PartitionLog<E>>) {
         let offsets = partition.offsets();
         let span = (offsets.high_watermark - offsets.log_start).unsigned_abs();
         if span == 0 {

@@ -39,7 +39,7 @@ impl ModelState {
     }
 }
 
-/// Response to a request for another ISR.
+/// The controller's response to AlterPartition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum IsrRuling {
     Stored(ModelState),
@@ -66,7 +66,7 @@ impl ModelController {
         ModelController { state, next_epoch: 1, registered: BTreeMap::new() }
     }
 
-    /// Registers a new process of a broker, which ends its previous life.
+    /// Registers a new process of a broker, which replaces its previous registration.
     pub(super) fn register(&mut self, id: i32) -> i64 {
         let epoch = self.next_epoch;
         self.next_epoch += 1;

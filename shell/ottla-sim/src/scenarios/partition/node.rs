@@ -1,4 +1,4 @@
-//! A broker of the partition: its process, its disk, and the decisions that it knows of.
+//! A simulated broker with a replica of the partition: its process, its disk, and the controller's decisions that it knows of.
 
 use std::collections::BTreeMap;
 

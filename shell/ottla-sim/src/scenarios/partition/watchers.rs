@@ -1,4 +1,4 @@
-//! Passes the events of a partition to the judge's watchers.
+//! Passes the events of a partition to the invariant checkers ("watchers") of `ottla-judge`.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +42,7 @@ impl PartitionPromises {
         self.found.extend(self.leaders.leads(LOG, epoch, node));
     }
 
-    /// `node` lets consumers read up to `mark`.
+    /// Reports that `node` lets consumers read up to the high watermark `mark`.
     pub(super) fn commits(
         &mut self,
         node: NodeNumber,

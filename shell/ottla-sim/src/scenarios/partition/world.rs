@@ -85,7 +85,7 @@ pub(super) enum PartitionMessage {
         end: i64,
     },
     /// The node's follower checks whether to fetch.
-    Look {
+    FetchDue {
         node: i32,
         boot: u64,
     },
@@ -287,7 +287,7 @@ impl PartitionWorld {
     fn step(&mut self, until_ms: i64) -> bool {
         let deadline = |node: &PartitionNode| match &node.role {
             SimRole::Leader(leader) if node.works() => leader.deadline_ms(),
-            // A follower's pauses end with a `Look`.
+            // A follower has no timer here, because a `FetchDue` message ends its backoff.
             _ => None,
         };
         let ticks = self.nodes.iter().filter_map(|(id, node)| Some((deadline(node)?, *id)));
@@ -387,8 +387,8 @@ impl PartitionWorld {
             return;
         }
         let doubled = self.random.chance(self.conditions.doubled_percent);
-        // Fetches are distinguished by their contents. Requests to the controller are not, so they are never
-        // duplicated.
+        // Fetches may be duplicated, because their contents tell them apart. Requests to the controller cannot be told apart,
+        // so the network never duplicates them.
         let is_decision =
             matches!(message, PartitionMessage::Alter { .. } | PartitionMessage::Altered { .. });
         let copies = 1 + u32::from(doubled && !is_decision);
@@ -407,7 +407,7 @@ impl PartitionWorld {
     }
 
     /// Lets the follower fetch, if it is due.
-    pub(super) fn look(&mut self, id: i32) {
+    pub(super) fn fetch_if_due(&mut self, id: i32) {
         let (now_ms, number) = (self.now_ms, self.fetches + 1);
         let node = self.node(id);
         if !node.works() || node.awaits.is_some() {
@@ -417,7 +417,7 @@ impl PartitionWorld {
         if follower.asks_for_bounds() {
             let (to, boot, leader_epoch) = (follower.leader(), node.boot, follower.leader_epoch());
             self.send(PartitionMessage::AskBounds { from: id, to, boot, leader_epoch });
-            return self.post(PartitionMessage::Look { node: id, boot }, LOST_MS);
+            return self.post(PartitionMessage::FetchDue { node: id, boot }, LOST_MS);
         }
         let Some(point) = follower.fetch_point(now_ms, &node.disk.bounds()) else { return };
         let (to, boot, broker_epoch) = (follower.leader(), node.boot, node.broker_epoch);
@@ -438,7 +438,7 @@ impl PartitionWorld {
         self.perform_following(id, &actions, log);
         if let Some(at_ms) = pause_ends_ms {
             let delay_ms = at_ms.saturating_sub(now_ms).max(0).unsigned_abs();
-            self.post(PartitionMessage::Look { node: id, boot }, delay_ms);
+            self.post(PartitionMessage::FetchDue { node: id, boot }, delay_ms);
         }
     }
 

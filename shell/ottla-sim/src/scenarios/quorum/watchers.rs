@@ -1,4 +1,4 @@
-//! Passes the events of a quorum to the judge's watchers.
+//! Passes the events of a quorum to the invariant checkers ("watchers") of `ottla-judge`.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub(super) struct QuorumPromises {
     votes: OneVote,
     marks: HighWatermark,
     history: OneHistory,
-    /// Offset up to which each replica's log was checked, in its current life.
+    /// Offset up to which each replica's log was checked since its last crash or truncation.
     checked: BTreeMap<(NodeId, u64), i64>,
 }
 
@@ -61,7 +61,7 @@ impl QuorumPromises {
         self.found.extend(self.votes.grants(node.0, epoch, to.0));
     }
 
-    /// `node` regards everything below `mark` as committed.
+    /// Reports that `node` regards everything below the high watermark `mark` as committed.
     pub(super) fn commits(&mut self, node: NodeId, life: u64, mark: i64, disk: &VoterDisk) {
         self.found.extend(self.marks.says(LOG, node.0, life, mark));
         let from = self.checked.insert((node, life), mark).unwrap_or(0).min(mark);

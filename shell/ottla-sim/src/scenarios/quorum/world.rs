@@ -24,7 +24,7 @@ const STEPS_AT_ONCE_MAX: u64 = 20_000;
 const STEPS_MAX: u64 = 3_000_000;
 /// A leader must have resigned if no majority has fetched from it for this long: it resigns after one and a half fetch
 /// timeouts, counted from the last fetches of a majority.
-const FORSAKEN_MS: i64 = 6_500;
+const RESIGN_LIMIT_MS: i64 = 6_500;
 /// Longest delay of a duplicated response.
 const LATE_MS: u64 = 4_000;
 /// The name of the listener.
@@ -45,7 +45,7 @@ enum QuorumMessage {
         correlation: u64,
         response: QuorumResponse,
     },
-    /// A node's disk has finished a sync. Void after a crash or a truncation, which change `life`.
+    /// A node's disk has finished a sync. It is ignored after a crash or a truncation, which change `life`.
     Synced {
         node: NodeId,
         life: u64,
@@ -243,7 +243,7 @@ impl QuorumWorld {
         let now_ms = self.now_ms;
         let node = self.node(id);
         if std::mem::take(&mut node.paused) {
-            // Fetches that arrived during the pause count as new.
+            // Restart the time limit for fetches, because those that arrived during the pause are delivered only now.
             node.leads_since_ms = now_ms;
         }
         for message in std::mem::take(&mut node.held) {
@@ -377,7 +377,7 @@ impl QuorumWorld {
     fn check_followed(&mut self, id: NodeId) {
         let node = &self.nodes[&id];
         let leads = node.raft.as_ref().is_some_and(|raft| raft.role() == RoleName::Leader);
-        let since_ms = self.now_ms - FORSAKEN_MS;
+        let since_ms = self.now_ms - RESIGN_LIMIT_MS;
         if !leads || node.leads_since_ms > since_ms || self.voters.len() == 1 {
             return;
         }

@@ -1,4 +1,5 @@
-//! Prepares the disks of a cluster that has run for years, so that its numbers pass 2^15 or 2^31 within a short run.
+//! Prepares the disks of a cluster that has run for years, so that its offsets, producer ids and epochs pass 2^15 or 2^31
+//! within a short run.
 //!
 //! The disks have Kafka's files: a snapshot of the metadata with `STEADY`, and empty logs that begin at a high offset.
 
@@ -25,10 +26,10 @@ use super::work::STEADY;
 
 pub(super) const STEADY_ID: Uuid = Uuid::from_halves(0x5354_4541_4459, 0x4147_4544);
 const CLUSTER_ID: &str = "YW4gYWdlZCBjbHVzdGVyIQ";
-/// Distance of the first offsets from their boundary.
+/// The first offsets are this far below the power of two that they are to pass.
 const OFFSETS_LEFT: i64 = 60;
 const FIRST_EPOCH: i32 = (1 << 15) - 3;
-/// Kafka's number for a topic as a resource.
+/// The resource type of a topic in Kafka's configuration records.
 const TOPIC_RESOURCE: i8 = 2;
 
 impl SwarmRun<'_> {
@@ -45,7 +46,7 @@ impl SwarmRun<'_> {
         }
         let snapshot = snapshot(&self.aged_metadata())?;
         for (node_id, index) in (1..).zip(0..self.cluster.len()) {
-            // An empty voter that starts alone would choose another id.
+            // Configure the cluster id, because a voter that later starts alone on an empty disk would choose another one.
             self.cluster.edit(index, "ottla.cluster.id", Some(CLUSTER_ID.to_owned()));
             let disk = self.cluster.disk(index);
             for (number, directory) in (1..).zip(self.cluster.directories(index)) {

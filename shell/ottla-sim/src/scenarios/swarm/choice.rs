@@ -1,13 +1,13 @@
-//! Options that a seed chooses: a random part of all faults and workloads, because many bugs appear only if some of
-//! them are absent.
+//! Options that a seed chooses: a random subset of all faults and workloads, because many bugs appear only if some of them are
+//! absent.
 
 use ottla_config::keys::ottla::METADATA_VERSIONS;
 use ottla_env::sim::Random;
 
-use super::deeds::OperatorWork;
+use super::operator_actions::OperatorWork;
 use super::queue::QueueWork;
 use super::tier::TierWork;
-use crate::passing::{Passing, is_chosen};
+use crate::temporary_faults::{TemporaryFault, is_chosen};
 
 /// Percentage of clusters that begin at an older metadata version.
 const UPGRADED_PERCENT: u64 = 25;
@@ -18,18 +18,18 @@ const STRANGER_PERCENT: u64 = 15;
 const SPLIT_PERCENT: u64 = 20;
 
 /// Percentage of clusters with temporary faults that do not end the process.
-const PASSING_PERCENT: u64 = 40;
+const TEMPORARY_PERCENT: u64 = 40;
 
 /// A fault of a machine or of the network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SwarmFault {
-    /// A machine loses its power, at any moment or between two effects on its disk.
+    /// A machine loses its power, at any moment or between two write operations on its disk.
     PowerCut,
     /// All machines lose their power at the same time.
     PowerCutOfAll,
     /// The process is killed, and its written data stays.
     Kill,
-    /// The process is stopped in good order.
+    /// The process is stopped cleanly.
     Stop,
     /// Some calls to the disk fail.
     DiskError,
@@ -57,7 +57,7 @@ pub(super) enum SwarmFault {
     ClockJump,
     /// A wall clock runs fast or slow.
     ClockDrift,
-    /// A machine stands still for a while.
+    /// A machine is paused for a while, as by SIGSTOP.
     Pause,
 }
 
@@ -86,7 +86,7 @@ impl SwarmFault {
     /// Percentage of runs in which the fault may happen.
     fn percent(self, nodes: usize) -> u64 {
         match self {
-            // Without another replica, the record is lost, and most promises cannot be kept.
+            // Without another replica, the record is lost, and most invariants cannot be kept.
             SwarmFault::BitFlip if nodes == 1 => 5,
             SwarmFault::Ring if nodes < 4 => 0,
             _ => 35,
@@ -128,7 +128,7 @@ impl ClientWork {
     ];
 }
 
-/// The clients that a run is about.
+/// The kind of clients that a run concentrates on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Focus {
     /// Producers, readers and administrators.
@@ -143,11 +143,11 @@ pub enum Focus {
     Queues,
     /// An operator who works on disks, settings and replicas, and makes mistakes.
     Operator,
-    /// One of the others, with tiered topics and an object store that fails.
+    /// One of the other kinds, with tiered topics and an object store that fails.
     Tier,
 }
 
-/// Percentage of focused runs without other workloads, which are quicker.
+/// Percentage of runs that have only the clients of their focus. Such runs are quicker.
 const ALONE_PERCENT: u64 = 60;
 
 /// Transactional clients.
@@ -190,7 +190,7 @@ impl CompactionWork {
     pub(super) fn settings(self) -> [(&'static str, String); 6] {
         [
             ("log.roll.ms", self.roll_ms.to_string()),
-            // Quiet logs end their segments too.
+            // This makes idle logs roll their segments too.
             ("log.cleaner.max.compaction.lag.ms", (4 * self.roll_ms).to_string()),
             ("log.cleaner.backoff.ms", "200".to_owned()),
             ("log.cleaner.min.cleanable.ratio", "0.01".to_owned()),
@@ -228,10 +228,10 @@ pub(super) struct Choice {
     pub(super) controllers: usize,
     /// Set if replicas move between two log directories of each broker.
     pub(super) moves: Option<Moves>,
-    /// From this size on, records go straight to segments.
+    /// Appends of at least this size are direct appends, which write to the segment instead of the write-ahead log.
     pub(super) large_write_bytes: usize,
     /// Temporary faults that do not end the process.
-    pub(super) passing: Vec<Passing>,
+    pub(super) temporary_faults: Vec<TemporaryFault>,
     pub(super) transactions: Option<TransactionWork>,
     /// Number of members of the consumer group of KIP-848.
     pub(super) consumers: u64,
@@ -298,7 +298,7 @@ impl Choice {
             },
             moves: Moves::new(later),
             large_write_bytes: 0,
-            passing: Vec::new(),
+            temporary_faults: Vec::new(),
             transactions: None,
             consumers: 0,
             compaction: None,
@@ -306,21 +306,23 @@ impl Choice {
             queue: None,
             tier: None,
         };
-        // This draws no number, so that older seeds keep their other options.
+        // This uses no random number, so that older seeds keep their other options.
         let large_write_bytes = [1, 3_000, 128 << 10, 128 << 10][(choice.trouble_ms % 4) as usize];
         Choice { large_write_bytes, ..choice }
     }
 
     /// Chooses temporary faults, with random numbers of their own.
-    pub(super) fn and_passing(mut self, random: &mut Random) -> Choice {
-        if is_chosen(random, PASSING_PERCENT) {
-            self.passing = Passing::ALL.into_iter().filter(|_| random.chance(40)).collect();
-            self.passing.push(Passing::ALL[random.index(Passing::ALL.len())]);
+    pub(super) fn and_temporary_faults(mut self, random: &mut Random) -> Choice {
+        if is_chosen(random, TEMPORARY_PERCENT) {
+            self.temporary_faults =
+                TemporaryFault::ALL.into_iter().filter(|_| random.chance(40)).collect();
+            self.temporary_faults
+                .push(TemporaryFault::ALL[random.index(TemporaryFault::ALL.len())]);
         }
         self
     }
 
-    /// Adds the clients that the run is about, with random numbers of their own.
+    /// Adds the clients of the run's focus, with random numbers of their own.
     pub(super) fn and_focus(mut self, focus: Focus, random: &mut Random) -> Choice {
         if focus == Focus::Records {
             return self;
@@ -337,7 +339,7 @@ impl Choice {
             self.has_stranger = false;
         }
         if focus == Focus::Queues {
-            // An upgrade of the metadata version does not switch these groups on.
+            // Begin at the newest metadata version, because an upgrade of that version does not enable share groups.
             return Choice { queue: Some(QueueWork::new(random)), begins_at: None, ..self };
         }
         let has_both = random.chance(20);
@@ -355,7 +357,7 @@ impl Choice {
         }
         if focus == Focus::Consumers || has_both {
             self.consumers = random.between(1, 4);
-            // An upgrade of the metadata version does not switch these groups on.
+            // Begin at the newest metadata version, because an upgrade of that version does not enable the groups of KIP-848.
             self.begins_at = None;
         }
         self
@@ -366,7 +368,7 @@ impl Choice {
         self.faults.retain(|fault| *fault != SwarmFault::BitFlip || self.nodes > 1);
         self.faults.push(SwarmFault::Kill);
         self.trouble_ms = random.between(200, 3_000);
-        (self.passing, self.begins_at, self.has_stranger) = (Vec::new(), None, false);
+        (self.temporary_faults, self.begins_at, self.has_stranger) = (Vec::new(), None, false);
         (self.producers, self.members, self.pace_ms) = (1, 1, 1_000);
         (self.partitions, self.padding) = (self.partitions.min(2), 400);
         self.segment_bytes = random.between(1 << 11, 1 << 14);
@@ -378,7 +380,8 @@ impl Choice {
         let operator =
             OperatorWork::new(self.nodes, self.controllers, self.moves.is_some(), random);
         self.work = vec![ClientWork::Idempotent, ClientWork::Fleeting];
-        // After a loss, no promise to a reader, a group or a transaction holds.
+        // If the operator may lose records, the invariants of readers, groups and transactions do not hold, so those clients
+        // are left out.
         if operator.gamble.is_none() {
             let more = [ClientWork::Group, ClientWork::Reader, ClientWork::Trim];
             self.work.extend(more.into_iter().filter(|_| random.chance(25)));
@@ -417,7 +420,7 @@ impl Choice {
     }
 
     /// Whether acknowledged records may be lost, because the operator risks them.
-    pub(super) fn has_gamble(&self) -> bool {
+    pub(super) fn may_lose_records(&self) -> bool {
         self.operator.as_ref().is_some_and(|operator| operator.gamble.is_some())
     }
 
@@ -458,8 +461,8 @@ impl std::fmt::Display for Choice {
         if self.consumers > 0 {
             write!(f, ", {} consumers", self.consumers)?;
         }
-        if !self.passing.is_empty() {
-            write!(f, ", lives on through {:?}", self.passing)?;
+        if !self.temporary_faults.is_empty() {
+            write!(f, ", lives on through {:?}", self.temporary_faults)?;
         }
         Ok(())
     }

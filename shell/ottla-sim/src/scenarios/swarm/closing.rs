@@ -1,8 +1,8 @@
-//! Checks after the last fault. Writes are accepted, replicas are in sync, all nodes have the same metadata, and the
-//! group is stable. Then everything is read back.
+//! The checks after the last fault: writes are accepted, replicas are in sync, all nodes have the same metadata, and the group
+//! is stable. Then everything is read back.
 //!
-//! The checks are based on KIP-101, KIP-279 and KIP-966, and on bugs that other brokers had late: an ISR that never
-//! grew again, a missed failover, an observer that stayed behind.
+//! The checks are based on KIP-101, KIP-279 and KIP-966, and on typical bugs of recovery: an ISR that never grows again, a
+//! missed failover, and an observer that never catches up.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,15 +21,15 @@ use ottla_judge::watch::{Files, OnePlace, SameFiles};
 use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
 use ottla_protocol::{Str, Uuid};
 
-use super::diary::name_of;
 use super::queue::{DEAD_LETTERS, JOBS};
+use super::recorder::name_of;
 use super::settled::Places;
 use super::work::{self, CONSUMERS, GROUP, SHORT, TABLE, place, upgrader};
 use super::{CALM_LIMIT, SwarmRun, files, replicas};
 use crate::wire::RawConnection;
 
 /// Pause between two checks of an unfinished recovery.
-pub(super) const LOOK: Duration = Duration::from_millis(250);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Limit for reading one partition.
 const READ_LIMIT: Duration = Duration::from_secs(60);
 const METADATA_NEWEST: i16 = 12;
@@ -110,7 +110,7 @@ impl SwarmRun<'_> {
                 ));
             }
             let _ = upgrader::upgrade(env, self.cluster.addresses()[0], newest).await;
-            self.sim.sleep(LOOK).await;
+            self.sim.sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -133,7 +133,7 @@ impl SwarmRun<'_> {
             if self.left(calm_since).is_zero() {
                 return Err(format!("liveness: {wrong}"));
             }
-            self.sim.sleep(LOOK).await;
+            self.sim.sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -175,7 +175,7 @@ impl SwarmRun<'_> {
             let TopicPartition { topic, partition } = partition;
             let v = format!("probe{}:{number}", self.probes);
             let what = What::Send { at: place(topic, *partition), v: &*v };
-            self.setup.diary.note(self.sim.now(), "probe", what);
+            self.setup.recorder.note(self.sim.now(), "probe", what);
             let record = ProducerRecord {
                 partition: Some(*partition),
                 ..ProducerRecord::new(topic.clone(), v.clone())
@@ -193,7 +193,7 @@ impl SwarmRun<'_> {
             };
             let delivered = delivery.await.map_err(failed)?;
             let what = What::Ack { at: place(topic, partition), o: delivered.offset, v: &*v };
-            self.setup.diary.note(self.sim.now(), "probe", what);
+            self.setup.recorder.note(self.sim.now(), "probe", what);
         }
         producer.close().await;
         Ok(())
@@ -219,7 +219,7 @@ impl SwarmRun<'_> {
             if self.left(calm_since).is_zero() {
                 return Err(format!("liveness: the group is not stable: {state}"));
             }
-            self.sim.sleep(LOOK).await;
+            self.sim.sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -233,7 +233,7 @@ impl SwarmRun<'_> {
                 let o = offsets.get(&key).map_or(-1, |committed| committed.offset);
                 let at = place(work::STEADY, index);
                 let what = What::Committed { group, at, o, since };
-                self.setup.diary.note(self.sim.now(), "closing", what);
+                self.setup.recorder.note(self.sim.now(), "closing", what);
             }
             if self.setup.choice.consumers == 0 {
                 break;
@@ -280,7 +280,7 @@ impl SwarmRun<'_> {
                 }
                 let value = record.value.unwrap_or_default();
                 let what = What::Final { at, o: record.offset, v: name_of(&value) };
-                self.setup.diary.note(self.sim.now(), "closing", what);
+                self.setup.recorder.note(self.sim.now(), "closing", what);
                 next = record.offset + 1;
             }
             if has_transactions {
@@ -290,10 +290,10 @@ impl SwarmRun<'_> {
         }
         let _ = consumer.close().await;
         if let Some(text) = self.compare_replicas(env, partition, (start, next)).await? {
-            self.setup.diary.wrong(self.sim.now(), "closing", &text);
+            self.setup.recorder.wrong(self.sim.now(), "closing", &text);
         }
         let what = What::End { at, start, end };
-        self.setup.diary.note(self.sim.now(), "closing", what);
+        self.setup.recorder.note(self.sim.now(), "closing", what);
         Ok(start)
     }
 }
@@ -320,17 +320,18 @@ impl SwarmRun<'_> {
                         let wrong =
                             OnePlace::holds(&partition, id, self.cluster.directories(index));
                         let text = wrong.map_or_else(String::new, |wrong| wrong.text);
-                        self.setup.diary.wrong(self.sim.now(), "closing", &text);
+                        self.setup.recorder.wrong(self.sim.now(), "closing", &text);
                     }
                 }
             }
         }
         if let Some(text) = self.misplaced(places, quorum.high_watermark)? {
-            self.setup.diary.wrong(self.sim.now(), "closing", &text);
+            self.setup.recorder.wrong(self.sim.now(), "closing", &text);
         }
         let filled = |files: &Files| !files.batches.is_empty();
         let is_there = |by_node: &BTreeMap<i32, Files>| by_node.values().any(filled);
-        // With a tier `compare_bucket` looks for each batch that was read.
+        // With tiered storage the local files may be gone. `compare_bucket` then checks that each batch that was read still
+        // exists.
         if self.store.is_none() && !by_partition.get("steady-0").is_some_and(is_there) {
             return Err("the nodes have no files of a partition that was read".to_owned());
         }
@@ -340,16 +341,17 @@ impl SwarmRun<'_> {
             let is_compacted =
                 partition.starts_with(TABLE) || (partition.starts_with("__") && !is_metadata);
             let is_cleaned =
-                self.setup.choice.compaction.is_some() || !self.trouble.rotten.is_empty();
+                self.setup.choice.compaction.is_some() || !self.trouble.flipped.is_empty();
             if is_compacted && is_cleaned {
-                // Each replica is compacted on its own. Damage ends a segment, and so gives the cleaner work.
+                // Each replica is compacted on its own, so their files may differ. A flipped bit rolls a segment, and so also
+                // gives the cleaner work.
                 continue;
             }
             let below = if is_metadata { quorum.high_watermark } else { i64::MAX };
             let start = starts.get(&partition).copied().unwrap_or(0);
             if let Some(wrong) = SameFiles::all(&partition, &by_node, start..below) {
                 let text = format!("{} (all stopped in order: {all_stopped})", wrong.text);
-                self.setup.diary.wrong(self.sim.now(), "closing", &text);
+                self.setup.recorder.wrong(self.sim.now(), "closing", &text);
             }
         }
         Ok(())
@@ -413,7 +415,7 @@ fn missing(reported: &[BTreeMap<(Str, i32), ReportedPartition>], names: &[&str])
     (1..).zip(reported).find_map(unknown)
 }
 
-/// A partition that is not in order on some node.
+/// Describes a partition that some node does not report as healthy.
 fn disorder(reported: &[BTreeMap<(Str, i32), ReportedPartition>]) -> Option<String> {
     let first = reported.first()?;
     for (node, other) in (1..).zip(reported) {
@@ -439,7 +441,7 @@ fn disorder(reported: &[BTreeMap<(Str, i32), ReportedPartition>]) -> Option<Stri
     None
 }
 
-/// Partitions of the topics that clients write to, except the compacted one and those of the queue.
+/// Partitions of the topics that clients write to, except the compacted one and those of the share group.
 fn partitions(reported: &[BTreeMap<(Str, i32), ReportedPartition>]) -> Vec<TopicPartition> {
     let keys = reported.first().into_iter().flat_map(BTreeMap::keys);
     let ours = keys.filter(|(topic, _)| {

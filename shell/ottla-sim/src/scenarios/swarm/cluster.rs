@@ -1,4 +1,4 @@
-//! The machines of a cluster. Nodes are both broker and controller, or some are brokers and some are controllers.
+//! The cluster of the swarm scenario. Nodes are both broker and controller, or some are brokers and some are controllers.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -17,10 +17,10 @@ use ottla_on_sim::{
 };
 use tokio::sync::oneshot;
 
+use super::bit_flips::SCRUB_INTERVAL;
 use super::choice::{Choice, CompactionWork, Moves, SwarmFault};
-use super::deeds::OperatorWork;
+use super::operator_actions::OperatorWork;
 use super::queue::QueueWork;
-use super::rot::SCRUB_INTERVAL;
 use crate::node::{Flush, PORT};
 
 /// First log directory of a node.
@@ -29,7 +29,7 @@ pub(super) const DATA: &str = "/data";
 pub(super) const MORE: &str = "/more";
 /// Setting that limits the speed of copying between log directories.
 pub(super) const MOVE_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
-/// Limit for an orderly stop, after which the process is killed.
+/// Limit for a clean shutdown, after which the process is killed.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
 
 /// State of a node's process.
@@ -44,11 +44,11 @@ enum Process {
 
 struct SwarmNode {
     process: Process,
-    /// The start of its last process.
+    /// The time at which the node's last process was started.
     started: MonoTime,
     /// Settings that the operator has changed in the node's file.
     edited: BTreeMap<&'static str, String>,
-    /// Requests an orderly stop, and reports its end.
+    /// Requests a clean shutdown, and reports its end.
     stop: Option<(oneshot::Sender<()>, oneshot::Receiver<()>)>,
 }
 
@@ -141,7 +141,7 @@ impl<'a> SwarmCluster<'a> {
         self.sim.is_up(self.name(index))
     }
 
-    /// Whether the last process of any broker is older than this time.
+    /// Whether any broker has been running without a restart since before this time.
     pub(super) fn has_broker_since(&self, time: MonoTime) -> bool {
         (0..self.brokers).any(|index| self.is_up(index) && self.members[index].started < time)
     }
@@ -232,7 +232,7 @@ impl<'a> SwarmCluster<'a> {
         self.members[index].stop = None;
     }
 
-    /// Stops the process in good order, or kills it after [`STOP_LIMIT`].
+    /// Stops the process cleanly, or kills it after [`STOP_LIMIT`].
     pub(super) async fn stop(&mut self, index: usize) {
         if let Some((stop, end)) = self.members[index].stop.take() {
             let _ = stop.send(());
@@ -247,7 +247,7 @@ impl<'a> SwarmCluster<'a> {
         self.kill(index);
     }
 
-    /// Stops all processes at the same time. Returns whether all ended in good order.
+    /// Stops all processes at the same time. Returns whether all ended cleanly.
     pub(super) async fn stop_all(&mut self) -> bool {
         let stops: Vec<_> =
             self.members.iter_mut().filter_map(|member| member.stop.take()).collect();

@@ -11,7 +11,7 @@ use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::records::{BATCH_HEADER_SIZE, Compression, RecordRefs, batches, decompress};
 
-use super::diary::name_of;
+use super::recorder::name_of;
 use super::work::TABLE;
 use super::{SwarmRun, replicas};
 use crate::wire::RawConnection;

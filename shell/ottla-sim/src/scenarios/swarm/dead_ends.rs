@@ -1,5 +1,7 @@
-//! The two states after a flipped bit in which a partition waits for a person, as `docs/known-limits.md` says. The operator acts
-//! only if the nodes show that state, and he gives up no record, so every promise is still judged.
+//! Handles the two states after a flipped bit in which a partition needs an operator (see `docs/known-limits.md`).
+//!
+//! The simulated operator acts only if the nodes report such a state. He accepts no loss of records, so all invariants are
+//! still checked.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +22,7 @@ const DEBUGGER: i32 = -2;
 const LATEST: i64 = -1;
 
 impl SwarmRun<'_> {
-    /// Returns whether the operator has acted.
+    /// Fixes the partitions that need an operator. Returns whether there was any.
     pub(super) async fn leave_dead_ends(
         &self,
         admin: &Admin<SimEnv>,
@@ -30,11 +32,12 @@ impl SwarmRun<'_> {
         for ((node, partition), offset) in named(problems, "replicas have damaged records") {
             if self.is_only_copy(node, &partition, offset).await? {
                 let disk = self.cluster.disk(node as usize - 1);
-                self.trouble.rotten.put_back(&partition.to_string(), &disk);
+                self.trouble.flipped.put_back(&partition.to_string(), &disk);
                 has_acted = true;
             }
         }
-        // The log with the gap reaches furthest, and no replica is known to have all committed records.
+        // The second state: the longest log has a gap, and no replica is known to have all committed records. It needs an
+        // unclean election.
         for (node, partition) in named(problems, "replicas lack records").into_keys() {
             let state = self.described(node, &partition).await?;
             if state.leader_id < 0 && complete_replicas(&state).is_empty() {
@@ -46,7 +49,7 @@ impl SwarmRun<'_> {
         Ok(has_acted)
     }
 
-    /// Whether no other replica reaches `offset`, and none may lead in the place of `node`.
+    /// Whether no other replica reaches `offset`, and none could become leader instead of `node`.
     async fn is_only_copy(
         &self,
         node: i32,
@@ -105,7 +108,8 @@ fn complete_replicas(state: &DescribedPartition) -> Vec<i32> {
     state.isr_nodes.iter().chain(eligible).copied().collect()
 }
 
-/// The replicas that have a problem, each with the last offset of its first range. Any later range is further out of reach.
+/// The replicas with a problem whose text starts with `begin`, each with the last offset of its first affected range. Later
+/// ranges do not matter: a replica that is too short for the first range is too short for them too.
 fn named(problems: &[ClusterProblem], begin: &str) -> BTreeMap<(i32, TopicPartition), i64> {
     let problems = problems.iter().filter(|one| one.problem.starts_with(begin));
     let mut found = BTreeMap::new();
@@ -116,7 +120,7 @@ fn named(problems: &[ClusterProblem], begin: &str) -> BTreeMap<(i32, TopicPartit
     found
 }
 
-/// Reads a place such as `1:steady-0 (offsets 15 to 16)`.
+/// Parses the location of a problem, such as `1:steady-0 (offsets 15 to 16)`.
 fn parse(place: &str) -> Option<((i32, TopicPartition), i64)> {
     let (node, rest) = place.split_once(':')?;
     let (name, offsets) = rest.split_once(" (offsets ")?;

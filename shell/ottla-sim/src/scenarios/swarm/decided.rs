@@ -7,7 +7,7 @@ use ottla_env::sim::{Random, SimEnv};
 use ottla_judge::watch::Copied;
 
 use super::SwarmRun;
-use super::closing::LOOK;
+use super::closing::CHECK_INTERVAL;
 use super::work::caller::Caller;
 use super::work::{COPIES, LEDGER, TABLE, copier};
 
@@ -26,7 +26,7 @@ impl SwarmRun<'_> {
             if self.left(calm_since).is_zero() {
                 return Err(format!("liveness: {text}"));
             }
-            self.sim.sleep(LOOK).await;
+            self.sim.sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -58,7 +58,7 @@ impl SwarmRun<'_> {
         })
     }
 
-    /// Compares what the closing read has found in the original and in the copy.
+    /// Compares the records that the final read has found in the original topic and in its copy.
     pub(super) async fn compare_copies(&self, env: &SimEnv) -> Result<(), String> {
         if self.setup.choice.transactions.is_none_or(|transactions| transactions.copiers == 0) {
             return Ok(());
@@ -71,12 +71,12 @@ impl SwarmRun<'_> {
             let committed = committed.ok_or_else(|| {
                 format!("liveness: the copiers' offset of {partition} stays part of a transaction")
             })?;
-            let originals = self.setup.diary.finals(LEDGER, index);
-            let copies = self.setup.diary.finals(COPIES, index);
+            let originals = self.setup.recorder.finals(LEDGER, index);
+            let copies = self.setup.recorder.finals(COPIES, index);
             let copies: Vec<String> = copies.into_iter().map(|(_, value)| value).collect();
             let wrong = Copied::holds(&partition.to_string(), &originals, &copies, committed);
             if let Some(wrong) = wrong {
-                self.setup.diary.wrong(self.sim.now(), "closing", &wrong.to_string());
+                self.setup.recorder.wrong(self.sim.now(), "closing", &wrong.to_string());
             }
         }
         Ok(())

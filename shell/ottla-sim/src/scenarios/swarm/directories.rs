@@ -25,7 +25,7 @@ pub(super) struct Directories {
     pub(super) online: Vec<Str>,
     /// Directory of each replica. There must be only one.
     pub(super) replicas: BTreeMap<Named, BTreeSet<Str>>,
-    /// Directory of each copy that is to replace a replica.
+    /// Directory of each future replica.
     pub(super) copies: BTreeMap<Named, BTreeSet<Str>>,
 }
 

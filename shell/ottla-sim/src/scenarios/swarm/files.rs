@@ -10,7 +10,7 @@ use ottla_judge::watch::{Files, Stored};
 use ottla_log::{AsideLog, AsideReason};
 use ottla_protocol::records::{batches, records};
 
-use super::diary::name_of;
+use super::recorder::name_of;
 use super::replicas::hash;
 
 /// Larger than any segment.
@@ -28,7 +28,7 @@ pub(super) fn read(disk: &SimDisk, root: &Path) -> Result<BTreeMap<String, Files
     Ok(found)
 }
 
-/// Folders of deleted partitions and of copies have a suffix, and do not count.
+/// Whether this is the folder of a current replica. Folders of deleted partitions and of future replicas have a suffix.
 pub(super) fn is_partition(entry: &Entry) -> bool {
     let number = entry.name.rsplit_once('-').map_or("", |(_, number)| number);
     entry.kind == FileKind::Dir && number.parse::<i32>().is_ok()
@@ -70,12 +70,13 @@ pub(super) fn segments(disk: &SimDisk, folder: &Path) -> std::io::Result<Vec<Pat
     Ok(entries.map(|entry| folder.join(entry.name)).collect())
 }
 
-/// The names of the values in these segments. A damaged batch is an error.
+/// The identifying part of each value in these segments. A damaged batch is an error.
 pub(super) fn values(disk: &SimDisk, segments: &[PathBuf]) -> std::io::Result<BTreeSet<String>> {
     read_values(disk, segments, false)
 }
 
-/// The same for a node that may have lost its power. Its next start mends torn batches from the write-ahead log.
+/// Like `values`, but ignores torn batches, which a node has after a power cut until its next start repairs them from the
+/// write-ahead log.
 pub(super) fn intact_values(
     disk: &SimDisk,
     segments: &[PathBuf],
@@ -83,8 +84,8 @@ pub(super) fn intact_values(
     read_values(disk, segments, true)
 }
 
-/// The values in a folder that is set aside in `root`. A node keeps an unknown folder as it finds it, and a power cut may have torn
-/// that before. Torn batches do not count.
+/// The values in a `-stray` folder of `root`. Torn batches are ignored if the node did not know the folder: it keeps such a
+/// folder unchanged, and a power cut may have torn it earlier.
 pub(super) fn aside_values(
     disk: &SimDisk,
     root: &Path,

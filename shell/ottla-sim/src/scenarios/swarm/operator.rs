@@ -1,8 +1,10 @@
-//! An operator who works on a cluster while its clients write. He does one deed at a time, and waits after each until
-//! every replica is in sync. So he knows that he never takes the last copy of a record, except in a gamble.
+//! A simulated operator who works on a cluster while its clients write.
+//!
+//! He performs one action at a time, and waits after each until every replica is in sync. So he never destroys the last copy of
+//! a record, except in a `RiskyAction`.
 
 mod disks;
-mod gambles;
+mod risky_actions;
 mod settings;
 mod shuffle;
 mod visit;
@@ -16,15 +18,15 @@ use ottla_client::{Admin, TopicPartition};
 use ottla_env::sim::SimEnv;
 use ottla_env::{Disk, Env};
 
-use super::closing::LOOK;
-use super::deeds::Deed;
+use super::closing::CHECK_INTERVAL;
+use super::operator_actions::OperatorAction;
 use super::work::{self, STEADY};
 use super::{CALM_LIMIT, SwarmRun, files};
 
-/// Pause between two looks at a node that starts.
-const GLANCE: Duration = Duration::from_millis(20);
-/// Percentage of starts after a deed that a crash interrupts.
-const STUMBLE_PERCENT: u64 = 35;
+/// Pause between two checks of a node that is starting.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// Percentage of starts after an action that a crash interrupts.
+const CRASH_PERCENT: u64 = 35;
 
 /// A way to end a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,7 +37,7 @@ enum Takedown {
 }
 
 impl SwarmRun<'_> {
-    /// Does the operator's deeds, if the run has one.
+    /// Performs the operator's actions, if the run has an operator.
     pub(super) async fn operate(&mut self) -> Result<(), String> {
         let Some(work) = self.setup.choice.operator.clone() else { return Ok(()) };
         self.until_all_serve(CALM_LIMIT).await?;
@@ -51,12 +53,12 @@ impl SwarmRun<'_> {
         self.gamble(gamble).await.map_err(|text| format!("{gamble:?}: {text}"))
     }
 
-    async fn do_deed(&mut self, deed: Deed, node: usize) -> Result<(), String> {
+    async fn do_deed(&mut self, deed: OperatorAction, node: usize) -> Result<(), String> {
         match deed {
-            Deed::Visit(handiwork) => self.visit(node, handiwork).await?,
-            Deed::CloneNode => self.clone_node(node).await?,
-            Deed::Shuffle => self.shuffle().await?,
-            Deed::BadSetting => self.set_badly(node).await?,
+            OperatorAction::Visit(maintenance) => self.visit(node, maintenance).await?,
+            OperatorAction::CloneNode => self.clone_node(node).await?,
+            OperatorAction::Shuffle => self.shuffle().await?,
+            OperatorAction::BadSetting => self.set_badly(node).await?,
         }
         self.write_everywhere().await
     }
@@ -77,7 +79,8 @@ impl SwarmRun<'_> {
         checked.map_err(|error| format!("the disks cannot be read: {error}"))
     }
 
-    /// A node must not keep a log in use that it is no replica of. It could revive old records later.
+    /// Checks that no node keeps a live log of a partition that it is no replica of. Such a log could bring old records back
+    /// later.
     fn check_leftovers(&self, replicas: &BTreeMap<String, Vec<i32>>) -> std::io::Result<()> {
         for (id, node) in (1..).zip(0..self.setup.choice.nodes) {
             for folder in disks::partition_folders(&self.cluster, node)? {
@@ -97,11 +100,11 @@ impl SwarmRun<'_> {
         let Some(losses) = &self.losses else { return Ok(()) };
         for index in 0..self.setup.choice.partitions {
             let name = format!("{STEADY}-{index}");
-            let served = self.setup.diary.finals(STEADY, index);
+            let served = self.setup.recorder.finals(STEADY, index);
             let served = served.into_iter().map(|(_, value)| value).collect();
-            let acknowledged = self.setup.diary.acknowledged(STEADY, index);
+            let acknowledged = self.setup.recorder.acknowledged(STEADY, index);
             let mut set_aside = self.set_aside(&name)?;
-            // The objects of a history that was given up are set aside too.
+            // Records that the log has given up but that are still in the bucket count as kept too.
             set_aside.extend(self.tiered_values(STEADY, index)?);
             if let Some(wrong) = losses.holds(&name, &acknowledged, &served, &set_aside) {
                 self.wrong(&wrong.to_string());
@@ -110,7 +113,7 @@ impl SwarmRun<'_> {
         Ok(())
     }
 
-    /// The values of a partition that any node has set aside.
+    /// The values of a partition that any node keeps in a `-stray` folder.
     fn set_aside(&self, partition: &str) -> std::io::Result<BTreeSet<String>> {
         let mut found = BTreeSet::new();
         for node in 0..self.setup.choice.nodes {
@@ -128,14 +131,15 @@ impl SwarmRun<'_> {
         Ok(found)
     }
 
-    /// Starts a copy of a running node. The copy must not serve, and the original must go on.
+    /// Starts a clone of a running node. The clone must not serve, and the original must keep running.
     async fn clone_node(&mut self, node: usize) -> Result<(), String> {
-        // A new controller cannot tell the two apart before it has had a heartbeat of the original.
+        // A new controller cannot tell the clone from the original before it has had a heartbeat from the original.
         self.pause(2_000, 2_500).await;
         let name = format!("copy{}", self.probes);
         let env = self.sim.node_on(&name, disks::back_up(&self.cluster, node));
         let mut clone = self.cluster.start_on(node, &env);
-        // Longer than a session, so that the copy has the chance to outlast the original's.
+        // Wait for longer than a broker session, so that the clone would get in if the controller let the original's session
+        // expire.
         self.pause(5_000, 7_000).await;
         self.write_everywhere().await?;
         if clone.started.try_recv() == Ok(Ok(())) {
@@ -146,7 +150,7 @@ impl SwarmRun<'_> {
     }
 
     fn wrong(&self, text: &str) {
-        self.setup.diary.wrong(self.sim.now(), "operator", text);
+        self.setup.recorder.wrong(self.sim.now(), "operator", text);
     }
 
     async fn pause(&mut self, least_ms: u64, most_ms: u64) {
@@ -194,9 +198,9 @@ impl SwarmRun<'_> {
     }
 
     /// Starts a node. Sometimes its first start ends in a crash, which must not make it forget a loss.
-    async fn start_shakily(&mut self, node: usize) {
+    async fn start_and_maybe_crash(&mut self, node: usize) {
         self.start(node);
-        if !self.focused.chance(STUMBLE_PERCENT) {
+        if !self.focused.chance(CRASH_PERCENT) {
             return;
         }
         let name = self.cluster.name(node).to_owned();
@@ -227,7 +231,7 @@ impl SwarmRun<'_> {
         shuffled
     }
 
-    /// Waits until a node serves. No fault explains a node that refuses to start or gives up.
+    /// Waits until a node serves. No faults are injected here, so a node that refuses to start or fails is an error.
     pub(super) async fn until_serves(&mut self, node: usize) -> Result<(), String> {
         let (began, name) = (self.sim.now(), self.cluster.name(node).to_owned());
         loop {
@@ -245,7 +249,7 @@ impl SwarmRun<'_> {
             if self.left(began).is_zero() {
                 return Err(format!("liveness: {name} does not serve"));
             }
-            self.sim.sleep(GLANCE).await;
+            self.sim.sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -263,11 +267,11 @@ impl SwarmRun<'_> {
             if self.left(began).is_zero() {
                 return Err(format!("liveness: reassignments do not end: {moving:?}"));
             }
-            self.sim.sleep(LOOK).await;
+            self.sim.sleep(CHECK_INTERVAL).await;
         }
     }
 
-    /// Waits until the cluster is whole, and writes a record to every partition.
+    /// Waits until all replicas are in sync, and writes a record to every partition.
     async fn write_everywhere(&mut self) -> Result<(), String> {
         let partitions = self.until_whole().await?;
         self.probe(&self.clients[0].clone(), &partitions).await
@@ -284,7 +288,7 @@ impl SwarmRun<'_> {
             if self.left(began).is_zero() {
                 return Err(format!("liveness: n{id} is down, but is not fenced"));
             }
-            self.sim.sleep(LOOK).await;
+            self.sim.sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -305,7 +309,7 @@ impl SwarmRun<'_> {
         Ok(topic.partition(index).map(|found| found.replicas.clone()).unwrap_or_default())
     }
 
-    /// Gives each partition of `STEADY` at least so many replicas, all of them in sync.
+    /// Gives each partition of `STEADY` at least `least` replicas, all of them in sync.
     async fn widen(&mut self, least: usize) -> Result<(), String> {
         for index in 0..self.setup.choice.partitions {
             if self.replicas(index).await?.len() < least {

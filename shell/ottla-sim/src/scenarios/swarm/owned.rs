@@ -5,7 +5,7 @@ use ottla_env::sim::SimEnv;
 use ottla_protocol::ErrorCode;
 
 use super::SwarmRun;
-use super::closing::LOOK;
+use super::closing::CHECK_INTERVAL;
 use super::work::consumer_member::{Beat, HeartbeatClient};
 
 /// Members that join at the end.
@@ -47,7 +47,7 @@ impl SwarmRun<'_> {
                     "liveness: the members of a consumer group own {owned:?} of {all:?}: {beats:?}"
                 ));
             }
-            self.sim.sleep(LOOK).await;
+            self.sim.sleep(CHECK_INTERVAL).await;
         }
         for member in &mut members {
             member.leave(true).await;

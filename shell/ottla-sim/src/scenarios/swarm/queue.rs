@@ -1,6 +1,6 @@
-//! A share group whose workers accept, release, reject, renew, stall and die, with and without Ottla's extras.
+//! The share group workload: workers accept, release, reject, renew, stall and die, with and without Ottla's extensions.
 //!
-//! The workers note every request in a history of their own. It is judged against the topic and its dead letters.
+//! The workers record every request in a history of their own, which is checked against the topic and its dead letters.
 
 mod options;
 mod history;
@@ -68,7 +68,7 @@ async fn make_dead_letters(admin: &Admin<SimEnv>, setup: &SwarmSetup) -> Result<
     }
 }
 
-/// Starts the clients of the queue, if the run has one.
+/// Starts the clients of the share group, if the run has one.
 pub(super) fn begin(
     clients: &[SimEnv],
     setup: &Arc<SwarmSetup>,
@@ -95,7 +95,7 @@ pub(super) fn begin(
     tasks
 }
 
-/// Notes when a broker knows that it does not lead a partition. After that it must load the state anew.
+/// Records when a broker knows that it does not lead a partition. After that it must load the share partition's state again.
 async fn watch_role<E: Env>(env: E, setup: Arc<SwarmSetup>, node: i32, mut random: Random) {
     const PAUSE: Duration = Duration::from_millis(300);
     let mut caller = Caller::new(&env, &setup, &mut random);

@@ -1,5 +1,5 @@
-//! Rebuilt state equals live state. Replicas that were truncated, fetched anew or moved must know the same as those
-//! that never were, and the whole cluster must know the same after a restart as before.
+//! Checks that state which is rebuilt from the log equals the live state. Replicas that were truncated, fetched again or moved
+//! must report the same as those that never were, and the whole cluster must report the same after a restart as before.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -19,7 +19,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::records::batches;
 
-use super::closing::LOOK;
+use super::closing::CHECK_INTERVAL;
 use super::work::{GROUP, TRIMMED};
 use super::{SwarmRun, replicas};
 use crate::wire::RawConnection;
@@ -63,7 +63,7 @@ impl SwarmRun<'_> {
             match self.knowledge(&admin, epochs).await {
                 Ok(knowledge) => return Ok(knowledge),
                 Err(text) if self.left(began).is_zero() => return Err(format!("rebuilt: {text}")),
-                Err(_not_yet) => self.sim.sleep(4 * LOOK).await,
+                Err(_not_yet) => self.sim.sleep(4 * CHECK_INTERVAL).await,
             }
         }
     }
@@ -74,7 +74,7 @@ impl SwarmRun<'_> {
         epochs: &mut LastEpochs,
     ) -> Result<Knowledge, String> {
         let mut known = Knowledge::new();
-        // First, because the end of a transaction changes its partitions.
+        // Check transactions first, because the end of a transaction changes the state of its partitions.
         for listed in admin.list_transactions().await.map_err(text)? {
             let found = admin.describe_transaction(&listed.transactional_id).await.map_err(text)?;
             if *found.state == *"Ongoing" || found.state.starts_with("Prepare") {
@@ -121,7 +121,8 @@ impl SwarmRun<'_> {
             let offsets = offsets_and_aborted(&mut connection, partition, start, is_tiered).await;
             let offsets = offsets.map_err(|text| format!("{partition} on n{id}: {text}"))?;
             let mut producers = producers(&mut connection, partition).await?;
-            // As after retention, a log that is moved by hand or cut back far forgets the producers of records that it has no more.
+            // A log that was moved by hand or truncated far forgets the producers of the records that it no longer has, as
+            // after retention. So the producers cannot be compared in these runs.
             if is_tiered && self.setup.choice.operator.is_some() {
                 producers.clear();
             }

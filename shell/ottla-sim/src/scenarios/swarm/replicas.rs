@@ -19,7 +19,7 @@ use crate::wire::RawConnection;
 /// The newest version that names topics by name. Since version 11, followers serve it too (KIP-392).
 const FETCH_NEWEST: i16 = 12;
 const FETCH_BYTES: i32 = 1 << 20;
-/// Most responses without records, half a second each.
+/// Maximum number of responses without records, half a second each.
 pub(super) const WAITS_MAX: u32 = 20;
 
 /// A hash of each batch, by base offset.
@@ -64,8 +64,8 @@ pub(super) async fn read(
             .iter()
             .any(|code| code.code() == answer.error_code);
         if is_outside && found.is_empty() {
-            // This replica was the leader when records were deleted, and nobody else learned of that. Its records are
-            // gone.
+            // This replica was the leader when records were deleted, and no other replica learned of the deletion. Skip the
+            // offsets that it lacks.
             next += 1;
             first = next;
             if next == end {
@@ -73,7 +73,7 @@ pub(super) async fn read(
             }
             continue;
         }
-        // A read that meets the end of a move between directories finds its log deleted. Clients retry that.
+        // A read that races with the end of a move between directories finds its log deleted. Clients retry after this error.
         if answer.error_code == ErrorCode::UnknownTopicOrPartition.code() && waits < WAITS_MAX {
             waits += 1;
             continue;

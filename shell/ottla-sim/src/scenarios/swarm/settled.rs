@@ -22,11 +22,11 @@ use super::directories::{Directories, Named, describe};
 use super::files::SEGMENT_MAX;
 
 /// Pause between two checks of current moves.
-const LOOK: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Limit for the controller to learn the directory of a replica: a node repeats its report after a second, and waits up
 /// to ten seconds for a response.
 const REPORT_LIMIT: Duration = Duration::from_secs(15);
-/// Removes the limit for the speed of copying.
+/// A value for the copy throttle that is as good as no limit.
 const UNLIMITED: &str = "1000000000";
 /// Limit for the size of a decompressed batch of the metadata log.
 const BATCH_MAX: usize = 64 << 20;
@@ -54,7 +54,7 @@ impl SwarmRun<'_> {
                 Err(text) if self.left(calm_since).is_zero() => {
                     return Err(format!("liveness: {text}"));
                 }
-                Err(_not_yet) => self.sim.sleep(LOOK).await,
+                Err(_not_yet) => self.sim.sleep(CHECK_INTERVAL).await,
             }
         };
         if self.setup.choice.operator.is_some() {

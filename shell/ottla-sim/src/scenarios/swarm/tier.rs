@@ -29,7 +29,7 @@ impl SwarmRun<'_> {
         }
         let first = self.first_offset();
         if first > 0 {
-            // An aged cluster has the topic from before.
+            // In a cluster with prepared disks (`aged.rs`) the topic already exists, so turn on tiering for it.
             let settings = self.setup.tier_settings().into_iter();
             let changes: Vec<_> =
                 settings.map(|(key, value)| ConfigChange::Set(key, value)).collect();
@@ -37,8 +37,8 @@ impl SwarmRun<'_> {
                 self.admin().alter_configs(&Resource::Topic(STEADY.into()), &changes, false).await;
             changed.map_err(|error| format!("{STEADY} cannot be tiered: {error}"))?;
         }
-        // After a loss, no promise to a reader holds.
-        if self.setup.choice.has_gamble() {
+        // If the operator may lose records, the invariants of a reader do not hold.
+        if self.setup.choice.may_lose_records() {
             return Ok(None);
         }
         let (env, random) = (&self.clients[1], Random::new(self.focused.next_u64()));
@@ -46,8 +46,9 @@ impl SwarmRun<'_> {
         Ok(Some(spawn(env, "archivist", run)))
     }
 
-    /// Confirms that an aged topic has no records below its first offset, as `docs/known-limits.md` asks after a leader has failed
-    /// just when the tier was turned on. This deletes nothing. A partition that needs it and refuses it fails the later checks.
+    /// Confirms that the topic on prepared disks (`aged.rs`) has no records below its first offset. `docs/known-limits.md` asks
+    /// an operator to do that if a leader has failed just when tiering was turned on. It deletes nothing. If a partition needs
+    /// the confirmation and rejects it, the later checks fail.
     pub(super) async fn confirm_tier_start(&self) {
         let first = self.first_offset();
         if self.store.is_none() || first == 0 {

@@ -6,30 +6,30 @@ use std::time::Duration;
 use ottla_env::MonoTime;
 use ottla_env::sim::{LossPlan, Op, Random, Sim};
 
+use super::bit_flips::FlippedBatches;
 use super::choice::{Choice, SwarmFault};
 use super::cluster::{MORE, SwarmCluster, client_name};
-use super::rot::RottenBatches;
-use crate::passing::Passing;
+use crate::temporary_faults::TemporaryFault;
 
-/// Most effects on a disk before a planned power cut.
+/// Maximum number of write operations on a disk before a planned power cut.
 const EFFECTS_MAX: u64 = 200;
 /// Longest time until a failed machine is restarted.
 const DOWN_MS_MAX: u64 = 4_000;
-/// Least and most free bytes of a full disk.
+/// Minimum and maximum number of free bytes of a full disk.
 const ROOM: (u64, u64) = (0, 1 << 18);
 /// Percentage of disk errors that remove the second log directory, if a node has two.
 const LOST_PERCENT: u64 = 40;
 /// Longest time that a failed process still runs.
 const DYING_MS_MAX: u64 = 50;
 /// Percentage of faults that are temporary, in runs that have temporary faults.
-const PASSING_PERCENT: u64 = 60;
+const TEMPORARY_PERCENT: u64 = 60;
 /// Largest error of a wall clock. A record may be up to an hour ahead.
 const SKEW_MS_MAX: u64 = 50 * 60_000;
 /// Largest error of a clock's speed: one percent.
 const DRIFT_PPM_MAX: u64 = 10_000;
 
-/// The end of a fault.
-enum Cure {
+/// The action that ends a fault.
+enum FaultEnd {
     /// Start the node again, with an intact disk.
     Restart(usize),
     /// Bring the lost log directory back, and start the node again.
@@ -39,7 +39,7 @@ enum Cure {
     QuickLink(String, String),
     Resume(usize),
     /// End a temporary fault. The node has recovered by itself, or has ended.
-    Pass(usize, Passing),
+    Pass(usize, TemporaryFault),
 }
 
 /// Current faults, and when they end.
@@ -47,18 +47,18 @@ pub(super) struct SwarmTrouble<'a> {
     sim: &'a Sim,
     random: Random,
     /// Random numbers for temporary faults.
-    passing: Random,
+    temporary: Random,
     choice: Choice,
     /// Names of all machines, including those of clients.
     machines: Vec<String>,
-    cures: Vec<(MonoTime, Cure)>,
-    /// Nodes that will be restarted by one of the cures.
+    fault_ends: Vec<(MonoTime, FaultEnd)>,
+    /// Nodes for which a restart is already scheduled.
     will_restart: Vec<bool>,
     /// Nodes whose second log directory is lost, also after restarts.
     has_lost: Vec<bool>,
     /// Error of each node's wall clock.
     skews_ms: Vec<i64>,
-    pub(super) rotten: RottenBatches,
+    pub(super) flipped: FlippedBatches,
     pub(super) count: u32,
 }
 
@@ -68,21 +68,21 @@ impl<'a> SwarmTrouble<'a> {
         choice: &Choice,
         cluster: &SwarmCluster<'_>,
         clients: usize,
-        [random, passing]: [Random; 2],
+        [random, temporary]: [Random; 2],
     ) -> SwarmTrouble<'a> {
         let nodes = (0..cluster.len()).map(|index| cluster.name(index).to_owned());
         let machines = nodes.chain((1..=clients).map(client_name)).collect();
         SwarmTrouble {
             sim,
             random,
-            passing,
+            temporary,
             choice: choice.clone(),
             machines,
-            cures: Vec::new(),
+            fault_ends: Vec::new(),
             will_restart: vec![false; cluster.len()],
             has_lost: vec![false; cluster.len()],
             skews_ms: vec![0; cluster.len()],
-            rotten: RottenBatches::default(),
+            flipped: FlippedBatches::default(),
             count: 0,
         }
     }
@@ -92,8 +92,8 @@ impl<'a> SwarmTrouble<'a> {
         let end = self.sim.now() + Duration::from_millis(self.choice.trouble_ms);
         let mut next = self.sim.now();
         while self.sim.now() < end {
-            let cure_at = self.cures.iter().map(|(at, _)| *at).min().unwrap_or(end);
-            let until = next.min(cure_at).min(end);
+            let next_end = self.fault_ends.iter().map(|(at, _)| *at).min().unwrap_or(end);
+            let until = next.min(next_end).min(end);
             let is_noticed = |index: &usize| cluster.is_up(*index) && !self.will_restart[*index];
             tokio::select! {
                 biased;
@@ -101,9 +101,9 @@ impl<'a> SwarmTrouble<'a> {
                 () = self.sim.sleep(until.since(self.sim.now())) => {}
             }
             self.notice_failures(cluster);
-            self.cure_due(cluster);
+            self.end_due_faults(cluster);
             if self.sim.now() >= next {
-                if !self.begins_passing(cluster) {
+                if !self.begins_temporary_fault(cluster) {
                     let fault = self.choice.faults[self.random.index(self.choice.faults.len())];
                     self.inject(fault, cluster).await;
                 }
@@ -114,17 +114,17 @@ impl<'a> SwarmTrouble<'a> {
     }
 
     /// Ends all faults.
-    pub(super) fn cure_all(&mut self, cluster: &mut SwarmCluster<'_>) {
+    pub(super) fn end_all_faults(&mut self, cluster: &mut SwarmCluster<'_>) {
         self.notice_failures(cluster);
-        for (_, cure) in std::mem::take(&mut self.cures) {
-            self.cure(cure, cluster);
+        for (_, fault_end) in std::mem::take(&mut self.fault_ends) {
+            self.end_fault(fault_end, cluster);
         }
         for index in 0..cluster.len() {
             let name = cluster.name(index);
             self.sim.jump_wall_clock(name, -std::mem::take(&mut self.skews_ms[index]));
             self.sim.set_drift(name, 0);
             self.sim.keep_power(name);
-            Passing::end_all(self.sim, name);
+            TemporaryFault::end_all(self.sim, name);
             if !matches!(cluster.serves(index), Ok(true)) && !cluster.is_up(index)
                 || cluster.serves(index).is_err()
                 || cluster.has_failed(index)
@@ -147,27 +147,27 @@ impl<'a> SwarmTrouble<'a> {
                 self.restart_later(index);
             } else if cluster.has_failed(index) {
                 self.will_restart[index] = true;
-                let dying = Duration::from_millis(self.passing.below(DYING_MS_MAX));
-                self.cures.push((self.sim.now() + dying, Cure::Restart(index)));
-            } else if !self.choice.passing.is_empty() && cluster.serves(index).is_err() {
+                let dying = Duration::from_millis(self.temporary.below(DYING_MS_MAX));
+                self.fault_ends.push((self.sim.now() + dying, FaultEnd::Restart(index)));
+            } else if !self.choice.temporary_faults.is_empty() && cluster.serves(index).is_err() {
                 self.restart_later(index);
             }
         }
     }
 
-    /// Begins a temporary fault, if it is the turn of one. Returns whether it was.
-    fn begins_passing(&mut self, cluster: &SwarmCluster<'_>) -> bool {
-        let kinds = &self.choice.passing;
-        if kinds.is_empty() || !self.passing.chance(PASSING_PERCENT) {
+    /// Decides at random whether the next fault is a temporary one, and begins it if so. Returns whether it did.
+    fn begins_temporary_fault(&mut self, cluster: &SwarmCluster<'_>) -> bool {
+        let kinds = &self.choice.temporary_faults;
+        if kinds.is_empty() || !self.temporary.chance(TEMPORARY_PERCENT) {
             return false;
         }
-        let kind = kinds[self.passing.index(kinds.len())];
-        let index = self.passing.index(cluster.len());
+        let kind = kinds[self.temporary.index(kinds.len())];
+        let index = self.temporary.index(cluster.len());
         if cluster.is_up(index) && !self.will_restart[index] {
             self.count += 1;
-            let text = kind.begin(self.sim, cluster.name(index), &mut self.passing);
+            let text = kind.begin(self.sim, cluster.name(index), &mut self.temporary);
             tracing::info!(node = cluster.name(index), text, "fault begins");
-            self.later(Cure::Pass(index, kind));
+            self.later(FaultEnd::Pass(index, kind));
         }
         true
     }
@@ -176,62 +176,64 @@ impl<'a> SwarmTrouble<'a> {
         if !std::mem::replace(&mut self.will_restart[index], true) {
             let down = self.random.below(DOWN_MS_MAX);
             let at = self.sim.now() + Duration::from_millis(down);
-            self.cures.push((at, Cure::Restart(index)));
+            self.fault_ends.push((at, FaultEnd::Restart(index)));
         }
     }
 
-    fn later(&mut self, cure: Cure) {
+    fn later(&mut self, fault_end: FaultEnd) {
         let lasts = self.random.between(1, self.choice.lasts_ms);
-        self.cures.push((self.sim.now() + Duration::from_millis(lasts), cure));
+        self.fault_ends.push((self.sim.now() + Duration::from_millis(lasts), fault_end));
     }
 
-    fn cure_due(&mut self, cluster: &mut SwarmCluster<'_>) {
+    fn end_due_faults(&mut self, cluster: &mut SwarmCluster<'_>) {
         let now = self.sim.now();
         let (due, rest) =
-            std::mem::take(&mut self.cures).into_iter().partition(|(at, _)| *at <= now);
-        self.cures = rest;
-        let due: Vec<(MonoTime, Cure)> = due;
-        for (_, cure) in due {
-            self.cure(cure, cluster);
+            std::mem::take(&mut self.fault_ends).into_iter().partition(|(at, _)| *at <= now);
+        self.fault_ends = rest;
+        let due: Vec<(MonoTime, FaultEnd)> = due;
+        for (_, fault_end) in due {
+            self.end_fault(fault_end, cluster);
         }
     }
 
-    fn cure(&mut self, cure: Cure, cluster: &mut SwarmCluster<'_>) {
-        match cure {
-            Cure::Restart(index) => {
-                self.end_passing(index, cluster);
+    fn end_fault(&mut self, fault_end: FaultEnd, cluster: &mut SwarmCluster<'_>) {
+        match fault_end {
+            FaultEnd::Restart(index) => {
+                self.end_temporary_faults(index, cluster);
                 self.will_restart[index] = false;
                 cluster.restart(index);
             }
-            Cure::Pass(index, kind) => {
-                self.end_passing(index, cluster);
+            FaultEnd::Pass(index, kind) => {
+                self.end_temporary_faults(index, cluster);
                 // Some errors are final for a process, so restart it.
-                if matches!(kind, Passing::Calls | Passing::NoCalls) && !self.will_restart[index] {
+                if matches!(kind, TemporaryFault::Calls | TemporaryFault::NoCalls)
+                    && !self.will_restart[index]
+                {
                     cluster.restart(index);
                 }
             }
-            Cure::Find(index) => {
+            FaultEnd::Find(index) => {
                 self.sim.disk(cluster.name(index)).clear_faults();
                 self.has_lost[index] = false;
                 self.will_restart[index] = false;
                 cluster.restart(index);
             }
-            Cure::Heal(links) => {
+            FaultEnd::Heal(links) => {
                 links.iter().for_each(|(from, to)| self.sim.heal_one_way(from, to));
             }
-            Cure::QuickDisk(index) => {
+            FaultEnd::QuickDisk(index) => {
                 let (min, max) = (Duration::from_micros(50), Duration::from_micros(500));
                 self.sim.disk(cluster.name(index)).set_latency(min, max);
             }
-            Cure::QuickLink(from, to) => self.sim.set_link_delay(&from, &to, None),
-            Cure::Resume(index) => self.sim.resume(cluster.name(index)),
+            FaultEnd::QuickLink(from, to) => self.sim.set_link_delay(&from, &to, None),
+            FaultEnd::Resume(index) => self.sim.resume(cluster.name(index)),
         }
     }
 
     /// Ends temporary faults. A lost log directory stays lost.
-    fn end_passing(&self, index: usize, cluster: &SwarmCluster<'_>) {
+    fn end_temporary_faults(&self, index: usize, cluster: &SwarmCluster<'_>) {
         let name = cluster.name(index);
-        Passing::end_all(self.sim, name);
+        TemporaryFault::end_all(self.sim, name);
         if self.has_lost[index] {
             self.sim.disk(name).lose_folder(Path::new(MORE));
         }
@@ -258,10 +260,11 @@ impl<'a> SwarmTrouble<'a> {
             }
             SwarmFault::BitFlip => {
                 cluster.kill(index);
-                // Groups and transactions do not outlive a loss in the only copy of their topics.
+                // With a single node, flip bits only in `steady`. Groups and transactions do not survive a loss in the only
+                // copy of their topics.
                 let topics = &["steady", "table", "__consumer", "__transaction"];
                 let topics = if self.choice.nodes == 1 { &topics[..1] } else { topics };
-                self.rotten.flip((index, &cluster.disk(index)), topics, &mut self.random);
+                self.flipped.flip((index, &cluster.disk(index)), topics, &mut self.random);
                 self.restart_later(index);
             }
             SwarmFault::DiskError if self.loses_directory(index, cluster) => {}
@@ -271,7 +274,7 @@ impl<'a> SwarmTrouble<'a> {
             SwarmFault::Pause => {
                 if cluster.is_up(index) {
                     self.sim.pause(cluster.name(index));
-                    self.later(Cure::Resume(index));
+                    self.later(FaultEnd::Resume(index));
                 }
             }
             SwarmFault::ClockJump => {
@@ -310,7 +313,7 @@ impl<'a> SwarmTrouble<'a> {
         }
         self.has_lost[index] = true;
         self.sim.disk(cluster.name(index)).lose_folder(Path::new(MORE));
-        self.later(Cure::Find(index));
+        self.later(FaultEnd::Find(index));
         true
     }
 
@@ -328,13 +331,13 @@ impl<'a> SwarmTrouble<'a> {
             _ => {
                 let ms = self.random.between(1, 200);
                 disk.set_latency(Duration::from_micros(100), Duration::from_millis(ms));
-                self.later(Cure::QuickDisk(index));
+                self.later(FaultEnd::QuickDisk(index));
                 return;
             }
         }
         // Restart the process later, as if somebody had repaired the disk or made room.
         if !std::mem::replace(&mut self.will_restart[index], true) {
-            self.later(Cure::Restart(index));
+            self.later(FaultEnd::Restart(index));
         }
     }
 
@@ -360,7 +363,7 @@ impl<'a> SwarmTrouble<'a> {
                 let ms = self.random.between(5, 3_000);
                 let delay = (Duration::from_millis(ms / 4), Duration::from_millis(ms));
                 self.sim.set_link_delay(&one, &other, Some(delay));
-                self.later(Cure::QuickLink(one, other));
+                self.later(FaultEnd::QuickLink(one, other));
             }
             _ => self.sim.reset_connections(&one, &other),
         }
@@ -368,7 +371,7 @@ impl<'a> SwarmTrouble<'a> {
 
     fn cut(&mut self, links: Vec<(String, String)>) {
         links.iter().for_each(|(from, to)| self.sim.cut_one_way(from, to));
-        self.later(Cure::Heal(links));
+        self.later(FaultEnd::Heal(links));
     }
 
     fn links_of(&self, machine: &str) -> Vec<(String, String)> {

@@ -1,5 +1,4 @@
-//! The clients of a run. They use the real client library (`ottla-client`), and note all requests and responses in the
-//! diary.
+//! The clients of a run. They use the real client library (`ottla-client`), and note all requests and responses in the history.
 
 pub(super) mod admin;
 pub(super) mod caller;
@@ -34,8 +33,8 @@ use parking_lot::Mutex;
 pub(super) use observer::ObservedLogs;
 
 use super::choice::{Choice, ClientWork};
-use super::diary::Diary;
 use super::queue::QueueHistory;
+use super::recorder::HistoryRecorder;
 use super::tier::TierHistory;
 
 /// A topic that all clients write and read.
@@ -62,9 +61,9 @@ pub(super) const CONSUMERS: &str = "shipping";
 
 /// Bytes that retention keeps in `SHORT`.
 pub(super) const KEPT_BYTES: u64 = 1 << 16;
-/// Most partitions of `GROWING`.
+/// Maximum number of partitions of `GROWING`.
 pub(super) const GROWN_MAX: i32 = 4;
-/// Most records of one producer in a run.
+/// Maximum number of records of one producer in a run.
 const SENDS_MAX: u64 = 1_500;
 /// Pause before a retry.
 const RETRY: Duration = Duration::from_millis(200);
@@ -82,13 +81,13 @@ pub(super) struct SwarmSetup {
     pub(super) bootstrap: String,
     /// Addresses of the brokers.
     pub(super) nodes: Vec<SocketAddr>,
-    pub(super) diary: Diary,
+    pub(super) recorder: HistoryRecorder,
     pub(super) seen: Mutex<ObservedLogs>,
     /// The writes to `TABLE`.
     pub(super) table: Mutex<LastValues>,
     pub(super) queue: Mutex<QueueHistory>,
     pub(super) tier: Mutex<TierHistory>,
-    /// Clients must begin nothing new.
+    /// Set at the end of the run: clients must begin no new work.
     pub(super) stopping: AtomicBool,
     /// Counts deletions and creations of `FLEETING`. It may be missing while the number is odd.
     pub(super) lives: AtomicU64,
@@ -196,7 +195,7 @@ pub(super) fn begin(
         let (env, setup, random) = next(random);
         tasks.push(spawn(&env, "trimmer", admin::trim(env.clone(), setup, random)));
     }
-    // An operator chooses the moments himself.
+    // With an operator, the operator recreates the topic instead, at moments of his choice.
     if choice.has(ClientWork::Fleeting) && choice.operator.is_none() {
         let (env, setup, random) = next(random);
         tasks.push(spawn(&env, "remaker", admin::recreate(env.clone(), setup, random)));
@@ -205,7 +204,7 @@ pub(super) fn begin(
         let (env, setup, random) = next(random);
         tasks.push(spawn(&env, "grower", admin::grow(env.clone(), setup, random)));
     }
-    if choice.nodes > 1 && !choice.has_gamble() {
+    if choice.nodes > 1 && !choice.may_lose_records() {
         let (env, setup, random) = next(random);
         tasks.push(spawn(&env, "ends", ends::run(env.clone(), setup, random)));
     }
@@ -227,7 +226,7 @@ pub(super) fn begin(
     tasks
 }
 
-/// Starts the clients that the run is about.
+/// Starts the clients of the run's focus.
 fn begin_focused(
     clients: &[SimEnv],
     setup: &Arc<SwarmSetup>,

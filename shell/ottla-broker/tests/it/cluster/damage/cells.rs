@@ -1,4 +1,4 @@
-//! The cells of the table, and the damage of each.
+//! The cases ("cells") of the damage tests, and the code that damages a file for each case.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -31,7 +31,7 @@ pub(super) enum Harm {
     Unreadable,
 }
 
-/// Each node is a voter too.
+/// The replica whose files are damaged. Each node is also a voter of the metadata quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DamagedPlace {
     Leader,
@@ -117,7 +117,7 @@ impl Cell {
     pub(super) fn strike(self, env: &SimEnv, disk: &SimDisk) -> Struck {
         let path = self.path(disk);
         let bytes = disk.read_file(&path, u64::MAX).unwrap();
-        // The write-ahead log is made larger than its entries.
+        // A file of the write-ahead log is preallocated, so only the part before its trailing zeroes has entries.
         let len = match self.file {
             DamagedFile::WriteAheadLog => {
                 bytes.iter().rposition(|byte| *byte != 0).map_or(PAGE, |last| last + 1)
@@ -154,12 +154,14 @@ impl Cell {
     }
 }
 
-/// A disk replaces a bad sector when it is written.
+/// Simulates a bad sector: reads of the file fail until it is written again, which makes a disk remap the sector.
 fn fail_reads_until_written(env: &SimEnv, disk: &SimDisk, path: &Path) {
-    // A fault goes by a part of the path, and the first one decides. A short read spares the file's copy.
+    // A fault applies to every path that contains its text, and the first match wins. This harmless fault therefore shields the
+    // file's second copy from the error below.
     disk.plan(DiskFault::short().at(&format!("{}.copy", path.display())).times(u64::MAX));
     let fault = DiskFault::new(Errno::InputOutput).on(&[Call::Read]).at(path.to_str().unwrap());
-    // A start reads its identity again right after it has replaced the file, so no clock can end that fault in time.
+    // A starting node reads `meta.properties` again right after replacing it. A timer would end the fault too late, so the
+    // rename ends it.
     let fault = if path.ends_with("meta.properties") { fault.until(Call::Rename) } else { fault };
     disk.plan(fault.times(u64::MAX));
     let (clock, disk, path) = (env.clone(), disk.clone(), path.to_path_buf());

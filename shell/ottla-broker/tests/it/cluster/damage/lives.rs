@@ -1,11 +1,11 @@
-//! Damage that is no single cell of the table.
+//! Damage tests that need several steps or several nodes, and so do not fit into the table of `cells.rs`.
 
 use super::*;
 
 const FIRST_SEGMENT: &str = "/data/t-0/00000000000000000000.log";
 
 impl Trial<'_> {
-    /// Puts all records into segments.
+    /// Restarts all nodes cleanly, which moves all records from the write-ahead log into segments.
     async fn restart_all(&mut self) {
         for at in 0..self.nodes.len() {
             self.halt(at, Moment::Stopped).await;
@@ -102,7 +102,8 @@ fn a_replica_supplies_records_above_its_high_watermark() {
     });
 }
 
-/// The second node has lost the end of its write-ahead log, and the third was down while a topic was created.
+/// The second node has lost the end of its write-ahead log, and the third was down while a topic was created. These two must
+/// not form a majority, because the topic would be lost.
 #[test]
 fn a_voter_that_may_have_lost_records_elects_none_that_lacks_them() {
     Cluster::combined(4).run(async |cluster| {

@@ -13,7 +13,7 @@ use super::{LAG_MS, PartitionMessage, PartitionWorld};
 
 /// `replica.fetch.backoff.ms`
 const BACKOFF_MS: i64 = 100;
-/// Most records in one response.
+/// Maximum number of records in one response.
 const ANSWER_MAX: u64 = 6;
 
 impl PartitionWorld {
@@ -27,7 +27,7 @@ impl PartitionWorld {
             | PartitionMessage::Bounds { to, .. }
             | PartitionMessage::Altered { to, .. } => Some(*to),
             PartitionMessage::Synced { node, .. }
-            | PartitionMessage::Look { node, .. }
+            | PartitionMessage::FetchDue { node, .. }
             | PartitionMessage::Lost { node, .. } => Some(*node),
             PartitionMessage::Alter { .. }
             | PartitionMessage::Fence { .. }
@@ -109,8 +109,8 @@ impl PartitionWorld {
                 self.altered(to, &proposal, &decision);
             }
             PartitionMessage::Synced { node: id, life, end } => self.synced(id, life, end),
-            PartitionMessage::Look { node, boot } if self.lives(node, boot) => {
-                self.look(node);
+            PartitionMessage::FetchDue { node, boot } if self.lives(node, boot) => {
+                self.fetch_if_due(node);
             }
             PartitionMessage::Lost { node, boot, number }
                 if self.lives(node, boot) && self.nodes[&node].awaits == Some(number) =>
@@ -136,7 +136,7 @@ impl PartitionWorld {
         node.disk.written_mark = node.disk.high_watermark.min(node.disk.synced);
         let (durable_end, log_end) = (node.disk.synced, node.disk.end());
         self.lead(id, leader::LeaderEvent::Durable { durable_end, log_end });
-        self.look(id);
+        self.fetch_if_due(id);
     }
 
     /// Handles a decision of the controller, unless the node knows a newer one.
@@ -166,7 +166,7 @@ impl PartitionWorld {
             node.waiting.clear();
             node.role =
                 SimRole::Follower(Follower::new(state.leader, state.leader_epoch, BACKOFF_MS));
-            return self.look(id);
+            return self.fetch_if_due(id);
         }
         let me = IsrMember { id, broker_epoch: node.broker_epoch };
         let log = OwnLog {

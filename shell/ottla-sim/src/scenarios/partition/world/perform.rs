@@ -81,7 +81,8 @@ impl PartitionWorld {
                     node.life += 1;
                     node.disk.truncate(to);
                     changed = true;
-                    // Truncation does not change which entries are synced. Earlier syncs are void, so report a new one.
+                    // Truncation does not change which entries are synced. But it invalidates the syncs in progress, so
+                    // schedule a new one.
                     self.sync_later(id);
                     if below_high_watermark {
                         self.watchers.broken(format!(
@@ -115,6 +116,6 @@ impl PartitionWorld {
         let boot = self.nodes[&id].boot;
         let empty = actions.is_empty();
         let delay_ms = if empty { self.random.between(1, WAIT_MS) } else { 0 };
-        self.post(PartitionMessage::Look { node: id, boot }, delay_ms);
+        self.post(PartitionMessage::FetchDue { node: id, boot }, delay_ms);
     }
 }

@@ -8,9 +8,9 @@ use ottla_raft::{FetchReply, NodeId, OffsetAndEpoch, RaftAction, RaftToken, Read
 use super::super::disk::VoterDisk;
 use super::{QuorumMessage, QuorumWorld};
 
-/// Most records in one response: few, so that logs can diverge anywhere.
+/// Maximum number of records in one response: few, so that logs can diverge anywhere.
 const ANSWER_MAX: u64 = 8;
-/// Most bytes of a snapshot in one response.
+/// Maximum number of bytes of a snapshot in one response.
 const PIECE_BYTES: usize = 160;
 
 impl QuorumWorld {
@@ -41,7 +41,7 @@ impl QuorumWorld {
                 let node = self.node(id);
                 node.life += 1;
                 node.disk.truncate(to);
-                // Earlier syncs are void after a truncation, so report a new one.
+                // A truncation invalidates the syncs in progress, so schedule a new one.
                 self.sync_later(id);
                 self.check_stable();
             }
@@ -76,7 +76,7 @@ impl QuorumWorld {
                 }
             }
             RaftAction::Admitted { .. } => {}
-            // Such as a contradicting response, which duplicated messages can cause.
+            // Faults that are not fatal are expected: for example, duplicated messages can cause a contradictory response.
             RaftAction::Fault { fatal: false, .. } => {}
             RaftAction::Fault { what, .. } => self.watchers.fault(format!("{id}: {what}")),
             reply => self.perform_reply(id, reply),

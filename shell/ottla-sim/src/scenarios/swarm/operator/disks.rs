@@ -1,4 +1,4 @@
-//! The operator's hands on a disk. Every change is durable at once.
+//! The changes that the operator makes to a node's disk. Every change is durable at once.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -8,8 +8,8 @@ use ottla_env::Disk;
 use ottla_env::sim::{LossPlan, SimDisk};
 
 use super::super::cluster::{DATA, MORE, SwarmCluster};
-use super::super::deeds::FileMistake;
 use super::super::files;
+use super::super::operator_actions::FileMistake;
 
 /// A snapshot of a node's disk, with its page cache.
 pub(super) fn back_up(cluster: &SwarmCluster<'_>, node: usize) -> SimDisk {
@@ -55,7 +55,7 @@ pub(super) fn partition_folders(
 }
 
 /// Makes the mistake in a partition's folder. Returns the values that it has removed from this disk.
-pub(super) fn blunder(
+pub(super) fn make_mistake(
     disk: &SimDisk,
     folder: &Path,
     mistake: FileMistake,
@@ -83,7 +83,8 @@ pub(super) fn blunder(
         FileMistake::MoveFolder => {
             let other = Path::new(if folder.starts_with(DATA) { MORE } else { DATA });
             let target = other.join(folder.file_name().unwrap_or_default());
-            // An unfinished move has a copy there. A node ignores a folder without records, and would leave it there.
+            // Skip the move if an unfinished move already has a folder there. Also skip a folder without records, which the
+            // node would ignore and leave behind.
             if !disk.try_exists(&target)? && !files::intact_values(disk, &segments)?.is_empty() {
                 disk.rename(folder, &target)?;
             }

@@ -1,4 +1,4 @@
-//! One dynamic setting that is invalid on a node must not take the others with it.
+//! Checks that one dynamic setting that is invalid on a node does not keep the node from applying the others.
 
 use ottla_client::admin::Resource;
 
@@ -34,7 +34,7 @@ impl SwarmRun<'_> {
         }
         self.start(node);
         self.until_serves(node).await?;
-        // Retention looks at the logs every second.
+        // Retention checks the logs every second.
         self.pause(2_500, 3_000).await;
         for (key, _) in edits {
             self.cluster.edit(node, key, None);

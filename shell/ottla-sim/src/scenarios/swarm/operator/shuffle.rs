@@ -1,5 +1,5 @@
-//! The operator moves one partition and changes his mind, while brokers come and go. He destroys nothing, so no record
-//! may be lost, and the partition must end where he last sent it.
+//! The operator reassigns one partition again and again, while brokers stop and start. He destroys nothing, so no record may be
+//! lost, and the partition must end up on the brokers that he chose last.
 
 use ottla_client::admin::Resource;
 
@@ -52,7 +52,7 @@ impl SwarmRun<'_> {
         nodes.into_iter().take(count).map(|node| node as i32 + 1).collect()
     }
 
-    /// Leaves the quorum its majority, and one broker to take the operator's calls.
+    /// Stops or starts one node. A majority of the quorum stays up, and so does one broker for the operator's requests.
     async fn stop_or_start_one(&mut self) -> Result<(), String> {
         let brokers = self.setup.choice.nodes;
         let node = self.focused.index(brokers);

@@ -9,31 +9,35 @@ use ottla_client::admin::Resource;
 use ottla_env::Disk;
 use ottla_env::sim::SimDisk;
 
-use super::super::deeds::Handiwork;
+use super::super::operator_actions::Maintenance;
 use super::super::settled::directory_id;
 use super::super::work::{STEADY, admin};
 use super::super::{SwarmRun, directories, files};
-use super::{GLANCE, Takedown, disks};
+use super::{CHECK_INTERVAL, Takedown, disks};
 
 const LOG_DIRS: &str = "log.dirs";
-/// Setting that names the directories that are gone for good.
+/// The setting that names the log directories that are permanently lost.
 const LOST: &str = "ottla.log.dirs.lost";
-/// Limit for a refusal, which needs only the node's own disks.
+/// Time limit for a node to refuse its start. It needs only its own disks to decide that.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(2);
 /// Time in which a small replica moves to the other directory.
 const MOVE_TIME: Duration = Duration::from_secs(1);
 
 impl SwarmRun<'_> {
-    pub(super) async fn visit(&mut self, node: usize, handiwork: Handiwork) -> Result<(), String> {
-        if handiwork.destroys() {
+    pub(super) async fn visit(
+        &mut self,
+        node: usize,
+        maintenance: Maintenance,
+    ) -> Result<(), String> {
+        if maintenance.destroys() {
             self.widen(2).await?;
         }
         let mut exit = self.any_exit();
-        let backup = self.take_backup(node, handiwork, &mut exit).await?;
+        let backup = self.take_backup(node, maintenance, &mut exit).await?;
         self.go_away(node, exit).await?;
-        let worked = self.work_on(node, handiwork, backup).await;
+        let worked = self.work_on(node, maintenance, backup).await;
         worked.map_err(|error| format!("the operator's work on the disk failed: {error}"))?;
-        self.start_shakily(node).await;
+        self.start_and_maybe_crash(node).await;
         if (0..self.cluster.len()).any(|other| !self.cluster.is_up(other)) {
             self.pause(0, 5_000).await;
             if self.cluster.serves(node) == Ok(true) && self.later.chance(50) {
@@ -42,8 +46,8 @@ impl SwarmRun<'_> {
             self.start_the_rest().await;
         }
         self.until_serves(node).await?;
-        // A `*` that stays would give up the disk that a later visit only unmounts.
-        if self.focused.chance(50) || handiwork == Handiwork::ReplaceAll {
+        // A `*` must not stay in the setting, because it would also give up a disk that later maintenance only unmounts.
+        if self.focused.chance(50) || maintenance == Maintenance::ReplaceAll {
             self.cluster.edit(node, LOST, None);
         }
         Ok(())
@@ -61,30 +65,31 @@ impl SwarmRun<'_> {
         self.sim.sleep(MOVE_TIME).await;
     }
 
-    /// Takes the backup that the handiwork needs, and lets the cluster get ahead of it.
+    /// Takes the backup that the maintenance needs, and then writes more records, so that the backup is outdated.
     async fn take_backup(
         &mut self,
         node: usize,
-        handiwork: Handiwork,
+        maintenance: Maintenance,
         exit: &mut Takedown,
     ) -> Result<Option<SimDisk>, String> {
-        let is_hot = match handiwork {
-            Handiwork::RestoreHot => true,
-            Handiwork::RestoreOne => self.focused.chance(50),
-            Handiwork::RestoreCold | Handiwork::UnmountAll => false,
+        let is_hot = match maintenance {
+            Maintenance::RestoreHot => true,
+            Maintenance::RestoreOne => self.focused.chance(50),
+            Maintenance::RestoreCold | Maintenance::UnmountAll => false,
             _ => return Ok(None),
         };
         if !is_hot {
             self.take_down(node, Takedown::Stop).await;
         }
         let backup = disks::back_up(&self.cluster, node);
-        if handiwork == Handiwork::UnmountAll {
+        if maintenance == Maintenance::UnmountAll {
             self.until_quorum_goes_on(node).await?;
             let wiped = disks::wipe(&self.cluster.disk(node), self.cluster.directories(node));
             wiped.map_err(|error| error.to_string())?;
         }
         if is_hot && self.focused.chance(50) {
-            // A crash of the process that was backed up is a gamble.
+            // Stop the node cleanly. A crash of the process that was backed up could lose records, which only a `RiskyAction`
+            // may do.
             *exit = Takedown::Stop;
         } else {
             self.start(node);
@@ -118,8 +123,8 @@ impl SwarmRun<'_> {
         }
     }
 
-    /// Waits until the quorum has committed a record without the node. No quorum can keep the records that only a
-    /// minority has after a voter has lost its disk.
+    /// Waits until the quorum has committed a record without the node. Otherwise some metadata records could be on a bare
+    /// majority that includes the node, and no quorum can keep those if the node loses its disk.
     async fn until_quorum_goes_on(&mut self, node: usize) -> Result<(), String> {
         self.until_missed(node).await?;
         let bytes = ((1 << 20) + self.sim.now().as_millis()).to_string();
@@ -145,34 +150,34 @@ impl SwarmRun<'_> {
         Ok(())
     }
 
-    /// Does the handiwork, and corrects it where the node must refuse to start.
+    /// Does the maintenance. If the node must refuse to start after it, checks that and undoes the mistake.
     async fn work_on(
         &mut self,
         node: usize,
-        handiwork: Handiwork,
+        maintenance: Maintenance,
         backup: Option<SimDisk>,
     ) -> io::Result<()> {
         let all = self.cluster.directories(node);
         let one = all[self.focused.index(all.len())];
         let backup = backup.unwrap_or_else(|| disks::back_up(&self.cluster, node));
         let (disk, listed) = (self.cluster.disk(node), self.cluster.setting(node, LOG_DIRS));
-        tracing::info!(?handiwork, one, "the operator works on the node");
-        // A node need not miss a directory without logs.
+        tracing::info!(?maintenance, one, "the operator works on the node");
+        // A node has to notice a missing directory only if that directory has logs.
         let is_missed = disk.read_dir(Path::new(one))?.iter().any(files::is_partition);
-        match handiwork {
-            Handiwork::Nothing => {}
-            Handiwork::DropEntry | Handiwork::UnmountOne if !is_missed => {}
-            Handiwork::Reorder => {
+        match maintenance {
+            Maintenance::Nothing => {}
+            Maintenance::DropEntry | Maintenance::UnmountOne if !is_missed => {}
+            Maintenance::Reorder => {
                 let reversed: Vec<&str> = listed.rsplit(',').collect();
                 self.cluster.edit(node, LOG_DIRS, Some(reversed.join(",")));
             }
-            Handiwork::DropEntry => {
+            Maintenance::DropEntry => {
                 let other = all.iter().find(|other| **other != one);
                 self.cluster.edit(node, LOG_DIRS, other.map(|other| (*other).to_owned()));
                 self.expect_refusal(node, "without an entry of log.dirs").await;
                 self.cluster.edit(node, LOG_DIRS, Some(listed));
             }
-            Handiwork::UnmountOne => {
+            Maintenance::UnmountOne => {
                 match self.focused.chance(70) {
                     true => disks::wipe(&disk, &[one])?,
                     false => disks::remove(&disk, one)?,
@@ -180,7 +185,7 @@ impl SwarmRun<'_> {
                 self.expect_refusal(node, "without one of its disks").await;
                 disks::restore(&self.cluster.disk(node), &backup, &[one])?;
             }
-            Handiwork::ReplaceOne => {
+            Maintenance::ReplaceOne => {
                 let id = directory_id(&disk, one).map_err(io::Error::other)?;
                 disks::wipe(&disk, &[one])?;
                 if is_missed {
@@ -188,30 +193,34 @@ impl SwarmRun<'_> {
                 }
                 self.cluster.edit(node, LOST, Some(id.to_string()));
             }
-            Handiwork::ReplaceAll => {
+            Maintenance::ReplaceAll => {
                 disks::wipe(&disk, all)?;
                 self.cluster.edit(node, LOST, Some("*".to_owned()));
             }
-            Handiwork::RestoreOne => disks::restore(&disk, &backup, &[one])?,
-            Handiwork::UnmountAll | Handiwork::RestoreCold | Handiwork::RestoreHot => {
+            Maintenance::RestoreOne => disks::restore(&disk, &backup, &[one])?,
+            Maintenance::UnmountAll | Maintenance::RestoreCold | Maintenance::RestoreHot => {
                 disks::restore(&disk, &backup, all)?;
             }
-            Handiwork::Files(mistake) => {
+            Maintenance::Files(mistake) => {
                 let folders = disks::partition_folders(&self.cluster, node)?;
                 if !folders.is_empty() {
-                    disks::blunder(&disk, &folders[self.focused.index(folders.len())], mistake)?;
+                    disks::make_mistake(
+                        &disk,
+                        &folders[self.focused.index(folders.len())],
+                        mistake,
+                    )?;
                 }
             }
         }
         Ok(())
     }
 
-    /// Starts a node that lacks a directory. It must refuse, and name the cure.
+    /// Starts a node that lacks a directory. It must refuse to start, and its error must name the fix.
     async fn expect_refusal(&mut self, node: usize, how: &str) {
         self.start(node);
         let began = self.sim.now();
         while self.cluster.serves(node).is_ok() && self.sim.now().since(began) < REFUSAL_LIMIT {
-            self.sim.sleep(GLANCE).await;
+            self.sim.sleep(CHECK_INTERVAL).await;
         }
         match self.cluster.serves(node) {
             Err(text) if text.contains(LOST) => {}

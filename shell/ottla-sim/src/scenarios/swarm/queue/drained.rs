@@ -1,4 +1,5 @@
-//! The end of a queue: its stored state survives a restart, a last worker finishes all records, and the history is judged.
+//! The final checks of the share group: its stored state survives a restart, a last worker finishes all records, and the
+//! history is checked.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,8 +16,8 @@ use ottla_protocol::messages::{ReadShareGroupStateRequest, ShareFetchRequest};
 
 use super::super::SwarmRun;
 use super::super::choice::SwarmFault;
-use super::super::closing::LOOK;
-use super::super::diary::name_of;
+use super::super::closing::CHECK_INTERVAL;
+use super::super::recorder::name_of;
 use super::super::work::caller::{Caller, Coordinates};
 use super::history::StoredJob;
 use super::options::QueueWork;
@@ -47,7 +48,7 @@ impl ReadBackState {
 }
 
 impl SwarmRun<'_> {
-    /// Returns the time from which the other checks count their patience.
+    /// Runs the final checks of the share group. Returns the time from which the time limits of the other checks count.
     pub(in super::super) async fn close_queue(
         &mut self,
         calm_since: MonoTime,
@@ -55,7 +56,7 @@ impl SwarmRun<'_> {
         let Some(queue) = self.setup.choice.queue else { return Ok(calm_since) };
         self.setup.queue.lock().agreed_since = Some(self.sim.now());
         let mut caller = Caller::new(&self.clients[0], &self.setup, &mut self.focused);
-        // A restart would end the locks of hung workers, so not every run has one.
+        // Restart only in some runs, because a restart would release the locks of hung workers.
         if self.focused.chance(50) {
             let live = self.until_at_rest(&mut caller, queue).await?;
             self.cluster.stop_all().await;
@@ -144,7 +145,7 @@ impl SwarmRun<'_> {
                     "liveness: a worker with {assigned:?} does not finish the queue: {states:?}, ends {ends:?}"
                 ));
             }
-            self.sim.sleep(LOOK).await;
+            self.sim.sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -265,7 +266,7 @@ async fn read_all(
         if ends.iter().all(|(partition, end)| consumer.position(partition).unwrap_or(0) >= *end) {
             return Ok(all);
         }
-        all.extend(consumer.poll(LOOK).await.unwrap_or_default());
+        all.extend(consumer.poll(CHECK_INTERVAL).await.unwrap_or_default());
     }
     Err(format!("liveness: {topic} cannot be read to {ends:?}"))
 }

@@ -1,4 +1,4 @@
-//! Writes the records of the queue. The topic at the end says which of them exist.
+//! Produces the records for the share group. Which of them were stored is read from the topic at the end.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,11 +12,11 @@ use super::super::work::{SwarmSetup, connect, pause};
 use super::options::QueueWork;
 use super::{DUE_HEADER, EXPIRY_HEADER, JOBS};
 
-/// About so many bursts of records are spread over the time of the faults.
+/// Approximate number of bursts of records, which are spread over the time of the faults.
 const BURSTS: u64 = 50;
 const BURST_MAX: u64 = 10;
 const KEYS: u64 = 6;
-/// Latest time in a header.
+/// Maximum distance into the future of a time in a record's header.
 const AHEAD_MS_MAX: u64 = 5_000;
 
 pub(super) async fn run<E: Env>(
@@ -51,7 +51,7 @@ pub(super) async fn run<E: Env>(
     }
 }
 
-/// Headers are there also if the group ignores them.
+/// Builds a record. It may have the headers of Ottla's extensions even if the group ignores them.
 fn job(number: u64, now_ms: i64, queue: QueueWork, random: &mut Random) -> ProducerRecord {
     let mut record =
         ProducerRecord::new(JOBS, format!("job{number} {}", "x".repeat(random.index(60))));

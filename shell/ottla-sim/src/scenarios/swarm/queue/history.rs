@@ -1,4 +1,5 @@
-//! All that the workers of a queue asked and were told. A request took effect between its two times.
+//! The history of all requests and responses of the share group's workers. A request took effect at some moment between its
+//! sending and its response.
 
 use std::collections::BTreeMap;
 
@@ -12,17 +13,19 @@ pub(super) type JobPlace = (i32, i64);
 
 #[derive(Default)]
 pub(in super::super) struct QueueHistory {
-    /// The deliveries of each record, in the order of their answers.
+    /// The deliveries of each record, in the order of their responses.
     pub(super) deliveries: BTreeMap<JobPlace, Vec<JobDelivery>>,
-    /// For each session, when its last request with a good answer was sent. It was open until then.
+    /// For each share session, the time at which its last successful request was sent. The session was open at least until
+    /// then.
     pub(super) open_until: Vec<MonoTime>,
     /// The times of the fetches that failed. They may have acquired records that nobody saw.
     pub(super) blind_fetches: Vec<(MonoTime, MonoTime)>,
-    /// For a broker and a partition, the times of the requests in whose answer it was not the leader.
+    /// For each broker and partition, the start and end times of the requests whose response said that the broker was not the
+    /// leader.
     pub(super) followed: BTreeMap<(i32, i32), Vec<(MonoTime, MonoTime)>>,
     /// From this time on all brokers agree on the leaders.
     pub(super) agreed_since: Option<MonoTime>,
-    /// The topic at the end.
+    /// The records of the topic at the end of the run.
     pub(super) jobs: BTreeMap<JobPlace, StoredJob>,
     pub(in super::super) violations: Vec<Violation>,
 }
@@ -34,7 +37,7 @@ pub(super) struct JobDelivery {
     pub(super) count: i16,
     pub(super) asked: MonoTime,
     pub(super) got: MonoTime,
-    /// The start of the value; `None` if the answer lacked the record.
+    /// The start of the value; `None` if the response lacked the record.
     pub(super) name: Option<String>,
     pub(super) acks: Vec<SentAck>,
 }
@@ -49,9 +52,9 @@ pub(super) struct SentAck {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum AckFate {
     Confirmed(MonoTime),
-    /// It has had no effect.
+    /// The acknowledgement was rejected, and had no effect.
     Refused,
-    /// It may take effect at any time, or never.
+    /// No response arrived. The acknowledgement may take effect at any time, or never.
     Unknown,
 }
 
@@ -60,11 +63,11 @@ pub(super) struct StoredJob {
     pub(super) name: String,
     pub(super) key: Option<Bytes>,
     pub(super) made: MonoTime,
-    /// `None` if it has no delay, or the brokers' clocks may be wrong.
+    /// The time at which the record is due. `None` if it has no delay, or the brokers' clocks may be wrong.
     pub(super) due: Option<MonoTime>,
-    /// The earliest time at which a broker may take it for expired.
+    /// The earliest time at which a broker may regard the record as expired.
     pub(super) expires: Option<MonoTime>,
-    /// The name in its dead letter, if it has one.
+    /// The start of the value in the record's dead letter, if it has one.
     pub(super) dead_letter: Option<String>,
 }
 
@@ -86,7 +89,7 @@ impl SentAck {
         if let AckFate::Confirmed(at) = self.fate { Some(at) } else { None }
     }
 
-    /// Whether it is an accept or a reject that may have counted.
+    /// Whether this is an accept or a reject that may have taken effect.
     pub(super) fn may_finish(&self) -> bool {
         matches!(self.kind, ShareAck::Accept | ShareAck::Reject) && self.fate != AckFate::Refused
     }

@@ -1,4 +1,4 @@
-//! The options that a seed chooses for a queue, and the settings that follow from them.
+//! The options that a seed chooses for the share group, and the settings that follow from them.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub(in super::super) struct QueueWork {
     pub(super) has_late_dead_letters: bool,
     /// Updates between two snapshots of the share coordinator.
     pub(super) snapshot_updates: u64,
-    /// The extras; 0 is off.
+    /// This and the next fields configure Ottla's extensions of share groups. 0 turns an extension off.
     pub(super) backoff_ms: u64,
     pub(super) delay_ms: u64,
     pub(super) has_due_header: bool,

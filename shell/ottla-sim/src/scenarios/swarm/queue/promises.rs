@@ -1,7 +1,7 @@
-//! The promises of a queue (KIP-932, KIP-1191, KIP-1222, and Ottla's extras).
+//! Checks the invariants of a share group (KIP-932, KIP-1191, KIP-1222, and Ottla's extensions).
 //!
-//! Acquiring a record writes nothing. So a new leader knows no locks, and a leader that was replaced without noticing
-//! still delivers. Each check reports only what no such change can explain.
+//! Acquiring a record writes nothing durable. So a new leader knows no locks, and a leader that was replaced without noticing
+//! still delivers. Each check reports only what no leader change can explain.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use ottla_judge::Violation;
 use super::history::{JobDelivery, JobPlace, QueueHistory, StoredJob};
 use super::options::QueueWork;
 
-/// Returns the broken promises. With `is_drained`, every record must be finished.
+/// Returns the violated invariants. With `is_drained`, every record must be finished.
 pub(super) fn check(history: &QueueHistory, queue: QueueWork, is_drained: bool) -> Vec<Violation> {
     let (mut found, judge) = (Vec::new(), QueueJudge { history, queue });
     let mut report = |place: &JobPlace, promise, text: Option<String>| {
@@ -33,7 +33,7 @@ pub(super) fn check(history: &QueueHistory, queue: QueueWork, is_drained: bool) 
             report(place, promise, Some(text));
         }
     }
-    // The records that the group owes, by partition and key.
+    // The records that the group must process, by partition and key.
     let mut by_key: BTreeMap<_, Vec<&JobPlace>> = BTreeMap::new();
     for (place, job) in history.jobs.iter().filter(|(place, _)| judge.is_owed(place)) {
         let deliveries = judge.deliveries(place);
@@ -43,10 +43,12 @@ pub(super) fn check(history: &QueueHistory, queue: QueueWork, is_drained: bool) 
         report(
             place,
             "two_holders",
-            job.dead_letter.is_none().then(|| stranger_heard(deliveries)).flatten(),
+            job.dead_letter.is_none().then(|| stale_ack_accepted(deliveries)).flatten(),
         );
         report(place, "job_lost", is_drained.then(|| judge.unaccounted(place, job)).flatten());
-        if let Some(key) = job.key.as_ref().filter(|_| queue.orders_by_key) {
+        if queue.orders_by_key
+            && let Some(key) = &job.key
+        {
             let earlier = by_key.entry((place.0, key)).or_default();
             report(
                 place,
@@ -61,7 +63,7 @@ pub(super) fn check(history: &QueueHistory, queue: QueueWork, is_drained: bool) 
 
 /// Brokers count whole milliseconds.
 const ROUNDING: Duration = Duration::from_millis(3);
-/// A request that got no answer takes effect within this time, if at all: no fault lasts longer.
+/// A request that got no response takes effect within this time, if at all: no fault lasts longer.
 const STRAY_MAX: Duration = Duration::from_secs(20);
 
 struct QueueJudge<'a> {
@@ -74,19 +76,21 @@ impl QueueJudge<'_> {
         self.history.deliveries.get(place).map_or(&[], Vec::as_slice)
     }
 
-    /// A group that begins at the latest offset owes all records from its first delivery on.
+    /// Whether the group must process this record. A group that begins at the latest offset must process all from its first
+    /// delivery on.
     fn is_owed(&self, place: &JobPlace) -> bool {
         !self.queue.begins_at_latest
             || self.history.deliveries.range((place.0, 0)..=*place).next().is_some()
     }
 
-    /// Number of fetches that may have acquired records unseen in this time.
+    /// Number of failed fetches in this period. They may have acquired records that no worker saw.
     fn blind_fetches(&self, from: MonoTime, to: MonoTime) -> usize {
         let all = self.history.blind_fetches.iter();
         all.filter(|(sent, _)| from <= *sent + STRAY_MAX && *sent <= to).count()
     }
 
-    /// No record is delivered after a confirmed accept or reject, except by a former leader that has not noticed its end.
+    /// No record is delivered after a confirmed accept or reject, except by a former leader that has not noticed its
+    /// replacement.
     fn after_finish(&self, partition: i32, deliveries: &[JobDelivery]) -> Option<String> {
         deliveries.iter().find_map(|done| {
             let at =
@@ -107,7 +111,8 @@ impl QueueJudge<'_> {
     fn too_soon(&self, deliveries: &[JobDelivery]) -> Option<(&'static str, String)> {
         let of_one_broker = deliveries.chunk_by(|one, next| one.broker == next.broker).next()?;
         of_one_broker.iter().zip(&of_one_broker[1..]).find_map(|(one, next)| {
-            // A leader that has loaded the state anew does not count the earlier delivery, but may count one unseen.
+            // Compare only deliveries whose counts are consecutive. A leader that has reloaded its state does not count the
+            // earlier delivery, but it may count a delivery to a fetch that failed.
             let mut blind = self.history.blind_fetches.iter();
             if next.count != one.count + 1
                 || blind.any(|(sent, end)| one.asked <= *end && *sent <= next.got)
@@ -123,12 +128,12 @@ impl QueueJudge<'_> {
         })
     }
 
-    /// The earliest end of a lock, by the acknowledgements that were sent before a time.
+    /// The earliest time at which a lock can have ended, given the acknowledgements that were sent before `before`.
     fn held_until(&self, delivery: &JobDelivery, before: MonoTime) -> MonoTime {
         let mut until = delivery.asked + self.queue.lock();
         for ack in delivery.acks.iter().filter(|ack| ack.sent < before) {
             until = match ack.kind {
-                // A later answer proves nothing: as in Kafka, any acknowledgement of a finished record succeeds.
+                // A later response proves nothing: as in Kafka, any acknowledgement of a finished record succeeds.
                 ShareAck::Renew if ack.confirmed().is_some_and(|at| at < before) => {
                     ack.sent + self.queue.lock()
                 }
@@ -139,7 +144,7 @@ impl QueueJudge<'_> {
         until.min(self.history.open_until[delivery.session]).max(delivery.asked)
     }
 
-    /// Whether the broker may have given up a record by then: at its delivery limit, or at the end of its life.
+    /// Whether the broker may have given up a record by then, because it reached its delivery limit or expired.
     fn may_have_died(&self, place: &JobPlace, job: &StoredJob, by: MonoTime) -> bool {
         let counts =
             self.deliveries(place).iter().filter(|one| one.asked <= by).map(|one| one.count);
@@ -170,7 +175,7 @@ impl QueueJudge<'_> {
         Some(format!("{job:?} {fault}: {deliveries:?}"))
     }
 
-    /// A record is first delivered when all earlier records of its key may be finished.
+    /// Checks key order: a record is first delivered only when all earlier records with its key may be finished.
     fn overtaken(&self, earlier: &[&JobPlace], first: &JobDelivery) -> Option<String> {
         let is_open = |place: &JobPlace| {
             let mut acks = self.deliveries(place).iter().flat_map(|one| &one.acks);
@@ -182,9 +187,9 @@ impl QueueJudge<'_> {
     }
 }
 
-/// A leader that has given a record to another worker refuses the acknowledgement of the first, unless the record is
-/// finished.
-fn stranger_heard(deliveries: &[JobDelivery]) -> Option<String> {
+/// Checks that a leader that has delivered a record to a second worker rejects the first worker's acknowledgement, unless the
+/// record is already finished.
+fn stale_ack_accepted(deliveries: &[JobDelivery]) -> Option<String> {
     deliveries.iter().find_map(|one| {
         let (ack, at) = one.acks.iter().rev().find_map(|ack| Some((ack, ack.confirmed()?)))?;
         let others = || deliveries.iter().filter(|other| !std::ptr::eq(*other, one));

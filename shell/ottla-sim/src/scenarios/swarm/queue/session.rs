@@ -1,4 +1,4 @@
-//! A member of the share group, and its session with one leader, request by request.
+//! A member of the share group and its share session with one leader, written with raw requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::records::{batches, records};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
-use super::super::diary::name_of;
+use super::super::recorder::name_of;
 use super::super::work::SwarmSetup;
 use super::super::work::caller::{Caller, Coordinates};
 use super::history::{AckFate, JobDelivery, JobPlace, SentAck};
@@ -84,8 +84,8 @@ impl<E: Env> QueueMember<E> {
         Some(())
     }
 
-    /// Connects to the leader of an assigned partition. Each session has an id of its own, so no lock passes from one
-    /// to the next.
+    /// Connects to the leader of an assigned partition. Each session has an id of its own, so no session inherits the locks of
+    /// an earlier one.
     pub(super) async fn connect(&mut self, partition: i32) -> Option<WorkerSession<E>> {
         let (topic_id, leaders) = self.caller.topic(JOBS).await?;
         let leader_of = |partition: i32| leaders.get(usize::try_from(partition).ok()?).copied();
@@ -152,7 +152,8 @@ impl<E: Env> WorkerSession<E> {
                 ..Default::default()
             }
         });
-        // Like real clients. A partition that is named again costs a write of its state, which would hide a missing one.
+        // Like real clients, name a partition again only if it has acknowledgements. Naming it causes a write of its state,
+        // which could hide a bug that omits a write.
         let partitions =
             partitions.filter(|one| self.epoch == 0 || !one.acknowledgement_batches.is_empty());
         let request = ShareFetchRequest {
@@ -260,7 +261,7 @@ impl<E: Env> WorkerSession<E> {
         open
     }
 
-    /// `codes` has the answer for each partition.
+    /// Records the results of acknowledgements. `codes` has the error code of each partition.
     fn end(&self, asked: MonoTime, open: &[OpenAck], codes: &BTreeMap<i32, i16>) {
         let (now, mut history) = (self.env.now(), self.setup.queue.lock());
         history.open_until[self.number] = asked;

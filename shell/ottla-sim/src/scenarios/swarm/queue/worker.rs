@@ -11,7 +11,7 @@ use super::super::work::{SwarmSetup, pause};
 use super::options::QueueWork;
 use super::session::{JobAcks, QueueMember, WorkerSession};
 
-/// Most fetches of one session.
+/// Maximum number of fetches of one session.
 const ROUNDS_MAX: u64 = 40;
 /// Attempts to renew a lock that has just expired, while another worker may hold the record.
 const LATE_RENEWALS: u64 = 12;
@@ -43,7 +43,7 @@ impl<E: Env> FailingWorker<E> {
                 && self.work(&mut member, &mut session).await.is_some()
             {
                 match self.random.below(10) {
-                    // The connection stays open, so only the time ends its locks.
+                    // The worker hangs with its connection open, so only the timeout releases its locks.
                     0 => {
                         return drop(self.env.spawn("hung worker", async move {
                             std::future::pending::<()>().await;
@@ -62,7 +62,7 @@ impl<E: Env> FailingWorker<E> {
         member.leave().await;
     }
 
-    /// Ends with records at hand, unless the session has failed.
+    /// Processes records. The worker still holds some when this returns, unless the session has failed.
     async fn work(
         &mut self,
         member: &mut QueueMember<E>,
@@ -101,7 +101,8 @@ impl<E: Env> FailingWorker<E> {
                 }
             }
             2 if !session.held.is_empty() => {
-                // A single record, because one refusal would hide the answer about the others.
+                // Renew only one record, because the response has one error code per partition, which would hide the results of
+                // the others.
                 let late =
                     session.held.keys().take(1).map(|place| (*place, ShareAck::Renew)).collect();
                 self.env.sleep(self.queue.lock()).await;

@@ -1,5 +1,5 @@
-//! Reads old records of `STEADY` from any replica, and searches them by time. Nobody trims that topic, so its start must
-//! stay, and none of its offsets is out of range.
+//! A client that reads old records of `STEADY` from any replica, and searches them by timestamp. Nobody deletes records of that
+//! topic, so its log start offset must not change, and none of its offsets may be out of range.
 
 use std::sync::Arc;
 
@@ -12,20 +12,20 @@ use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use ottla_protocol::records::{batches, records};
 
-use super::super::diary::name_of;
 use super::super::files::SEGMENT_MAX;
+use super::super::recorder::name_of;
 use super::super::replicas;
 use super::super::work::caller::Caller;
 use super::super::work::{STEADY, SwarmSetup, pause, place};
 use super::history::TimeSearch;
 
-/// Times with a meaning in ListOffsets.
+/// The special timestamps of ListOffsets.
 pub(super) const LATEST: i64 = -1;
 pub(super) const EARLIEST: i64 = -2;
 pub(super) const EARLIEST_LOCAL: i64 = -4;
 const LIST_OFFSETS_NEWEST: i16 = 9;
 const FETCH_NEWEST: i16 = 12;
-/// Longest pause between two visits.
+/// Longest pause between two reads.
 const PAUSE_MS: u64 = 400;
 
 struct Archivist<E: Env> {
@@ -107,19 +107,20 @@ impl<E: Env> Archivist<E> {
             ));
         }
         let (at, now) = (place(STEADY, partition.partition), self.caller.env.now());
-        self.setup.diary.note(now, "archivist", What::Seek { at });
+        self.setup.recorder.note(now, "archivist", What::Seek { at });
         let mut times = Vec::new();
         for (header, batch) in batches(&answer.records.unwrap_or_default()).map_while(Result::ok) {
             if times.is_empty() && !(header.base_offset..header.next_offset()).contains(&offset) {
                 let base = header.base_offset;
                 self.wrong(&format!("n{node} serves {base} for offset {offset} of {partition}"));
             }
-            // As in Kafka, the client finds the damage that no scrubber has found yet.
+            // As in Kafka, a client may get a damaged batch that the broker's scrubber has not found yet. Its CRC check catches
+            // that.
             header.verify_crc(&batch).ok()?;
             for record in records(&header, &batch, SEGMENT_MAX as usize).ok()?.map_while(Result::ok)
             {
                 let value = record.value.unwrap_or_default();
-                self.setup.diary.read(now, "archivist", at, (record.offset, name_of(&value)));
+                self.setup.recorder.read(now, "archivist", at, (record.offset, name_of(&value)));
                 times.push(record.timestamp);
             }
         }
@@ -127,6 +128,6 @@ impl<E: Env> Archivist<E> {
     }
 
     fn wrong(&self, text: &str) {
-        self.setup.diary.wrong(self.caller.env.now(), "archivist", text);
+        self.setup.recorder.wrong(self.caller.env.now(), "archivist", text);
     }
 }

@@ -1,5 +1,5 @@
-//! Checks of the tier after the last fault. Local records go, objects go when nobody needs them, and the searches by time
-//! were right.
+//! Checks of tiered storage after the last fault: local retention deletes local records, unneeded objects are deleted, and the
+//! searches by timestamp were right.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_client::{Consumer, ConsumerOptions, OffsetSpec, TopicPartition};
 use ottla_env::sim::{Random, SimEnv};
 
-use super::super::closing::LOOK;
+use super::super::closing::CHECK_INTERVAL;
 use super::super::work::caller::Caller;
 use super::super::work::{SHORT, STEADY};
 use super::super::{SwarmRun, files, replicas};
@@ -17,18 +17,19 @@ use super::objects::ServedLog;
 const WARM_UP_MAX: Duration = Duration::from_secs(6);
 
 impl SwarmRun<'_> {
-    /// Lets the faults begin with records in the tier. Runs without frequent flushes begin before the first upload.
+    /// Waits, so that there are records in the tier when the faults begin. In runs without frequent flushes, the faults begin
+    /// before the first upload.
     pub(in super::super) async fn warm_up_tier(&self) {
         if self.setup.choice.tier.is_none_or(|tier| tier.scrub_interval.is_none()) {
             return;
         }
         let (began, mut caller) = (self.sim.now(), self.caller());
         while self.sim.now().since(began) < WARM_UP_MAX && evicts(&mut caller).await.is_err() {
-            self.sim.sleep(2 * LOOK).await;
+            self.sim.sleep(2 * CHECK_INTERVAL).await;
         }
     }
 
-    /// Waits until each leader of `STEADY` has records only in the tier, so that the closing read meets it.
+    /// Waits until each leader of `STEADY` has some records only in the tier, so that the final read has to use the tier.
     pub(in super::super) async fn until_evicted(&self) -> Result<(), String> {
         if self.store.is_none() {
             return Ok(());
@@ -37,7 +38,7 @@ impl SwarmRun<'_> {
         self.until_tier_is(async || evicts(&mut caller).await).await
     }
 
-    /// Returns the logs that the bucket and the files must hold.
+    /// Runs the final checks of the tier. Returns the served logs, which the bucket and the local files together must hold.
     pub(in super::super) async fn close_tier(&self) -> Result<Vec<ServedLog>, String> {
         let Some(work) = self.setup.choice.tier else { return Ok(Vec::new()) };
         let served = self.served_logs().await?;
@@ -65,14 +66,15 @@ impl SwarmRun<'_> {
         let count = || self.store.as_ref().map_or(0, |troubled| troubled.store.objects().len());
         let (mut began, mut most) = (self.sim.now(), count());
         while let Err(text) = in_order().await {
-            // A leader with hundreds of tiny segments needs long for them, and is not stuck.
+            // Restart the time limit while uploads make progress: a leader with hundreds of tiny segments needs a long time for
+            // them.
             if count() > most {
                 (began, most) = (self.sim.now(), count());
             }
             if self.left(began).is_zero() {
                 return Err(format!("liveness: tier: {text}"));
             }
-            self.sim.sleep(2 * LOOK).await;
+            self.sim.sleep(2 * CHECK_INTERVAL).await;
         }
         Ok(())
     }
@@ -105,8 +107,9 @@ impl SwarmRun<'_> {
 
     /// Waits until the objects of deleted topics are gone.
     ///
-    /// `docs/known-limits.md` has one exception: no mark has reached the bucket, and every broker has restarted from a later
-    /// snapshot. Only an operator's run has snapshots, so it calls this before its last restart too.
+    /// `docs/known-limits.md` has one exception: objects stay if the topic's deletion marker has not reached the bucket, and
+    /// every broker has restarted from a later metadata snapshot. Only runs with an operator have snapshots, so they also call
+    /// this before their last restart.
     pub(in super::super) async fn until_swept(&self) -> Result<(), String> {
         let Some(troubled) = &self.store else { return Ok(()) };
         let mut deleted = self.setup.tier.lock().deleted.clone();
@@ -127,7 +130,7 @@ impl SwarmRun<'_> {
         .await
     }
 
-    /// The bucket must keep no object below the start of a log.
+    /// The bucket must keep no object below the log start offset.
     fn check_objects_went(&self, served: &[ServedLog]) -> Result<(), String> {
         // After a loss, the bucket may keep the only copy of records that the log has given up.
         let is_exact = |log: &&ServedLog| &*log.partition.topic != SHORT && self.losses.is_none();
@@ -149,7 +152,8 @@ impl SwarmRun<'_> {
         for (id, node) in (1..).zip(0..self.setup.choice.nodes) {
             for directory in self.cluster.directories(node) {
                 for (name, found) in files::read(&self.cluster.disk(node), Path::new(directory))? {
-                    if let Some(batch) = found.batches.first().filter(|_| name.starts_with(STEADY))
+                    if name.starts_with(STEADY)
+                        && let Some(batch) = found.batches.first()
                     {
                         return Err(format!("n{id} keeps {name} from {} on", batch.base_offset));
                     }
@@ -192,8 +196,10 @@ impl SwarmRun<'_> {
             if self.left(began).is_zero() {
                 return Err(format!("liveness: {partition} cannot be read to {end}"));
             }
-            let read =
-                consumer.poll(LOOK).await.map_err(|error| format!("{partition}: {error}"))?;
+            let read = consumer
+                .poll(CHECK_INTERVAL)
+                .await
+                .map_err(|error| format!("{partition}: {error}"))?;
             times.extend(read.iter().map(|record| (record.offset, record.timestamp)));
         }
         let _ = consumer.close().await;
@@ -201,7 +207,7 @@ impl SwarmRun<'_> {
     }
 }
 
-/// Fails unless each leader of `STEADY` has records only in the tier.
+/// Fails unless each leader of `STEADY` has some records only in the tier.
 async fn evicts(caller: &mut Caller<SimEnv>) -> Result<(), String> {
     let (_, leaders) = caller.topic(STEADY).await.ok_or("no node names the leaders")?;
     for (index, leader) in (0..).zip(leaders) {
@@ -214,7 +220,7 @@ async fn evicts(caller: &mut Caller<SimEnv>) -> Result<(), String> {
     Ok(())
 }
 
-/// The start, the local start and the end of a log.
+/// The log start offset, the local log start offset and the end offset of a log.
 async fn bounds(
     caller: &mut Caller<SimEnv>,
     leader: i32,

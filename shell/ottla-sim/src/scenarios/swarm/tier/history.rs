@@ -17,7 +17,7 @@ pub(in super::super) struct TierHistory {
     pub(super) ids: BTreeMap<String, Uuid>,
 }
 
-/// How much the runs have used the tier.
+/// Counts how much the runs have used tiered storage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TierCounts {
     /// Offsets that leaders had only in the tier at the end, and served from there.
@@ -35,7 +35,7 @@ pub(super) struct TimeSearch {
     pub(super) time_ms: i64,
     /// The node had committed all records below this offset before the search.
     pub(super) end: i64,
-    /// -1: there is no such record.
+    /// The offset that the search found, or -1 if there is no such record.
     pub(super) found: i64,
 }
 

@@ -12,7 +12,7 @@ use ottla_protocol::Uuid;
 use ottla_protocol::records::{batches, records};
 use ottla_tier::TierObject;
 
-use super::super::diary::name_of;
+use super::super::recorder::name_of;
 use super::super::replicas::BatchHashes;
 use super::super::{SwarmRun, files};
 
@@ -89,7 +89,7 @@ impl SwarmRun<'_> {
         Ok(())
     }
 
-    /// Whether the operator has destroyed records. The gap lies behind the tiered ones, and so within the log.
+    /// Whether the operator has destroyed records. The gap comes after the tiered records, and so lies within the log.
     pub(in super::super) fn has_destroyed(&self) -> bool {
         self.losses.as_ref().is_some_and(|losses| !losses.destroyed.is_empty())
     }
@@ -110,7 +110,8 @@ impl SwarmRun<'_> {
             };
             match stored.iter().find(differs) {
                 None => found.extend(stored.iter().map(|one| one.base_offset)),
-                // Only a loss lets a log give committed offsets again.
+                // An object may differ from the served log only after a loss of records, because the log then reuses committed
+                // offsets.
                 Some(_) if self.losses.is_some() => {}
                 Some(one) => return Err(wrong(&format!("has {one:?}, which was not served"))),
             }

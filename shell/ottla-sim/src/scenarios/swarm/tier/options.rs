@@ -9,13 +9,14 @@ use super::super::choice::Choice;
 #[derive(Debug, Clone, Copy)]
 pub(in super::super) struct TierWork {
     local_ms: u64,
-    /// -2: no limit of its own.
+    /// The value of `local.retention.bytes`. -2 means that only `retention.bytes` applies.
     local_bytes: i64,
-    /// Only records in segments are uploaded, and a round of the scrubber puts them there. Otherwise that takes ten seconds.
+    /// A short interval for the scrubber speeds up uploads. Only records in segments are uploaded, and a round of the scrubber
+    /// flushes them there. Otherwise the flush takes ten seconds.
     pub(in super::super) scrub_interval: Option<Duration>,
     /// Calls may hang until their caller gives up, which makes a run long.
     pub(super) has_hangs: bool,
-    /// Longest phase of trouble, and longest time between two.
+    /// Longest duration of a fault of the object store, and longest time between two faults.
     pub(super) lasts_ms: u64,
     pub(super) calm_ms: u64,
     /// The run ends only when no replica has local records.
@@ -29,7 +30,7 @@ impl TierWork {
             local_ms: [100, 1_000, 3_000][random.index(3)],
             local_bytes: [-2, 1, 2 * segment_bytes.cast_signed()][random.index(3)],
             scrub_interval: random.chance(75).then_some(Duration::from_millis(1_500)),
-            // The operator's patience is shorter than a row of calls that hang.
+            // No hangs with an operator, because his time limits are shorter than several hanging calls in a row.
             has_hangs: choice.operator.is_none() && random.chance(25),
             lasts_ms: [300, 2_000, 7_000][random.index(3)],
             calm_ms: [2_000, 8_000][random.index(2)],

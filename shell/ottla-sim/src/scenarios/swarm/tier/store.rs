@@ -1,4 +1,4 @@
-//! The object store of a run, and its phases of trouble.
+//! The object store of a run, and the faults that are injected into it.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
@@ -14,7 +14,7 @@ const MACHINE: &str = "store";
 /// A node gives up a call after 30 s.
 const HANG: Duration = Duration::from_secs(31);
 
-/// Clones are the same store.
+/// The object store and the state of its faults. Clones share the same store.
 #[derive(Clone)]
 pub(in super::super) struct TroubledStore<'a> {
     pub(in super::super) store: SimStore,
@@ -32,7 +32,7 @@ impl<'a> TroubledStore<'a> {
         TroubledStore { store, sim, work, random, hung_until: Rc::default() }
     }
 
-    /// Troubles the store, if there is one, until `work` is done.
+    /// Injects faults into the object store, if there is one, until `work` is done.
     pub(in super::super) async fn during<T>(
         store: Option<&Self>,
         work: impl Future<Output = T>,
@@ -43,11 +43,11 @@ impl<'a> TroubledStore<'a> {
             done = work => done,
             never = store.trouble() => match never {},
         };
-        store.cure();
+        store.end_fault();
         done
     }
 
-    /// A call that hangs is a fault until its caller gives up.
+    /// Waits until the callers of all hanging calls have timed out. Until then the faults are not over.
     pub(in super::super) async fn until_no_call_hangs(&self) {
         if let Some(until) = self.hung_until.get() {
             self.sim.sleep(HANG.saturating_sub(self.sim.now().since(until))).await;
@@ -61,7 +61,7 @@ impl<'a> TroubledStore<'a> {
             let lasts = Duration::from_millis(self.random.borrow_mut().below(self.work.lasts_ms));
             self.begin_phase(lasts);
             self.sim.sleep(lasts).await;
-            self.cure();
+            self.end_fault();
         }
     }
 
@@ -73,7 +73,8 @@ impl<'a> TroubledStore<'a> {
             1 => StoreTrouble { loses_answer: percent, ..none },
             2 => StoreTrouble { fails: 100, ..none },
             3 => {
-                // Its calls take effect late, perhaps after their callers have lost the leadership or died.
+                // Pause the store. Its calls then take effect late, perhaps after their callers have lost the leadership or
+                // died.
                 tracing::info!(?lasts, "the store stands still");
                 return self.sim.pause(MACHINE);
             }
@@ -86,7 +87,7 @@ impl<'a> TroubledStore<'a> {
         self.store.set_trouble(trouble);
     }
 
-    fn cure(&self) {
+    fn end_fault(&self) {
         self.store.set_trouble(StoreTrouble::default());
         self.sim.resume(MACHINE);
     }

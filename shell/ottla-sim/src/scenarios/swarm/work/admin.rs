@@ -33,9 +33,9 @@ pub(super) async fn trim(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Random
         let end = found.ok().and_then(|found| found.get(&partition).map(|found| found.offset));
         let Some(end) = end.filter(|end| *end > 0) else { continue };
         let before = 1 + random.below(end as u64) as i64;
-        setup.diary.note(env.now(), who, What::TryDelete { at, o: before });
+        setup.recorder.note(env.now(), who, What::TryDelete { at, o: before });
         if admin.delete_records(&partition, before).await.is_ok() {
-            setup.diary.note(env.now(), who, What::Deleted { at, o: before });
+            setup.recorder.note(env.now(), who, What::Deleted { at, o: before });
         }
     }
 }
@@ -58,7 +58,7 @@ pub(in super::super) async fn recreate_once<E: Env>(setup: &SwarmSetup, admin: &
     let former = setup.fleeting_ids.lock().clone();
     let Some(&current) = former.last() else { return };
     setup.lives.fetch_add(1, Ordering::Relaxed);
-    setup.diary.note(env.now(), who, What::TryDeleteTopic { topic, id: "" });
+    setup.recorder.note(env.now(), who, What::TryDeleteTopic { topic, id: "" });
     setup.tier.lock().deleted.push((current, env.now()));
     let new = NewTopic { configs: setup.tier_settings(), ..NewTopic::new(topic).partitions(1) };
     let id = loop {
@@ -78,8 +78,8 @@ pub(in super::super) async fn recreate_once<E: Env>(setup: &SwarmSetup, admin: &
         env.sleep(RETRY).await;
     };
     setup.fleeting_ids.lock().push(id);
-    setup.diary.note(env.now(), who, What::TopicDeleted { topic, id: "" });
-    setup.diary.note(env.now(), who, What::TopicCreated { topic, id: &format!("{id:?}") });
+    setup.recorder.note(env.now(), who, What::TopicDeleted { topic, id: "" });
+    setup.recorder.note(env.now(), who, What::TopicCreated { topic, id: &format!("{id:?}") });
     setup.lives.fetch_add(1, Ordering::Relaxed);
 }
 

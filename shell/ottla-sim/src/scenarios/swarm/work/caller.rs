@@ -1,5 +1,5 @@
-//! Calls to single nodes with plain connections. A client that retries by itself hides too much: the workloads of
-//! transactions and groups must know whether an earlier request may still arrive.
+//! Sends requests to single nodes over raw connections, without retries. The real client's retries would hide too much: the
+//! workloads of transactions and groups must know whether an earlier request may still arrive.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -102,7 +102,7 @@ impl<E: Env> Caller<E> {
         self.topic_at(node, name).await
     }
 
-    /// The same, as one node says.
+    /// Like `topic`, but asks this node.
     pub(in super::super) async fn topic_at(
         &mut self,
         node: i32,

@@ -1,7 +1,7 @@
-//! A member of a consumer group of KIP-848: it reports its partitions with heartbeats, gives up what others are to get,
-//! commits offsets in its own epoch, and leaves, dies or comes back.
+//! A member of a consumer group of KIP-848: it reports its partitions with heartbeats, gives up what others are to get, commits
+//! offsets in its own epoch, and leaves, dies or comes back.
 //!
-//! It reads no records. Offsets grow by chance, so that each commit is recognized.
+//! It reads no records. Its offsets grow by random steps, so that each commit can be recognized.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,7 +34,7 @@ const OFFSET_COMMIT_NEWEST: i16 = 9;
 const LEAVES: i32 = -1;
 const GOES_AWAY: i32 = -2;
 
-/// The group ended a member, or it must join again.
+/// The result of a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in super::super) enum Beat {
     Done,
@@ -51,7 +51,7 @@ pub(in super::super) struct HeartbeatClient<E: Env> {
     pub(in super::super) owned: BTreeSet<i32>,
     /// Partitions that the group wants the member to have.
     pub(in super::super) target: BTreeSet<i32>,
-    /// The group may not know everything about this member, so that the next heartbeat says it all.
+    /// Whether the next heartbeat must have all fields, because the coordinator may not know this member's current state.
     is_full: bool,
 }
 
@@ -105,7 +105,7 @@ impl<E: Env> HeartbeatClient<E> {
         }
     }
 
-    /// Sends a heartbeat and takes in the answer.
+    /// Sends a heartbeat and applies the response.
     pub(in super::super) async fn beat(&mut self) -> Beat {
         let Some((topic_id, _)) = self.caller.topic(STEADY).await else { return Beat::NoAnswer };
         let is_full = self.is_full || self.owned != self.target || self.epoch == 0;
@@ -133,7 +133,7 @@ impl<E: Env> HeartbeatClient<E> {
         self.is_full = false;
         if let Some(Assignment { topic_partitions, .. }) = answer.assignment {
             self.target = topic_partitions.into_iter().flat_map(|topic| topic.partitions).collect();
-            // The next heartbeat confirms it.
+            // Send all fields in the next heartbeat, to confirm the new assignment.
             self.is_full = true;
         }
         Beat::Done
@@ -167,7 +167,7 @@ impl<E: Env> HeartbeatClient<E> {
     pub(in super::super) async fn leave(&mut self, for_good: bool) {
         let is_away = self.instance.is_some() && !for_good;
         let request = self.request(if is_away { GOES_AWAY } else { LEAVES });
-        // If this is lost, the session ends by itself.
+        // If this request is lost, the member's session times out instead.
         let _answer = self.send(&request).await;
     }
 }
@@ -196,13 +196,13 @@ impl<E: Env> HeartbeatSession<E> {
                 Beat::Failed(code) if code.is_retriable() => self.env.sleep(RETRY).await,
                 Beat::Failed(code) => {
                     let text = format!("a heartbeat was answered with {code}");
-                    return self.setup.diary.wrong(self.env.now(), &self.who, &text);
+                    return self.setup.recorder.wrong(self.env.now(), &self.who, &text);
                 }
             }
             if self.random.chance(60) {
                 self.commit().await;
             }
-            // Sometimes a member is late, so that the group may take it for dead.
+            // Sometimes a member is so late that the coordinator may expire its session.
             let most_ms = if self.random.chance(3) { 12_000 } else { BEAT_MS };
             pause(&self.env, &mut self.random, most_ms).await;
         }
@@ -212,7 +212,7 @@ impl<E: Env> HeartbeatSession<E> {
         }
     }
 
-    /// Gives up partitions after a last commit, and takes new ones where the group's offsets are.
+    /// Revokes partitions after a last commit, and starts new ones at the group's committed offsets.
     async fn reconcile(&mut self) {
         if !self.member.owned.is_subset(&self.member.target) {
             if self.random.chance(40) {
@@ -233,11 +233,11 @@ impl<E: Env> HeartbeatSession<E> {
             let Some(o) = committed(caller, node, &group, &partition).await else { return };
             let (now, at, who) = (self.env.now(), place(STEADY, index), &*self.who);
             let what = What::Committed { group: CONSUMERS, at, o, since };
-            self.setup.diary.note(now, who, what);
+            self.setup.recorder.note(now, who, what);
             let member = self.member.instance.as_deref().unwrap_or(&self.member.id);
             let generation = i64::from(self.member.epoch);
             let what = What::Assign { group: CONSUMERS, member, generation, at };
-            self.setup.diary.note(now, who, what);
+            self.setup.recorder.note(now, who, what);
             self.member.owned.insert(index);
             self.positions.insert(index, o.max(0));
         }
@@ -252,7 +252,7 @@ impl<E: Env> HeartbeatSession<E> {
         }
         for (index, o) in &self.positions {
             let what = What::TryCommit { group: CONSUMERS, at: place(STEADY, *index), o: *o };
-            self.setup.diary.note(self.env.now(), &self.who, what);
+            self.setup.recorder.note(self.env.now(), &self.who, what);
         }
         let partitions =
             self.positions.iter().map(|(index, offset)| OffsetCommitRequestPartition {
@@ -281,9 +281,11 @@ impl<E: Env> HeartbeatSession<E> {
         let now = self.env.now();
         for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
             let index = partition.partition_index;
-            if let Some(o) = self.positions.get(&index).filter(|_| partition.error_code == 0) {
+            if partition.error_code == 0
+                && let Some(o) = self.positions.get(&index)
+            {
                 let what = What::Commit { group: CONSUMERS, at: place(STEADY, index), o: *o };
-                self.setup.diary.note(now, &self.who, what);
+                self.setup.recorder.note(now, &self.who, what);
             }
         }
     }

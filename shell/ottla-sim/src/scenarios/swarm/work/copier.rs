@@ -16,7 +16,7 @@ use ottla_judge::What;
 use ottla_judge::watch::COPY_SIGN;
 use ottla_protocol::Str;
 
-use super::super::diary::name_of;
+use super::super::recorder::name_of;
 use super::caller::{Caller, Coordinates};
 use super::offsets::committed;
 use super::transactional::{CommittingMember, KnownOutcome, TransactionalClient};
@@ -28,7 +28,7 @@ const SESSION: Duration = Duration::from_secs(6);
 const TRANSACTION: Duration = Duration::from_secs(5);
 /// Additional time to end a transaction.
 const END_LIMIT: Duration = Duration::from_secs(10);
-/// Most polls of one session.
+/// Maximum number of polls of one session.
 const POLLS_MAX: u64 = 60;
 
 struct CopySession<E: Env> {
@@ -81,7 +81,7 @@ impl<E: Env> CopySession<E> {
         if self.consumer.subscribe([LEDGER.into()]).is_err() {
             return;
         }
-        self.setup.diary.note(self.env.now(), &self.who, What::Idempotent);
+        self.setup.recorder.note(self.env.now(), &self.who, What::Idempotent);
         for _ in 0..self.random.between(3, POLLS_MAX) {
             if self.setup.is_stopping() {
                 break;
@@ -89,7 +89,8 @@ impl<E: Env> CopySession<E> {
             let polled = self.consumer.poll(POLL).await;
             let (_, generation) = self.consumer.membership();
             if std::mem::replace(&mut self.generation, generation) != generation {
-                // The records of this poll may come from positions that an open transaction still moves.
+                // The group has rebalanced. Discard this poll's records, because an open transaction may still move the
+                // committed offsets.
                 if !self.continue_at_committed().await {
                     return;
                 }
@@ -151,8 +152,8 @@ impl<E: Env> CopySession<E> {
         for (partition, copies) in by_partition {
             for v in &copies {
                 let (now, at) = (self.env.now(), place(COPIES, partition));
-                self.setup.diary.note(now, &self.who, What::Send { at, v });
-                self.setup.diary.note(now, &self.who, What::Part { txn: &txn, v });
+                self.setup.recorder.note(now, &self.who, What::Send { at, v });
+                self.setup.recorder.note(now, &self.who, What::Part { txn: &txn, v });
             }
             let first = match is_sent {
                 true => self.client.send((COPIES, partition), &copies, deadline).await.ok(),
@@ -167,7 +168,7 @@ impl<E: Env> CopySession<E> {
         }
         let has_offsets =
             is_sent && self.client.commit_offsets(&member, &offsets, deadline).await.is_ok();
-        // Sometimes the application changes its mind, and the offsets must not count either.
+        // Sometimes the application aborts, and then the offsets must not be committed either.
         let commit = has_offsets && !self.random.chance(15);
         let ended = self.client.end(commit, self.env.now() + END_LIMIT).await;
         note_end(&self.setup, self.env.now(), &self.who, ended, &parts);

@@ -29,7 +29,7 @@ pub(super) async fn run(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Random)
         let before = ends.insert(index, end).unwrap_or(0);
         if end < before {
             let text = format!("{STEADY}-{index} ended at {before}, and later at {end}");
-            setup.diary.wrong(env.now(), "ends", &text);
+            setup.recorder.wrong(env.now(), "ends", &text);
         }
     }
 }

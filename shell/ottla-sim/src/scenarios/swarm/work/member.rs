@@ -11,7 +11,7 @@ use ottla_env::sim::{Random, SimEnv};
 use ottla_env::{Env, MonoTime};
 use ottla_judge::{RecordPlace, What};
 
-use super::super::diary::name_of;
+use super::super::recorder::name_of;
 use super::{GROUP, REQUEST_LIMIT, RETRY, STEADY, SwarmSetup, connect, pause, place};
 
 const POLL: Duration = Duration::from_millis(400);
@@ -90,7 +90,7 @@ impl<E: Env> MemberSession<E> {
                         let place = place(&record.topic, record.partition);
                         let value = record.value.unwrap_or_default();
                         let read = (record.offset, name_of(&value));
-                        self.setup.diary.read(self.env.now(), &self.who, place, read);
+                        self.setup.recorder.read(self.env.now(), &self.who, place, read);
                         let partition = TopicPartition::new(record.topic, record.partition);
                         self.read.insert(partition, record.offset + 1);
                     }
@@ -116,8 +116,8 @@ impl<E: Env> MemberSession<E> {
         if self.noted == (member.to_string(), generation, owned.clone()) {
             return;
         }
-        let (now, diary) = (self.env.now(), &self.setup.diary);
-        diary.note(now, &self.who, What::Seek { at: RecordPlace::named("", -1) });
+        let (now, recorder) = (self.env.now(), &self.setup.recorder);
+        recorder.note(now, &self.who, What::Seek { at: RecordPlace::named("", -1) });
         self.read.retain(|partition, _| owned.contains(partition));
         if generation >= 0 {
             for partition in &owned {
@@ -125,7 +125,7 @@ impl<E: Env> MemberSession<E> {
                 let generation = i64::from(generation);
                 let member = self.instance.as_deref().unwrap_or(&member);
                 let what = What::Assign { group: GROUP, member, generation, at };
-                diary.note(now, &self.who, what);
+                recorder.note(now, &self.who, what);
             }
         }
         self.noted = (member.to_string(), generation, owned);
@@ -161,7 +161,7 @@ impl<E: Env> MemberSession<E> {
     ) {
         for (partition, offset) in offsets {
             let at = place(&partition.topic, partition.partition);
-            self.setup.diary.note(now, &self.who, what(at, *offset));
+            self.setup.recorder.note(now, &self.who, what(at, *offset));
         }
     }
 }

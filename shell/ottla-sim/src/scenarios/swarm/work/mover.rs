@@ -44,7 +44,7 @@ async fn move_one<E: Env>(
     for ((topic, index), places) in &found.replicas {
         let places: Vec<&str> = places.iter().map(Str::as_str).collect();
         if let Some(wrong) = OnePlace::holds(&format!("{topic}-{index}"), node, &places) {
-            setup.diary.wrong(env.now(), "mover", &wrong.text);
+            setup.recorder.wrong(env.now(), "mover", &wrong.text);
         }
     }
     let replicas: Vec<_> = found.replicas.iter().collect();

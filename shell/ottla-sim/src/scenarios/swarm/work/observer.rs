@@ -1,4 +1,4 @@
-//! Repeatedly asks random nodes for their metadata, and passes it to the judge's watchers.
+//! Repeatedly asks random nodes for their metadata, and passes it to the invariant checkers of `ottla-judge`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -36,7 +36,7 @@ pub(super) async fn run(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Random)
         let asked = env.timeout(PATIENCE, ask(&env, address)).await;
         let Ok(Some(response)) = asked else { continue };
         for text in setup.seen.lock().take_in(response) {
-            setup.diary.wrong(env.now(), "observer", &text);
+            setup.recorder.wrong(env.now(), "observer", &text);
         }
     }
 }

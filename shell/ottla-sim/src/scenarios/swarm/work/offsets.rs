@@ -1,4 +1,4 @@
-//! Committed offsets, asked for request by request.
+//! Reads a group's committed offsets with raw OffsetFetch requests.
 
 use ottla_client::TopicPartition;
 use ottla_env::Env;

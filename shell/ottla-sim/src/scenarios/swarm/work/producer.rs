@@ -17,9 +17,9 @@ use super::{
     connect, pause, place,
 };
 
-/// Most records to send at once.
+/// Maximum number of records to send at once.
 const BURST_MAX: u64 = 12;
-/// Most records without a known outcome.
+/// Maximum number of records without a known outcome.
 const AHEAD_MAX: usize = 40;
 
 /// A record whose outcome is not yet known.
@@ -91,7 +91,7 @@ impl<E: Env> ProducerSession<E> {
         };
         let Ok(producer) = Producer::new(client, options) else { return };
         if idempotent {
-            self.setup.diary.note(self.env.now(), &self.who, What::Idempotent);
+            self.setup.recorder.note(self.env.now(), &self.who, What::Idempotent);
         }
         let mut is_fine = true;
         while is_fine && !self.setup.is_stopping() {
@@ -125,7 +125,7 @@ impl<E: Env> ProducerSession<E> {
         let padding = "x".repeat(self.random.index(self.setup.choice.padding));
         let value = format!("{name} {padding}");
         let what = What::Send { at: place(topic, partition), v: name.as_str() };
-        self.setup.diary.note(self.env.now(), &self.who, what);
+        self.setup.recorder.note(self.env.now(), &self.who, what);
         let record =
             ProducerRecord { partition: Some(partition), ..ProducerRecord::new(topic, value) };
         match producer.send(record).await {
@@ -135,7 +135,7 @@ impl<E: Env> ProducerSession<E> {
             }
             Err(_) => {
                 let what = What::Fail { at: place(topic, partition), v: name.as_str() };
-                self.setup.diary.note(self.env.now(), &self.who, what);
+                self.setup.recorder.note(self.env.now(), &self.who, what);
                 false
             }
         }
@@ -156,12 +156,12 @@ impl<E: Env> ProducerSession<E> {
         match outcome {
             Ok((delivered, acknowledged_at)) if same && promised => {
                 let what = What::Ack { at, o: delivered.offset, v };
-                self.setup.diary.note(acknowledged_at, &self.who, what);
+                self.setup.recorder.note(acknowledged_at, &self.who, what);
                 true
             }
             Ok(_) => true,
             Err(_) => {
-                self.setup.diary.note(self.env.now(), &self.who, What::Fail { at, v });
+                self.setup.recorder.note(self.env.now(), &self.who, What::Fail { at, v });
                 false
             }
         }

@@ -8,7 +8,7 @@ use ottla_env::Env;
 use ottla_env::sim::{Random, SimEnv};
 use ottla_judge::What;
 
-use super::super::diary::name_of;
+use super::super::recorder::name_of;
 use super::{
     COPIES, LEDGER, RETRY, SHORT, STEADY, SwarmSetup, TRIMMED, connect, has_transactions, place,
 };
@@ -54,10 +54,10 @@ pub(super) async fn run(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Random)
                 let at = place(&record.topic, record.partition);
                 if &*record.topic != STEADY && !has_transactions(&record.topic) {
                     // Records at the beginning of these topics are deleted, so a reader may have to skip some.
-                    setup.diary.note(env.now(), &who, What::Seek { at });
+                    setup.recorder.note(env.now(), &who, What::Seek { at });
                 }
                 let value = record.value.unwrap_or_default();
-                setup.diary.read(env.now(), &who, at, (record.offset, name_of(&value)));
+                setup.recorder.read(env.now(), &who, at, (record.offset, name_of(&value)));
             }
         }
         let _ = consumer.close().await;

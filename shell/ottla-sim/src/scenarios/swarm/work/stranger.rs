@@ -1,4 +1,4 @@
-//! A client that pretends to be a replica of an earlier life with a complete log. No leader may count it as in sync.
+//! A client that pretends to be a replica with an old broker epoch and a complete log. No leader may count it as in sync.
 //!
 //! Sources: KIP-903 (broker epoch in Fetch), CVE-2018-1288 (a client that pretends to be a replica).
 
@@ -39,7 +39,7 @@ pub(super) async fn run(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Random)
     }
 }
 
-/// Claims towards a node that the replica `id` of a partition has its complete log.
+/// Sends a node a Fetch that claims that the replica `id` has the partition's complete log.
 async fn pretend<E: Env>(
     env: &E,
     address: SocketAddr,

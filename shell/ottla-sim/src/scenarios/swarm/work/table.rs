@@ -13,9 +13,9 @@ use ottla_protocol::records::Compression;
 use super::transactional::{KeyAndValue, KnownOutcome, TransactionalClient};
 use super::{CALL_LIMIT, SwarmSetup, TABLE, connect, pause};
 
-/// Most bursts or transactions of one producer in a run.
+/// Maximum number of bursts or transactions of one producer in a run.
 const ROUNDS_MAX: u64 = 300;
-/// Most records of a burst or batch.
+/// Maximum number of records of a burst or batch.
 const RECORDS_MAX: u64 = 6;
 /// Longest pause between two rounds.
 const PACE_MS: u64 = 250;

@@ -1,7 +1,8 @@
-//! A transactional producer that speaks both protocols request by request, as Kafka's clients do.
+//! A transactional producer written with raw requests, for the protocols before and with KIP-890. It behaves as Kafka's clients
+//! do.
 //!
-//! Sources: KIP-98, KIP-360, KIP-447, KIP-890. With the older protocol an epoch lasts for many transactions. A late
-//! request could then reach a later transaction, so a client that has missed an answer asks for a new epoch first.
+//! Sources: KIP-98, KIP-360, KIP-447, KIP-890. With the older protocol an epoch lasts for many transactions. A late request
+//! could then reach a later transaction, so a client that has missed a response asks for a new epoch first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -79,7 +80,8 @@ pub(super) struct TransactionalClient<E: Env> {
     sequences: BTreeMap<(&'static str, i32), i32>,
     /// Partitions that this client has added to the transaction.
     added: BTreeSet<(&'static str, i32)>,
-    /// A request without an answer may still arrive, or the transaction has failed.
+    /// Whether the client needs a new epoch, because a request without a response may still arrive, or the transaction has
+    /// failed.
     needs_epoch: bool,
 }
 
@@ -105,7 +107,7 @@ impl<E: Env> TransactionalClient<E> {
         }
     }
 
-    /// Prepares the next transaction. Returns false if there was no answer until `deadline`.
+    /// Prepares the next transaction. Returns false if there was no response until `deadline`.
     pub(super) async fn begin(&mut self, wants_newer: bool, deadline: MonoTime) -> bool {
         self.added.clear();
         let before = std::mem::replace(&mut self.versions, OLDER);
@@ -113,7 +115,8 @@ impl<E: Env> TransactionalClient<E> {
             let Some(level) = self.caller.feature(FEATURE).await else { return false };
             self.versions = if level >= NEWER_LEVEL { NEWER } else { OLDER };
         }
-        // As Java's producer does: in the same epoch, the records could overtake the last transaction's marker.
+        // Get a new epoch when switching protocols, as Java's producer does. In the same epoch, the new records could overtake
+        // the last transaction's marker.
         self.needs_epoch |= before == OLDER && self.versions == NEWER;
         !self.needs_epoch || self.init(deadline).await
     }
@@ -347,7 +350,9 @@ impl<E: Env> TransactionalClient<E> {
                 let answer = self.caller.call(node, &request, self.versions.end).await;
                 match answer.as_ref().map(|answer| code(answer.error_code)) {
                     Some(ErrorCode::None) => {
-                        if let Some(answer) = answer.filter(|_| self.versions == NEWER) {
+                        if self.versions == NEWER
+                            && let Some(answer) = answer
+                        {
                             (self.producer_id, self.epoch) =
                                 (answer.producer_id, answer.producer_epoch);
                             self.sequences.clear();

@@ -11,12 +11,12 @@ use ottla_judge::What;
 use super::transactional::{KnownOutcome, TransactionalClient};
 use super::{CALL_LIMIT, LEDGER, SwarmSetup, pause, place};
 
-/// Most batches of a transaction, and most records of a batch.
+/// Maximum number of batches of a transaction, and of records of a batch.
 const BATCHES_MAX: u64 = 4;
 const RECORDS_MAX: u64 = 3;
-/// Most transactions of one producer session.
+/// Maximum number of transactions of one producer session.
 const TRANSACTIONS_MAX: u64 = 40;
-/// Most records of one client in a run.
+/// Maximum number of records of one client in a run.
 const SENDS_MAX: u64 = 800;
 /// Additional time to end a transaction.
 const END_LIMIT: Duration = Duration::from_secs(10);
@@ -64,7 +64,7 @@ pub(super) async fn run(
 impl<E: Env> TransactionSession<E> {
     /// Returns the number of records.
     async fn run(mut self) -> u64 {
-        self.setup.diary.note(self.env.now(), &self.who, What::Idempotent);
+        self.setup.recorder.note(self.env.now(), &self.who, What::Idempotent);
         for number in 0..self.random.between(1, TRANSACTIONS_MAX) {
             if self.setup.is_stopping() || !self.transact(number).await {
                 break;
@@ -94,8 +94,8 @@ impl<E: Env> TransactionSession<E> {
                 self.sent += 1;
                 let now = self.env.now();
                 let at = place(LEDGER, partition);
-                self.setup.diary.note(now, &self.who, What::Send { at, v: &v });
-                self.setup.diary.note(now, &self.who, What::Part { txn: &txn, v: &v });
+                self.setup.recorder.note(now, &self.who, What::Send { at, v: &v });
+                self.setup.recorder.note(now, &self.who, What::Part { txn: &txn, v: &v });
                 let padding = self.random.index(self.setup.choice.padding);
                 values.push(format!("{v} {}", "x".repeat(padding)));
                 names.push(v);
@@ -109,7 +109,7 @@ impl<E: Env> TransactionSession<E> {
                 break;
             }
             if self.random.chance(20) && !self.setup.is_stopping() {
-                // Long enough for the timeout, or for another client with this id.
+                // Pause for long enough that the transaction may time out, or that another client with this id may take over.
                 pause(&self.env, &mut self.random, 4_000).await;
             }
         }
@@ -141,6 +141,6 @@ pub(super) fn note_end(
             (KnownOutcome::Aborted, _) => What::Refused { at, v },
             _ => What::Fail { at, v },
         };
-        setup.diary.note(now, who, what);
+        setup.recorder.note(now, who, what);
     }
 }

@@ -1,4 +1,5 @@
-//! Each checker reports a history that breaks its promise, and lets pass the nearest one that a new leader explains.
+//! Tests that each checker reports a history that violates its invariant, and accepts a similar history that a leader change
+//! explains.
 
 use ottla_client::ShareAck::{self, Accept, Release, Renew};
 
@@ -20,7 +21,7 @@ fn delivery(broker: i32, count: i16, ms: u64, acks: &[(ShareAck, u64)]) -> JobDe
     JobDelivery { session: 0, broker, count, asked, got, name, acks: acks.collect() }
 }
 
-/// The promises broken by records of one key with these deliveries.
+/// The invariants violated by records of one key with these deliveries.
 fn broken(records: &[&[JobDelivery]], change: impl Fn(&mut QueueHistory)) -> Vec<&'static str> {
     let mut history = QueueHistory { open_until: vec![at(60_000)], ..QueueHistory::default() };
     for (offset, deliveries) in (0..).zip(records) {

@@ -1,4 +1,4 @@
-//! Collects the requests and responses of all clients for the judge.
+//! Records the requests and responses of all clients, so that `ottla-judge` can check them at the end.
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use parking_lot::Mutex;
 
 use crate::log;
 
-/// The history during a run. Locked only for moments.
+/// The history that clients share during a run. The lock is held only briefly.
 #[derive(Clone, Default)]
-pub(super) struct Diary(Arc<Mutex<History>>);
+pub(super) struct HistoryRecorder(Arc<Mutex<History>>);
 
-impl Diary {
+impl HistoryRecorder {
     pub(super) fn note(&self, at: MonoTime, who: &str, what: What<&str>) {
         tracing::debug!(who, ?what, "a client notes");
         self.0.lock().push(&Event { t: at.0, who, what });
@@ -44,7 +44,7 @@ impl Diary {
         judge(&mut self.0.lock())
     }
 
-    /// Records of a partition that the closing read has found: offsets and values.
+    /// Records of a partition that the final read has found: offsets and values.
     pub(super) fn finals(&self, topic: &str, partition: i32) -> Vec<(i64, String)> {
         let history = self.0.lock();
         let found = history.events().filter_map(|event| match event.what {

@@ -1,5 +1,5 @@
-//! Deeds that risk acknowledged records. The operator notes the records that he destroys, and the time in which
-//! acknowledged records may end up set aside.
+//! Operator actions that risk acknowledged records. The operator notes the records that he destroys, and the period in which
+//! acknowledged records may end up in `-stray` folders.
 
 use std::collections::BTreeSet;
 
@@ -8,24 +8,24 @@ use ottla_client::admin::Election;
 use ottla_judge::watch::Kept;
 
 use super::super::SwarmRun;
-use super::super::deeds::{FileMistake, Gamble};
+use super::super::operator_actions::{FileMistake, RiskyAction};
 use super::super::work::STEADY;
 use super::{Takedown, disks};
 
 impl SwarmRun<'_> {
-    pub(super) async fn gamble(&mut self, gamble: Gamble) -> Result<(), String> {
+    pub(super) async fn gamble(&mut self, gamble: RiskyAction) -> Result<(), String> {
         let nodes = self.shuffled(0..self.setup.choice.nodes);
-        if !matches!(gamble, Gamble::LastCopy(_)) {
+        if !matches!(gamble, RiskyAction::LastCopy(_)) {
             self.widen(3).await?;
         }
         let (mut since, mut destroyed) = (self.sim.now().0, BTreeSet::new());
         self.losses = Some(Kept::default());
         match gamble {
-            Gamble::HotBackupAfterKill => self.restore_after_kill(&nodes).await?,
-            Gamble::UncleanElection => self.elect_uncleanly(&nodes).await?,
-            Gamble::LastCopy(mistake) => {
+            RiskyAction::HotBackupAfterKill => self.restore_after_kill(&nodes).await?,
+            RiskyAction::UncleanElection => self.elect_uncleanly(&nodes).await?,
+            RiskyAction::LastCopy(mistake) => {
                 destroyed = self.harm_last_copy(nodes[0], mistake).await?;
-                // The segments behind the oldest one are served.
+                // If only the oldest segment is removed, all later segments are still served, so no other record is at risk.
                 since = if mistake == FileMistake::RemoveOldestSegment { u64::MAX } else { 0 };
             }
         }
@@ -46,7 +46,8 @@ impl SwarmRun<'_> {
         self.until_serves(nodes[0]).await
     }
 
-    /// The first node stays behind, the second loses its disks, and the third is away during the election.
+    /// Forces an unclean election between the first node, which lags, and the second, which has lost its disks. The third node
+    /// is down.
     async fn elect_uncleanly(&mut self, nodes: &[usize]) -> Result<(), String> {
         let partitions = self.until_whole().await?;
         self.take_down(nodes[0], Takedown::Stop).await;
@@ -61,7 +62,7 @@ impl SwarmRun<'_> {
         self.elect_any_leader().await
     }
 
-    /// Stops nodes after their next fetch has told them that the last probes are committed.
+    /// Stops nodes after their next fetch has told them that the last test records are committed.
     async fn stop_once_all_know(&mut self, nodes: &[usize]) {
         self.pause(1_000, 1_500).await;
         for node in nodes {
@@ -69,7 +70,7 @@ impl SwarmRun<'_> {
         }
     }
 
-    /// Returns the values that are gone.
+    /// Makes a mistake in the files of a partition's only replica. Returns the values that are lost.
     async fn harm_last_copy(
         &mut self,
         node: usize,
@@ -82,13 +83,14 @@ impl SwarmRun<'_> {
         let folders = folders.map_err(|error| error.to_string())?;
         let folder = folders.iter().find(|folder| folder.ends_with(format!("{STEADY}-0")));
         let folder = folder.ok_or("an orderly stop left no folder")?;
-        let destroyed = disks::blunder(&self.cluster.disk(node), folder, mistake);
+        let destroyed = disks::make_mistake(&self.cluster.disk(node), folder, mistake);
         let destroyed = destroyed.map_err(|error| error.to_string())?;
-        self.start_shakily(node).await;
+        self.start_and_maybe_crash(node).await;
         self.until_serves(node).await?;
         self.elect_any_leader().await?;
         if self.store.is_some() {
-            // Readers of a tiered log wait at missing files behind the tier, and so do uploads.
+            // In a tiered log, readers and uploads both wait at missing files after the tiered records, until the operator
+            // accepts the loss.
             let partition = TopicPartition::new(STEADY, 0);
             let accepted = self.admin().accept_loss(node as i32 + 1, &partition).await;
             accepted.map_err(|error| format!("the loss cannot be accepted: {error}"))?;

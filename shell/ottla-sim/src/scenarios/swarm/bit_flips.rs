@@ -1,6 +1,6 @@
-//! Flips bits in segments, and waits until the cluster has repaired them. All flips in a partition hit the same replica, so a
-//! cluster must keep every promise. Only the dead ends of `dead_ends.rs` get an operator. `docs/known-limits.md` says
-//! what crashes and damage in several replicas can do.
+//! Flips bits in segments, and waits until the cluster has repaired them. All flips in a partition hit the same replica, so all
+//! invariants must still hold in a cluster. An operator helps only in the two states of `dead_ends.rs`. `docs/known-limits.md`
+//! says what crashes and damage in several replicas can do.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use ottla_env::Disk;
 use ottla_env::sim::{Random, SimDisk};
 use ottla_protocol::records::{BATCH_HEADER_SIZE, batches};
 
-use super::closing::LOOK;
+use super::closing::CHECK_INTERVAL;
 use super::cluster::DATA;
 use super::files::{SEGMENT_MAX, is_partition, segments};
 use super::{CALM_LIMIT, SwarmRun, work};
@@ -21,7 +21,7 @@ pub(super) const SCRUB_INTERVAL: Duration = Duration::from_secs(4);
 
 /// The node that was hit and its flips, by partition.
 #[derive(Default)]
-pub(super) struct RottenBatches(BTreeMap<String, (usize, Vec<FlippedBit>)>);
+pub(super) struct FlippedBatches(BTreeMap<String, (usize, Vec<FlippedBit>)>);
 
 struct FlippedBit {
     path: PathBuf,
@@ -31,7 +31,7 @@ struct FlippedBit {
     batch: (usize, Vec<u8>),
 }
 
-impl RottenBatches {
+impl FlippedBatches {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -78,7 +78,7 @@ impl RottenBatches {
         }
     }
 
-    /// Undoes the flips that a partition still has, as a file from a backup does.
+    /// Undoes the flips that a partition still has, as restoring the file from a backup would.
     pub(super) fn put_back(&self, partition: &str, disk: &SimDisk) {
         let Some((_, flips)) = self.0.get(partition) else { return };
         for FlippedBit { path, byte, bit, batch: (start, batch) } in flips.iter().rev() {
@@ -93,9 +93,9 @@ impl RottenBatches {
 }
 
 impl SwarmRun<'_> {
-    /// Waits until the scrubbers have read everything, and no node names damaged or missing records.
+    /// Waits until the scrubbers have read everything, and no node reports damaged or missing records.
     pub(super) async fn until_repaired(&mut self) -> Result<(), String> {
-        if self.trouble.rotten.is_empty() || self.setup.choice.nodes == 1 {
+        if self.trouble.flipped.is_empty() || self.setup.choice.nodes == 1 {
             return Ok(());
         }
         self.until_all_serve(CALM_LIMIT).await?;
@@ -119,7 +119,7 @@ impl SwarmRun<'_> {
                 problems if self.left(began).is_zero() => {
                     return Err(format!("liveness: the damage is not repaired: {problems:?}"));
                 }
-                _ => self.sim.sleep(LOOK).await,
+                _ => self.sim.sleep(CHECK_INTERVAL).await,
             }
         }
     }

@@ -10,16 +10,16 @@ thread_local! {
     static IS_OFF: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs simulations without temporary faults. Everything else that their seeds do stays the same.
+/// Runs simulations without temporary faults. All other choices of their seeds stay the same.
 pub fn without<T>(run: impl FnOnce() -> T) -> T {
-    /// Switches the faults on again, also after a panic.
-    struct Undone;
-    impl Drop for Undone {
+    /// Switches the faults on again when it is dropped, also after a panic.
+    struct FaultsOffGuard;
+    impl Drop for FaultsOffGuard {
         fn drop(&mut self) {
             IS_OFF.set(false);
         }
     }
-    let _undone = Undone;
+    let _undone = FaultsOffGuard;
     IS_OFF.set(true);
     run()
 }
@@ -31,7 +31,7 @@ pub(crate) fn is_chosen(random: &mut Random, percent: u64) -> bool {
 
 /// A kind of temporary fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Passing {
+pub enum TemporaryFault {
     /// Some calls to the disk fail, before or after they are carried out, or write only a part.
     Calls,
     /// All calls of one kind fail until the fault ends.
@@ -46,15 +46,15 @@ pub enum Passing {
     Panic,
 }
 
-/// Most successful calls before one fails, and most points that pass before a panic.
+/// Maximum number of successful calls before one fails, and of panic points that a task passes before it panics.
 const CALLS_MAX: u64 = 80;
 const POINTS_MAX: [u64; 3] = [30, 300, 3_000];
-/// Most free bytes of a full disk, and most files that can still be opened.
+/// Maximum free bytes of a full disk, and maximum number of files that can still be opened.
 const ROOM_MAX: u64 = 1 << 17;
 const FILES_MAX: usize = 5;
 
-/// Errors that may pass by themselves, and do not mean that the disk is broken.
-const PASSING_ERRORS: [Errno; 5] =
+/// Transient errors, which do not mean that the disk is broken.
+const TRANSIENT_ERRORS: [Errno; 5] =
     [Errno::NoSpace, Errno::Quota, Errno::ProcessFiles, Errno::SystemFiles, Errno::NoMemory];
 
 /// Draws a call, and an error that Linux may return for it.
@@ -84,22 +84,22 @@ fn is_plausible(call: Call, errno: Errno) -> bool {
     }
 }
 
-impl Passing {
+impl TemporaryFault {
     /// All kinds.
-    pub const ALL: [Passing; 6] = [
-        Passing::Calls,
-        Passing::NoCalls,
-        Passing::Full,
-        Passing::FewFiles,
-        Passing::Hang,
-        Passing::Panic,
+    pub const ALL: [TemporaryFault; 6] = [
+        TemporaryFault::Calls,
+        TemporaryFault::NoCalls,
+        TemporaryFault::Full,
+        TemporaryFault::FewFiles,
+        TemporaryFault::Hang,
+        TemporaryFault::Panic,
     ];
 
     /// Begins the fault on a machine. Returns a description for the log.
     pub fn begin(self, sim: &Sim, name: &str, random: &mut Random) -> String {
         let disk = sim.disk(name);
         match self {
-            Passing::Calls => {
+            TemporaryFault::Calls => {
                 let (call, errno) = draw(random, &Errno::ALL);
                 let fault = match random.below(5) {
                     0 => DiskFault::short(),
@@ -111,26 +111,26 @@ impl Passing {
                 disk.plan(fault);
                 text
             }
-            Passing::NoCalls => {
-                let (call, errno) = draw(random, &PASSING_ERRORS);
+            TemporaryFault::NoCalls => {
+                let (call, errno) = draw(random, &TRANSIENT_ERRORS);
                 disk.plan(DiskFault::new(errno).on(&[call]).times(u64::MAX));
                 format!("{call:?} gives {errno:?}")
             }
-            Passing::Full => {
+            TemporaryFault::Full => {
                 let room = random.below(ROOM_MAX);
                 disk.set_capacity(disk.used_bytes() + room);
                 format!("{room} bytes free")
             }
-            Passing::FewFiles => {
+            TemporaryFault::FewFiles => {
                 let files = random.index(FILES_MAX);
                 disk.set_open_files_max(disk.open_files() + files);
                 format!("{files} more files")
             }
-            Passing::Hang => {
+            TemporaryFault::Hang => {
                 disk.hang();
                 "the disk hangs".to_owned()
             }
-            Passing::Panic => {
+            TemporaryFault::Panic => {
                 let most = POINTS_MAX[random.index(POINTS_MAX.len())];
                 let points = random.below(most);
                 sim.panic_at(name, "", points);
