@@ -1,4 +1,5 @@
-//! Each wait of produce and fetch requests is caused, and must then be the longest.
+//! Tests the report of where produce and fetch requests wait. Each test causes one kind of wait, which must then be the
+//! longest.
 
 use std::io::IoSlice;
 use std::net::SocketAddr;
@@ -9,7 +10,6 @@ use ottla_client::{
     Admin, Client, Consumer, ConsumerOptions, OffsetSpec, Producer, ProducerOptions,
     ProducerRecord, TopicPartition,
 };
-use ottla_config::Setting;
 use ottla_env::sim::SimEnv;
 use ottla_env::{Env, Stream};
 
@@ -18,7 +18,7 @@ use crate::world::{World, name};
 const WATCHED: Duration = Duration::from_secs(3);
 const SLOW: Duration = Duration::from_millis(80);
 
-/// The waits while `load` runs, for some seconds at most.
+/// Runs `load` for a few seconds at most, and returns where requests waited meanwhile.
 async fn watch(world: &World, load: impl Future) -> WaitSplit {
     let admin = Admin::new(world.client());
     let earlier = admin.waits().await.unwrap();
@@ -103,7 +103,7 @@ fn a_wait_that_ends_with_the_removal_of_a_follower_names_it() {
 
 #[test]
 fn a_request_that_never_gets_its_answer_counts() {
-    let settings = vec![Setting::flag("ottla.replica.delay.max.ms", "0")];
+    let settings = &[("ottla.replica.delay.max.ms", "0")];
     World::run_with(2, 3, settings, async |world| {
         let (leader, follower) = replicas(world).await;
         world.sim.cut(name(leader), name(follower));
@@ -130,11 +130,11 @@ fn quotas_are_named_for_both_kinds_of_requests() {
 
 #[test]
 fn requests_that_wait_for_memory_are_named() {
-    let settings = vec![Setting::flag("ottla.memory.budget", "16777216")];
+    let settings = &[("ottla.memory.budget", "16777216")];
     World::run_with(4, 1, settings, async |world| {
         world.create_topic("t", 1).await;
         let address: SocketAddr = world.client().options().bootstrap[0].parse().unwrap();
-        // Two requests that never end take all memory for requests, and more.
+        // Two incomplete requests together exceed the memory budget for requests.
         let hoard = async || {
             let stream = world.env.connect(address).await.unwrap();
             let bytes = [&(8i32 << 20).to_be_bytes()[..], &vec![0; 7 << 20]].concat();
@@ -161,7 +161,7 @@ fn a_slow_consumer_is_told_from_a_slow_link_and_from_an_idle_one() {
         let far = Client::new(world.sim.node("far"), world.client().options().clone());
         world.sim.set_link_delay("n1", "far", Some((SLOW, SLOW)));
         assert_longest(&watch(world, read(far, 4 << 20, Duration::ZERO)).await.fetch, "socket", 1);
-        // Its last answer may still be on its way.
+        // The last response to the distant client may still be in flight, so close its connections.
         world.sim.reset_connections("n1", "far");
         let pausing = read(world.client(), 1000, Duration::from_millis(500));
         assert_longest(&watch(world, pausing).await.fetch, "consumer", 1);

@@ -1,4 +1,4 @@
-//! A leader learns of its successor and of new settings at once, from a snapshot.
+//! Tests a deposed leader that learns of its successor and of new settings at the same time, from a metadata snapshot.
 
 use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::messages::create_topics_request::CreatableTopicConfig;
@@ -34,7 +34,8 @@ fn a_lower_min_insync_replicas_commits_nothing_on_a_deposed_leader() {
         until(cluster, DEPOSED, DEPOSED, 2).await;
         assert_eq!(write(cluster, DEPOSED).await, 0);
 
-        let [deposed, successor] = [DEPOSED, SUCCESSOR].map(|id| cluster.seats[index_of(id)].name);
+        let [deposed, successor] =
+            [DEPOSED, SUCCESSOR].map(|id| cluster.machines[index_of(id)].name());
         cluster.sim.cut(deposed, successor);
         let mut producer = client_of(cluster, DEPOSED).await;
         let mut waiting = produce_request("t", batch(BatchOptions::default(), &["waiting"]));

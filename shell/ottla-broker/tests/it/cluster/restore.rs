@@ -1,4 +1,4 @@
-//! Copies of nodes, controllers from backups, and lost quorums: the steps of `docs/guide/recovery.md`.
+//! Tests the steps of `docs/guide/recovery.md` for cloned nodes, controllers that are restored from backups, and lost quorums.
 
 use std::path::Path;
 
@@ -35,14 +35,14 @@ fn read_tree(disk: &SimDisk, folder: &Path, backup: &mut Backup) {
 impl Cluster {
     fn backup(&self, at: usize) -> Backup {
         let mut backup = Vec::new();
-        read_tree(self.seats[at].env().disk(), Path::new(DATA), &mut backup);
+        read_tree(self.machines[at].env().disk(), Path::new(DATA), &mut backup);
         backup
     }
 
     /// Kills the node and replaces its data directory.
     fn restore(&self, at: usize, backup: &Backup) {
         self.halt(at);
-        let env = self.seats[at].env();
+        let env = self.machines[at].env();
         if env.disk().try_exists(Path::new(DATA)).unwrap() {
             env.disk().remove_dir_all(Path::new(DATA)).unwrap();
         }
@@ -61,9 +61,7 @@ impl Cluster {
     }
 
     fn config(&self, at: usize) -> BrokerConfig {
-        let settings = self.settings(&self.seats[at]).into_iter();
-        let flags: Vec<_> = settings.map(|(key, value)| Setting::flag(key, value)).collect();
-        BrokerConfig::build(Layers::new(flags)).unwrap()
+        BrokerConfig::build(self.settings(at).layers()).unwrap()
     }
 
     /// Runs a command on the machine of a stopped node.
@@ -73,8 +71,8 @@ impl Cluster {
         command: impl FnOnce(SimEnv, BrokerConfig) -> F,
     ) -> T {
         let (sender, outcome) = oneshot::channel();
-        let running = command(self.seats[at].env(), self.config(at));
-        self.seats[at].env().spawn("command", async move { drop(sender.send(running.await)) });
+        let running = command(self.machines[at].env(), self.config(at));
+        self.machines[at].env().spawn("command", async move { drop(sender.send(running.await)) });
         let outcome = outcome.await.unwrap();
         self.halt(at);
         outcome
@@ -82,26 +80,24 @@ impl Cluster {
 
     /// Starts and kills a node with these settings left out, and the first `servers` nodes as bootstrap servers.
     async fn start_without(&self, at: usize, keys: &[&str], servers: usize) -> Result<(), String> {
-        let mut settings = self.settings(&self.seats[at]);
-        settings.retain(|(key, _)| !keys.contains(&key.as_str()));
+        let mut settings =
+            keys.iter().fold(self.settings(at), |settings, key| settings.without(key));
         let servers: Vec<_> =
             (0..servers).map(|at| self.controller_address(at).to_string()).collect();
         if !servers.is_empty() {
-            settings.push(("controller.quorum.bootstrap.servers".to_owned(), servers.join(",")));
+            settings = settings.with(&[("controller.quorum.bootstrap.servers", servers.join(","))]);
         }
-        let flags: Vec<_> =
-            settings.into_iter().map(|(key, value)| Setting::flag(key, value)).collect();
-        let start = async |env, _| ottla_on_sim::start(env, Layers::new(flags)).await.map(drop);
+        let start = async |env, _| NodeLaunch::new(env, settings.layers()).start().await.map(drop);
         self.on_machine(at, start).await.map_err(|error| error.to_string())
     }
 
-    /// `ottla storage save-metadata`.
+    /// Does what `ottla storage save-metadata` does.
     async fn save(&self, at: usize) -> SavedMetadata {
         let saved = self.on_machine(at, async |env, config| save_metadata(&env, &config).await);
         SavedMetadata::decode(saved.await.unwrap().encode(0).unwrap()).unwrap()
     }
 
-    /// `ottla storage recover-quorum`.
+    /// Does what `ottla storage recover-quorum` does.
     async fn recover(&self, at: usize, saved: &SavedMetadata) -> Result<(), String> {
         let saved = saved.clone();
         let recover =
@@ -167,8 +163,8 @@ impl Cluster {
     }
 }
 
-/// Goal: the copy is refused, and the original leads in the same epoch. Once the original's process is gone, the same
-/// directories register at another address without waiting for its session.
+/// Goal: a clone of a running broker is rejected, and the original keeps leading in the same epoch. Once the original's process
+/// is gone, the clone registers at its own address without waiting for the original's session to expire.
 #[test]
 fn a_copy_of_a_running_broker_is_refused() {
     Cluster::new(81, &APART).run(async |cluster| {
@@ -215,8 +211,9 @@ fn a_copy_of_a_running_voter_is_refused() {
             let nodes = cluster.start_these(&[0, 1, 2], &[]).await;
             cluster.until_voters(&nodes[0], &[1, 2, 3]).await;
             cluster.restore(3, &cluster.backup(2));
-            let ip = cluster.seats[3].env().ip();
-            let listeners = format!("PLAINTEXT://{ip}:{CLIENTS},CONTROLLER://{ip}:{CONTROLLERS}");
+            let ip = cluster.machines[3].env().ip();
+            let listeners =
+                format!("PLAINTEXT://{ip}:{CLIENT_PORT},CONTROLLER://{ip}:{CONTROLLER_PORT}");
             let copy = [("node.id", "3"), ("process.roles", roles[2]), ("listeners", &listeners)];
             let refusal = cluster.try_start(3, &copy).await.err().unwrap().to_string();
             let original = cluster.controller_address(2);
@@ -225,8 +222,8 @@ fn a_copy_of_a_running_voter_is_refused() {
     }
 }
 
-/// Goal: the node would lead a quorum of its own, and acknowledge records that the cluster never gets. So would the
-/// first of the bootstrap servers.
+/// Goal: a voter refuses to start if its list of voters was removed. Otherwise it would lead a quorum of its own, and
+/// acknowledge records that the cluster never gets. The same holds if it is only listed as the first bootstrap server.
 #[test]
 fn a_voter_without_its_list_of_voters_is_refused() {
     Cluster::combined(92).run(async |cluster| {
@@ -240,7 +237,8 @@ fn a_voter_without_its_list_of_voters_is_refused() {
     });
 }
 
-/// Goal: the same for a broker that never had the list. Without its roles it is a controller too.
+/// Goal: a broker refuses to start if its bootstrap servers and roles were removed. Without `process.roles` it would also be a
+/// controller, and lead a quorum of its own.
 #[test]
 fn a_broker_without_its_bootstrap_servers_is_refused() {
     Cluster::new(94, &APART[..2]).run(async |cluster| {
@@ -253,7 +251,8 @@ fn a_broker_without_its_bootstrap_servers_is_refused() {
     });
 }
 
-/// Goal: the list is not needed at `kraft.version` 1, although `quorum-state` has it until the next election.
+/// Goal: a voter starts without a configured list of voters at `kraft.version` 1, although `quorum-state` still has that list
+/// until the next election.
 #[test]
 fn a_voter_needs_no_list_once_the_log_has_the_voters() {
     Cluster::combined(93).run(async |cluster| {
@@ -273,9 +272,9 @@ fn a_voter_needs_no_list_once_the_log_has_the_voters() {
     });
 }
 
-/// Goal: a broker follows no controller that has forgotten committed metadata. `restarts` decides whether the lost
-/// history has an earlier epoch than the new one, the same, or a later one.
-/// The new log is the longer one, so offsets prove nothing.
+/// Goal: a broker does not follow a controller that has lost committed metadata. `restarts` decides whether the lost records
+/// have an earlier epoch than the controller's new records, the same, or a later one. The controller's new log is the longer
+/// one, so the broker cannot tell from offsets alone.
 #[test]
 fn a_broker_refuses_a_controller_from_a_backup_or_without_a_disk() {
     for (has_backup, restarts) in [(true, 0), (true, 1), (true, 4), (false, 0), (false, 4)] {
@@ -287,7 +286,7 @@ fn a_broker_refuses_a_controller_from_a_backup_or_without_a_disk() {
                 nodes[0] = cluster.start_one(0).await;
             }
             cluster.create_on(&nodes[1], TOPIC, &[2]).await;
-            // Its batch stores that the first topic is committed.
+            // With this second batch, the broker stores that the first topic is committed.
             cluster.create_on(&nodes[1], "next", &[2]).await;
             cluster.halt(1);
             cluster.restore(0, &backup);
@@ -303,7 +302,8 @@ fn a_broker_refuses_a_controller_from_a_backup_or_without_a_disk() {
     }
 }
 
-/// Goal: the broker has deleted all records that the new controller has, so only the epochs can be compared.
+/// Goal: a broker rejects a controller that has lost its disk, even if the broker's metadata log no longer has the offsets that
+/// the controller has. Only the epochs can be compared then.
 #[test]
 fn a_broker_refuses_a_controller_that_stays_in_an_old_epoch() {
     Cluster::new(85, &APART[..2]).run(async |cluster| {
@@ -322,8 +322,9 @@ fn a_broker_refuses_a_controller_that_stays_in_an_old_epoch() {
     });
 }
 
-/// Goal: the controller has run from its backup for so long that it can only offer a snapshot. The broker keeps its own
-/// metadata, also in a second start, and takes a snapshot of the right history.
+/// Goal: a broker rejects the snapshot of a controller that was restored from an old backup, and has run for so long that it
+/// can only offer a snapshot. The broker keeps its own metadata, also in a second start, and later accepts a snapshot of the
+/// right log.
 #[test]
 fn a_broker_refuses_the_snapshot_of_a_controller_from_a_backup() {
     Cluster::new(89, &APART[..2]).run(async |cluster| {
@@ -351,8 +352,9 @@ fn a_broker_refuses_the_snapshot_of_a_controller_from_a_backup() {
     });
 }
 
-/// Goal: the old voter has returned after the recovery, and its brokers have run on. The saved copy names a leader that
-/// lacks the records of that time, and that broker starts first.
+/// Goal: a recovered quorum does not trust the leader and ISR in the saved metadata. Method: the old controller runs on after
+/// the metadata was saved, and another broker becomes leader and gets a record. After the recovery, the former leader starts
+/// first.
 #[test]
 fn a_recovered_quorum_trusts_no_old_in_sync_replicas() {
     Cluster::new(90, &APART).run(async |cluster| {
@@ -372,7 +374,8 @@ fn a_recovered_quorum_trusts_no_old_in_sync_replicas() {
     });
 }
 
-/// Goal: a running broker gets a snapshot without its topic, and cannot set the log aside. The next start does that.
+/// Goal: a running broker gets a snapshot without its topic, and a disk error keeps it from moving the log to a `-stray`
+/// folder. The broker keeps running, and its next start moves the log.
 #[test]
 fn a_log_that_a_snapshot_lacks_survives_a_failed_call() {
     Cluster::new(91, &APART[..2]).run(async |cluster| {
@@ -385,7 +388,7 @@ fn a_log_that_a_snapshot_lacks_survives_a_failed_call() {
         cluster.halt(0);
         cluster.recover(0, &saved).await.unwrap();
         let set_aside = || {
-            let entries = cluster.seats[1].env().disk().read_dir(Path::new(DATA)).unwrap();
+            let entries = cluster.machines[1].env().disk().read_dir(Path::new(DATA)).unwrap();
             entries.iter().filter(|entry| entry.name.ends_with("-stray")).count()
         };
         let lack = DiskFault::new(Errno::ProcessFiles).on(&[Call::Open]).at("ottla.aside");
@@ -401,8 +404,8 @@ fn a_log_that_a_snapshot_lacks_survives_a_failed_call() {
     });
 }
 
-/// Goal: the operator has deleted the brokers' newer metadata. Still no producer id and no epoch is given twice, and
-/// the replica that the old ISR prefers does not lead without the records that it has missed.
+/// Goal: after a controller was restored from a backup and the operator has deleted the brokers' newer metadata, no producer id
+/// and no epoch is reused. The replica that the old ISR prefers does not lead without the records that it has missed.
 #[test]
 fn nothing_goes_back_with_a_controller_from_a_backup() {
     Cluster::new(86, &APART).run(async |cluster| {
@@ -421,7 +424,7 @@ fn nothing_goes_back_with_a_controller_from_a_backup() {
         assert_eq!(cluster.write_as_new_producer(&brokers[1]).await, (0, 0));
         for at in [1, 2] {
             cluster.halt(at);
-            cluster.seats[at].env().disk().remove_dir_all(Path::new("/metadata")).unwrap();
+            cluster.machines[at].env().disk().remove_dir_all(Path::new("/metadata")).unwrap();
         }
         cluster.restore(0, &backup);
         let _controller = cluster.start_one(0).await;
@@ -435,7 +438,8 @@ fn nothing_goes_back_with_a_controller_from_a_backup() {
     });
 }
 
-/// Goal: a broker's copy replaces the only controller's, whether that has an empty disk or has run from a backup.
+/// Goal: a broker's copy of the metadata can replace that of the only controller, whether the controller has an empty disk or
+/// has run from a backup.
 #[test]
 fn a_quorum_is_recovered_from_a_broker() {
     for has_backup in [false, true] {
@@ -466,7 +470,8 @@ fn a_quorum_is_recovered_from_a_broker() {
     }
 }
 
-/// Goal: one of three voters is left. Listed voters are all recovered; otherwise the first is, and the others join.
+/// Goal: a quorum is recovered from the last of its three voters. With a static list of voters, all are recovered from that
+/// copy. Otherwise only the first is, and the others join it.
 #[test]
 fn a_quorum_is_recovered_from_its_last_voter() {
     for is_founded in [false, true] {
@@ -489,7 +494,7 @@ fn a_quorum_is_recovered_from_its_last_voter() {
 }
 
 impl Cluster {
-    /// The topic has its one record, and its epoch and the next producer id are above all earlier ones.
+    /// Checks that the topic has its one record, and that its leader epoch and the next producer id are above all earlier ones.
     async fn assert_continues(&self, nodes: &[Node<SimEnv>], replicas: usize) {
         let (leader, epoch) = self.until_led(&nodes[2], replicas).await;
         let leader = &nodes[usize::try_from(leader - 1).unwrap()];
@@ -512,14 +517,15 @@ fn a_node_gives_up_its_metadata_and_keeps_its_partitions() {
             cluster.create_on(&nodes[at], TOPIC, &[at as i32 + 1]).await;
             assert_eq!(cluster.write_as_new_producer(&nodes[at]).await.1, 0);
             cluster.halt(at);
-            let (env, folder) = (cluster.seats[at].env(), Path::new("/data/__cluster_metadata-0"));
+            let (env, folder) =
+                (cluster.machines[at].env(), Path::new("/data/__cluster_metadata-0"));
             env.disk().remove_dir_all(folder).unwrap();
             let give_up = async |env, config| give_up_metadata(&env, &config).map(drop);
             assert_eq!(cluster.on_machine(at, give_up).await, Ok(()));
             let back = cluster.start_these(&[at], &[]).await;
             cluster.until_led(&back[0], 1).await;
             assert_eq!(cluster.write_as_new_producer(&back[0]).await.1, 1);
-            // A majority needs the voter that is back.
+            // Kill another voter, so that a majority needs the node that has just returned.
             cluster.client.sleep(Duration::from_secs(2)).await;
             cluster.kill(1);
             cluster.client.sleep(Duration::from_secs(10)).await;
@@ -528,7 +534,7 @@ fn a_node_gives_up_its_metadata_and_keeps_its_partitions() {
     }
 }
 
-/// Goal: a voter that has given up its metadata does not elect one that lacks committed records.
+/// Goal: a voter that has discarded its metadata does not vote for a candidate that lacks committed records.
 #[test]
 fn a_voter_that_gave_up_its_metadata_gives_no_vote() {
     for is_founded in [false, true] {

@@ -1,9 +1,8 @@
-//! Ordinary set-ups are safe, or say that they are not.
+//! Tests that common deployments are safe, or report that they are not.
 
 use std::time::Duration;
 
 use ottla_client::{Admin, Client, ClientOptions, NodeBuild};
-use ottla_config::{Layers, Setting};
 use ottla_env::Env;
 use ottla_env::sim::SimEnv;
 use tokio::sync::oneshot;
@@ -15,7 +14,7 @@ const QUIET: Duration = Duration::from_secs(8);
 
 impl Cluster {
     fn admin_at(&self, at: usize) -> Admin<SimEnv> {
-        let options = ClientOptions::new(&format!("{}:9092", self.seats[at].env().ip()));
+        let options = ClientOptions::new(&format!("{}:9092", self.machines[at].env().ip()));
         Admin::new(Client::new(self.client.clone(), options))
     }
 
@@ -29,22 +28,14 @@ impl Cluster {
 
     /// Starts a node whose only setting about the quorum is this one. It runs until its machine is killed.
     fn begin_with_only(&self, at: usize, key: &str, value: &str) -> oneshot::Receiver<()> {
-        let mut settings = self.settings(&self.seats[at]);
-        settings.retain(|(key, _)| !key.starts_with("controller.quorum."));
-        let flags = settings.into_iter().map(|(key, value)| Setting::flag(key, value));
-        let layers = Layers::new(flags.chain([Setting::flag(key, value)]));
-        let (env, (sender, started)) = (self.seats[at].env(), oneshot::channel());
-        env.clone().spawn("start", async move {
-            let _running = ottla_on_sim::start(env, layers).await.unwrap();
-            let _ = sender.send(());
-            std::future::pending::<()>().await;
-        });
-        started
+        let settings =
+            self.machines.settings(at).without("controller.quorum.voters").set(key, value);
+        NodeLaunch::new(self.machines[at].env(), settings.layers()).task_name("start").spawn()
     }
 }
 
-/// Goal: three controllers become three voters by either list alone. One that is removed stays out, and only the list of
-/// initial controllers brings it back at its next start.
+/// Goal: three controllers become three voters with only bootstrap servers, or with only a list of initial controllers. A
+/// removed voter stays out. Only the list of initial controllers makes it join again at its next start.
 #[test]
 fn listed_controllers_become_voters_and_can_be_removed() {
     for (key, rejoins) in
@@ -52,7 +43,7 @@ fn listed_controllers_become_voters_and_can_be_removed() {
     {
         Cluster::combined(5).run(async |cluster| {
             let servers = [0, 1, 2].map(|at| cluster.controller_address(at).to_string()).join(",");
-            let list = if rejoins { cluster.voters() } else { servers };
+            let list = if rejoins { cluster.machines.voters() } else { servers };
             for started in [0, 1, 2].map(|at| cluster.begin_with_only(at, key, &list)) {
                 started.await.unwrap();
             }
@@ -73,9 +64,9 @@ fn listed_controllers_become_voters_and_can_be_removed() {
     }
 }
 
-/// Goal: a broker that is cut off does not pass for one in sync, and another one gives the cluster's metrics.
+/// Goal: a broker that is cut off does not report itself as in sync, and another broker takes over the cluster-wide metrics.
 #[test]
-fn a_broker_that_is_cut_off_holds_the_budget_and_is_replaced_as_speaker() {
+fn a_broker_that_is_cut_off_is_not_synced_and_another_reports_cluster_metrics() {
     for roles in [&["broker,controller"; 3][..], &["broker", "broker", "controller"]] {
         Cluster::new(6, roles).run(async |cluster| {
             let nodes = cluster.start().await;
@@ -98,7 +89,7 @@ fn a_broker_that_is_cut_off_holds_the_budget_and_is_replaced_as_speaker() {
 }
 
 #[test]
-fn a_broker_with_an_empty_disk_names_the_cure() {
+fn a_broker_with_an_empty_disk_names_the_fix() {
     Cluster::new(7, &["broker", "controller"]).run(async |cluster| {
         let mut nodes = cluster.start().await;
         assert_eq!(
@@ -131,7 +122,7 @@ fn a_broker_with_an_empty_disk_names_the_cure() {
     });
 }
 
-/// Goal: one rolling restart can give the brokers a listener of their own.
+/// Goal: a single rolling restart can switch the brokers to a new inter-broker listener.
 #[test]
 fn a_broker_follows_leaders_that_lack_its_listener() {
     Cluster::new(8, &["broker", "broker", "controller"]).run(async |cluster| {
@@ -141,7 +132,7 @@ fn a_broker_follows_leaders_that_lack_its_listener() {
         nodes.remove(1).broker.shutdown().await;
         cluster.kill(1);
         cluster.revive(1);
-        let ip = cluster.seats[1].env().ip();
+        let ip = cluster.machines[1].env().ip();
         let listeners = format!("PLAINTEXT://{ip}:9092,NEW://{ip}:9094");
         let settings = [
             ("listeners", listeners.as_str()),

@@ -1,5 +1,6 @@
-//! Goal: no hiccup of one replica of three reaches a producer. Method: a producer writes one record after another, while a
-//! replica is frozen, cut off or has a slow disk. The times are those of the simulation.
+//! Tests that a producer does not notice a short problem of one replica of three.
+//!
+//! A producer writes one record after another, while a replica is paused, cut off or has a slow disk. All times are simulated.
 
 use ottla_protocol::messages::create_topics_request::CreatableTopicConfig;
 use ottla_protocol::messages::metadata_response::MetadataResponsePartition;
@@ -21,8 +22,9 @@ enum Hiccup {
 
 impl Hiccup {
     fn set(self, cluster: &Cluster, at: usize, is_on: bool) {
-        let name = cluster.seats[at].name;
-        let others = cluster.seats.iter().map(|seat| seat.name).filter(|other| *other != name);
+        let name = cluster.machines[at].name();
+        let others =
+            cluster.machines.iter().map(|machine| machine.name()).filter(|other| *other != name);
         match (self, is_on) {
             (Hiccup::Frozen, _) => cluster.set_paused(at, is_on),
             (Hiccup::CutOff, true) => others.for_each(|other| cluster.sim.cut(name, other)),
@@ -51,7 +53,7 @@ impl Written<'_> {
         }
         let controller = cluster.active_controller(0).await;
         let [leader, other] = [1, 2].map(|step| (controller + step) % 3);
-        let broker_ids = [leader, other, controller].map(|at| cluster.seats[at].id).to_vec();
+        let broker_ids = [leader, other, controller].map(|at| cluster.machines[at].id).to_vec();
         let mut request = create_request("t", -1, -1);
         request.topics[0].assignments =
             vec![CreatableReplicaAssignment { broker_ids, ..Default::default() }];
@@ -67,7 +69,7 @@ impl Written<'_> {
         written
     }
 
-    /// Returns the longest wait, and the first error, which ends the writes.
+    /// Writes records for this time, or until the first error. Returns the longest wait and that error.
     async fn write_for(&self, time: Duration) -> (Duration, i16) {
         let clock = &self.cluster.client;
         let mut client = self.cluster.connect(&self.nodes[self.leader]).await;
@@ -119,7 +121,7 @@ fn a_follower_with_a_hiccup_leaves_soon_and_returns() {
                 "{hiccup:?} {leads_quorum}: {longest:?}, {error}"
             );
             assert!(
-                !written.state().await.isr_nodes.contains(&cluster.seats[hit].id),
+                !written.state().await.isr_nodes.contains(&cluster.machines[hit].id),
                 "{hiccup:?}"
             );
 
@@ -186,7 +188,7 @@ fn a_leader_with_a_slow_disk_hands_over() {
 fn a_follower_behind_a_slow_link_gets_back_in_sync_and_stays() {
     Cluster::combined(563).run(async |cluster| {
         let written = Written::start(cluster, &[]).await;
-        let [leader, slow] = [written.leader, written.other].map(|at| &cluster.seats[at]);
+        let [leader, slow] = [written.leader, written.other].map(|at| &cluster.machines[at]);
         cluster.sim.set_link_delay(leader.name, slow.name, Some((2 * SLOW, 2 * SLOW)));
         written.write_for(FAULT * 2).await;
         for _ in 0..10 {
@@ -203,7 +205,7 @@ fn a_leader_whose_disk_hangs_disconnects_its_producers_when_another_leads() {
     Cluster::combined(564).run(async |cluster| {
         let written = Written::start(cluster, &[]).await;
         let old = &written.nodes[written.leader];
-        let disk = cluster.sim.disk(cluster.seats[written.leader].name);
+        let disk = cluster.sim.disk(cluster.machines[written.leader].name());
         let mut client = cluster.connect(old).await;
         let mut request = produce_request("t", batch(BatchOptions::default(), &["a"]));
         request.timeout_ms = 60_000;
