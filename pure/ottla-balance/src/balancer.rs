@@ -31,7 +31,7 @@ const FREEING_MS_MIN: i64 = 10_000;
 
 /// The balancer's settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct BalancePace {
+pub struct BalancerSettings {
     /// False if the balancer only proposes moves, and begins none.
     pub acts: bool,
     pub interval_ms: i64,
@@ -67,7 +67,7 @@ pub struct Balancer {
     uneven_traffic_ms: Option<i64>,
 }
 
-impl BalancePace {
+impl BalancerSettings {
     fn intervals(self, count: i64) -> i64 {
         self.interval_ms.saturating_mul(count)
     }
@@ -83,7 +83,7 @@ impl Balancer {
     pub fn round(
         &mut self,
         now_ms: i64,
-        pace: BalancePace,
+        pace: BalancerSettings,
         mut view: BalanceView,
         notes: BTreeMap<i32, LoadNotes>,
     ) -> BalanceRound {
@@ -121,7 +121,7 @@ impl Balancer {
     }
 
     /// Forgets the moves that have ended, and the goals that they served.
-    fn follow_moves(&mut self, now_ms: i64, pace: BalancePace, view: &BalanceView) {
+    fn follow_moves(&mut self, now_ms: i64, pace: BalancerSettings, view: &BalanceView) {
         for begun in self.under_way.values() {
             match begun.reason {
                 MoveReason::FullDisk { .. } => self.relieved_ms = now_ms,
@@ -147,7 +147,7 @@ impl Balancer {
     fn due<'a>(
         &mut self,
         now_ms: i64,
-        pace: BalancePace,
+        pace: BalancerSettings,
         plan: &'a BalancePlan,
         waits: &mut Vec<String>,
     ) -> Vec<&'a ProposedMove> {
@@ -177,7 +177,7 @@ impl Balancer {
     }
 
     /// The moves begun by this balancer whose new replica is on a broker that stays down, or on a disk that rejects records.
-    fn stuck(&self, now_ms: i64, pace: BalancePace, view: &BalanceView) -> Vec<ProposedMove> {
+    fn stuck(&self, now_ms: i64, pace: BalancerSettings, view: &BalanceView) -> Vec<ProposedMove> {
         let is_stuck = |begun: &&ProposedMove| {
             let replicas = view.partition(&begun.topic, begun.partition).map(|now| &now.replicas);
             replicas.into_iter().flatten().filter(|one| one.is_adding && !one.is_in_sync).any(

@@ -2,7 +2,7 @@
 
 use crate::disk_fill::{FULL, RELIEVED};
 use crate::model::{ClusterModel, ReplicaSlot};
-use crate::moves::{BalancePlan, Hindrance, MoveReason};
+use crate::moves::{BalancePlan, BalanceProblem, MoveReason};
 
 pub(crate) fn relieve_all(model: &mut ClusterModel<'_>, plan: &mut BalancePlan) {
     let mut full = Vec::new();
@@ -42,7 +42,7 @@ pub(crate) fn relieve_all(model: &mut ClusterModel<'_>, plan: &mut BalancePlan) 
                  delete data",
                 disk.path
             );
-            plan.hindrances.push(Hindrance { broker, partition: None, text });
+            plan.hindrances.push(BalanceProblem { broker, partition: None, text });
         }
     }
 }

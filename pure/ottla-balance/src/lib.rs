@@ -39,10 +39,10 @@ mod report;
 
 mod balancer;
 
-pub use balancer::{BalancePace, BalanceRound, Balancer};
+pub use balancer::{BalanceRound, Balancer, BalancerSettings};
 pub use history::BalanceHistory;
 pub use load::{BrokerLoad, LedTopic, LoadNotes, TrafficByPartition, traffic_between};
-pub use moves::{BalancePlan, Hindrance, MoveReason, ProposedMove, RelievedDisks};
+pub use moves::{BalancePlan, BalanceProblem, MoveReason, ProposedMove, RelievedDisks};
 pub use planner::{PlanGoals, plan};
 pub use report::{BalanceReport, ReportedMove};
 pub use view::{BalanceView, BrokerFuture, BrokerView, DiskView, PartitionView, ReplicaView};

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct BalancePlan {
     /// The most urgent come first.
     pub moves: Vec<ProposedMove>,
-    pub hindrances: Vec<Hindrance>,
+    pub hindrances: Vec<BalanceProblem>,
     /// The disks that the moves relieve. The next plan needs them.
     pub relieved: RelievedDisks,
 }
@@ -108,7 +108,7 @@ impl fmt::Display for MoveReason {
 /// A replica that must move and cannot, or a disk that stays full.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Hindrance {
+pub struct BalanceProblem {
     pub broker: i32,
     /// `None` for a disk.
     pub partition: Option<(String, i32)>,
@@ -116,7 +116,7 @@ pub struct Hindrance {
     pub text: String,
 }
 
-impl fmt::Display for Hindrance {
+impl fmt::Display for BalanceProblem {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { broker, partition, text } = self;
         match partition {

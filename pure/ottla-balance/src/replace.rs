@@ -2,7 +2,7 @@
 
 use crate::disk_fill::RELIEVED;
 use crate::model::ClusterModel;
-use crate::moves::{Hindrance, MoveReason};
+use crate::moves::{BalanceProblem, MoveReason};
 use crate::view::{BrokerFuture, ReplicaView};
 
 const NO_SOURCE: &str =
@@ -14,7 +14,7 @@ const NO_BROKER: &str =
     "there are too few other nodes. Add a node, or give the topic fewer replicas";
 const NO_ROOM: &str = "no other broker has room for it below 80 % of a disk. Add a node or a disk";
 
-pub(crate) fn replace_all(model: &mut ClusterModel<'_>, hindrances: &mut Vec<Hindrance>) {
+pub(crate) fn replace_all(model: &mut ClusterModel<'_>, hindrances: &mut Vec<BalanceProblem>) {
     if model.nodes.iter().all(|node| node.future == BrokerFuture::Stays) {
         return;
     }
@@ -37,7 +37,7 @@ pub(crate) fn replace_all(model: &mut ClusterModel<'_>, hindrances: &mut Vec<Hin
             Err(text) => {
                 let placed = &model.parts[part];
                 let partition = (model.topics[placed.topic].name.to_string(), placed.view.index);
-                hindrances.push(Hindrance {
+                hindrances.push(BalanceProblem {
                     broker,
                     partition: Some(partition),
                     text: text.into(),

@@ -4,7 +4,7 @@
 use ottla_protocol::json_field;
 use serde::{Deserialize, Serialize};
 
-use crate::moves::{Hindrance, ProposedMove};
+use crate::moves::{BalanceProblem, ProposedMove};
 
 /// Limit for each list of a report.
 pub(crate) const ROWS_MAX: usize = 200;
@@ -22,7 +22,7 @@ pub struct BalanceReport {
     /// The first moves: those under way, then the planned ones.
     pub moves: Vec<ReportedMove>,
     pub moves_total: usize,
-    pub hindrances: Vec<Hindrance>,
+    pub hindrances: Vec<BalanceProblem>,
     pub hindrances_total: usize,
 }
 

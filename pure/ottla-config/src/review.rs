@@ -45,7 +45,7 @@ pub fn mistakes(layers: &Layers) -> Vec<SettingMistake> {
 pub fn warnings(layers: &Layers) -> Vec<String> {
     let mut lines = Vec::new();
     for Setting { key, value, origin } in layers.fixed_settings() {
-        lines.extend(missing_guard(key, value).map(|line| format!("{origin}: {line}")));
+        lines.extend(missing_protection(key, value).map(|line| format!("{origin}: {line}")));
     }
     for (Setting { key, value, origin }, def) in as_written(layers) {
         let has_options = ["sasl.jaas.config", "ottla.scram.first.users"].contains(&def.name);
@@ -99,7 +99,7 @@ pub fn keys_without_listener(written: &Layers, complete: &Layers) -> Vec<String>
 }
 
 /// The warning for a setting that protects something in Kafka and has no effect in Ottla.
-pub fn missing_guard(key: &str, value: &str) -> Option<String> {
+pub fn missing_protection(key: &str, value: &str) -> Option<String> {
     let (def, value) = (keys::find_broker(key), value.trim());
     let name = def.map_or(key, |def| def.name);
     let fits = |guard: &str| name == guard || guard.ends_with('.') && name.starts_with(guard);

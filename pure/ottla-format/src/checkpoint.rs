@@ -153,7 +153,7 @@ pub struct PartitionRecord {
     pub id: TopicIdPartition,
     /// The checkpoint covers all entries of this partition below this position, even if it is above `wal_start_lsn`.
     pub applied_lsn: u64,
-    pub log_start: i64,
+    pub local_log_start: i64,
     pub high_watermark: i64,
     pub log_end: i64,
     /// The topic's `segment.bytes`. Replay needs it before the broker sets the configuration.
@@ -177,8 +177,8 @@ pub struct PartitionRecord {
 
 impl PartitionRecord {
     /// The log start offset: the first offset that is not deleted, including tiered records.
-    pub fn earliest(&self) -> i64 {
-        self.tier_start.map_or(self.log_start, |start| start.min(self.log_start))
+    pub fn log_start_offset(&self) -> i64 {
+        self.tier_start.map_or(self.local_log_start, |start| start.min(self.local_log_start))
     }
 }
 

@@ -9,5 +9,5 @@ mod batch;
 
 pub use batch::{CleanedBatch, CleaningRules, LastBatch};
 pub use key_map::{KeyMap, SLOT_BYTES};
-pub use range::{CleanableRange, LogFacts, groups, next_look_ms, roll_due_ms};
+pub use range::{CleanableRange, LogFacts, groups, next_check_ms, roll_due_ms};
 pub use transactions::TransactionTrack;

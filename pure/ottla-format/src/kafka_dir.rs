@@ -18,7 +18,7 @@ pub const META_PROPERTIES: &str = "meta.properties";
 /// Ottla's own file in every log directory, with the state that is not in the logs.
 pub const MANIFEST: &str = "ottla.manifest";
 /// The file in which release 0.3.0 lists the node's data directories.
-pub const ROSTER: &str = "ottla.node";
+pub const OLD_DIR_LIST: &str = "ottla.node";
 /// `partition.metadata`, in every partition's folder.
 pub const PARTITION_METADATA: &str = "partition.metadata";
 /// `leader-epoch-checkpoint`, in every partition's folder.

@@ -19,10 +19,10 @@ mod marker;
 mod rollback;
 mod snapshot;
 
-pub use guards::{TransactionGuard, TransactionRule};
-pub use guards::{TransactionGuards, has_open_transaction};
+pub use guards::{TransactionRule, VerificationGuard};
+pub use guards::{VerificationGuards, has_open_transaction};
 pub use marker::{EndMarker, end_marker};
-pub use marker::{NO_COORDINATOR, stands_in};
+pub use marker::{NO_COORDINATOR, is_filler_batch};
 pub use rollback::RollbackFacts;
 
 /// Number of batches that are remembered for each producer. Kafka's clients have at most this many in flight.

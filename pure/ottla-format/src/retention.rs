@@ -24,10 +24,10 @@ impl SegmentFacts {
     }
 }
 
-/// Offsets of the log. `log_start <= high_watermark <= log_end`.
+/// Offsets of the log. `local_log_start <= high_watermark <= log_end`.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
-    pub log_start: i64,
+    pub local_log_start: i64,
     pub high_watermark: i64,
     pub log_end: i64,
 }
@@ -51,7 +51,7 @@ pub struct RetentionPlan {
     /// All segments are deleted. The log then needs a new, empty one at the log end.
     pub roll_active: bool,
     /// The local log start offset after the deletion.
-    pub new_log_start: i64,
+    pub new_local_log_start: i64,
 }
 
 /// Decides which segments to delete. `segments` are oldest first; the last one is active.
@@ -64,7 +64,7 @@ pub fn plan(
     let mut delete = Vec::new();
     let by_age_and_size = config.cleanup_policy.delete;
     let total = segments.iter().map(|segment| segment.size).sum::<u64>();
-    extend(&mut delete, segments, at, Breach::LogStart, |_, upper| upper <= at.log_start);
+    extend(&mut delete, segments, at, Breach::LogStart, |_, upper| upper <= at.local_log_start);
     if by_age_and_size && config.retention_bytes >= 0 {
         // Segments below the local log start offset are already in the plan, and do not count towards the size.
         let gone = segments[..delete.len()].iter().map(|segment| segment.size).sum::<u64>();
@@ -83,8 +83,9 @@ pub fn plan(
     }
     let roll_active = !delete.is_empty() && delete.len() == segments.len();
     let first_kept = segments.get(delete.len()).map_or(at.log_end, |kept| kept.base_offset);
-    let new_log_start = if delete.is_empty() { at.log_start } else { first_kept.max(at.log_start) };
-    RetentionPlan { delete, roll_active, new_log_start }
+    let new_local_log_start =
+        if delete.is_empty() { at.local_log_start } else { first_kept.max(at.local_log_start) };
+    RetentionPlan { delete, roll_active, new_local_log_start }
 }
 
 /// The time at which the oldest segment expires. `None` if it never does.

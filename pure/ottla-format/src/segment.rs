@@ -203,7 +203,7 @@ impl Segment {
     pub fn pass(&mut self, part: &SegmentPart, config: &LogConfig) {
         match part {
             SegmentPart::Whole(header, _)
-            | SegmentPart::Damaged(DamagedPart { mended: Some((header, _)), .. }) => {
+            | SegmentPart::Damaged(DamagedPart { repaired: Some((header, _)), .. }) => {
                 self.append(header, config);
             }
             SegmentPart::Damaged(part) => self.size = part.bytes.end,

@@ -21,23 +21,23 @@ const HEADER_OVERHEAD: usize = 10;
 pub struct DeadRange {
     pub offsets: Range<i64>,
     pub deliveries: i16,
-    pub cause: DeathCause,
+    pub cause: DeadLetterCause,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DeathCause {
+pub enum DeadLetterCause {
     Rejected,
     DeliveryLimit,
     TimeToLive,
 }
 
-impl DeathCause {
+impl DeadLetterCause {
     /// The text of the header that gives the cause. The first two texts must stay equal to Kafka's, because programs compare them.
     fn message(self) -> &'static str {
         match self {
-            DeathCause::Rejected => "Offset rejected by client.",
-            DeathCause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
-            DeathCause::TimeToLive => "Offset exceeded its time to live.",
+            DeadLetterCause::Rejected => "Offset rejected by client.",
+            DeadLetterCause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
+            DeadLetterCause::TimeToLive => "Offset exceeded its time to live.",
         }
     }
 }

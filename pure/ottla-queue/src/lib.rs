@@ -29,11 +29,11 @@ mod queue;
 mod sessions;
 
 pub use counts::{QueueCounts, QueueTotals};
-pub use dead_letters::{DeadLetterBatch, DeadRange, DeathCause};
+pub use dead_letters::{DeadLetterBatch, DeadLetterCause, DeadRange};
 pub use notices::{NoticeKind, QueueLimit, QueueNotice};
-pub use queue::{AckRange, AcquireTerms, QueueStep, QueueTime, RetryPause, SharedQueue};
+pub use queue::{AckRange, AcquireParams, QueueStep, QueueTime, RetryPause, SharedQueue};
 pub use reading::LogReading;
 pub use refusal::QueueRefusal;
 pub use rules::{QueueRules, RetryBackoff, TimeRule};
-pub use sessions::{SessionPartition, ShareSessionKey, ShareSessionTable, ShareTurn};
+pub use sessions::{SessionPartition, ShareSessionContext, ShareSessionKey, ShareSessionTable};
 pub use spans::LockHolder;

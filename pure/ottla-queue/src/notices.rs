@@ -1,6 +1,6 @@
 //! Events of a share partition that an operator should know of, collected for the node's log, and the limits that it may reach.
 
-use crate::dead_letters::DeathCause;
+use crate::dead_letters::DeadLetterCause;
 
 /// A number of records to which the same event has happened since the last notice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub struct QueueNotice {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NoticeKind {
-    GivenUp(DeathCause),
+    GivenUp(DeadLetterCause),
     /// The records fell below the log start offset before they were finished.
     Removed,
     /// A header with a delay or expiry time cannot be parsed.

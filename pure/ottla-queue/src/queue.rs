@@ -26,7 +26,7 @@ mod timers;
 mod write;
 
 pub use acknowledge::AckRange;
-pub use acquire::{AcquireTerms, QueueStep};
+pub use acquire::{AcquireParams, QueueStep};
 use ahead::DueExcerpts;
 pub use restore::RetryPause;
 use write::SpanChange;

@@ -31,7 +31,7 @@ pub type SessionPartition = (Uuid, i32);
 
 /// The context of a request that its share session has accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ShareTurn {
+pub struct ShareSessionContext {
     pub holder: LockHolder,
     /// The partitions to fetch from. Their order rotates with the epoch, so that each is first in its turn.
     pub partitions: Vec<SessionPartition>,
@@ -79,7 +79,7 @@ impl ShareSessionTable {
         connection: u64,
         added: &[SessionPartition],
         sessions_max: usize,
-    ) -> Result<ShareTurn, ErrorCode> {
+    ) -> Result<ShareSessionContext, ErrorCode> {
         if added.len() > PARTITIONS_MAX {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -102,7 +102,8 @@ impl ShareSessionTable {
             asked_ms: 0,
         };
         session.change(added, &[]);
-        let turn = ShareTurn { holder, partitions: session.partitions.clone(), is_final: false };
+        let turn =
+            ShareSessionContext { holder, partitions: session.partitions.clone(), is_final: false };
         // A reference into the request would keep all of it in memory.
         let key = ShareSessionKey { group: key.group.detach(), member: key.member.detach() };
         self.by_connection.insert((connection, key.clone()));
@@ -120,14 +121,14 @@ impl ShareSessionTable {
         epoch: i32,
         added: &[SessionPartition],
         forgotten: &[SessionPartition],
-    ) -> Result<ShareTurn, ErrorCode> {
+    ) -> Result<ShareSessionContext, ErrorCode> {
         if epoch == FIRST_EPOCH {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
         let session = self.sessions.get_mut(key).ok_or(ErrorCode::ShareSessionNotFound)?;
         let holder = session.holder;
         if epoch == FINAL_EPOCH {
-            return Ok(ShareTurn { holder, partitions: Vec::new(), is_final: true });
+            return Ok(ShareSessionContext { holder, partitions: Vec::new(), is_final: true });
         }
         if epoch != session.next_epoch {
             return Err(ErrorCode::InvalidShareSessionEpoch);
@@ -141,7 +142,7 @@ impl ShareSessionTable {
         let mut partitions = session.partitions.clone();
         let first = (epoch as usize).checked_rem(partitions.len()).unwrap_or(0);
         partitions.rotate_left(first);
-        Ok(ShareTurn { holder, partitions, is_final: false })
+        Ok(ShareSessionContext { holder, partitions, is_final: false })
     }
 
     /// Treats the partitions that a fetch names without acknowledgements as newly added. A consumer that has left its group and

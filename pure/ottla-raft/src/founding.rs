@@ -1,7 +1,7 @@
 //! Decides whether a voter with an empty metadata directory may take part in elections. Such a voter may
 //! have voted before: a disk that is not mounted looks like a new one. Its vote could then elect a leader
 //! that lacks committed records. So it asks all other voters about their logs, and decides by the table at
-//! [`Outlook`].
+//! [`BootstrapDecision`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use crate::replica::NodeId;
 
 /// State of another voter's metadata log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum VoterMemory {
+pub enum VoterLogState {
     /// The voter does not answer.
     Silent,
     /// The log has no record.
@@ -26,7 +26,7 @@ pub enum VoterMemory {
 /// | some have records; all the rest, and this voter, are given up | `Restore` |
 /// | any other case | `Wait` |
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Outlook {
+pub enum BootstrapDecision {
     /// No voter has records, so none can be lost. This voter takes part in elections.
     Found,
     /// The operator has given up all voters that lost their data. This voter may vote for one that still has records.
@@ -37,19 +37,19 @@ pub enum Outlook {
 
 /// Decides by the table above. `others` has the log state of each other voter, and whether it is given up.
 pub fn outlook(
-    others: impl Iterator<Item = (VoterMemory, bool)> + Clone,
+    others: impl Iterator<Item = (VoterLogState, bool)> + Clone,
     is_given_up: bool,
-) -> Outlook {
-    let remembers = others.clone().any(|(memory, _)| memory == VoterMemory::Kept);
-    let allows_founding = |(memory, given_up): (VoterMemory, bool)| match memory {
-        VoterMemory::Silent => given_up,
-        VoterMemory::Empty => given_up || !remembers,
-        VoterMemory::Kept => true,
+) -> BootstrapDecision {
+    let remembers = others.clone().any(|(memory, _)| memory == VoterLogState::Kept);
+    let allows_founding = |(memory, given_up): (VoterLogState, bool)| match memory {
+        VoterLogState::Silent => given_up,
+        VoterLogState::Empty => given_up || !remembers,
+        VoterLogState::Kept => true,
     };
     match others.clone().all(allows_founding) {
-        true if !remembers => Outlook::Found,
-        true if is_given_up => Outlook::Restore,
-        _ => Outlook::Wait,
+        true if !remembers => BootstrapDecision::Found,
+        true if is_given_up => BootstrapDecision::Restore,
+        _ => BootstrapDecision::Wait,
     }
 }
 
@@ -124,31 +124,37 @@ impl VoterReports {
         self.reports.insert(id, VoterReport { is_empty, since_ms, asked_ms, reported_ms: now_ms });
     }
 
-    pub(crate) fn memory(&self, id: NodeId, now_ms: i64) -> VoterMemory {
+    pub(crate) fn memory(&self, id: NodeId, now_ms: i64) -> VoterLogState {
         match self.reports.get(&id) {
             Some(report) if now_ms - report.reported_ms < self.silence_ms => {
                 if report.is_empty {
-                    VoterMemory::Empty
+                    VoterLogState::Empty
                 } else {
-                    VoterMemory::Kept
+                    VoterLogState::Kept
                 }
             }
-            _ => VoterMemory::Silent,
+            _ => VoterLogState::Silent,
         }
     }
 
     /// Decides for voter `me`, which has an empty directory. Another voter may have restarted with its disk
-    /// since it reported an empty log. So this returns [`Outlook::Found`] only if all logs were empty at
+    /// since it reported an empty log. So this returns [`BootstrapDecision::Found`] only if all logs were empty at
     /// one moment.
-    pub(crate) fn outlook(&self, me: NodeId, voters: &BTreeSet<NodeId>, now_ms: i64) -> Outlook {
+    pub(crate) fn outlook(
+        &self,
+        me: NodeId,
+        voters: &BTreeSet<NodeId>,
+        now_ms: i64,
+    ) -> BootstrapDecision {
         let others = voters.iter().copied().filter(|id| *id != me);
-        let reporting = others.clone().filter(|id| self.memory(*id, now_ms) != VoterMemory::Silent);
+        let reporting =
+            others.clone().filter(|id| self.memory(*id, now_ms) != VoterLogState::Silent);
         let reports = || reporting.clone().filter_map(|id| self.reports.get(&id));
         let last_since_ms = reports().map(|report| report.since_ms).max();
         let first_asked_ms = reports().map(|report| report.asked_ms).min();
         let memories = others.clone().map(|id| (self.memory(id, now_ms), self.is_given_up(id)));
         match outlook(memories, self.is_given_up(me)) {
-            Outlook::Found if last_since_ms > first_asked_ms => Outlook::Wait,
+            BootstrapDecision::Found if last_since_ms > first_asked_ms => BootstrapDecision::Wait,
             outlook => outlook,
         }
     }

@@ -7,7 +7,7 @@ use ottla_protocol::records::batches;
 
 /// A partition's records that were appended directly to its segments since the checkpoint. The write-ahead log only refers to them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StoredRecords {
+pub struct DirectAppends {
     /// The segments have all records below this offset.
     pub end: i64,
     /// If `end` comes from a truncation, the batches that the truncation kept reach at least this offset. Otherwise 0.
@@ -61,12 +61,12 @@ impl SegmentChanges {
 
     /// The directly appended records that the segments must have. After a truncation, a partition makes no direct appends until a
     /// checkpoint covers the truncation. So the segments have all such records below the lowest truncation offset.
-    pub(crate) fn stored(&self) -> Option<StoredRecords> {
+    pub(crate) fn stored(&self) -> Option<DirectAppends> {
         let stored_end = if self.is_deleted { i64::MIN } else { self.stored_end? };
         let end = stored_end.min(self.removed_from.unwrap_or(i64::MAX));
         let is_open = stored_end == OPEN_END;
         let reached = if self.removed_from == Some(end) { self.reached } else { 0 };
-        Some(StoredRecords {
+        Some(DirectAppends {
             end,
             reached,
             is_open,

@@ -220,7 +220,7 @@ impl ComparedLog<'_> {
         let fileless = sealed.filter(|one| one.size == 0 && self.file_of(one).is_none());
         findings.fileless.extend(fileless.map(|one| (record.number, one.base_offset)));
         if self.may_have_extra_records(record) {
-            findings.with_surplus.insert(record.number, self.broken_files());
+            findings.with_extra_records.insert(record.number, self.broken_files());
         }
         if !self.gaps.is_empty() {
             findings.gaps.insert(record.number, self.gaps);

@@ -18,9 +18,9 @@ pub struct Findings {
     pub earlier: Vec<Loss>,
     /// The logs whose folders may have records that the log does not list, by log number. The value has the base offsets of the
     /// files that continue past the start of a gap.
-    pub with_surplus: BTreeMap<u64, Vec<i64>>,
+    pub with_extra_records: BTreeMap<u64, Vec<i64>>,
     /// Numbers of the logs that this startup has imported from folders.
-    pub taken_in: Vec<u64>,
+    pub imported: Vec<u64>,
     /// Numbers of the logs whose `partition.metadata` lacks the line that identifies the log.
     pub nameless: Vec<u64>,
     /// The checkpoint on disk no longer describes the segments, so a new one must be written.
@@ -48,7 +48,8 @@ impl Findings {
     /// The numbers of all logs that differ from their checkpoint.
     pub fn logs(&self) -> BTreeSet<u64> {
         let segments = self.unindexed.iter().chain(&self.fileless).map(|(number, _)| number);
-        let keys = self.gaps.keys().chain(self.with_surplus.keys()).chain(self.changed.keys());
+        let keys =
+            self.gaps.keys().chain(self.with_extra_records.keys()).chain(self.changed.keys());
         keys.chain(segments).chain(&self.nameless).chain(&self.unknown_ends).copied().collect()
     }
 

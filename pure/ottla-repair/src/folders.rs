@@ -15,9 +15,9 @@ use crate::listing::{FolderListing, FolderListings};
 use crate::loss::Loss;
 use crate::owner::FolderOwner;
 use crate::plan::{StartPlan, StartRepair, SurveyedLogs};
-use crate::session::RecoveryCase;
 use crate::survey::{FolderName, SurveyedLog};
 use crate::table::{TableRow, decide, row};
+use crate::wal_replay::RecoveryCase;
 
 /// A deleted log whose folder still exists. The folder is removed once the deletion at `lsn` is durable.
 #[derive(Debug, Clone)]
@@ -193,9 +193,11 @@ impl StartPlan {
                         decide(UNKNOWN_FOLDERS, &self.unknown_case(listing, log, is_id_taken));
                     let why = row.label;
                     unknown.push(match row.verdict {
-                        true => {
-                            StartRepair::TakeIn { folder, replaces: log.map(|log| log.number), why }
-                        }
+                        true => StartRepair::ImportFolder {
+                            folder,
+                            replaces: log.map(|log| log.number),
+                            why,
+                        },
                         false => StartRepair::SetFolderAside { folder, why },
                     });
                 }
@@ -203,7 +205,7 @@ impl StartPlan {
         }
         let unclean_reason = self.unclean_reason(&found.logs, !unknown.is_empty())?;
         Ok(unclean_reason
-            .map(|why| StartRepair::Confess { why })
+            .map(|why| StartRepair::ReportUncleanShutdown { why })
             .into_iter()
             .chain(unknown)
             .chain(empty)
@@ -318,11 +320,11 @@ mod tests {
             is_copy: facts[5],
             is_id_taken: facts[6],
         };
-        walk(UNKNOWN_FOLDERS, case, |it, is_taken_in| {
+        walk(UNKNOWN_FOLDERS, case, |it, is_imported| {
             let hides =
                 if it.has_log { it.has_records || !it.has_same_topic } else { it.is_id_taken };
             let revives = it.is_of_directory && (!it.has_log || it.is_copy);
-            assert_eq!(*is_taken_in, it.has_owner && !hides && !revives, "{it:?}");
+            assert_eq!(*is_imported, it.has_owner && !hides && !revives, "{it:?}");
         });
     }
 }

@@ -34,7 +34,7 @@ impl AssignedOffsets {
     pub(crate) fn of_all(survey: &Survey) -> Vec<AssignedOffsets> {
         let given = survey.records().filter(|record| !record.copying.is_copy).map(|record| {
             let changes = survey.changes.get(&record.number);
-            let start = changes.map_or(0, |changes| changes.start).max(record.log_start);
+            let start = changes.map_or(0, |changes| changes.start).max(record.local_log_start);
             let cut = changes.and_then(|changes| changes.cut_from).unwrap_or(i64::MAX);
             AssignedOffsets {
                 number: record.number,
@@ -59,7 +59,7 @@ impl AssignedOffsets {
             return Err(InvariantViolation::AssignedTwice(log_end..self.offsets.end));
         };
         // An imported folder is older or newer than the checkpoint, so its segments cannot be compared with it.
-        if findings.taken_in.contains(&self.number) {
+        if findings.imported.contains(&self.number) {
             return Ok(());
         }
         for (at, (base_offset, size)) in self.segments.iter().enumerate() {
@@ -83,7 +83,7 @@ impl AssignedOffsets {
     fn is_present(&self, log: &SurveyedLog, base_offset: i64, offsets: &Range<i64>) -> bool {
         let before =
             &log.segments[..log.segments.partition_point(|one| one.base_offset <= offsets.start)];
-        log.log_start <= offsets.start
+        log.local_log_start <= offsets.start
             && before.last().is_some_and(|found| {
                 found.base_offset == base_offset
                     || self.segments.binary_search(&(found.base_offset, found.size)).is_err()
@@ -107,7 +107,7 @@ mod tests {
             let id = TopicIdPartition { topic: "t".into(), topic_id: Uuid([7; 16]), partition: 0 };
             let segment = |base: &i64| SegmentRecord { size: 5, ..SegmentRecord::empty(*base, 0) };
             let log = SurveyedLog {
-                log_start: offsets.start,
+                local_log_start: offsets.start,
                 log_end: offsets.end,
                 segments: bases.iter().map(segment).collect(),
                 ..SurveyedLog::empty(1, &id)

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ottla_format::checkpoint::SegmentRecord;
 use ottla_format::error::{Corruption, DiskError};
 use ottla_format::index::ReadAt;
-use ottla_format::producers::{EndMarker, end_marker, stands_in};
+use ottla_format::producers::{EndMarker, end_marker, is_filler_batch};
 use ottla_format::segment::HeaderWalk;
 use ottla_format::segment::names::{FileStage, SegmentFileKind, name};
 use ottla_protocol::records::BatchHeader;
@@ -102,12 +102,12 @@ impl ReadAt for SegmentBytes {
 }
 
 /// Whether a segment is a gap filler: it has batches, but only empty ones and replacement transaction markers.
-pub fn is_stand_in(
+pub fn is_gap_filler(
     reader: &dyn FolderReader,
     folder: &Path,
     segment: &SegmentRecord,
 ) -> Result<bool, DiskError> {
-    Ok(segment.size > 0 && each_header(reader, folder, segment, stands_in)?)
+    Ok(segment.size > 0 && each_header(reader, folder, segment, is_filler_batch)?)
 }
 
 /// Calls `visit` with each batch's header and transaction marker while it returns true. Returns whether the end was reached.

@@ -6,22 +6,22 @@ use std::ops::Range;
 use ottla_format::error::DiskError;
 use ottla_protocol::Uuid;
 
+use crate::extra_records::ExtraRecords;
 use crate::failure::PlanFailure;
 use crate::listing::{FolderListing, FolderListings, FolderReader};
 use crate::loss::{Loss, merged, without};
 use crate::manifest::DirManifest;
 use crate::plan::{NumberedLog, StartPlan, StartRepair, SurveyedLogs};
-use crate::surplus::Surplus;
 use crate::survey::SurveyedLog;
 
 impl StartPlan {
     /// The logs whose folders [`StartPlan::log_repairs`] must search for extra records. After a crash only logs with gaps are
     /// searched, because other unlisted files are the node's own unfinished writes.
-    pub fn with_surplus<'a>(
+    pub fn with_extra_records<'a>(
         &'a self,
         logs: &'a SurveyedLogs,
     ) -> impl Iterator<Item = &'a SurveyedLog> {
-        let listed = self.findings.with_surplus.keys().filter_map(|number| logs.get(number));
+        let listed = self.findings.with_extra_records.keys().filter_map(|number| logs.get(number));
         listed.filter(|log| {
             log.has_folder
                 && log.id.topic_id != Uuid::ONE
@@ -55,15 +55,15 @@ impl StartPlan {
         if self.follows_crash()
             || self.survey.lists_ended
             || findings.differs
-            || !findings.taken_in.is_empty()
+            || !findings.imported.is_empty()
         {
             repairs.push(StartRepair::RemoveLeftovers);
             self.add_gap_repairs(&mut repairs, logs);
             repairs.push(StartRepair::Checkpoint);
         }
-        for (numbers, is_taken_in) in [(&findings.taken_in, true), (&findings.nameless, false)] {
+        for (numbers, is_imported) in [(&findings.imported, true), (&findings.nameless, false)] {
             let named = numbers.iter().filter_map(|number| logs.get(number)).map(NumberedLog::of);
-            repairs.extend(named.map(|log| StartRepair::NameFolder { log, is_taken_in }));
+            repairs.extend(named.map(|log| StartRepair::NameFolder { log, is_imported }));
         }
         repairs.extend(write(&during, &after));
         Ok(repairs)
@@ -90,7 +90,7 @@ impl StartPlan {
             manifest.absent.clone_from(&findings.absent);
         }
         manifest.unshared.clear();
-        manifest.arrivals.extend(&findings.taken_in);
+        manifest.pending_imports.extend(&findings.imported);
         manifest
     }
 
@@ -101,12 +101,12 @@ impl StartPlan {
         folders: &FolderListings,
         reader: &dyn FolderReader,
     ) -> Result<(), DiskError> {
-        for log in self.with_surplus(logs) {
+        for log in self.with_extra_records(logs) {
             let name = log.id.to_string();
             let files = folders.get(&name).unwrap_or(FolderListing::EMPTY).log_files();
             let gaps = self.findings.gaps_of(log.number);
-            let broken = &self.findings.with_surplus[&log.number];
-            let surplus = Surplus::find(
+            let broken = &self.findings.with_extra_records[&log.number];
+            let extra = ExtraRecords::find(
                 files,
                 &log.segments,
                 log.log_end,
@@ -114,9 +114,10 @@ impl StartPlan {
                 self.follows_crash(),
                 broken,
             )
-            .without_stand_ins(reader, &self.root.join(name), gaps)?;
-            if surplus.base_offsets().next().is_some() {
-                repairs.push(StartRepair::SetSurplusAside { log: NumberedLog::of(log), surplus });
+            .without_gap_fillers(reader, &self.root.join(name), gaps)?;
+            if extra.base_offsets().next().is_some() {
+                repairs
+                    .push(StartRepair::SetExtraRecordsAside { log: NumberedLog::of(log), extra });
             }
         }
         let sealed = |&(number, base_offset): &(u64, i64)| {

@@ -27,18 +27,18 @@ pub struct LogGap {
 }
 
 impl LogGap {
-    /// The offset below which records were deleted on purpose. It is below `log_start` if missing files have raised that.
-    pub fn deleted_to(gaps: &[LogGap], log_start: i64) -> i64 {
-        gaps.iter().rev().fold(log_start, |start, gap| match gap.offsets.end >= start {
+    /// The offset below which records were deleted on purpose. It is below `local_log_start` if missing files have raised that.
+    pub fn deleted_to(gaps: &[LogGap], local_log_start: i64) -> i64 {
+        gaps.iter().rev().fold(local_log_start, |start, gap| match gap.offsets.end >= start {
             true => start.min(gap.offsets.start),
             false => start,
         })
     }
 
     /// The first unaccepted gap after `offset`. A follower must not fetch past it, because it would not know that it lacks those
-    /// records. A gap below `log_start` does not count: to the follower, the log just starts later.
-    pub fn barrier(gaps: &[LogGap], log_start: i64, offset: i64) -> Option<&LogGap> {
-        gaps.iter().find(|gap| !gap.is_accepted && gap.offsets.end > offset.max(log_start))
+    /// records. A gap below `local_log_start` does not count: to the follower, the log just starts later.
+    pub fn barrier(gaps: &[LogGap], local_log_start: i64, offset: i64) -> Option<&LogGap> {
+        gaps.iter().find(|gap| !gap.is_accepted && gap.offsets.end > offset.max(local_log_start))
     }
 }
 

@@ -16,15 +16,15 @@ use std::path::Path;
 use ottla_format::id::TopicIdPartition;
 use ottla_protocol::{Str, Uuid};
 
+use crate::dir_list::LogDirList;
 use crate::loss::Loss;
 use crate::note::NoteFile;
-use crate::roster::Roster;
 
 /// The content of the file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DirManifest {
     /// This directory's id at the time of writing, and the list of all data directories of the node.
-    pub roster: Option<(Uuid, Roster)>,
+    pub dir_list: Option<(Uuid, LogDirList)>,
     /// The gaps of its logs.
     pub losses: Vec<Loss>,
     /// The segments that are missing in the gaps, with their end offsets. Compaction may have removed a segment's last records, so
@@ -34,16 +34,16 @@ pub struct DirManifest {
     pub unshared: Vec<Loss>,
     /// The numbers of the logs that were imported from folders, and not yet checked against the node's other directories or the
     /// cluster metadata. The checkpoint lists such a log like any other.
-    pub arrivals: Vec<u64>,
+    pub pending_imports: Vec<u64>,
     /// The ranges that are marked as damaged. A mark is only a hint to check these offsets, so an outdated or lost one does no
     /// harm.
-    pub marks: Vec<StoredMark>,
-    pub scrub: ScrubPlace,
+    pub marks: Vec<StoredDamageMark>,
+    pub scrub: ScrubProgress,
     /// The directory was migrated from Apache Kafka. Each clean shutdown makes it readable for Kafka again, until the operator ends
     /// that.
     pub is_adopted: bool,
     /// A migration from or to Apache Kafka is unfinished. Kafka's files next to a checkpoint are leftovers of that migration.
-    pub is_handing_over: bool,
+    pub is_migrating: bool,
     /// The directory id that Ottla has added to a `meta.properties` from before Kafka 3.7.
     pub added_id: Option<Uuid>,
 }
@@ -56,7 +56,7 @@ pub type AbsentSegments = BTreeMap<(Uuid, i32), SegmentEnds>;
 
 /// A range of damaged offsets in the log with this `number`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StoredMark {
+pub struct StoredDamageMark {
     pub number: u64,
     pub offsets: Range<i64>,
     pub is_accepted: bool,
@@ -64,7 +64,7 @@ pub struct StoredMark {
 
 /// The progress of the scrubber, which slowly reads all files of a directory to find damage. Times are wall clock times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct ScrubPlace {
+pub struct ScrubProgress {
     /// When the last scrub began, or when the scrubber first saw the directory. `None` before that.
     pub began_ms: Option<i64>,
     /// When the last complete scrub ended.
@@ -75,16 +75,16 @@ pub struct ScrubPlace {
 
 impl DirManifest {
     /// Whether a release that ignores the manifest would hide a loss or bring deleted records back.
-    pub fn needs_guard(&self) -> bool {
+    pub fn needs_downgrade_blocker(&self) -> bool {
         !self.losses.is_empty()
             || !self.unshared.is_empty()
-            || !self.arrivals.is_empty()
-            || self.is_handing_over
+            || !self.pending_imports.is_empty()
+            || self.is_migrating
     }
 
     pub fn text(&self) -> String {
         let mut note = NoteFile::default();
-        self.roster.iter().for_each(|(own, roster)| roster.add_to(&mut note, *own));
+        self.dir_list.iter().for_each(|(own, dir_list)| dir_list.add_to(&mut note, *own));
         self.losses.iter().for_each(|loss| note.add("loss", loss_line(loss)));
         self.unshared.iter().for_each(|loss| note.add("unshared", loss_line(loss)));
         for ((topic_id, partition), ends) in &self.absent {
@@ -92,18 +92,18 @@ impl DirManifest {
                 note.add("absent", format!("{topic_id} {partition} {base_offset} {size} {end}"));
             }
         }
-        self.arrivals.iter().for_each(|number| note.add("arrival", number));
+        self.pending_imports.iter().for_each(|number| note.add("arrival", number));
         self.scrub.began_ms.iter().for_each(|ms| note.add("began", ms));
         self.scrub.finished_ms.iter().for_each(|ms| note.add("finished", ms));
         if let Some((number, offset)) = self.scrub.next {
             note.add("next", format!("{number} {offset}"));
         }
-        for StoredMark { number, offsets, is_accepted } in &self.marks {
+        for StoredDamageMark { number, offsets, is_accepted } in &self.marks {
             let key = if *is_accepted { "accepted" } else { "damaged" };
             note.add(key, format!("{number} {} {}", offsets.start, offsets.end));
         }
         note.add("adopted", self.is_adopted);
-        note.add("handover", self.is_handing_over);
+        note.add("handover", self.is_migrating);
         self.added_id.iter().for_each(|id| note.add("added.id", id));
         note.text()
     }
@@ -113,13 +113,16 @@ impl DirManifest {
         let note = NoteFile::parse(text)?;
         let losses = |key| note.all(key).map(|line| parse_loss(line, root)).collect::<Option<_>>();
         let mut manifest = DirManifest {
-            roster: Roster::of(&note),
+            dir_list: LogDirList::of(&note),
             losses: losses("loss")?,
             absent: parse_absent(note.all("absent")),
             unshared: losses("unshared")?,
-            arrivals: note.all("arrival").map(|line| line.parse().ok()).collect::<Option<_>>()?,
+            pending_imports: note
+                .all("arrival")
+                .map(|line| line.parse().ok())
+                .collect::<Option<_>>()?,
             is_adopted: note.one("adopted")?,
-            is_handing_over: note.one("handover")?,
+            is_migrating: note.one("handover")?,
             added_id: note.one("added.id"),
             ..DirManifest::default()
         };
@@ -132,11 +135,11 @@ impl DirManifest {
         for (key, is_accepted) in [("damaged", false), ("accepted", true)] {
             for [number, from, to] in note.all(key).filter_map(numbers) {
                 let number = number.cast_unsigned();
-                self.marks.push(StoredMark { number, offsets: from..to, is_accepted });
+                self.marks.push(StoredDamageMark { number, offsets: from..to, is_accepted });
             }
         }
         let next = note.all("next").find_map(numbers);
-        self.scrub = ScrubPlace {
+        self.scrub = ScrubProgress {
             began_ms: note.one("began"),
             finished_ms: note.one("finished"),
             next: next.map(|[number, offset]| (number.cast_unsigned(), offset)),

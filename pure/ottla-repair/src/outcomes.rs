@@ -15,7 +15,7 @@ use ottla_format::index::AbortedTransaction;
 use ottla_format::producers::{EndMarker, ProducerState, Producers};
 use ottla_protocol::records::BatchHeader;
 
-use crate::listing::{FolderReader, each_header, is_stand_in};
+use crate::listing::{FolderReader, each_header, is_gap_filler};
 
 /// The folder of a log with segments that went missing or were restored.
 pub struct ChangedFolder<'a> {
@@ -30,7 +30,7 @@ impl ChangedFolder<'_> {
     ///
     /// # Errors
     /// If a segment cannot be read.
-    pub fn part_stand_ins(
+    pub fn split_gap_fillers(
         &self,
         listed: &[SegmentRecord],
     ) -> Result<(Vec<SegmentRecord>, Vec<i64>), DiskError> {
@@ -39,7 +39,7 @@ impl ChangedFolder<'_> {
         for segment in listed {
             if Some(segment) != listed.last()
                 && self.gaps.iter().any(|gap| gap.contains(&segment.base_offset))
-                && is_stand_in(self.reader, self.path, segment)?
+                && is_gap_filler(self.reader, self.path, segment)?
             {
                 gap_fillers.push(segment.base_offset);
             } else {

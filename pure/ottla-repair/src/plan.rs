@@ -15,16 +15,16 @@ use ottla_protocol::Uuid;
 
 use crate::aside::AsideNote;
 use crate::compare::{ComparisonOptions, compare};
+use crate::extra_records::ExtraRecords;
 use crate::failure::{PlanFailure, refusal};
 use crate::findings::Findings;
 use crate::invariants::AssignedOffsets;
 use crate::listing::FolderReader;
 use crate::loss::{Loss, mark_accepted, merged};
 use crate::manifest::DirManifest;
-use crate::session::{self, RecoveryCase, RecoveryPlan, SessionStart};
-use crate::surplus::Surplus;
 use crate::survey::{Survey, SurveyedLog};
 use crate::unlogged::find_unlogged;
+use crate::wal_replay::{self, RecoveryCase, RecoveryPlan, WalEpochStart};
 
 /// One step of startup recovery. Its `Display` text says what happens, and why.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub enum StartRepair {
         lost_groups: usize,
     },
     /// Removes `ottla.run`, so that the node tells the controller that it may have lost records.
-    Confess {
+    ReportUncleanShutdown {
         why: &'static str,
     },
     /// Creates a `-stray` folder for the damaged write-ahead log, so that `health` reports it. If `of_metadata`, also records that
@@ -51,7 +51,7 @@ pub enum StartRepair {
         of_metadata: bool,
     },
     /// Imports a folder as a log, in place of the empty log with the number `replaces`. Sets it aside if its batches do not fit.
-    TakeIn {
+    ImportFolder {
         folder: DirName,
         replaces: Option<u64>,
         why: &'static str,
@@ -68,9 +68,9 @@ pub enum StartRepair {
     WriteManifest(Box<DirManifest>),
     /// Tells a log about one of its gaps.
     NameGap(Loss),
-    SetSurplusAside {
+    SetExtraRecordsAside {
         log: NumberedLog,
-        surplus: Surplus,
+        extra: ExtraRecords,
     },
     /// Creates the missing file of a segment that the cleaner has emptied, because readers open the file of every segment.
     MakeEmptiedFile {
@@ -101,7 +101,7 @@ pub enum StartRepair {
     /// next startup must still see the folder as unknown.
     NameFolder {
         log: NumberedLog,
-        is_taken_in: bool,
+        is_imported: bool,
     },
 }
 
@@ -122,7 +122,7 @@ pub struct StartPlan {
     /// The number of WAL groups to replay. `lost_groups` come after a hole in the write-ahead log and are dropped.
     pub groups: usize,
     pub lost_groups: usize,
-    pub session: SessionStart,
+    pub epoch_start: WalEpochStart,
     /// The replay adds the gaps that it finds among directly appended records.
     pub findings: Findings,
     pub given: Vec<AssignedOffsets>,
@@ -146,7 +146,7 @@ impl StartPlan {
     ) -> Result<StartPlan, PlanFailure> {
         // WAL groups are valid only for the directory id that they were written with, so a changed id would lose them.
         let written_as = survey.checkpoint.as_ref().map(|checkpoint| checkpoint.header.directory);
-        let follows_crash = session::case_of(&survey) != RecoveryCase::Clean;
+        let follows_crash = wal_replay::case_of(&survey) != RecoveryCase::Clean;
         if let Some(id) = written_as.filter(|id| *id != directory && follows_crash) {
             let what = format!(
                 "it was written as directory {id}, and was not closed in order; set directory.id={id} in its meta.properties"
@@ -154,10 +154,10 @@ impl StartPlan {
             return Err(refusal(root, what));
         }
         let root = root.to_path_buf();
-        match session::plan(&survey) {
+        match wal_replay::plan(&survey) {
             RecoveryPlan::Refuse { why, .. } => Err(PlanFailure::Corrupt { path: root, what: why }),
             RecoveryPlan::Go { case, groups, end_lsn, lost_groups } => {
-                let session = SessionStart::after(&survey, end_lsn);
+                let epoch_start = WalEpochStart::after(&survey, end_lsn);
                 let given = AssignedOffsets::of_all(&survey);
                 let terms = ComparisonOptions { follows_crash, may_mark };
                 let findings = compare(reader, &root, directory, &mut survey, terms)?;
@@ -171,7 +171,7 @@ impl StartPlan {
                     case,
                     groups,
                     lost_groups,
-                    session,
+                    epoch_start,
                     findings,
                     given,
                 })
@@ -264,11 +264,11 @@ impl fmt::Display for StartRepair {
             Self::Replay { groups, lost_groups } => format!(
                 "replays {groups} writes of the write-ahead log, and drops {lost_groups}: they follow a hole"
             ),
-            Self::Confess { why } => format!("tells the controller that records may be lost: {why}"),
+            Self::ReportUncleanShutdown { why } => format!("tells the controller that records may be lost: {why}"),
             Self::NoteLostWrites { .. } => {
                 "takes the records of lost writes from the segments, and sets the write-ahead log aside: it is damaged".to_owned()
             }
-            Self::TakeIn { folder, why, .. } => format!("takes {} in if its records fit: {why}", name(folder)),
+            Self::ImportFolder { folder, why, .. } => format!("takes {} in if its records fit: {why}", name(folder)),
             Self::SetFolderAside { folder, why } => format!("sets {} aside: {why}", name(folder)),
             Self::RemoveEmptyFolder { folder } => {
                 format!("removes {} unless it has other files: it has no log and no records", name(folder))
@@ -280,9 +280,9 @@ impl fmt::Display for StartRepair {
             Self::NameGap(Loss { id, offsets, .. }) => {
                 format!("serves {id} without the offsets {}: their files are missing", span(offsets))
             }
-            Self::SetSurplusAside { log, surplus } => format!(
+            Self::SetExtraRecordsAside { log, extra } => format!(
                 "sets records of the segments {:?} of {} aside: they do not fit into the log",
-                surplus.base_offsets().collect::<Vec<_>>(), log.id
+                extra.base_offsets().collect::<Vec<_>>(), log.id
             ),
             Self::MakeEmptiedFile { log, base_offset } => {
                 format!("makes the file of the segment {base_offset} of {}: it is gone, and had no records", log.id)

@@ -9,12 +9,12 @@ use ottla_format::id::TopicIdPartition;
 use ottla_format::kafka_dir::dir_name::DirName;
 use ottla_format::wal::entry::{WalEntry, entries};
 use ottla_format::wal::epoch::EpochFile;
-use ottla_format::wal::found::{FoundGroup, NewestNote, WalFile, groups};
-use ottla_format::wal::group::{PAGE_BYTES, WalSession};
+use ottla_format::wal::found::{FoundGroup, NewestFileNote, WalFile, groups};
+use ottla_format::wal::group::{PAGE_BYTES, WalEpochId};
 use ottla_protocol::Uuid;
 
 use crate::aside::AsideNote;
-use crate::changes::{SegmentChanges, StoredRecords};
+use crate::changes::{DirectAppends, SegmentChanges};
 use crate::listing::{FolderListing, FolderListings};
 use crate::manifest::DirManifest;
 use crate::owner::{FolderOwner, LogIdentity};
@@ -26,7 +26,7 @@ pub struct Survey {
     pub checkpoint: Option<Checkpoint>,
     pub epoch: Option<EpochFile>,
     pub files: Vec<WalFile>,
-    pub notes: Vec<NewestNote>,
+    pub notes: Vec<NewestFileNote>,
     /// The valid WAL groups of the newest WAL epoch, in order of position.
     pub groups: Vec<FoundGroup>,
     pub wal_damage: WalDamage,
@@ -37,7 +37,7 @@ pub struct Survey {
     /// The effect of the WAL entries after the checkpoint, by log number.
     pub changes: BTreeMap<u64, SegmentChanges>,
     /// The records that were appended directly to the segments, by log number.
-    pub stored: BTreeMap<u64, StoredRecords>,
+    pub stored: BTreeMap<u64, DirectAppends>,
     /// The folders with the name of a partition.
     pub names: Vec<FolderName>,
     /// The folders that a plan has asked for; see [`Survey::folders_to_compare`].
@@ -76,7 +76,7 @@ pub struct SurveyedLog {
     pub has_folder: bool,
     pub is_replicated: bool,
     pub copying: CopyState,
-    pub log_start: i64,
+    pub local_log_start: i64,
     pub log_end: i64,
     /// Size of its records, also of those in memory.
     pub bytes: u64,
@@ -91,7 +91,7 @@ impl SurveyedLog {
             has_folder: record.has_folder,
             is_replicated: record.replicated,
             copying: record.copying,
-            log_start: record.log_start,
+            local_log_start: record.local_log_start,
             log_end: record.log_end,
             bytes: record.segments.iter().map(|segment| segment.size).sum(),
             segments: record.segments.clone(),
@@ -105,7 +105,7 @@ impl SurveyedLog {
             has_folder: false,
             is_replicated: false,
             copying: CopyState::default(),
-            log_start: 0,
+            local_log_start: 0,
             log_end: 0,
             bytes: 0,
             segments: Vec::new(),
@@ -136,7 +136,7 @@ impl Survey {
         if self.has_stopped_in_order() {
             return Ok(());
         }
-        let wal_epoch = WalSession { directory, epoch: epoch.epoch };
+        let wal_epoch = WalEpochId { directory, epoch: epoch.epoch };
         let from_lsn = checkpoint.header.wal_start_lsn.max(epoch.start_lsn);
         self.read_groups(&wal_epoch, from_lsn, &mut read)?;
         let resumes_at = durable_holes(&self.groups, from_lsn);
@@ -154,7 +154,7 @@ impl Survey {
     /// after such a hole were never durable, so they have changed no segment.
     fn read_groups<F>(
         &mut self,
-        wal_epoch: &WalSession,
+        wal_epoch: &WalEpochId,
         from_lsn: u64,
         read: &mut impl FnMut(&WalFile, Bytes) -> Result<WalBytes, F>,
     ) -> Result<(), F> {
@@ -194,9 +194,9 @@ impl Survey {
     fn is_end_damaged(&self, file: &WalBytes, valid_end: u64) -> bool {
         let (Some(epoch), Some(newest)) = (self.epoch, self.files.last()) else { return false };
         let names_it =
-            |note: &NewestNote| note.epoch == epoch.epoch && note.start_lsn == newest.start_lsn;
+            |note: &NewestFileNote| note.epoch == epoch.epoch && note.start_lsn == newest.start_lsn;
         let length = file.bytes.len();
-        let is_cut = |note: &NewestNote| match note.file_bytes {
+        let is_cut = |note: &NewestFileNote| match note.file_bytes {
             Some(whole) => (length as u64) < whole,
             None => length == 0 || !length.is_multiple_of(PAGE_BYTES),
         };
@@ -289,7 +289,7 @@ impl Survey {
     }
 
     /// The note that names the newest WAL file of the last epoch, if that file is missing.
-    pub fn lost_file(&self) -> Option<&NewestNote> {
+    pub fn lost_file(&self) -> Option<&NewestFileNote> {
         let epoch = self.epoch?.epoch;
         let notes = self.notes.iter().filter(|note| note.epoch == epoch);
         let newest = notes.max_by_key(|note| note.start_lsn)?;
@@ -307,7 +307,7 @@ impl Survey {
     }
 
     /// The local log start offsets that WAL entries after the checkpoint set, by log number.
-    pub fn log_starts(&self) -> BTreeMap<u64, i64> {
+    pub fn local_log_starts(&self) -> BTreeMap<u64, i64> {
         let starts = self.changes.iter().map(|(number, changes)| (*number, changes.start));
         starts.filter(|(_, start)| *start > 0).collect()
     }

@@ -16,7 +16,7 @@ use ottla_format::segment::{HeaderWalk, scan};
 use ottla_protocol::records::BatchHeader;
 use ottla_protocol::{Str, Uuid};
 
-use crate::changes::{SegmentChanges, StoredRecords};
+use crate::changes::{DirectAppends, SegmentChanges};
 use crate::listing::{FolderListing, FolderReader};
 use crate::owner::FolderOwner;
 use crate::survey::{Survey, SurveyedLog};
@@ -40,7 +40,7 @@ pub(crate) fn find_unlogged(
             ..SegmentChanges::default()
         };
         let changes = survey.changes.get(&log.number).unwrap_or(&unchanged);
-        let mut stored = survey.stored.get(&log.number).copied().unwrap_or(StoredRecords {
+        let mut stored = survey.stored.get(&log.number).copied().unwrap_or(DirectAppends {
             end: i64::MIN,
             reached: 0,
             is_open: false,

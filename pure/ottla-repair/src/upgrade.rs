@@ -8,17 +8,17 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ottla_format::kafka_dir::{MANIFEST, ROSTER};
+use ottla_format::kafka_dir::{MANIFEST, OLD_DIR_LIST};
 
+use crate::dir_list::LogDirList;
 use crate::failure::{PlanFailure, refusal};
 use crate::manifest::{DirManifest, parse_absent, parse_loss};
 use crate::note::NoteFile;
-use crate::roster::Roster;
 
 /// Release 0.3.0 keeps its list of gaps in this file, and does not start if it cannot parse it. So other text in it blocks a
 /// downgrade.
-pub const GUARD: &str = "ottla.losses";
-pub const GUARD_TEXT: &str = "# ottla.manifest has gaps or unfinished work. This file stops releases that would not see them.\n";
+pub const DOWNGRADE_BLOCKER: &str = "ottla.losses";
+pub const DOWNGRADE_BLOCKER_TEXT: &str = "# ottla.manifest has gaps or unfinished work. This file stops releases that would not see them.\n";
 const ABSENT: &str = "ottla.absent";
 const ARRIVALS: &str = "ottla.arrivals";
 const SCRUB: &str = "ottla.scrub";
@@ -26,8 +26,17 @@ const ADOPTED: &str = "ottla.adopted";
 const HANDOVER: &str = "ottla.handover";
 const ADDED_ID: &str = "ottla.directory.id";
 /// The files that [`read`] needs.
-pub const FILES: [&str; 9] =
-    [MANIFEST, GUARD, ROSTER, ABSENT, ARRIVALS, SCRUB, ADOPTED, HANDOVER, ADDED_ID];
+pub const FILES: [&str; 9] = [
+    MANIFEST,
+    DOWNGRADE_BLOCKER,
+    OLD_DIR_LIST,
+    ABSENT,
+    ARRIVALS,
+    SCRUB,
+    ADOPTED,
+    HANDOVER,
+    ADDED_ID,
+];
 
 const LOSSES_HEAD: &str =
     "# topic, partition, topic id, first missing offset, offset after the last, stage\nversion ";
@@ -40,7 +49,7 @@ pub struct ManifestSources {
     /// `ottla.manifest` exists, and can be read.
     pub is_whole: bool,
     pub is_damaged: bool,
-    pub has_guard: bool,
+    pub has_downgrade_blocker: bool,
     /// The files of an older release.
     pub older: Vec<&'static str>,
 }
@@ -63,22 +72,22 @@ pub fn read(
     let mut sources =
         ManifestSources { is_whole: parsed.is_some(), is_damaged, ..ManifestSources::default() };
     let mut manifest = parsed.unwrap_or_default();
-    let needs_blocker = manifest.needs_guard();
+    let needs_blocker = manifest.needs_downgrade_blocker();
     for (name, text) in files.iter().filter(|(name, _)| **name != MANIFEST) {
         if take(&mut manifest, name, text, root).is_some() {
             sources.older.push(name);
-        } else if sources.is_whole && (needs_blocker || text == GUARD_TEXT) {
-            sources.has_guard = text == GUARD_TEXT;
-        } else if text == GUARD_TEXT {
+        } else if sources.is_whole && (needs_blocker || text == DOWNGRADE_BLOCKER_TEXT) {
+            sources.has_downgrade_blocker = text == DOWNGRADE_BLOCKER_TEXT;
+        } else if text == DOWNGRADE_BLOCKER_TEXT {
             let what = format!(
-                "it is damaged or missing, and {GUARD} shows that it named missing records or unfinished work. If other \
+                "it is damaged or missing, and {DOWNGRADE_BLOCKER} shows that it named missing records or unfinished work. If other \
                  replicas have the records, replace the disk. Otherwise remove both files: this accepts the loss"
             );
             return Err(refusal(&root.join(MANIFEST), what));
         } else {
             let what =
                 "this list of missing records is damaged; remove the file to accept their loss";
-            return Err(refusal(&root.join(GUARD), what));
+            return Err(refusal(&root.join(DOWNGRADE_BLOCKER), what));
         }
     }
     Ok((manifest, sources))
@@ -87,7 +96,7 @@ pub fn read(
 /// Merges an older file into the manifest. `None` if `ottla.losses` has no list of gaps. Other damaged files count as empty.
 fn take(manifest: &mut DirManifest, name: &str, text: &str, root: &Path) -> Option<()> {
     match name {
-        GUARD => {
+        DOWNGRADE_BLOCKER => {
             let rest = text.strip_prefix(LOSSES_HEAD)?;
             let lines = rest.strip_prefix("1\n").or(rest.strip_prefix("2\n"))?.lines();
             let mut losses = Vec::new();
@@ -101,18 +110,20 @@ fn take(manifest: &mut DirManifest, name: &str, text: &str, root: &Path) -> Opti
             manifest.losses = losses;
             manifest.unshared = unshared;
         }
-        ROSTER => {
-            let roster = NoteFile::parse(text).and_then(|note| Roster::of(&note));
-            manifest.roster = roster.or(manifest.roster.take());
+        OLD_DIR_LIST => {
+            let dir_list = NoteFile::parse(text).and_then(|note| LogDirList::of(&note));
+            manifest.dir_list = dir_list.or(manifest.dir_list.take());
         }
         ABSENT => {
             manifest.absent =
                 parse_absent(text.strip_prefix(ABSENT_HEAD).unwrap_or_default().lines());
         }
-        ARRIVALS => manifest.arrivals = text.lines().filter_map(|line| line.parse().ok()).collect(),
+        ARRIVALS => {
+            manifest.pending_imports = text.lines().filter_map(|line| line.parse().ok()).collect()
+        }
         SCRUB => manifest.take_scrub(&NoteFile::parse(text).unwrap_or_default()),
         ADOPTED => manifest.is_adopted = true,
-        HANDOVER => manifest.is_handing_over = true,
+        HANDOVER => manifest.is_migrating = true,
         ADDED_ID => manifest.added_id = text.parse().ok().or(manifest.added_id),
         other => unreachable!("{other} is not among the older files"),
     }

@@ -18,8 +18,8 @@ mod slow_replicas;
 
 pub use altered::{AlterOutcome, Altered};
 pub use fetched::{FetchVerdict, FollowerFetch, FollowerGaps};
-pub use slow_replicas::DelayLook;
 use slow_replicas::LastCheck;
+pub use slow_replicas::SlowReplicaCheck;
 
 /// State of a partition, as stored by the controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub struct PartitionState<'a> {
 
 /// Positions in the leader's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct OwnLog {
+pub struct LeaderLogOffsets {
     pub high_watermark: i64,
     /// All records below this offset are on this node's stable storage.
     pub durable_end: i64,
@@ -70,7 +70,7 @@ pub enum LeaderEvent<'a> {
     Tick,
     /// The periodic slow-replica check. It is sent while acknowledgements wait, or while [`Leader::has_returning_follower`] is
     /// true.
-    Look(DelayLook<'a>),
+    SlowReplicaCheck(SlowReplicaCheck<'a>),
 }
 
 /// Actions for the caller.
@@ -127,7 +127,7 @@ impl Leader {
         now_ms: i64,
         me: IsrMember,
         state: &PartitionState<'_>,
-        log: &OwnLog,
+        log: &LeaderLogOffsets,
         settings: LeaderSettings,
         out: &mut Vec<LeaderAction>,
     ) -> Leader {
@@ -169,7 +169,7 @@ impl Leader {
             LeaderEvent::Configured(settings) => self.settings = settings,
             LeaderEvent::Brokers(active) => self.brokers_changed(active),
             LeaderEvent::Tick => self.tick(now_ms, out),
-            LeaderEvent::Look(check) => self.check_slow_replicas(now_ms, &check, out),
+            LeaderEvent::SlowReplicaCheck(check) => self.check_slow_replicas(now_ms, &check, out),
         }
         self.commit(now_ms, out);
     }

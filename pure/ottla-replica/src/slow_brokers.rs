@@ -76,7 +76,7 @@ impl SlowBrokers {
     }
 
     /// Notes that this node transfers a leadership because its own disk is slow.
-    pub fn note_hand_over(&mut self, own_id: i32, now_ms: i64) {
+    pub fn note_leadership_transfer(&mut self, own_id: i32, now_ms: i64) {
         let history = self.by_broker.entry(own_id).or_default();
         history.is_slow = true;
         history.ended_at_ms = Some(now_ms);

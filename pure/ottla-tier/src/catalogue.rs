@@ -55,7 +55,7 @@ impl TierCatalogue {
         let later = generations.iter().filter(|later| **later > object.generation);
         let boundary = match later.filter_map(|later| self.first_offsets.get(later)).min() {
             Some(first) => *first,
-            None if self.trust.has_right && object.generation == self.trust.generation() => {
+            None if self.trust.owns_bucket && object.generation == self.trust.generation() => {
                 i64::MAX
             }
             None => evicted_end,
@@ -106,7 +106,7 @@ impl TierCatalogue {
         &'a self,
         log: &'b TieredLog,
     ) -> impl Iterator<Item = Result<&'a TierObject, Range<i64>>> + use<'a, 'b> {
-        let mut offset = log.earliest;
+        let mut offset = log.log_start_offset;
         std::iter::from_fn(move || {
             let from = Some(offset).filter(|from| *from < log.whole_start)?;
             if let Some(object) = self.holding(log, from) {
@@ -126,16 +126,17 @@ impl TierCatalogue {
     pub fn front(&self, log: &TieredLog) -> Option<(i64, &TierObject)> {
         let first_epoch = log.epochs.entries().first().map_or(i32::MAX, |first| first.epoch);
         let is_earlier =
-            |one: &TierObject| one.offsets.end <= log.log_start && one.epoch <= first_epoch;
+            |one: &TierObject| one.offsets.end <= log.local_log_start && one.epoch <= first_epoch;
         let fitting = || {
-            let below = self.objects.iter().filter(|one| one.offsets.start < log.log_start);
-            let trusted = below.filter(|one| self.is_trusted(one, log.log_start));
+            let below = self.objects.iter().filter(|one| one.offsets.start < log.local_log_start);
+            let trusted = below.filter(|one| self.is_trusted(one, log.local_log_start));
             trusted.filter(|one| is_earlier(one) || log.owns(one))
         };
-        let last = fitting().max_by_key(|one| (one.offsets.end.min(log.log_start), one.epoch))?;
+        let last =
+            fitting().max_by_key(|one| (one.offsets.end.min(log.local_log_start), one.epoch))?;
         let first = fitting().map(|one| one.offsets.start).min()?;
         let start = self.starts.last().map_or(first, |written| *written);
-        (start < log.log_start).then_some((start, last))
+        (start < log.local_log_start).then_some((start, last))
     }
 
     /// Whether the listing can be trusted to give the log start offset. A wrong or unmounted store lists nothing. A log that took

@@ -39,12 +39,12 @@ pub struct TierTrust {
     pub generations: Vec<u32>,
     /// The node's claim to the bucket is valid. If it is not, the node trusts only objects whose records have already left its
     /// disk.
-    pub has_right: bool,
+    pub owns_bucket: bool,
 }
 
 /// This node's side of the check of the claims in the bucket.
 #[derive(Debug, Clone, Copy)]
-pub struct ClaimTerms<'a> {
+pub struct ClaimCheck<'a> {
     pub node_id: i32,
     /// `ottla.tier.generations`.
     pub generations: &'a [u32],
@@ -104,7 +104,7 @@ impl IssuedClaims {
     /// Records and returns the next claim of this process. `listed` are the claims in the bucket.
     pub fn issue(
         &mut self,
-        terms: ClaimTerms<'_>,
+        terms: ClaimCheck<'_>,
         process: Uuid,
         listed: &[TierClaim],
     ) -> TierClaim {
@@ -120,7 +120,7 @@ impl IssuedClaims {
     }
 }
 
-impl ClaimTerms<'_> {
+impl ClaimCheck<'_> {
     fn generation(&self) -> u32 {
         self.generations.last().copied().unwrap_or(0)
     }
@@ -163,8 +163,8 @@ mod tests {
     const FIRST: Uuid = Uuid([1; 16]);
     const SECOND: Uuid = Uuid([2; 16]);
 
-    fn terms<'a>(generations: &'a [u32], issued: &'a IssuedClaims) -> ClaimTerms<'a> {
-        ClaimTerms { node_id: 1, generations, issued: Some(issued), peers: &[] }
+    fn terms<'a>(generations: &'a [u32], issued: &'a IssuedClaims) -> ClaimCheck<'a> {
+        ClaimCheck { node_id: 1, generations, issued: Some(issued), peers: &[] }
     }
 
     #[test]
@@ -197,7 +197,7 @@ mod tests {
             |node_id, sequence, process| TierClaim { generation: 0, node_id, sequence, process };
         let bucket = [claim(1, 4, FIRST), claim(2, 7, FIRST), claim(2, 8, SECOND)];
         let judge =
-            |peers| ClaimTerms { node_id: 1, generations: &[], issued: None, peers }.judge(&bucket);
+            |peers| ClaimCheck { node_id: 1, generations: &[], issued: None, peers }.judge(&bucket);
         assert_eq!(judge(&[(2, SECOND)]), Ok(()));
         assert_eq!(judge(&[(2, FIRST), (3, SECOND)]), Err(ClaimRefusal::Copied));
     }

@@ -15,8 +15,8 @@ mod tests;
 
 pub use builder::TierObjectBuilder;
 pub use catalogue::TierCatalogue;
-pub use claim::{ClaimRefusal, ClaimTerms, IssuedClaims, TierClaim, TierTrust};
+pub use claim::{ClaimCheck, ClaimRefusal, IssuedClaims, TierClaim, TierTrust};
 pub use index::{TierChunk, TierIndex};
 pub use log::TieredLog;
 pub use object::TierObject;
-pub use step::{TierStep, TierTurn, TierUpload, is_small_upload};
+pub use step::{TierPermissions, TierStep, TierUpload, is_small_upload};

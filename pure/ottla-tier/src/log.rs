@@ -9,7 +9,7 @@ use ottla_format::retention::{Bounds, SegmentFacts, plan};
 
 use crate::object::TierObject;
 
-/// A snapshot of a log's state. `earliest <= whole_start <= log_start <= last_stable <= high_watermark <= log_end`.
+/// A snapshot of a log's state. `log_start_offset <= whole_start <= local_log_start <= last_stable <= high_watermark <= log_end`.
 #[derive(Debug, Clone)]
 pub struct TieredLog {
     /// False until the log has learned its log start offset from the bucket. Until then, that offset is 0.
@@ -17,12 +17,12 @@ pub struct TieredLog {
     /// This process already had the log before tiering was turned on for its topic, so it expects no objects.
     pub was_untiered: bool,
     /// The log start offset: the first offset that clients can read, also from the tier.
-    pub earliest: i64,
+    pub log_start_offset: i64,
     /// The records below this offset were evicted from the local disk. Missing files may have raised the local log start offset
     /// further.
     pub whole_start: i64,
     /// The local log start offset.
-    pub log_start: i64,
+    pub local_log_start: i64,
     pub last_stable: i64,
     pub high_watermark: i64,
     /// The end of the last segment.
@@ -54,7 +54,7 @@ impl TieredLog {
     pub fn wanted_start(&self) -> i64 {
         let tier = &self.config.tier;
         if !tier.uploads() {
-            return self.log_start;
+            return self.local_log_start;
         }
         let local = LogConfig {
             retention_ms: tier.local_retention_ms,
@@ -63,7 +63,7 @@ impl TieredLog {
             ..LogConfig::default()
         };
         let bounds = Bounds {
-            log_start: self.log_start,
+            local_log_start: self.local_log_start,
             high_watermark: self.last_stable.min(self.flushed_end),
             log_end: self.flushed_end,
         };

@@ -11,13 +11,13 @@ use crate::object::TierObject;
 
 /// A replica's role, and which steps are currently allowed by its back-offs.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct TierTurn {
+pub struct TierPermissions {
     /// The leader epoch, if this node leads.
     pub leads_in: Option<i32>,
     /// The bucket was listed during this leadership. Retention must not act on an older listing (KAFKA-20732).
     pub is_listed: bool,
     /// A follower may list the bucket to find objects that it does not know yet.
-    pub may_look: bool,
+    pub may_list: bool,
     /// False while backing off after a failed deletion, so that a store that refuses deletions does not block uploads.
     pub may_delete: bool,
     /// The last upload was not [small](is_small_upload), or is long enough ago.
@@ -57,17 +57,17 @@ pub struct TierUpload {
 
 impl TierCatalogue {
     /// The replica's next step, or `None` if it is idle. Steps that free disk space come first.
-    pub fn next_step(&self, log: &TieredLog, turn: TierTurn) -> Option<TierStep> {
+    pub fn next_step(&self, log: &TieredLog, turn: TierPermissions) -> Option<TierStep> {
         let tier = &log.config.tier;
         if !log.is_attached {
             return tier.is_on.then_some(TierStep::Attach);
         }
-        if tier.is_given_up() && log.earliest < log.whole_start {
+        if tier.is_given_up() && log.log_start_offset < log.whole_start {
             return Some(TierStep::Leave);
         }
         let evicts = || self.evictable(log).map(|_| TierStep::Evict);
         let Some(epoch) = turn.leads_in else {
-            let should_list = turn.may_look && log.wanted_start() > log.log_start;
+            let should_list = turn.may_list && log.wanted_start() > log.local_log_start;
             return should_list.then_some(TierStep::Evict).or_else(evicts);
         };
         if !turn.is_listed {
@@ -77,7 +77,7 @@ impl TierCatalogue {
         (expired.map(|(offset, why)| TierStep::Expire(offset, why)))
             .or_else(evicts)
             .or_else(|| {
-                if turn.may_delete && self.trust.has_right {
+                if turn.may_delete && self.trust.owns_bucket {
                     self.deletion(log, epoch)
                 } else {
                     None
@@ -86,7 +86,7 @@ impl TierCatalogue {
             .or_else(|| {
                 let due = self.due(log).filter(|due| is_whole(log, due) && !self.is_elsewhere(log));
                 let due = due.filter(|due| turn.may_upload_small || !is_small_upload(log, due));
-                if self.trust.has_right { due.map(TierStep::Upload) } else { None }
+                if self.trust.owns_bucket { due.map(TierStep::Upload) } else { None }
             })
     }
 
@@ -99,7 +99,7 @@ impl TierCatalogue {
         let bound = log.high_watermark.min(log.flushed_end);
         let committed = |one: &&TierObject| one.offsets.end <= bound;
         let chain: Vec<_> = self.chain(log, log.whole_start).take_while(committed).collect();
-        let may_evict = self.trust.has_right && !log.config.tier.is_given_up();
+        let may_evict = self.trust.owns_bucket && !log.config.tier.is_given_up();
         let last = chain.last()?;
         if !may_evict || self.is_elsewhere(log) {
             return None;
@@ -107,7 +107,7 @@ impl TierCatalogue {
         // Damaged local records that the bucket has are evicted early, so that they are read from the bucket.
         let damaged_ends =
             log.flaws.iter().map(|flaw| flaw.end).filter(|end| *end <= last.offsets.end);
-        let due = Some(log.wanted_start()).filter(|wanted| *wanted > log.log_start);
+        let due = Some(log.wanted_start()).filter(|wanted| *wanted > log.local_log_start);
         let wanted = damaged_ends.chain(due).max()?;
         Some(chain.iter().find(|one| one.offsets.end >= wanted).unwrap_or(last))
     }
@@ -119,11 +119,11 @@ impl TierCatalogue {
         if !tier.uploads() {
             return None;
         }
-        if from < log.log_start {
+        if from < log.local_log_start {
             // Missing files have raised the local log start offset. Upload an object without batches, so that readers skip these
             // offsets.
             let next_ms = log.segments.first().map_or(log.now_ms, |next| next.largest_timestamp());
-            let (offsets, newest_ms) = (from..log.log_start, next_ms.max(0));
+            let (offsets, newest_ms) = (from..log.local_log_start, next_ms.max(0));
             return Some(TierUpload {
                 offsets,
                 newest_ms,
@@ -150,7 +150,7 @@ impl TierCatalogue {
     /// Whether the store has none of the log's tiered records, as with a mistyped URL or a folder that is not mounted. Records that
     /// were uploaded now would be stranded in the wrong store once the mistake is fixed.
     pub fn is_elsewhere(&self, log: &TieredLog) -> bool {
-        log.earliest < log.whole_start && self.only_tiered(log).all(|part| part.is_err())
+        log.log_start_offset < log.whole_start && self.only_tiered(log).all(|part| part.is_err())
     }
 
     /// Whether the tier lacks records that have left the disk.
@@ -172,7 +172,7 @@ impl TierCatalogue {
     /// The end of the last hole that a start marker explains: an earlier leader has deleted objects, and this replica has not
     /// learned of it. A marker alone expires nothing, because it may come from a diverged log.
     fn deleted_before(&self, log: &TieredLog) -> Option<(i64, Breach)> {
-        let written = *self.starts.last().filter(|start| **start > log.earliest)?;
+        let written = *self.starts.last().filter(|start| **start > log.log_start_offset)?;
         let holes = self.only_tiered(log).filter_map(Result::err);
         let last = holes.take_while(|hole| hole.start < written).last()?;
         Some((last.end.min(written), Breach::LogStart))
@@ -191,7 +191,7 @@ impl TierCatalogue {
             })
         };
         let mut excess = u64::try_from(config.retention_bytes).map_or(0, |limit| {
-            let local = log.segments.iter().filter(|one| one.base_offset >= log.log_start);
+            let local = log.segments.iter().filter(|one| one.base_offset >= log.local_log_start);
             let sizes = local.map(|one| one.size).chain(sized().map(|(_, bytes)| bytes));
             sizes.sum::<u64>().saturating_sub(limit)
         });
@@ -215,18 +215,19 @@ impl TierCatalogue {
     /// Deletes the objects below the log start offset, including those of diverged logs. Objects of later leader epochs are spared,
     /// because this leader may have been replaced.
     fn deletion(&self, log: &TieredLog, epoch: i32) -> Option<TierStep> {
-        let below = if log.config.tier.is_given_up() { i64::MAX } else { log.earliest };
+        let below = if log.config.tier.is_given_up() { i64::MAX } else { log.log_start_offset };
         let objects = self.objects[..self.first_ending_after(below)].iter();
         let objects = objects.filter(|one| one.epoch <= epoch).take(DELETIONS_MAX);
         let mut names: Vec<String> = objects.map(TierObject::to_string).collect();
-        let is_passed = self.objects.first().is_some_and(|one| one.offsets.start < log.earliest);
-        let is_written = self.starts.last().is_some_and(|start| *start >= log.earliest);
+        let is_passed =
+            self.objects.first().is_some_and(|one| one.offsets.start < log.log_start_offset);
+        let is_written = self.starts.last().is_some_and(|start| *start >= log.log_start_offset);
         // A replica that learns its log start offset from the bucket needs a start marker, even if no record was ever uploaded.
         let is_unmarked = self.objects.is_empty()
             && log.config.tier.is_on
-            && log.earliest > 0
-            && log.earliest == log.whole_start;
-        let start = ((is_passed || is_unmarked) && !is_written).then_some(log.earliest);
+            && log.log_start_offset > 0
+            && log.log_start_offset == log.whole_start;
+        let start = ((is_passed || is_unmarked) && !is_written).then_some(log.log_start_offset);
         let newest = start.or(self.starts.last().copied()).unwrap_or(0);
         names.extend(self.starts.range(..newest).map(|start| TierObject::start_name(*start)));
         (start.is_some() || !names.is_empty()).then_some(TierStep::Delete { start, names })

@@ -11,14 +11,14 @@ use ottla_format::producers::Producers;
 use ottla_format::retention::{Breach, SegmentFacts};
 
 use crate::{
-    TierCatalogue, TierChunk, TierIndex, TierObject, TierObjectBuilder, TierStep, TierTurn,
+    TierCatalogue, TierChunk, TierIndex, TierObject, TierObjectBuilder, TierPermissions, TierStep,
     TieredLog,
 };
 
-const LEADER: TierTurn = TierTurn {
+const LEADER: TierPermissions = TierPermissions {
     leads_in: Some(7),
     is_listed: true,
-    may_look: false,
+    may_list: false,
     may_delete: true,
     may_upload_small: true,
 };
@@ -34,7 +34,7 @@ fn listed(objects: &[TierObject], start: Option<i64>) -> TierCatalogue {
     names.extend(start.map(TierObject::start_name));
     names.sort();
     let mut catalogue = TierCatalogue::default();
-    catalogue.trust.has_right = true;
+    catalogue.trust.owns_bucket = true;
     catalogue.replace_from(0, names.iter().map(|name| (name.as_str(), 1000)));
     catalogue
 }
@@ -45,7 +45,11 @@ fn epochs() -> EpochCache {
 }
 
 /// A log up to offset 55 with segments of ten offsets. Epoch 5 follows epoch 1 at offset 25.
-fn log(earliest: i64, log_start: i64, change: impl FnOnce(&mut LogConfig)) -> TieredLog {
+fn log(
+    log_start_offset: i64,
+    local_log_start: i64,
+    change: impl FnOnce(&mut LogConfig),
+) -> TieredLog {
     let tier = TierSettings { is_on: true, ..TierSettings::default() };
     let mut config = LogConfig { retention_ms: -1, tier, ..LogConfig::default() };
     change(&mut config);
@@ -57,15 +61,15 @@ fn log(earliest: i64, log_start: i64, change: impl FnOnce(&mut LogConfig)) -> Ti
     TieredLog {
         is_attached: true,
         was_untiered: false,
-        earliest,
-        whole_start: log_start,
-        log_start,
+        log_start_offset,
+        whole_start: local_log_start,
+        local_log_start,
         last_stable: 55,
         high_watermark: 55,
         flushed_end: 55,
         log_end: 55,
         epochs: epochs(),
-        segments: (log_start / 10..6).map(|number| segment(number * 10)).collect(),
+        segments: (local_log_start / 10..6).map(|number| segment(number * 10)).collect(),
         flaws: Vec::new(),
         config: Arc::new(config),
         now_ms: 100,
@@ -154,7 +158,7 @@ fn retention_counts_no_byte_twice_and_waits_for_a_listing() {
     for (limits, expected) in table {
         let log = log(0, 30, |config| (config.retention_ms, config.retention_bytes) = limits);
         assert_eq!(catalogue.next_step(&log, LEADER), expected, "{limits:?}");
-        let unlisted = TierTurn { is_listed: false, ..LEADER };
+        let unlisted = TierPermissions { is_listed: false, ..LEADER };
         assert_eq!(catalogue.next_step(&log, unlisted), Some(TierStep::List));
     }
 }
@@ -209,18 +213,18 @@ fn a_restored_log_trusts_no_object_beyond_its_copy() {
     let shared = object(0..20, 1);
     let foreign = object(20..30, 5);
     let mut catalogue = listed(&[shared.clone(), foreign.clone()], None);
-    catalogue.trust.has_right = false;
+    catalogue.trust.owns_bucket = false;
     assert_eq!(catalogue.next_step(&log, LEADER), None);
     assert_eq!([0, 20].map(|offset| catalogue.holding(&log, offset)), [Some(&shared), None]);
 
-    let trust = crate::TierTrust { generations: vec![2], has_right: true };
+    let trust = crate::TierTrust { generations: vec![2], owns_bucket: true };
     catalogue.trust = trust.clone();
     assert_eq!(upload_of(&catalogue, &log), Some((20..30, Some(10))));
     let of = |generation, offsets| TierObject { generation, ..object(offsets, 5) };
     assert_eq!(TierObject::parse(&of(2, 20..40).to_string()), Some(of(2, 20..40)));
     let mut catalogue = listed(&[shared.clone(), foreign, of(1, 20..28), of(2, 20..40)], None);
     catalogue.trust = trust;
-    let evicted = TieredLog { whole_start: 40, log_start: 40, ..log };
+    let evicted = TieredLog { whole_start: 40, local_log_start: 40, ..log };
     assert_eq!(Vec::from_iter(catalogue.chain(&evicted, 0).cloned()), [shared, of(2, 20..40)]);
 }
 

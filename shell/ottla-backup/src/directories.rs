@@ -412,7 +412,7 @@ fn write_metadata<E: Env>(
         path.join(METADATA_FOLDER).join(names::name(METADATA_START, SegmentFileKind::Log));
     env.disk().replace_file(&segment, &[]).map_err(failed(path))?;
     // The files look like Kafka's, but they are not a migration: the node need not export them for Kafka at each stop.
-    ottla_log::handover::stay(env.disk(), path).map_err(|error| refused(error.to_string()))?;
+    ottla_log::migration::stay(env.disk(), path).map_err(|error| refused(error.to_string()))?;
     let directory_id = Some(layout.directory_id(node_id));
     let identity =
         MetaProperties { cluster_id: layout.cluster_id.to_string(), node_id, directory_id };

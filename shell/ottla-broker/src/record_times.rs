@@ -49,7 +49,7 @@ impl RecordTimes {
         may_read: impl Fn() -> bool,
     ) -> Option<NextRecord> {
         let offsets = partition.log.offsets();
-        let from = offset.max(offsets.earliest);
+        let from = offset.max(offsets.log_start_offset);
         let end = offsets.high_watermark;
         let key = ((partition.topic_id(), partition.index()), partition.leader_epoch(), from);
         let known = self.newer.get(&key).copied().or_else(|| self.older.remove(&key));
@@ -83,7 +83,7 @@ fn read<E: Env>(
     from: i64,
     options: &ReadOptions,
 ) -> Option<(i64, Option<i64>)> {
-    let (slices, aborted) = if from < partition.log.offsets().log_start {
+    let (slices, aborted) = if from < partition.log.offsets().local_log_start_offset.get() {
         match partition.read_tiered(from, options).ok()? {
             TierRead::Records(slices, aborted) => (slices, Some(aborted)),
             TierRead::Local(offset) => return Some((offset, None)),

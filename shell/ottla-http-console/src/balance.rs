@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_balance::{BalanceReport, Hindrance};
+use ottla_balance::{BalanceProblem, BalanceReport};
 use ottla_client::{Error, Target};
 use ottla_console::pages::balance::{BalanceMoveLine, BalancePage};
 use ottla_http::call::HttpCall;
@@ -42,7 +42,7 @@ async fn page(call: Arc<HttpCall>) -> HttpResult<BalancePage> {
         to: one.to,
         reason: one.reason,
     });
-    let is_visible = |one: &&Hindrance| {
+    let is_visible = |one: &&BalanceProblem| {
         one.partition.as_ref().is_none_or(|(topic, _)| call.may(Describe, Topic, topic))
     };
     Ok(BalancePage {

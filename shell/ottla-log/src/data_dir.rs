@@ -24,7 +24,7 @@ use crate::upkeep::flusher::{Flusher, expire_producers, run_retention};
 use crate::upkeep::removal::remove_leftovers;
 use crate::volume::Volume;
 use crate::write::checkpoint::{CopyState, encode_name};
-use crate::write::wal::WalSession;
+use crate::write::wal::WalEpochId;
 
 mod identity;
 mod opening;
@@ -98,7 +98,7 @@ impl<E: Env> DataDir<E> {
         volume: Arc<Volume<E>>,
         registry: Arc<LogRegistry<E>>,
         identity: MetaProperties,
-        epoch_id: WalSession,
+        epoch_id: WalEpochId,
         lock: <E::Disk as Disk>::Lock,
     ) -> DataDir<E> {
         let mut tasks = Vec::new();
@@ -403,8 +403,8 @@ impl<E: Env> DataDir<E> {
     }
 
     /// Histograms of the writes of the write-ahead log: by duration in microseconds, and by size in bytes.
-    pub fn write_spread(&self) -> (ottla_env::BucketCounts, ottla_env::BucketCounts) {
-        self.inner.volume.wal.write_spread()
+    pub fn write_histograms(&self) -> (ottla_env::BucketCounts, ottla_env::BucketCounts) {
+        self.inner.volume.wal.write_histograms()
     }
 
     /// Total time for which background work has paused since startup, because appends were slow.

@@ -31,7 +31,7 @@ mod duplicates;
 
 use duplicates::{finish_moves, settle_duplicates};
 use log_dir_check::{check_dir_list, read_runs_again, settle_owner};
-pub use log_dir_check::{check_roll, metadata_home};
+pub use log_dir_check::{check_log_dirs, metadata_home};
 pub use ottla_repair::last_run::{IntactRun, RunStage};
 
 /// Limit for the number of partitions that have a preferred directory and do not exist yet.
@@ -40,13 +40,13 @@ const PREFERRED_MAX: usize = 100_000;
 /// A write-ahead log position for each data directory that a request wrote to. The request's writes are durable once every
 /// directory is durable up to its position.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Mark {
+pub struct WalPositions {
     /// The position in the first directory. Most nodes have no other.
     first: u64,
     others: Vec<(DirIndex, u64)>,
 }
 
-impl Mark {
+impl WalPositions {
     /// Raises the position of directory `dir` to at least `lsn`.
     pub fn raise(&mut self, dir: DirIndex, lsn: u64) {
         if dir.is_first() {
@@ -312,7 +312,7 @@ impl<E: Env> DataDirs<E> {
     ) -> Result<Arc<PartitionLog<E>>, LogError> {
         // The target directory would not know that the log lacks records, or that it was imported by hand and its log start offset
         // is not confirmed yet.
-        if of.awaits_records() || self.has_arrived(of) && of.has_unproven_start() {
+        if of.awaits_records() || self.is_pending_import(of) && of.has_unproven_start() {
             let message = format!(
                 "{} cannot move to another directory while it may lack records; wait until it has fetched them, put the \
                  files back, or run `ottla storage accept`",
@@ -441,12 +441,12 @@ impl<E: Env> DataDirs<E> {
     }
 
     /// Whether each directory is durable up to its position in `mark`.
-    pub fn is_durable(&self, mark: &Mark) -> bool {
+    pub fn is_durable(&self, mark: &WalPositions) -> bool {
         mark.positions().all(|(dir, lsn)| lsn <= self.at(dir).durable())
     }
 
     /// Whether a directory has failed before it reached its position in `mark`, so that those entries can never become durable.
-    pub fn has_lost(&self, mark: &Mark) -> bool {
+    pub fn has_lost(&self, mark: &WalPositions) -> bool {
         let is_lost = |(dir, lsn): (DirIndex, u64)| {
             let dir = self.at(dir);
             lsn > dir.durable() && dir.failed().is_some()
@@ -458,7 +458,7 @@ impl<E: Env> DataDirs<E> {
     ///
     /// # Errors
     /// If one of the directories goes offline first.
-    pub async fn wait_durable(&self, mark: &Mark) -> Result<(), Failed> {
+    pub async fn wait_durable(&self, mark: &WalPositions) -> Result<(), Failed> {
         let mut outcome = Ok(());
         for (dir, lsn) in mark.positions() {
             outcome = self.at(dir).wait_durable(lsn).await.and(outcome);

@@ -72,7 +72,7 @@ impl std::error::Error for AppendError {}
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReadError {
     /// The offset is below the local log start offset, or above the log end offset.
-    OffsetOutOfRange { log_start: i64, log_end: i64 },
+    OffsetOutOfRange { local_log_start: i64, log_end: i64 },
     /// The bytes on disk are damaged. They are never returned.
     Corrupt { path: PathBuf, what: String },
     /// An error of the disk. `is_damage` means that retries have failed too, and the log has marked the records as damaged.
@@ -96,10 +96,10 @@ impl ReadError {
 impl fmt::Display for ReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ReadError::OffsetOutOfRange { log_start, log_end } => {
+            ReadError::OffsetOutOfRange { local_log_start, log_end } => {
                 write!(
                     f,
-                    "the offset is not between the log start {log_start} and the log end {log_end}"
+                    "the offset is not between the log start {local_log_start} and the log end {log_end}"
                 )
             }
             ReadError::Corrupt { path, what } => {
@@ -264,7 +264,7 @@ impl fmt::Display for OpenError {
             ),
             OpenError::MetadataMissing { path, offsets } => write!(
                 f,
-                "{}: the metadata log lacks the files of the offsets {} to {}. {METADATA_CURE}",
+                "{}: the metadata log lacks the files of the offsets {} to {}. {METADATA_ADVICE}",
                 path.display(),
                 offsets.start,
                 offsets.end - 1
@@ -332,5 +332,5 @@ impl From<DiskError> for OpenError {
 
 /// Advice for a node whose metadata log is damaged. It must not suggest an empty directory, because the partitions would be lost
 /// too.
-pub const METADATA_CURE: &str = "Keep the data directory. If other controllers have the metadata, run `ottla storage accept \
+pub const METADATA_ADVICE: &str = "Keep the data directory. If other controllers have the metadata, run `ottla storage accept \
     --metadata`; otherwise see \"A node that refuses to start\" in the guide to recovery";

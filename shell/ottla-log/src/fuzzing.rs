@@ -10,16 +10,16 @@ use ottla_env::Disk;
 use ottla_env::sim::SimDisk;
 use ottla_protocol::Uuid;
 use ottla_protocol::records::crc32c;
-use ottla_repair::session::{RecoveryPlan, plan};
+use ottla_repair::wal_replay::{RecoveryPlan, plan};
 
 use crate::repair::survey::survey;
 use crate::write::checkpoint::{self, Builder, Checkpoint, encode_name};
 use crate::write::wal::{
-    Checksum, EntryKind, EpochFile, GroupHeader, PAGE_BYTES, WalSession, entries, file_name, groups,
+    Checksum, EntryKind, EpochFile, GroupHeader, PAGE_BYTES, WalEpochId, entries, file_name, groups,
 };
 
 /// The directory id and WAL epoch in all WAL groups that the targets build.
-const EPOCH_ID: WalSession = WalSession { directory: Uuid([5; 16]), epoch: 9 };
+const EPOCH_ID: WalEpochId = WalEpochId { directory: Uuid([5; 16]), epoch: 9 };
 /// Sizes of the headers of a WAL group and of a checkpoint.
 const GROUP_HEADER: usize = 64;
 const CHECKPOINT_HEADER: usize = 80;
@@ -203,7 +203,7 @@ pub fn checkpoint_seeds() -> Vec<Vec<u8>> {
             number: number as u64,
             id: name(topic),
             applied_lsn: 7,
-            log_start: 1,
+            local_log_start: 1,
             high_watermark: 5,
             log_end: 9,
             segment_bytes: 4096,

@@ -15,8 +15,8 @@ use ottla_protocol::records::BatchHeader;
 use ottla_repair::loss::mark_accepted;
 use ottla_repair::plan::StartPlan;
 pub use ottla_repair::plan::StartRepair;
-use ottla_repair::session::{RecoveryCase, case_of};
 use ottla_repair::survey::SurveyedLog;
+use ottla_repair::wal_replay::{RecoveryCase, case_of};
 
 use crate::data_dir::read_identity;
 use crate::error::{DiskError, SYNC, if_there};
@@ -123,7 +123,7 @@ fn build_inventory<D: Disk>(
     for repair in repairs {
         match repair {
             StartRepair::NameGap(loss) => inventory.losses.push(loss),
-            StartRepair::SetSurplusAside { log, surplus: records } => {
+            StartRepair::SetExtraRecordsAside { log, extra: records } => {
                 let folder = root.join(log.id.to_string());
                 inventory.unknown.extend(
                     records
@@ -131,7 +131,8 @@ fn build_inventory<D: Disk>(
                         .map(|base| folder.join(name(base, SegmentFileKind::Log))),
                 );
             }
-            StartRepair::TakeIn { folder, .. } | StartRepair::SetFolderAside { folder, .. } => {
+            StartRepair::ImportFolder { folder, .. }
+            | StartRepair::SetFolderAside { folder, .. } => {
                 folders.push(root.join(dir_name::current(&folder.topic, folder.partition)));
             }
             _ => {}
@@ -302,7 +303,7 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
     }
     let found = survey(disk, root, Uuid::ZERO)?;
     // Finishing an interrupted export or adoption would remove the folder's `ottla.aside`, which has its log start offset.
-    if manifest::read(disk, root)?.is_handing_over
+    if manifest::read(disk, root)?.is_migrating
         || !matches!(case_of(&found), RecoveryCase::Clean | RecoveryCase::New)
     {
         return refuse("the node did not stop in order; start it, stop it, and try again");
@@ -337,7 +338,7 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
 ///
 /// # Errors
 /// If there is such a log, or a disk operation fails.
-pub fn check_unrivalled<D: Disk>(disk: &D, root: &Path, log: &AsideLog) -> Result<(), OpenError> {
+pub fn check_no_newer_log<D: Disk>(disk: &D, root: &Path, log: &AsideLog) -> Result<(), OpenError> {
     let name = dir_name::current(&log.topic, log.partition);
     let losses = manifest::read(disk, root)?.losses;
     // An empty log that lacks exactly these records is no conflict. It is left over from an interrupted move by hand.
@@ -358,7 +359,7 @@ pub fn check_unrivalled<D: Disk>(disk: &D, root: &Path, log: &AsideLog) -> Resul
         || aside::has_records(disk, &root.join(&name))?
         || found.checkpoint.is_none()
             && log_files(disk, &root.join(&name))?.iter().any(|(base_offset, _)| *base_offset > 0)
-        || migration::log_start(disk, root, &name)? > 0
+        || migration::local_log_start(disk, root, &name)? > 0
     {
         let hint = ". After an export, try again after `ottla storage stay`, a start and a stop";
         let what = [TAKEN, if found.checkpoint.is_none() { hint } else { "" }].concat();
@@ -382,8 +383,11 @@ fn conflicts_with_export<D: Disk>(
     let gaps = losses.iter().filter(is_own);
     let end = files.last().map_or(0, |(base_offset, _)| *base_offset);
     let start = gaps.map(|loss| loss.offsets.start).fold(end, i64::min);
-    let start =
-        start.max(migration::log_start(disk, root, &dir_name::current(&log.topic, log.partition))?);
+    let start = start.max(migration::local_log_start(
+        disk,
+        root,
+        &dir_name::current(&log.topic, log.partition),
+    )?);
     Ok(owner.is_some_and(|owner| owner.topic_id != log.topic_id) || start > log.offsets.start)
 }
 

@@ -98,21 +98,21 @@ pub mod fuzzing;
 
 pub use config::LogConfig;
 pub use data_dir::{DataDir, RecoveryReport};
-pub use data_dirs::{DataDirs, IntactRun, Mark, RunStage};
+pub use data_dirs::{DataDirs, IntactRun, RunStage, WalPositions};
 pub use disk::pacer::WorkPiece;
 pub use disk::small_file::read_small_file;
 pub use fault::{AppendError, Failed, LogError, OpenError, ReadError, RepairError};
-pub use livelock::Headway;
-pub use migration as handover;
+pub use livelock::LivelockDetector;
 pub use options::{
-    AppendOptions, Appended, DataDirOptions, DeletedRecords, DirIndex, FlushMode, Offsets,
-    ReadOptions, RecordsBuffer, Slices, TimestampedOffset, TopicIdPartition,
+    AppendOptions, Appended, DataDirOptions, DeletedRecords, DirIndex, FlushMode,
+    LocalLogStartOffset, Offsets, ReadOptions, RecordsBuffer, Slices, TimestampedOffset,
+    TopicIdPartition,
 };
-pub use ottla_repair::manifest::ScrubPlace;
+pub use ottla_repair::manifest::ScrubProgress;
 pub use partition::{
     CleaningHold, CleaningNeed, ColdRead, ColdRecords, FileRun, FormerRole, LogDoubt, MovedOffset,
     PURGED_AND_DAMAGED, PartitionLog, ProgressListener, ReadOutcome, ReadView, SegmentPatch,
-    SegmentScrub, Sendable, TierFront, has_records_below,
+    SegmentScrub, Sendable, TieredPrefix, has_records_below,
 };
 pub use read::index;
 pub use read::open_file::FileRange;

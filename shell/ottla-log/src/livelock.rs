@@ -10,15 +10,15 @@ pub const STUCK_ITERATIONS_MAX: u32 = 1_000;
 
 /// Watches one loop for a livelock. `P` is a value that changes whenever the loop makes progress, such as an offset.
 #[derive(Debug)]
-pub struct Headway<P> {
+pub struct LivelockDetector<P> {
     position: Option<P>,
     stuck_iterations: u32,
 }
 
-impl<P: PartialEq + Debug> Headway<P> {
+impl<P: PartialEq + Debug> LivelockDetector<P> {
     /// A detector for a loop that has not run yet.
-    pub const fn new() -> Headway<P> {
-        Headway { position: None, stuck_iterations: 0 }
+    pub const fn new() -> LivelockDetector<P> {
+        LivelockDetector { position: None, stuck_iterations: 0 }
     }
 
     /// Records an iteration that should have made progress. After [`STUCK_ITERATIONS_MAX`] iterations at the same position, it
@@ -38,8 +38,8 @@ impl<P: PartialEq + Debug> Headway<P> {
     }
 
     /// Resets the count. Call it after an iteration that had nothing to do, or that waited because of a transient problem.
-    pub fn excuse(&mut self) {
-        *self = Headway::new();
+    pub fn reset(&mut self) {
+        *self = LivelockDetector::new();
     }
 
     /// Counts one iteration at `position`. Returns whether the loop may continue.
@@ -51,9 +51,9 @@ impl<P: PartialEq + Debug> Headway<P> {
     }
 }
 
-impl<P: PartialEq + Debug> Default for Headway<P> {
-    fn default() -> Headway<P> {
-        Headway::new()
+impl<P: PartialEq + Debug> Default for LivelockDetector<P> {
+    fn default() -> LivelockDetector<P> {
+        LivelockDetector::new()
     }
 }
 
@@ -62,18 +62,18 @@ mod tests {
     use ottla_env::Env;
     use ottla_env::sim::{Sim, SimEnv};
 
-    use super::{Headway, STUCK_ITERATIONS_MAX};
+    use super::{LivelockDetector, STUCK_ITERATIONS_MAX};
 
     #[test]
     fn only_consecutive_iterations_without_progress_or_reset_fail_the_node() {
         let sim = Sim::new(1);
         let env = SimEnv::clone(&sim.node("n"));
-        let mut livelock = Headway::new();
-        let rounds = |livelock: &mut Headway<i64>, position| {
+        let mut livelock = LivelockDetector::new();
+        let rounds = |livelock: &mut LivelockDetector<i64>, position| {
             (0..STUCK_ITERATIONS_MAX).all(|_| livelock.note(&env, position, String::new))
         };
         assert!(rounds(&mut livelock, 1) && rounds(&mut livelock, 2));
-        livelock.excuse();
+        livelock.reset();
         assert!(rounds(&mut livelock, 2) && !env.is_node_failed());
         assert!(!livelock.note(&env, 2, || "the test".to_owned()) && env.is_node_failed());
     }

@@ -42,7 +42,7 @@ pub(crate) use adopt::{adopt, read_folder};
 pub(crate) use export::{export, has_kafka_run};
 use folder::DiskFolder;
 pub(crate) use folder::lock;
-pub(crate) use log_start_offsets::{carry_log_start_offsets, log_start};
+pub(crate) use log_start_offsets::{carry_log_start_offsets, local_log_start};
 pub(crate) use unlisted_folders::refuse_unlisted_folders;
 pub(crate) use unused_export::{forget_unfit_exports, unused_export};
 pub use zookeeper::{FolderTopic, ZooKeeperBroker};
@@ -121,9 +121,9 @@ pub(crate) fn settle<D: Disk>(
     checkpoint: &Checkpoint,
 ) -> Result<(), OpenError> {
     let root = DiskFolder::new(disk, root);
-    if root.manifest()?.is_handing_over {
+    if root.manifest()?.is_migrating {
         remove_kafkas_files(disk, &root, checkpoint)?;
-        return root.update_manifest(|manifest| manifest.is_handing_over = false);
+        return root.update_manifest(|manifest| manifest.is_migrating = false);
     }
     // Only a file with content proves that Kafka has run. If the fence file stopped Kafka's start, it left an empty one.
     let epochs = root.join(METADATA_FOLDER).metadata(LEADER_EPOCH_CHECKPOINT)?;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 pub use ottla_format::id::TopicIdPartition;
-use ottla_repair::roll_call::RollTerms;
+use ottla_repair::log_dir_check::LogDirSettings;
 use smallvec::SmallVec;
 
 use crate::producers::TransactionRule;
@@ -87,7 +87,7 @@ pub struct DataDirOptions {
     /// Threshold for a direct append. If a partition has at least this many bytes in one write, they go straight to its segment,
     /// and the write-ahead log only gets a reference. With `flush=none` all records do, unless this is `usize::MAX`. `None` uses
     /// the disk's default.
-    pub stored_bytes_min: Option<usize>,
+    pub direct_append_bytes_min: Option<usize>,
     /// Size of one staging buffer.
     pub buffer_bytes: usize,
     /// Memory limit for all staging buffers, and for the request buffers that large appends keep alive. Recent records are also
@@ -114,9 +114,9 @@ pub struct DataDirOptions {
 }
 
 impl DataDirOptions {
-    pub(crate) fn log_dir_settings(&self) -> RollTerms<'_> {
+    pub(crate) fn log_dir_settings(&self) -> LogDirSettings<'_> {
         let DataDirOptions { is_controller, is_broker, ref lost_directories, .. } = *self;
-        RollTerms { is_controller, is_broker, lost_directories }
+        LogDirSettings { is_controller, is_broker, lost_directories }
     }
 
     /// Default options.
@@ -138,7 +138,7 @@ impl DataDirOptions {
             is_wal_cap_fixed: false,
             reserve_bytes: 32 << 20,
             group_bytes: 1 << 20,
-            stored_bytes_min: None,
+            direct_append_bytes_min: None,
             buffer_bytes: 4 << 20,
             buffer_budget_bytes: 48 << 20,
             flush_bytes: 32 << 20,
@@ -200,15 +200,15 @@ impl DataDirOptions {
     }
 }
 
-/// Offsets of a log: `earliest <= log_start <= last_stable <= high_watermark <= log_end`. If DeleteRecords deletes part of an
+/// Offsets of a log: `log_start_offset <= local_log_start_offset <= last_stable <= high_watermark <= log_end`.
+/// If DeleteRecords deletes part of an
 /// open transaction, the last stable offset is the local log start offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Offsets {
     /// The log start offset, which clients and followers see. Records from here to the local log start offset are only in tiered
     /// storage.
-    pub earliest: i64,
-    /// The local log start offset: the first offset on this node's disk.
-    pub log_start: i64,
+    pub log_start_offset: i64,
+    pub local_log_start_offset: LocalLogStartOffset,
     /// `read_committed` consumers read up to here.
     pub last_stable: i64,
     /// All other consumers read up to here.
@@ -222,7 +222,20 @@ pub struct Offsets {
 impl Offsets {
     /// Whether readers need tiered storage for the first records.
     pub fn has_tiered(&self) -> bool {
-        self.earliest < self.log_start
+        self.log_start_offset < self.local_log_start_offset.get()
+    }
+}
+
+/// The first offset on this node's disk.
+///
+/// Without tiered storage it equals the log start offset, so code that mixes the two up passes most tests. With tiered storage such
+/// code would tell clients that the tiered records are gone. The type makes each use of the local offset a decision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct LocalLogStartOffset(pub(crate) i64);
+
+impl LocalLogStartOffset {
+    pub fn get(self) -> i64 {
+        self.0
     }
 }
 
@@ -291,7 +304,7 @@ pub struct Appended {
 /// Result of DeleteRecords.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeletedRecords {
-    pub log_start: i64,
+    pub log_start_offset: i64,
     /// The deletion is durable once `wait_durable(lsn)` returns.
     pub lsn: u64,
 }

@@ -1,7 +1,7 @@
 //! The log of one partition. New batches are in the write-ahead log and in memory (the *tail*), older ones in segments. A log owns
 //! no task, no timer and no open file.
 //!
-//! `log_start <= last_stable <= high_watermark <= log_end`. Lock order: files -> state -> the write-ahead log's staging buffers. A
+//! `local_log_start <= last_stable <= high_watermark <= log_end`. Lock order: files -> state -> the write-ahead log's staging buffers. A
 //! task holds `files` while it writes, truncates or removes segment files. Appends and reads from memory only take `state`, for a
 //! moment.
 
@@ -46,14 +46,14 @@ use crate::error::DiskError;
 use crate::fault::ReadError;
 use crate::lazy::Lazy;
 use crate::options::{DirIndex, Offsets, ReadOptions, Slices, TopicIdPartition};
-use crate::producers::{ProducerState, TransactionGuard, has_open_transaction};
+use crate::producers::{ProducerState, VerificationGuard, has_open_transaction};
 use crate::read::index::AbortedTransaction;
 use crate::volume::Volume;
 use crate::write::checkpoint::PartitionRecord;
 use crate::write::tail::ChunkBounds;
 use crate::write::wal::{DirectAppendResult, Staged};
 use state::LogState;
-pub use state::TierFront;
+pub use state::TieredPrefix;
 pub(crate) use state::{Replacement, ReplacementStage};
 
 pub use cleaning::CleaningNeed;
@@ -273,7 +273,7 @@ impl<E: Env> PartitionLog<E> {
 
     /// Returns the guard (Kafka's `VerificationGuard`) for verifying with the coordinator that a producer's transaction is open.
     /// `None` if no verification is needed, because the partition already has records of that transaction.
-    pub fn guard_transaction(&self, producer_id: i64, epoch: i16) -> Option<TransactionGuard> {
+    pub fn start_verification(&self, producer_id: i64, epoch: i16) -> Option<VerificationGuard> {
         let mut state = self.state.lock();
         let known = state.derived.producers.get(producer_id);
         if has_open_transaction(known, epoch) {
@@ -283,7 +283,7 @@ impl<E: Env> PartitionLog<E> {
     }
 
     /// Drops the producer's verification guard after the verification has failed.
-    pub fn end_guard(&self, producer_id: i64) {
+    pub fn clear_verification(&self, producer_id: i64) {
         if let Some(guards) = self.state.lock().guards.existing() {
             guards.end(producer_id);
         }
@@ -387,10 +387,10 @@ fn read_memory(
     if state.deleted {
         return Err(ReadError::Deleted);
     }
-    if from < state.offsets.log_start || from > state.offsets.log_end {
-        let log_start = state.offsets.log_start;
+    if from < state.offsets.local_log_start || from > state.offsets.log_end {
+        let local_log_start = state.offsets.local_log_start;
         let log_end = state.offsets.log_end;
-        return Err(ReadError::OffsetOutOfRange { log_start, log_end });
+        return Err(ReadError::OffsetOutOfRange { local_log_start, log_end });
     }
     let upper = options.upper.min(state.offsets.log_end);
     if from >= upper {

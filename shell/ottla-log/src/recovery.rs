@@ -22,8 +22,8 @@ use ottla_env::{Disk, Env};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::Uuid;
 use ottla_repair::plan::StartPlan;
-use ottla_repair::session::{RecoveryCase, RecoveryPlan, SessionStart, case_of, plan};
 use ottla_repair::survey::Survey;
+use ottla_repair::wal_replay::{RecoveryCase, RecoveryPlan, WalEpochStart, case_of, plan};
 use replay::ReplayTotals;
 
 use crate::error::{DiskError, if_there};
@@ -45,7 +45,7 @@ use crate::write::wal::{self, EpochFile, WalFile};
 pub(crate) struct StartTraces {
     pub(crate) replayed: ReplayTotals,
     /// Numbers of the logs that this recovery has imported from unknown folders.
-    pub(crate) taken_in: Vec<u64>,
+    pub(crate) imported: Vec<u64>,
     /// The missing offset ranges that were recorded before this recovery.
     pub(crate) earlier_gaps: Vec<Loss>,
     /// The log start offsets in the replayed entries, by log number. If a log has lost its folder, this may be above its log end
@@ -131,8 +131,8 @@ pub(crate) fn apply<E: Env>(
         wal::remove_notes(disk, &plan.survey.notes)?;
         lost_writes::move_files(disk, &std::mem::take(&mut plan.survey.files), folder)?;
     }
-    remove_later_files(disk, &plan.survey.files, plan.session.end_lsn)?;
-    begin_wal_epoch(volume, &plan.session)?;
+    remove_later_files(disk, &plan.survey.files, plan.epoch_start.end_lsn)?;
+    begin_wal_epoch(volume, &plan.epoch_start)?;
     volume.wal.adopt(plan.survey.files.into_iter().map(|file| file.path).collect())?;
     Ok(traces)
 }
@@ -149,7 +149,7 @@ fn remove_later_files<D: Disk>(disk: &D, files: &[WalFile], end_lsn: u64) -> Res
 }
 
 /// Begins the new WAL epoch. From here on, WAL groups of earlier epochs are ignored.
-fn begin_wal_epoch<E: Env>(volume: &Volume<E>, begin: &SessionStart) -> Result<(), DiskError> {
+fn begin_wal_epoch<E: Env>(volume: &Volume<E>, begin: &WalEpochStart) -> Result<(), DiskError> {
     let disk = volume.env.disk();
     let folder = volume.path().join("wal");
     if !disk.try_exists(&folder).map_err(DiskError::at("look at", &folder))? {

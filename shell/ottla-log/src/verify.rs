@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ottla_env::{Disk, File, OpenOptions};
 use ottla_protocol::Uuid;
-use ottla_repair::session::{RecoveryCase, case_of};
+use ottla_repair::wal_replay::{RecoveryCase, case_of};
 
 use crate::error::DiskError;
 use crate::fault::OpenError;
@@ -28,7 +28,7 @@ pub struct DamagedBytes {
     pub path: PathBuf,
     pub bytes: Range<u64>,
     /// Only a header is damaged, and the node can restore it without another replica.
-    pub is_mendable: bool,
+    pub is_fixable_locally: bool,
 }
 
 impl fmt::Display for DamagedBytes {
@@ -110,15 +110,15 @@ impl ListedSegment<'_> {
                 None => break,
                 Some(SegmentPart::Whole(..)) => progress(walk.position().min(record.size)),
                 Some(SegmentPart::Damaged(part)) => {
-                    let offsets =
-                        part.offsets.start.max(log.log_start)..part.offsets.end.min(log.log_end);
+                    let offsets = part.offsets.start.max(log.local_log_start)
+                        ..part.offsets.end.min(log.log_end);
                     let is_cut = len < record.size && part.bytes.end == len;
                     damage.extend((!offsets.is_empty() && !is_cut).then(|| DamagedBytes {
                         id: log.id.clone(),
                         offsets,
                         path: path.clone(),
                         bytes: part.bytes,
-                        is_mendable: part.mended.is_some(),
+                        is_fixable_locally: part.repaired.is_some(),
                     }));
                 }
             }

@@ -5,7 +5,7 @@ use std::{fmt, io};
 
 use ottla_env::Disk;
 use ottla_log::error::DiskError;
-use ottla_log::fault::METADATA_CURE;
+use ottla_log::fault::METADATA_ADVICE;
 use ottla_log::{LogError, OpenError, ReadError};
 use ottla_protocol::records::BatchError;
 
@@ -38,25 +38,25 @@ impl fmt::Display for RaftStartError {
         match self {
             Self::Log(error) => write!(f, "cannot open the metadata log: {error}"),
             Self::Read(error) if self.is_damage() => {
-                write!(f, "cannot read the metadata log: {error}. {METADATA_CURE}")
+                write!(f, "cannot read the metadata log: {error}. {METADATA_ADVICE}")
             }
             Self::Read(error) => write!(f, "cannot read the metadata log: {error}"),
             Self::Batch { offset, error } => {
                 write!(
                     f,
-                    "the metadata log is damaged at offset {offset}: {error}. {METADATA_CURE}"
+                    "the metadata log is damaged at offset {offset}: {error}. {METADATA_ADVICE}"
                 )
             }
             Self::Disk(error) => error.fmt(f),
             Self::File { path, what } => write!(
                 f,
-                "{}: {what}. This node may not vote without the file. {METADATA_CURE}",
+                "{}: {what}. This node may not vote without the file. {METADATA_ADVICE}",
                 path.display()
             ),
             Self::Gap { log_start, snapshot_end } => write!(
                 f,
                 "the metadata log begins at offset {log_start}, but its latest snapshot ends at {snapshot_end}: \
-                 the records in between are missing. {METADATA_CURE}"
+                 the records in between are missing. {METADATA_ADVICE}"
             ),
             Self::Stopped => f.write_str("this node was stopped during its start"),
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ottla_env::Env;
 use ottla_env::store::Store;
-use ottla_log::{TierFront, TopicIdPartition};
+use ottla_log::{TieredPrefix, TopicIdPartition};
 use ottla_protocol::Uuid;
 use ottla_tier::{TierCatalogue, TierObject};
 use parking_lot::Mutex;
@@ -65,7 +65,7 @@ pub(crate) struct KnownObjects {
     /// The last offset in the leader's tier, while this follower must restart its log after that offset and cannot find its object.
     pub(crate) unseen: Option<i64>,
     /// A leader epoch, the offset at which a follower in that epoch can restart its log, and the log's state before that offset.
-    beginning: Option<(i32, i64, TierFront)>,
+    beginning: Option<(i32, i64, TieredPrefix)>,
 }
 
 impl<E: Env> NodeTier<E> {

@@ -37,7 +37,8 @@ pub fn read_settings(path: &Path) -> io::Result<Vec<u8>> {
 /// # Errors
 /// A placeholder has no value.
 pub fn resolve_client(settings: &mut BTreeMap<String, String>) -> Result<(), String> {
-    let guards = settings.iter().filter(|(key, value)| review::missing_guard(key, value).is_some());
+    let guards =
+        settings.iter().filter(|(key, value)| review::missing_protection(key, value).is_some());
     for (key, _) in guards.filter(|(key, _)| key.starts_with("sasl.") || key.starts_with("ssl.")) {
         output::complain(&format!("warning: {key} has no effect: Ottla cannot load Java classes"));
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_protocol::Str;
 
-use super::BalancePace;
+use super::BalancerSettings;
 use crate::load::{LoadNotes, TrafficByPartition, traffic_between};
 use crate::view::BalanceView;
 
@@ -26,7 +26,7 @@ impl LoadHistory {
     pub(super) fn apply(
         &mut self,
         now_ms: i64,
-        pace: BalancePace,
+        pace: BalancerSettings,
         view: &mut BalanceView,
         notes: BTreeMap<i32, LoadNotes>,
     ) {

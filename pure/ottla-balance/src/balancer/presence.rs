@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{BalancePace, SETTLE_INTERVALS};
+use super::{BalancerSettings, SETTLE_INTERVALS};
 use crate::view::{BalanceView, BrokerFuture};
 
 #[derive(Debug, Default)]
@@ -49,7 +49,7 @@ impl BrokerPresence {
     pub(super) fn judge(
         &mut self,
         now_ms: i64,
-        pace: BalancePace,
+        pace: BalancerSettings,
         view: &mut BalanceView,
     ) -> (bool, Vec<String>) {
         let mut holders = BTreeSet::new();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_balance::{
-    BalanceHistory, BalancePace, BalanceRound, BalanceView, Balancer, LedTopic, LoadNotes,
+    BalanceHistory, BalanceRound, BalanceView, Balancer, BalancerSettings, LedTopic, LoadNotes,
     MoveReason, PartitionView, PlanGoals, ProposedMove, plan,
 };
 use ottla_random::SplitMix;
@@ -15,7 +15,7 @@ const MINUTE_MS: i64 = 60_000;
 struct Timeline {
     view: BalanceView,
     balancer: Balancer,
-    pace: BalancePace,
+    pace: BalancerSettings,
     minute: i64,
     epoch_of: BTreeMap<i32, i64>,
     /// The bytes of each topic that each broker has served.
@@ -24,7 +24,8 @@ struct Timeline {
 
 impl Timeline {
     fn new(view: BalanceView) -> Timeline {
-        let pace = BalancePace { acts: true, interval_ms: MINUTE_MS, absent_ms: 30 * MINUTE_MS };
+        let pace =
+            BalancerSettings { acts: true, interval_ms: MINUTE_MS, absent_ms: 30 * MINUTE_MS };
         let (balancer, epoch_of, notes) = Default::default();
         Timeline { view, balancer, pace, minute: 0, epoch_of, notes }
     }

@@ -55,7 +55,7 @@ pub fn remarks(layers: &Layers) -> Vec<Remark> {
 
 fn remark(setting: &Setting) -> Option<Remark> {
     let Setting { key, value, .. } = setting;
-    if providers::is_provider_key(key) || review::missing_guard(key, value).is_some() {
+    if providers::is_provider_key(key) || review::missing_protection(key, value).is_some() {
         return None;
     }
     let setting = setting.clone();

@@ -77,7 +77,7 @@ impl RebalanceHistory {
     }
 
     /// The groups that keep rebalancing.
-    pub fn restless_groups(&self, now_ms: i64) -> impl Iterator<Item = &Str> {
+    pub fn rebalancing_groups(&self, now_ms: i64) -> impl Iterator<Item = &Str> {
         self.groups.iter().filter(move |(_, group)| group.is_restless(now_ms)).map(|(id, _)| id)
     }
 }
@@ -179,8 +179,8 @@ mod tests {
             add(&mut history, "cron", round * 70, MemberEventKind::Joined);
             add(&mut history, "slow", 380 + round * 10, timeout.clone());
         }
-        assert_eq!(Vec::from_iter(history.restless_groups(450_000)), ["cron", "slow"]);
-        assert_eq!(history.restless_groups(630_000).count(), 0);
+        assert_eq!(Vec::from_iter(history.rebalancing_groups(450_000)), ["cron", "slow"]);
+        assert_eq!(history.rebalancing_groups(630_000).count(), 0);
     }
 
     #[test]
@@ -192,7 +192,7 @@ mod tests {
         }
         let fixes = Vec::from_iter(history.events("slow").iter().map(|one| !one.fix.is_empty()));
         assert_eq!(fixes, [false, false, true, true, true]);
-        assert_eq!(Vec::from_iter(history.restless_groups(40_000)), ["slow"]);
+        assert_eq!(Vec::from_iter(history.rebalancing_groups(40_000)), ["slow"]);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_coordinator::assignor::{Candidate, TopicPartitions, shared};
 use ottla_coordinator::group::share::ShareGroup;
 use ottla_coordinator::group::share::command::{
-    ShareBeat, ShareGroupAnswer, ShareGroupCommand, StartOffsets, StateJob, StateJobOutcome,
+    ShareGroupAnswer, ShareGroupCommand, ShareHeartbeat, StartOffsets, StateJob, StateJobOutcome,
 };
 use ottla_coordinator::{ConsumerGroupTimes, GroupReply, GroupToken, ShardCommand};
 use ottla_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
@@ -54,7 +54,7 @@ fn beat(
         subscribed_topic_names: (epoch == 0).then(|| vec!["t".into()]),
         ..Default::default()
     };
-    let beat = ShareBeat {
+    let beat = ShareHeartbeat {
         client_id: "c".into(),
         client_host: "/h".into(),
         times: ConsumerGroupTimes::default(),
@@ -270,7 +270,7 @@ fn a_new_group_with_a_long_id_is_refused() {
             ..Default::default()
         };
         let (client_id, client_host, times) = Default::default();
-        let beat = Box::new(ShareBeat {
+        let beat = Box::new(ShareHeartbeat {
             client_id,
             client_host,
             times,

@@ -83,7 +83,7 @@ fn partition(from: &mut Cursor<'_>, version: u16) -> Result<PartitionRecord, Che
     let number = from.u64()?;
     let (id, segment_bytes) = name(from)?;
     let applied_lsn = from.u64()?;
-    let log_start = from.i64()?;
+    let local_log_start = from.i64()?;
     let high_watermark = from.i64()?;
     let log_end = from.i64()?;
     let flags = from.take(1)?[0];
@@ -91,7 +91,7 @@ fn partition(from: &mut Cursor<'_>, version: u16) -> Result<PartitionRecord, Che
         number,
         id,
         applied_lsn,
-        log_start,
+        local_log_start,
         high_watermark,
         log_end,
         segment_bytes,
@@ -126,8 +126,8 @@ fn partition(from: &mut Cursor<'_>, version: u16) -> Result<PartitionRecord, Che
     if version >= VERSION_WITH_TIER && !from.rest.is_empty() {
         record.tier_start = Some(from.i64()?);
     }
-    let ordered = (0..=high_watermark).contains(&log_start)
-        && record.earliest() >= 0
+    let ordered = (0..=high_watermark).contains(&local_log_start)
+        && record.log_start_offset() >= 0
         && high_watermark <= log_end
         && record.segments.windows(2).all(|pair| pair[0].base_offset < pair[1].base_offset)
         && record.segments.last().is_none_or(|last| last.base_offset <= log_end);

@@ -83,7 +83,7 @@ fn put_partition(into: &mut Vec<u8>, partition: &PartitionRecord) {
     into.extend_from_slice(&partition.number.to_be_bytes());
     put_name(into, &partition.id, partition.segment_bytes);
     into.extend_from_slice(&partition.applied_lsn.to_be_bytes());
-    for offset in [partition.log_start, partition.high_watermark, partition.log_end] {
+    for offset in [partition.local_log_start, partition.high_watermark, partition.log_end] {
         into.extend_from_slice(&offset.to_be_bytes());
     }
     let flags = [partition.has_folder, partition.index_saved, partition.replicated];

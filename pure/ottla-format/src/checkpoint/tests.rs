@@ -47,7 +47,7 @@ fn record(number: u64, topic: &str, offsets: (i64, i64, i64), segments: usize) -
             partition: 2,
         },
         applied_lsn: 77,
-        log_start: offsets.0,
+        local_log_start: offsets.0,
         high_watermark: offsets.0 + offsets.1,
         log_end: offsets.0 + offsets.1 + offsets.2,
         segment_bytes: 4096,

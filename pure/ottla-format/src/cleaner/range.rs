@@ -9,7 +9,7 @@ use crate::segment::is_out_of_reach;
 pub struct LogFacts<'a> {
     /// Oldest first. The last one is active and is never cleaned.
     pub segments: &'a [SegmentRecord],
-    pub log_start: i64,
+    pub local_log_start: i64,
     pub last_stable: i64,
     /// The offset at which the last round has ended.
     pub cleaned_end: i64,
@@ -34,9 +34,9 @@ impl CleanableRange {
     /// The range of a log at time `now_ms`.
     pub fn of(log: &LogFacts<'_>, config: &LogConfig, now_ms: i64) -> CleanableRange {
         let sealed = log.segments.split_last().map_or(&[][..], |(_, sealed)| sealed);
-        let log_end = log.segments.last().map_or(log.log_start, |active| active.base_offset);
+        let log_end = log.segments.last().map_or(log.local_log_start, |active| active.base_offset);
         let first_dirty = match log.cleaned_end {
-            end if end < log.log_start || end > log_end => log.log_start,
+            end if end < log.local_log_start || end > log_end => log.local_log_start,
             end => end,
         };
         let dirty = &sealed[holder(sealed, first_dirty)..];
@@ -85,9 +85,9 @@ impl CleanableRange {
 /// The time at which a log may become due although nothing is appended: a segment reaches `min.compaction.lag.ms` or
 /// `max.compaction.lag.ms`, the active segment must end, or an open transaction may have ended. `None` if only an append
 /// can make it due.
-pub fn next_look_ms(log: &LogFacts<'_>, config: &LogConfig, now_ms: i64) -> Option<i64> {
+pub fn next_check_ms(log: &LogFacts<'_>, config: &LogConfig, now_ms: i64) -> Option<i64> {
     let (active, sealed) = log.segments.split_last()?;
-    let dirty = &sealed[holder(sealed, log.cleaned_end.max(log.log_start))..];
+    let dirty = &sealed[holder(sealed, log.cleaned_end.max(log.local_log_start))..];
     let is_held = log.last_stable < active.base_offset && !dirty.is_empty();
     let least_ms = config.min_compaction_lag_ms;
     let most_ms = config.max_compaction_lag_ms;

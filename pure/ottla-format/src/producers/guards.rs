@@ -18,7 +18,7 @@ const GUARDS_MAX: usize = 10_000;
 
 /// Proof that the coordinator was asked about a producer, and that the producer has appended nothing since.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TransactionGuard(u64);
+pub struct VerificationGuard(u64);
 
 /// Rule for batches of transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -27,10 +27,10 @@ pub enum TransactionRule {
     #[default]
     Any,
     /// Records must belong to the transaction that is open in this partition, or come with the producer's guard.
-    Open(Option<TransactionGuard>),
+    Open(Option<VerificationGuard>),
     /// Like `Open`, for transaction version 2, where each transaction begins with sequence 0. A partition that does not know the
     /// producer can thus detect that earlier records are missing.
-    OpenFromZero(Option<TransactionGuard>),
+    OpenFromZero(Option<VerificationGuard>),
     /// A marker must have a newer epoch than the producer, or the same one while no transaction is open. Otherwise it
     /// is a late one, and would end the producer's next transaction.
     NewerMarker,
@@ -38,26 +38,26 @@ pub enum TransactionRule {
 
 /// The guards of one partition, by producer id. They are not replicated.
 #[derive(Debug, Default)]
-pub struct TransactionGuards {
+pub struct VerificationGuards {
     last: u64,
-    by_producer: BTreeMap<i64, TransactionGuard>,
+    by_producer: BTreeMap<i64, VerificationGuard>,
 }
 
-impl Empty for TransactionGuards {
-    const EMPTY: &'static TransactionGuards =
-        &TransactionGuards { last: 0, by_producer: BTreeMap::new() };
+impl Empty for VerificationGuards {
+    const EMPTY: &'static VerificationGuards =
+        &VerificationGuards { last: 0, by_producer: BTreeMap::new() };
 }
 
-impl TransactionGuards {
+impl VerificationGuards {
     /// Returns the producer's guard. Creates one if it has none.
-    pub fn begin(&mut self, producer_id: i64) -> TransactionGuard {
+    pub fn begin(&mut self, producer_id: i64) -> VerificationGuard {
         if self.by_producer.len() >= GUARDS_MAX {
             self.by_producer.clear();
         }
         let last = &mut self.last;
         *self.by_producer.entry(producer_id).or_insert_with(|| {
             *last += 1;
-            TransactionGuard(*last)
+            VerificationGuard(*last)
         })
     }
 

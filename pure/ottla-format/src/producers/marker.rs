@@ -18,7 +18,7 @@ pub struct EndMarker {
 pub const NO_COORDINATOR: i32 = -1;
 
 /// Whether recovery wrote this batch in place of missing segments: an empty batch without a timestamp, or a replacement marker.
-pub fn stands_in(header: &BatchHeader, marker: Option<EndMarker>) -> bool {
+pub fn is_filler_batch(header: &BatchHeader, marker: Option<EndMarker>) -> bool {
     let is_empty = header.records_count == 0 && !header.has_producer_id();
     is_empty && header.max_timestamp < 0
         || marker.is_some_and(|marker| marker.coordinator_epoch == NO_COORDINATOR)

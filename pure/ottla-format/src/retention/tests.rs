@@ -15,8 +15,8 @@ fn facts() -> impl Strategy<Value = (Vec<SegmentFacts>, Bounds)> {
             base += count;
         }
         let high_watermark = (base as f64 * high) as i64;
-        let log_start = (high_watermark as f64 * low) as i64;
-        (segments, Bounds { log_start, high_watermark, log_end: base })
+        let local_log_start = (high_watermark as f64 * low) as i64;
+        (segments, Bounds { local_log_start, high_watermark, log_end: base })
     })
 }
 
@@ -33,8 +33,8 @@ proptest! {
     #[test]
     fn only_segments_below_the_high_watermark_are_deleted((segments, at) in facts(), config in config(), now in 0..400i64) {
         let plan = plan(&segments, &at, now, &config);
-        prop_assert!(plan.new_log_start >= at.log_start);
-        prop_assert!(plan.new_log_start <= at.high_watermark);
+        prop_assert!(plan.new_local_log_start >= at.local_log_start);
+        prop_assert!(plan.new_local_log_start <= at.high_watermark);
         prop_assert_eq!(plan.roll_active, plan.delete.len() == segments.len());
         if !config.cleanup_policy.delete {
             prop_assert!(plan.delete.iter().all(|why| *why == Breach::LogStart));
@@ -63,7 +63,7 @@ proptest! {
     }
 }
 
-const AT: Bounds = Bounds { log_start: 0, high_watermark: 30, log_end: 30 };
+const AT: Bounds = Bounds { local_log_start: 0, high_watermark: 30, log_end: 30 };
 
 fn three() -> Vec<SegmentFacts> {
     (0..3)
@@ -82,7 +82,7 @@ fn the_active_segment_rolls_if_all_segments_expire() {
     let plan = plan(&three(), &AT, 5000, &config);
     assert_eq!(
         plan,
-        RetentionPlan { delete: vec![Breach::Time; 3], roll_active: true, new_log_start: 30 }
+        RetentionPlan { delete: vec![Breach::Time; 3], roll_active: true, new_local_log_start: 30 }
     );
 }
 
@@ -100,7 +100,7 @@ fn an_empty_active_segment_stays() {
     segments.push(SegmentFacts { base_offset: 30, size: 0, max_timestamp: -1, modified_ms: 0 });
     let config = LogConfig { retention_ms: 0, ..LogConfig::default() };
     let plan = plan(&segments, &AT, 5000, &config);
-    assert_eq!((plan.delete.len(), plan.roll_active, plan.new_log_start), (3, false, 30));
+    assert_eq!((plan.delete.len(), plan.roll_active, plan.new_local_log_start), (3, false, 30));
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_compacted_topic_loses_only_segments_below_its_log_start() {
         cleanup_policy: Cleanup { delete: false, compact: true },
         ..LogConfig::default()
     };
-    let at = Bounds { log_start: 20, ..AT };
+    let at = Bounds { local_log_start: 20, ..AT };
     let plan = plan(&three(), &at, 5000, &config);
-    assert_eq!((plan.delete, plan.new_log_start), (vec![Breach::LogStart; 2], 20));
+    assert_eq!((plan.delete, plan.new_local_log_start), (vec![Breach::LogStart; 2], 20));
 }

@@ -28,7 +28,7 @@ pub struct DamagedPart {
     /// The offsets between these batches. A compacted log may have had only some of them.
     pub offsets: Range<i64>,
     /// The repaired batch, if the bytes are a single batch that is damaged only in fields that its CRC does not cover.
-    pub mended: Option<(BatchHeader, Bytes)>,
+    pub repaired: Option<(BatchHeader, Bytes)>,
 }
 
 /// An iterator over a segment's parts. It holds one read buffer or one valid batch in memory, whichever is larger.
@@ -82,9 +82,9 @@ impl CheckedWalk {
         let (after, end) = self.find_whole(source)?;
         let bytes = self.position..after;
         let offsets = self.offsets.start..end;
-        let mended = self.repair_header(source, &bytes, &offsets)?;
+        let repaired = self.repair_header(source, &bytes, &offsets)?;
         (self.position, self.offsets.start) = (after, end);
-        Ok(Some(SegmentPart::Damaged(DamagedPart { bytes, offsets, mended })))
+        Ok(Some(SegmentPart::Damaged(DamagedPart { bytes, offsets, repaired })))
     }
 
     /// The next batch. `None` at the end and at damage, where the walk then stays.

@@ -9,7 +9,7 @@ use ottla_protocol::records::{batches, verify_crc};
 
 use super::checksum::POLYNOMIAL;
 use super::entry::{EntryKind, entries};
-use super::group::{CHECKED_FROM, GroupHeader, HEADER_BYTES, WalSession, syndrome};
+use super::group::{CHECKED_FROM, GroupHeader, HEADER_BYTES, WalEpochId, syndrome};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CorrectedBit {
@@ -29,7 +29,7 @@ impl CorrectedBit {
 }
 
 /// The group at the beginning of `bytes`, if a single bit keeps it from being valid.
-pub(super) fn correct(wal_epoch: &WalSession, bytes: &[u8]) -> Option<(GroupHeader, CorrectedBit)> {
+pub(super) fn correct(wal_epoch: &WalEpochId, bytes: &[u8]) -> Option<(GroupHeader, CorrectedBit)> {
     let (head, rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
     let parse = |head: &[u8; HEADER_BYTES]| {
         let header = GroupHeader::parse_unchecked(wal_epoch, head)?;
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn each_single_bit_is_corrected_and_no_pair() {
-        let wal_epoch = WalSession { directory: Uuid([7; 16]), epoch: 3 };
+        let wal_epoch = WalEpochId { directory: Uuid([7; 16]), epoch: 3 };
         let mut builder = BatchBuilder::new(BatchOptions::default());
         builder.push(1, None, Some(b"value"), &[]);
         let batch = builder.build();

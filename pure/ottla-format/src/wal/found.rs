@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use bytes::Bytes;
 
 use super::correction::{CorrectedBit, correct};
-use super::group::{GROUP_ALIGNMENT, GroupHeader, HEADER_BYTES, WalSession};
+use super::group::{GROUP_ALIGNMENT, GroupHeader, HEADER_BYTES, WalEpochId};
 
 /// A small file that names the newest WAL file of an epoch, so that startup notices if that file is lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NewestNote {
+pub struct NewestFileNote {
     pub epoch: u64,
     pub start_lsn: u64,
     /// The length of that file. Releases before 0.5.0 do not note it, and a crash may lose it.
@@ -64,7 +64,7 @@ impl FoundGroup {
 
 /// The valid groups in a file that begin at or after position `from_lsn`. Each begins at or after the end of the
 /// previous one.
-pub fn groups(wal_epoch: &WalSession, bytes: &[u8], file: usize, from_lsn: u64) -> Vec<FoundGroup> {
+pub fn groups(wal_epoch: &WalEpochId, bytes: &[u8], file: usize, from_lsn: u64) -> Vec<FoundGroup> {
     let mut found = Vec::new();
     let (mut position, mut least) = (0, from_lsn);
     let mut expected_at = 0;

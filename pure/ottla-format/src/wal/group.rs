@@ -25,7 +25,7 @@ pub(super) const CHECKED_FROM: usize = 12;
 
 /// Identifies a WAL epoch: the writes to one data directory from one startup to the next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct WalSession {
+pub struct WalEpochId {
     pub directory: Uuid,
     /// Each startup raises it.
     pub epoch: u64,
@@ -52,7 +52,7 @@ impl GroupHeader {
     }
 
     /// Encodes the header. `payload` must have the checksum of the whole payload.
-    pub fn encode(&self, wal_epoch: &WalSession, mut payload: Checksum) -> [u8; HEADER_BYTES] {
+    pub fn encode(&self, wal_epoch: &WalEpochId, mut payload: Checksum) -> [u8; HEADER_BYTES] {
         let mut head = [0; HEADER_BYTES];
         head[0..4].copy_from_slice(&MAGIC.to_be_bytes());
         head[4..6].copy_from_slice(&VERSION.to_be_bytes());
@@ -70,7 +70,7 @@ impl GroupHeader {
     }
 
     /// Parses the group at the beginning of `bytes`. `None` if it is not a valid group of this WAL epoch.
-    pub fn parse(wal_epoch: &WalSession, bytes: &[u8]) -> Option<GroupHeader> {
+    pub fn parse(wal_epoch: &WalEpochId, bytes: &[u8]) -> Option<GroupHeader> {
         let (head, rest) = bytes.split_first_chunk()?;
         let header = GroupHeader::parse_unchecked(wal_epoch, head)?;
         let payload = rest.get(..header.payload_bytes as usize)?;
@@ -79,7 +79,7 @@ impl GroupHeader {
 
     /// Parses a header of this WAL epoch, without verifying the checksum.
     pub(super) fn parse_unchecked(
-        wal_epoch: &WalSession,
+        wal_epoch: &WalEpochId,
         head: &[u8; HEADER_BYTES],
     ) -> Option<GroupHeader> {
         let known = head[0..4] == MAGIC.to_be_bytes()

@@ -43,7 +43,7 @@ pub(super) fn alter(
         return ControllerDecision::answer(ControllerReply::AlterPartition(response));
     }
     if SlowBroker::among(&request.unknown_tagged_fields).is_some() {
-        soft.slow.note_hand_over(leader, request.broker_epoch);
+        soft.slow.note_leadership_transfer(leader, request.broker_epoch);
     }
     let mut records = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());

@@ -27,7 +27,7 @@ impl SlowBrokerReports {
 
     /// Notes a leader that transfers its leadership because its disk is slow. Waiting for its next heartbeat would be too late,
     /// because a preferred leader election may come first.
-    pub(super) fn note_hand_over(&mut self, id: i32, epoch: i64) {
+    pub(super) fn note_leadership_transfer(&mut self, id: i32, epoch: i64) {
         let (known_epoch, slow) = self.by_reporter.entry(id).or_default();
         *known_epoch = epoch;
         if slow.iter().all(|one| one.node_id != id) {

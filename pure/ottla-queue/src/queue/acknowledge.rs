@@ -7,7 +7,7 @@ use ottla_protocol::ErrorCode;
 
 use super::write::{ACKNOWLEDGED, ARCHIVED, AVAILABLE, IfUnwritten, SpanChange};
 use super::{SharedQueue, length};
-use crate::dead_letters::DeathCause;
+use crate::dead_letters::DeadLetterCause;
 use crate::refusal::QueueRefusal;
 use crate::spans::{LockHolder, OffsetSpan, SpanState};
 
@@ -118,12 +118,17 @@ impl SharedQueue {
             }
             REJECT => {
                 self.totals.rejected += records;
-                return self.give_up(offsets, count, DeathCause::Rejected, if_unwritten);
+                return self.give_up(offsets, count, DeadLetterCause::Rejected, if_unwritten);
             }
             RELEASE => {
                 self.totals.released += records;
                 if count >= self.rules.delivery_limit {
-                    return self.give_up(offsets, count, DeathCause::DeliveryLimit, if_unwritten);
+                    return self.give_up(
+                        offsets,
+                        count,
+                        DeadLetterCause::DeliveryLimit,
+                        if_unwritten,
+                    );
                 }
                 AVAILABLE
             }

@@ -17,7 +17,7 @@ const PASSED_OVER_MAX: usize = 1000;
 
 /// The part of a ShareFetch that concerns one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct AcquireTerms {
+pub struct AcquireParams {
     pub max_records: i64,
     /// Records that are delivered for the first time are listed in ranges of about this many offsets.
     pub batch_size: i64,
@@ -55,13 +55,13 @@ impl OffsetChoice {
 impl SharedQueue {
     /// Whether a fetch has something to read below `upper`.
     pub fn has_work(&self, upper: i64) -> bool {
-        let terms = AcquireTerms { max_records: 1, batch_size: 1, is_exact: true, upper };
+        let terms = AcquireParams { max_records: 1, batch_size: 1, is_exact: true, upper };
         self.next_step(&terms, false).is_some()
     }
 
     /// The read that a fetch needs next, or `None` if it has to wait. With `fills`, more records are scanned first, unless the
     /// response would be full already.
-    pub fn next_step(&self, terms: &AcquireTerms, fills: bool) -> Option<QueueStep> {
+    pub fn next_step(&self, terms: &AcquireParams, fills: bool) -> Option<QueueStep> {
         let wanted = self.choose(terms).wanted();
         let (most, _) = self.allowance(terms);
         let enough = if fills { most } else { most.min(1) };
@@ -78,7 +78,7 @@ impl SharedQueue {
     pub fn acquire(
         &mut self,
         holder: LockHolder,
-        terms: &AcquireTerms,
+        terms: &AcquireParams,
         reading: &LogReading,
     ) -> Vec<AcquiredRecords> {
         for empty in &reading.empty_ranges {
@@ -135,7 +135,7 @@ impl SharedQueue {
     }
 
     /// The most records that this fetch may acquire, and the offset below which they must lie.
-    fn allowance(&self, terms: &AcquireTerms) -> (i64, i64) {
+    fn allowance(&self, terms: &AcquireParams) -> (i64, i64) {
         let (sums, locks_max) = (self.spans.sums(), self.rules.locks_max);
         let (start, end) = (self.spans.start(), self.spans.end());
         let mut upper = terms.upper.min(self.servable_end());
@@ -173,7 +173,7 @@ impl SharedQueue {
         judged.filter(|span| !span.offsets.is_empty())
     }
 
-    fn choose(&self, terms: &AcquireTerms) -> OffsetChoice {
+    fn choose(&self, terms: &AcquireParams) -> OffsetChoice {
         let (mut left, upper) = self.allowance(terms);
         let mut choice = OffsetChoice::default();
         // Without `is_exact`, an in-flight batch is acquired up to its end, even beyond `max_records`.
@@ -222,7 +222,7 @@ impl SharedQueue {
         &self,
         count: i16,
         in_flight: Option<&Range<i64>>,
-        terms: &AcquireTerms,
+        terms: &AcquireParams,
     ) -> Option<i64> {
         let limit = self.rules.delivery_limit;
         let halvings = u32::try_from(count - (limit - limit / 2).max(2)).ok()? + 1;
@@ -235,7 +235,7 @@ impl SharedQueue {
     fn cut_fresh(
         &mut self,
         fresh: Range<i64>,
-        terms: &AcquireTerms,
+        terms: &AcquireParams,
         reading: &LogReading,
     ) -> Vec<Range<i64>> {
         if fresh.is_empty() || self.rules.reorders() {

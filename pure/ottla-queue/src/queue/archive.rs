@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::write::{ARCHIVED, ARCHIVING, IfUnwritten, SpanChange};
 use super::{SharedQueue, length};
-use crate::dead_letters::{DeadRange, DeathCause};
+use crate::dead_letters::{DeadLetterCause, DeadRange};
 use crate::reading::{LogReading, RecordFacts};
 use crate::spans::SpanState;
 
@@ -24,7 +24,7 @@ impl SharedQueue {
 
     /// Archives the first `letters` offsets of `dead`, after their dead letters were written. `dead` is the result of
     /// [`SharedQueue::dead_letters`].
-    pub fn buried(&mut self, dead: &[DeadRange], mut letters: u64) {
+    pub fn archive_dead_letters(&mut self, dead: &[DeadRange], mut letters: u64) {
         for range in dead {
             let written = letters.min(length(&range.offsets));
             if written == 0 {
@@ -51,7 +51,7 @@ impl SharedQueue {
         &mut self,
         offsets: Range<i64>,
         count: i16,
-        cause: DeathCause,
+        cause: DeadLetterCause,
         if_unwritten: IfUnwritten,
     ) {
         let state = if self.rules.has_dead_letters { ARCHIVING } else { ARCHIVED };
@@ -85,7 +85,12 @@ impl SharedQueue {
             let offsets = run[0]..run[0] + run.len() as i64;
             self.spans.extend_to(offsets.end);
             for span in self.spans.within(offsets) {
-                self.give_up(span.offsets, span.count, DeathCause::TimeToLive, IfUnwritten::Repeat);
+                self.give_up(
+                    span.offsets,
+                    span.count,
+                    DeadLetterCause::TimeToLive,
+                    IfUnwritten::Repeat,
+                );
             }
         }
     }

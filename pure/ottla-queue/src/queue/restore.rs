@@ -11,7 +11,7 @@ use super::limits::RANGES_ASSURED;
 use super::write::{ACKNOWLEDGED, ARCHIVED, ARCHIVING};
 use super::{QueueTime, SharedQueue};
 use crate::counts::QueueTotals;
-use crate::dead_letters::{DeadRange, DeathCause};
+use crate::dead_letters::{DeadLetterCause, DeadRange};
 use crate::notices::PendingNotices;
 use crate::order::KeyOrder;
 use crate::rules::QueueRules;
@@ -80,9 +80,9 @@ impl SharedQueue {
                 SpanState::Archiving => {
                     // The cause is not stored, so infer it from the delivery count.
                     let cause = match count {
-                        0 => DeathCause::TimeToLive,
-                        _ if count >= self.rules.delivery_limit => DeathCause::DeliveryLimit,
-                        _ => DeathCause::Rejected,
+                        0 => DeadLetterCause::TimeToLive,
+                        _ if count >= self.rules.delivery_limit => DeadLetterCause::DeliveryLimit,
+                        _ => DeadLetterCause::Rejected,
                     };
                     self.dead
                         .insert(offsets.start, DeadRange { offsets, deliveries: count, cause });

@@ -127,7 +127,7 @@ impl TestQueue {
         batch_size: i64,
         is_exact: bool,
     ) -> Vec<Got> {
-        let terms = AcquireTerms { max_records, batch_size, is_exact, upper: self.log_end };
+        let terms = AcquireParams { max_records, batch_size, is_exact, upper: self.log_end };
         let (rules, mut fills) = (self.queue.rules.clone(), true);
         while let Some(step) = self.queue.next_step(&terms, std::mem::take(&mut fills)) {
             match step {

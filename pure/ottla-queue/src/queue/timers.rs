@@ -5,7 +5,7 @@ use ottla_plant::{Plant, planted};
 use super::ahead::DueExcerpts;
 use super::write::{AVAILABLE, IfUnwritten};
 use super::{QueueTime, SharedQueue, length};
-use crate::dead_letters::DeathCause;
+use crate::dead_letters::DeadLetterCause;
 use crate::notices::NoticeKind;
 use crate::spans::{LockHolder, OffsetSpan, SpanState, SpanTimer};
 
@@ -86,7 +86,12 @@ impl SharedQueue {
     /// delivery.
     fn take_back(&mut self, OffsetSpan { offsets, count, .. }: OffsetSpan) {
         if count >= self.rules.delivery_limit {
-            return self.give_up(offsets, count, DeathCause::DeliveryLimit, IfUnwritten::Repeat);
+            return self.give_up(
+                offsets,
+                count,
+                DeadLetterCause::DeliveryLimit,
+                IfUnwritten::Repeat,
+            );
         }
         self.note(offsets.clone(), count, AVAILABLE);
         match planted(Plant::ShareBackoffSkipped) {

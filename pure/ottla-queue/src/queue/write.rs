@@ -7,7 +7,7 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::write_share_group_state_request::{PartitionData, StateBatch};
 
 use super::{SharedQueue, length};
-use crate::dead_letters::{DeadRange, DeathCause};
+use crate::dead_letters::{DeadLetterCause, DeadRange};
 use crate::notices::NoticeKind;
 use crate::spans::{LockHolder, SpanState};
 
@@ -28,7 +28,7 @@ pub(super) struct SpanChange {
     pub(super) count: i16,
     pub(super) state: i8,
     /// Set if the group gives up on the records.
-    pub(super) cause: Option<DeathCause>,
+    pub(super) cause: Option<DeadLetterCause>,
     pub(super) if_unwritten: IfUnwritten,
 }
 

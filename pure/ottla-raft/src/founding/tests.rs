@@ -2,8 +2,8 @@
 
 use super::*;
 
-use Outlook::{Found, Restore, Wait};
-use VoterMemory::{Empty, Kept, Silent};
+use BootstrapDecision::{Found, Restore, Wait};
+use VoterLogState::{Empty, Kept, Silent};
 
 /// Goal: each row of the table for a quorum of three, in every state of the two other voters.
 #[test]
@@ -48,7 +48,7 @@ fn reports() -> VoterReports {
     VoterReports::new(BTreeSet::new(), 1_000)
 }
 
-fn of_first(reports: &VoterReports, now_ms: i64) -> Outlook {
+fn of_first(reports: &VoterReports, now_ms: i64) -> BootstrapDecision {
     reports.outlook(NodeId(1), &(1..=3).map(NodeId).collect(), now_ms)
 }
 

@@ -4,7 +4,7 @@
 
 use crate::action::RaftAction;
 use crate::election::ElectionState;
-use crate::founding::{Outlook, VoterLogs, VoterMemory};
+use crate::founding::{BootstrapDecision, VoterLogState, VoterLogs};
 use crate::message::{QuorumRequest, Vote};
 use crate::offset::OffsetAndEpoch;
 use crate::raft::Raft;
@@ -77,14 +77,14 @@ impl Raft {
         }
     }
 
-    fn outlook(&self, now_ms: i64) -> Outlook {
+    fn outlook(&self, now_ms: i64) -> BootstrapDecision {
         self.reports.outlook(self.me.id, &self.voters.latest().ids(), now_ms)
     }
 
     /// Starts a new quorum if no voter has any records. This voter takes part in elections from then on.
     fn found_quorum(&mut self, now_ms: i64, out: &mut Vec<RaftAction>) {
         let is_waiting = self.is_blank() && matches!(self.role, RaftRole::Unattached { .. });
-        if !is_waiting || self.outlook(now_ms) != Outlook::Found {
+        if !is_waiting || self.outlook(now_ms) != BootstrapDecision::Found {
             return;
         }
         // In the current epoch it may have voted before it lost its disk.
@@ -116,7 +116,7 @@ impl Raft {
         let is_empty = vote.last == OffsetAndEpoch::default();
         match vote.pre_vote && is_empty {
             true => true,
-            false => !is_empty && self.outlook(now_ms) == Outlook::Restore,
+            false => !is_empty && self.outlook(now_ms) == BootstrapDecision::Restore,
         }
     }
 
@@ -133,14 +133,14 @@ impl Raft {
         let mut logs = VoterLogs::default();
         for id in self.voters.latest().ids() {
             let memory = match id == self.me.id {
-                true if self.log.end == 0 => VoterMemory::Empty,
-                true => VoterMemory::Kept,
+                true if self.log.end == 0 => VoterLogState::Empty,
+                true => VoterLogState::Kept,
                 false => self.reports.memory(id, now_ms),
             };
             match memory {
-                VoterMemory::Silent => logs.silent.push(id),
-                VoterMemory::Empty => logs.empty.push(id),
-                VoterMemory::Kept => logs.kept.push(id),
+                VoterLogState::Silent => logs.silent.push(id),
+                VoterLogState::Empty => logs.empty.push(id),
+                VoterLogState::Kept => logs.kept.push(id),
             }
         }
         let count = self.voters.latest().len();

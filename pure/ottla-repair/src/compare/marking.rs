@@ -53,7 +53,7 @@ impl ComparedLog<'_> {
 
     fn lacks_only_bytes(&self, record: &PartitionRecord, at: usize) -> bool {
         let segment = &record.segments[at];
-        let start = record.log_start.max(self.changes.start);
+        let start = record.local_log_start.max(self.changes.start);
         // After a crash, the replay appends to the last segment, so that segment must be complete.
         if self.follows_crash && at + 1 == record.segments.len() {
             return false;

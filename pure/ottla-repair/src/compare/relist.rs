@@ -14,7 +14,7 @@ use ottla_format::checkpoint::{PartitionRecord, SegmentRecord};
 use ottla_format::epochs::{self, EpochCache};
 use ottla_format::error::{Corruption, DiskError};
 use ottla_format::index::ReadAt;
-use ottla_format::producers::stands_in;
+use ottla_format::producers::is_filler_batch;
 use ottla_format::producers::{Producers, end_marker};
 use ottla_format::segment::names::{FileStage, SegmentFileKind};
 use ottla_format::segment::scan;
@@ -29,7 +29,7 @@ impl ComparedLog<'_> {
         let mut segments = Vec::new();
         let mut present = Vec::new();
         let cut = self.changes.cut_from.unwrap_or(i64::MAX);
-        let start = record.log_start.max(self.changes.start);
+        let start = record.local_log_start.max(self.changes.start);
         for (at, segment) in record.segments.iter().enumerate() {
             // A gap filler is not kept as listed. Its file is read again, because the operator may have restored the real one.
             let is_in_gap = self.gaps.iter().any(|gap| {
@@ -71,7 +71,7 @@ impl ComparedLog<'_> {
         let wanted = merged(wanted);
         let gap_fillers = self.read_others(record, &wanted, &mut segments, &mut present)?;
         let gaps = without(&wanted, &merged(present));
-        let emptied = self.emptied(&gaps, &segments, record.log_start);
+        let emptied = self.emptied(&gaps, &segments, record.local_log_start);
         segments.retain(|SegmentRecord { base_offset, .. }| {
             !gap_fillers.contains(base_offset)
                 || !emptied.iter().any(|gap| gap.contains(base_offset))
@@ -83,7 +83,7 @@ impl ComparedLog<'_> {
         lower_start(record, &wanted, &segments);
         // A restored segment may begin with records that were deleted. Drop their leader epochs.
         if let Some(mut cache) = EpochCache::from_entries(record.epochs.clone()) {
-            cache.truncate_from_start(record.earliest());
+            cache.truncate_from_start(record.log_start_offset());
             record.epochs = cache.entries().to_vec();
         }
         record.segments = segments;
@@ -287,7 +287,7 @@ impl ComparedLog<'_> {
                 record.note(header.last_offset(), header.max_timestamp, batch.len());
                 next = header.next_offset();
                 if (header.records_count > 0 || header.has_producer_id())
-                    && !stands_in(header, marker)
+                    && !is_filler_batch(header, marker)
                 {
                     end = next;
                     epochs::restore(epochs, header.partition_leader_epoch, header.base_offset);
@@ -311,16 +311,17 @@ impl ComparedLog<'_> {
 /// If the start offset lies inside a listed segment, records were deleted on purpose, and it stays. After a migration from Kafka,
 /// the list also has the files below the start offset, so their presence alone proves nothing.
 fn lower_start(record: &mut PartitionRecord, wanted: &[Range<i64>], segments: &[SegmentRecord]) {
-    let below = record.segments.partition_point(|one| one.base_offset < record.log_start);
-    let was_deleted = below
-        .checked_sub(1)
-        .is_some_and(|at| record.segments[at].size > 0 && record.log_start < end_of(record, at));
+    let below = record.segments.partition_point(|one| one.base_offset < record.local_log_start);
+    let was_deleted = below.checked_sub(1).is_some_and(|at| {
+        record.segments[at].size > 0 && record.local_log_start < end_of(record, at)
+    });
     if was_deleted {
         return;
     }
-    let front =
-        wanted.iter().find(|range| range.start < record.log_start && record.log_start <= range.end);
+    let front = wanted
+        .iter()
+        .find(|range| range.start < record.local_log_start && record.local_log_start <= range.end);
     if let (Some(front), Some(first)) = (front, segments.first()) {
-        record.log_start = record.log_start.min(front.start.max(first.base_offset));
+        record.local_log_start = record.local_log_start.min(front.start.max(first.base_offset));
     }
 }

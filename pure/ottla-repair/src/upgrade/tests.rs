@@ -30,7 +30,7 @@ crc=f77eb57f
 /// The same content in the files of release 0.3.0.
 const OLDER: [(&str, &str); 8] = [
     (
-        ROSTER,
+        OLD_DIR_LIST,
         "\
 version=1
 generation=3
@@ -43,7 +43,7 @@ crc=7cbd0bcb
 ",
     ),
     (
-        GUARD,
+        DOWNGRADE_BLOCKER,
         "\
 # topic, partition, topic id, first missing offset, offset after the last, stage
 version 2
@@ -88,12 +88,13 @@ fn read_files(
 
 #[test]
 fn the_stored_bytes_of_version_1_are_read_and_written_alike() {
-    let (manifest, sources) = read_files(&[(MANIFEST, STORED), (GUARD, GUARD_TEXT)]).unwrap();
+    let (manifest, sources) =
+        read_files(&[(MANIFEST, STORED), (DOWNGRADE_BLOCKER, DOWNGRADE_BLOCKER_TEXT)]).unwrap();
     let gaps: Vec<_> =
         manifest.losses.iter().map(|one| (one.offsets.clone(), one.is_accepted)).collect();
     assert_eq!(gaps, [(3..6, false), (0..2, true)]);
     assert_eq!(manifest.text(), STORED);
-    assert!(sources.is_whole && sources.has_guard && sources.older.is_empty());
+    assert!(sources.is_whole && sources.has_downgrade_blocker && sources.older.is_empty());
 }
 
 /// Goal: the upgrade may be interrupted after it has written the manifest, with any of the older files left.
@@ -123,12 +124,17 @@ fn a_damaged_manifest_is_refused_only_if_the_downgrade_blocker_exists() {
         let text = String::from_utf8_lossy(&bytes);
         let (manifest, sources) = read_files(&[(MANIFEST, &text)]).unwrap();
         assert!(manifest == DirManifest::default() && sources.is_damaged, "byte {at}");
-        let guarded = read_files(&[(MANIFEST, &text), (GUARD, GUARD_TEXT)]);
+        let guarded = read_files(&[(MANIFEST, &text), (DOWNGRADE_BLOCKER, DOWNGRADE_BLOCKER_TEXT)]);
         assert!(matches!(guarded, Err(PlanFailure::Foreign { .. })), "byte {at}");
     }
-    assert!(read_files(&[(GUARD, GUARD_TEXT)]).is_err());
-    assert!(read_files(&[(GUARD, "damaged")]).is_err());
-    assert!(!read_files(&[(MANIFEST, STORED), (GUARD, "damaged")]).unwrap().1.has_guard);
+    assert!(read_files(&[(DOWNGRADE_BLOCKER, DOWNGRADE_BLOCKER_TEXT)]).is_err());
+    assert!(read_files(&[(DOWNGRADE_BLOCKER, "damaged")]).is_err());
+    assert!(
+        !read_files(&[(MANIFEST, STORED), (DOWNGRADE_BLOCKER, "damaged")])
+            .unwrap()
+            .1
+            .has_downgrade_blocker
+    );
 }
 
 #[test]

@@ -19,7 +19,7 @@ use crate::slow_brokers::{BrokerSpeed, SlowBrokers};
 
 /// The input of one slow-replica check of a partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct DelayLook<'a> {
+pub struct SlowReplicaCheck<'a> {
     /// The scheduled interval since the last check, not the measured one.
     pub pause_ms: i32,
     /// `ottla.replica.delay.max.ms`; 0 turns the check off.
@@ -60,7 +60,12 @@ impl Leader {
 
     /// Reports to `brokers` the stalls that have ended since the last slow-replica check. Call it for all partitions before the
     /// next check.
-    pub fn report_stalls(&self, now_ms: i64, check: &DelayLook<'_>, brokers: &mut SlowBrokers) {
+    pub fn report_stalls(
+        &self,
+        now_ms: i64,
+        check: &SlowReplicaCheck<'_>,
+        brokers: &mut SlowBrokers,
+    ) {
         for follower in &self.followers {
             // A follower that copies a backlog makes large fetches. They take long, although its broker is not slow.
             let is_loaded = follower.keeps_up || follower.commit_limit().is_some();
@@ -82,7 +87,7 @@ impl Leader {
     pub(super) fn check_slow_replicas(
         &mut self,
         now_ms: i64,
-        check: &DelayLook<'_>,
+        check: &SlowReplicaCheck<'_>,
         out: &mut Vec<LeaderAction>,
     ) {
         if check.limit_ms == 0 {
@@ -124,7 +129,7 @@ impl Leader {
         self.isr.committed.iter().copied().filter(|id| !is_late(*id)).collect()
     }
 
-    fn note_followers(&mut self, check: &DelayLook<'_>) {
+    fn note_followers(&mut self, check: &SlowReplicaCheck<'_>) {
         let ends = self.followers.iter().map(|one| one.end).chain([i64::MAX]);
         let majority_end = nth_highest(ends, self.in_sync_needed()).min(self.durable_end);
         let before = std::mem::replace(&mut self.last_check.majority_end, majority_end);
@@ -155,7 +160,7 @@ impl Leader {
         }
     }
 
-    fn check_catching_up(&mut self, now_ms: i64, check: &DelayLook<'_>) {
+    fn check_catching_up(&mut self, now_ms: i64, check: &SlowReplicaCheck<'_>) {
         for follower in &mut self.followers {
             let is_outside = !self.isr.maximal_contains(follower.id);
             let is_fetching = follower.is_eligible && follower.end != UNKNOWN;
@@ -193,7 +198,11 @@ impl Leader {
     ///
     /// Followers fetch records before the leader has synced them, so they can be ahead of it. A write counts as slow only if enough
     /// followers are ahead to form an ISR without this replica, because it will be a slow follower after the transfer.
-    fn transfer_leadership_if_slow(&mut self, check: &DelayLook<'_>, out: &mut Vec<LeaderAction>) {
+    fn transfer_leadership_if_slow(
+        &mut self,
+        check: &SlowReplicaCheck<'_>,
+        out: &mut Vec<LeaderAction>,
+    ) {
         let followers_end = nth_highest(self.in_isr().map(|one| one.end), self.in_sync_needed());
         let before = std::mem::replace(&mut self.last_check.followers_end, followers_end);
         let others_advance = followers_end > before || followers_end == self.log_end;
@@ -225,7 +234,7 @@ impl StallPolicy {
     /// every producer would wait for it. Such a follower is kept out of the ISR while it keeps up: it gets each record a moment
     /// later, and can join at once if the ISR needs it. If it cannot keep up without slowing producers down, it rejoins, because
     /// the replica matters more than the latency.
-    fn of(follower: &mut FollowerProgress, check: &DelayLook<'_>) -> StallPolicy {
+    fn of(follower: &mut FollowerProgress, check: &SlowReplicaCheck<'_>) -> StallPolicy {
         let speed = check.speeds.iter().find(|(id, _)| *id == follower.id).map(|(_, speed)| *speed);
         follower.has_slowed_producers &= speed.is_some();
         match speed {

@@ -12,7 +12,7 @@ fn state<'a>(replicas: &'a [i32], isr: &'a [i32], partition_epoch: i32) -> Parti
 
 /// A leader whose log has 10 records. It knows that 4 of them are committed.
 fn leader(replicas: &[i32], isr: &[i32], min_insync: usize) -> (Leader, Vec<LeaderAction>) {
-    let log = OwnLog { high_watermark: 4, durable_end: 10, log_end: 10, epoch_start: 10 };
+    let log = LeaderLogOffsets { high_watermark: 4, durable_end: 10, log_end: 10, epoch_start: 10 };
     let settings = LeaderSettings { lag_max_ms: LAG_MS, min_insync };
     let mut out = Vec::new();
     let leader = Leader::new(0, ME, &state(replicas, isr, 7), &log, settings, &mut out);

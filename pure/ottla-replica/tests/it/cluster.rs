@@ -198,11 +198,17 @@ impl Cluster {
 
     /// Runs the slow-replica check. The limit is so low that a follower that has not advanced between two checks is late.
     fn check_slow_replicas(&mut self, id: usize, is_awaited: bool) {
-        let check =
-            leader::DelayLook { pause_ms: 1000, limit_ms: 1000, is_awaited, ..Default::default() };
+        let check = leader::SlowReplicaCheck {
+            pause_ms: 1000,
+            limit_ms: 1000,
+            is_awaited,
+            ..Default::default()
+        };
         self.lead(id, |node, now_ms, out| {
             let Role::Leader(leader) = &mut node.role else { return };
-            (0..2).for_each(|_| leader.handle(now_ms, leader::LeaderEvent::Look(check), out));
+            (0..2).for_each(|_| {
+                leader.handle(now_ms, leader::LeaderEvent::SlowReplicaCheck(check), out)
+            });
         });
         self.tick(id);
     }

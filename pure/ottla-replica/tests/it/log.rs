@@ -3,7 +3,7 @@
 use ottla_log::epochs::EpochCache;
 use ottla_replica::LogBounds;
 use ottla_replica::follower::EpochEnd;
-use ottla_replica::leader::OwnLog;
+use ottla_replica::leader::LeaderLogOffsets;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Record {
@@ -103,8 +103,8 @@ impl Log {
         self.high_watermark = self.checkpointed.clamp(self.start(), self.end());
     }
 
-    pub(crate) fn own(&self) -> OwnLog {
-        OwnLog {
+    pub(crate) fn own(&self) -> LeaderLogOffsets {
+        LeaderLogOffsets {
             high_watermark: self.high_watermark as i64,
             durable_end: self.durable as i64,
             log_end: self.end() as i64,

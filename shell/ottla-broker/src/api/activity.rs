@@ -43,7 +43,7 @@ fn of_topic<E: Env>(topic: &HostedTopic<E>) -> TopicActivity {
     let mut sum = TopicActivity { records_in, bytes_in, bytes_out, ..Default::default() };
     for partition in topic.partitions().filter(|partition| partition.is_leader()) {
         let offsets = partition.log.offsets();
-        sum.records = sum.records.saturating_add(offsets.high_watermark - offsets.earliest);
+        sum.records = sum.records.saturating_add(offsets.high_watermark - offsets.log_start_offset);
         sum.bytes += partition.log.size_in_bytes();
     }
     sum

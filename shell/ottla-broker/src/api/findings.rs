@@ -75,7 +75,7 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
     );
     add(
         &format!("{NOTE_PREFIX}groups keep rebalancing: `ottla group describe` says why"),
-        &mut node.coordinators.rebalances.restless_groups().into_iter(),
+        &mut node.coordinators.rebalances.rebalancing_groups().into_iter(),
     );
     for (problem, places) in node.queues.problems() {
         add(problem, &mut places.into_iter());

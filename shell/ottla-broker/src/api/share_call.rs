@@ -10,7 +10,7 @@ use ottla_protocol::acl::AclResourceType;
 use ottla_protocol::private_fields::LeaseField;
 use ottla_protocol::{ApiKey, ErrorCode, Str, Uuid};
 use ottla_queue::{
-    AckRange, LockHolder, QueueRefusal, SessionPartition, ShareSessionKey, ShareTurn,
+    AckRange, LockHolder, QueueRefusal, SessionPartition, ShareSessionContext, ShareSessionKey,
 };
 use ottla_replica_manager::HostedPartition;
 
@@ -82,12 +82,12 @@ impl<'a, E: Env> ShareCall<'a, E> {
         lease: LeaseField,
         mut partitions: Vec<SessionPartition>,
         deadline: MonoTime,
-    ) -> Result<ShareTurn, ErrorCode> {
+    ) -> Result<ShareSessionContext, ErrorCode> {
         let mut seen = BTreeSet::new();
         partitions.retain(|partition| seen.insert(*partition));
         self.node.queues.lease(&self.key.group, deadline)?;
         let holder = LockHolder(lease.number | LockHolder::LEASED);
-        Ok(ShareTurn { holder, partitions, is_final: false })
+        Ok(ShareSessionContext { holder, partitions, is_final: false })
     }
 
     /// Passes all acknowledgements to their queues, without waiting. They take effect even if the client disconnects at once.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_balance::{BalancePace, BalanceReport, Balancer, BrokerLoad};
+use ottla_balance::{BalanceReport, Balancer, BalancerSettings, BrokerLoad};
 use ottla_config::BalanceMode;
 use ottla_env::{Env, Task};
 use ottla_metadata::image::{BrokerRegistration, MetadataImage};
@@ -129,7 +129,7 @@ impl<E: Env> BalancerDriver<E> {
         let image = self.metadata.image();
         let config = self.config.get();
         self.observe(balancer, &image);
-        let pace = BalancePace {
+        let pace = BalancerSettings {
             acts: config.ottla.balance == BalanceMode::On,
             interval_ms: config.ottla.balance_interval_ms,
             absent_ms: config.ottla.balance_absent_ms,
@@ -183,7 +183,7 @@ impl<E: Env> BalancerDriver<E> {
     }
 
     /// Stores the report for the console. If balancing is on, warns once about a problem that the balancer cannot fix.
-    fn publish(&self, report: BalanceReport, pace: BalancePace) {
+    fn publish(&self, report: BalanceReport, pace: BalancerSettings) {
         let mut last = self.controller.balance_report.lock();
         let is_new = pace.acts && last.hindrances.is_empty();
         if is_new && let Some(first) = report.hindrances.first() {

@@ -178,7 +178,7 @@ impl<E: Env> MetadataDriver<E> {
         let log = self.raft.log();
         loop {
             let from = loader.machine.next_offset();
-            let log_start = log.offsets().log_start;
+            let log_start = log.offsets().local_log_start_offset.get();
             if log_start > from {
                 self.load_snapshot(loader, log_start).await?;
                 continue;
@@ -189,7 +189,7 @@ impl<E: Env> MetadataDriver<E> {
             let chunk = match log_reader::read(&self.env, log, from, high_watermark).await {
                 Ok(chunk) => chunk,
                 // The log was replaced by a snapshot during the read.
-                Err(_) if log.offsets().log_start > from => continue,
+                Err(_) if log.offsets().local_log_start_offset.get() > from => continue,
                 Err(error) => return Err(error),
             };
             self.apply_chunk(loader, &chunk).await?;

@@ -10,7 +10,7 @@ use ottla_config::BrokerConfig;
 use ottla_env::Env;
 use ottla_protocol::Str;
 use ottla_protocol::messages::{DescribeClusterRequest, VoteRequest, vote_request};
-use ottla_raft::founding::{Outlook, VoterMemory, outlook};
+use ottla_raft::founding::{BootstrapDecision, VoterLogState, outlook};
 
 use super::{ASK_MAX, ASK_PAUSE, Beginning, CONTROLLERS, WAITING, controllers};
 use crate::security::keyring::{Keyring, PeerRole};
@@ -23,7 +23,7 @@ const LINES_APART: Duration = Duration::from_secs(600);
 /// Answer of another controller.
 struct ControllerReport {
     /// Whether it has data of a cluster.
-    memory: VoterMemory,
+    memory: VoterLogState,
     cluster_id: Option<String>,
 }
 
@@ -40,7 +40,7 @@ pub(super) async fn decide<E: Env>(
     let mut next_line = env.now() + FIRST_LINE;
     loop {
         let reports = ask_all(env, keyring, config.node_id, &others).await;
-        if let Some(one) = reports.iter().find(|report| report.memory == VoterMemory::Kept) {
+        if let Some(one) = reports.iter().find(|report| report.memory == VoterLogState::Kept) {
             tracing::warn!(
                 "this controller is empty, and another controller has data of a cluster: this one joins that \
                  cluster. If its disk is not mounted, stop it, mount the disk, and start it again"
@@ -50,14 +50,16 @@ pub(super) async fn decide<E: Env>(
         }
         let memories =
             reports.iter().zip(&others).map(|(report, at)| (report.memory, is_excluded(at)));
-        let may_found = outlook(memories, false) == Outlook::Found;
+        let may_found = outlook(memories, false) == BootstrapDecision::Found;
         // Two rounds in a row: then there was a moment between them at which all controllers were empty.
         if may_found && could_found {
             return Beginning { cluster_id: configured, founds_quorum: true };
         }
         could_found = may_found;
-        let silent =
-            reports.iter().zip(&others).filter(|(report, _)| report.memory == VoterMemory::Silent);
+        let silent = reports
+            .iter()
+            .zip(&others)
+            .filter(|(report, _)| report.memory == VoterLogState::Silent);
         let silent: Vec<String> = silent.map(|(_, address)| address.clone()).collect();
         if !silent.is_empty() && env.now() >= next_line {
             next_line = env.now() + LINES_APART;
@@ -79,7 +81,7 @@ pub(super) async fn kept_cluster<E: Env>(
     keyring: &Arc<Keyring>,
 ) -> Option<String> {
     let reports = ask_all(env, keyring, config.node_id, &controllers(config)).await;
-    reports.into_iter().find(|report| report.memory == VoterMemory::Kept)?.cluster_id
+    reports.into_iter().find(|report| report.memory == VoterLogState::Kept)?.cluster_id
 }
 
 /// Asks all controllers at once. Returns their reports in the order of the addresses.
@@ -105,7 +107,7 @@ async fn ask_all<E: Env>(
     for receiver in asked {
         let report = env.timeout(ASK_MAX * 2, receiver).await.ok().and_then(Result::ok).flatten();
         reports.push(
-            report.unwrap_or(ControllerReport { memory: VoterMemory::Silent, cluster_id: None }),
+            report.unwrap_or(ControllerReport { memory: VoterLogState::Silent, cluster_id: None }),
         );
     }
     reports
@@ -126,7 +128,7 @@ async fn ask<E: Env>(
     let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
     let cluster = connection.call(&request, Duration::ZERO).await.ok()?;
     if cluster.error_code == WAITING.code() {
-        return Some(ControllerReport { memory: VoterMemory::Empty, cluster_id: None });
+        return Some(ControllerReport { memory: VoterLogState::Empty, cluster_id: None });
     }
     if cluster.error_code != 0 {
         return None;
@@ -140,7 +142,7 @@ async fn ask<E: Env>(
         }
         Err(_) => false,
     };
-    let memory = if is_empty { VoterMemory::Empty } else { VoterMemory::Kept };
+    let memory = if is_empty { VoterLogState::Empty } else { VoterLogState::Kept };
     Some(ControllerReport { memory, cluster_id })
 }
 

@@ -35,7 +35,7 @@ type ReplicaColumn = (
 #[rustfmt::skip]
 const OF_REPLICAS: [ReplicaColumn; 13] = [
     (Some(m::LOG_SIZE), None, |one| Some(one.bytes.cast_signed())),
-    (Some(m::LOG_START), None, |one| Some(one.offsets.earliest)),
+    (Some(m::LOG_START), None, |one| Some(one.offsets.log_start_offset)),
     (Some(m::LOG_END), None, |one| Some(one.offsets.log_end)),
     (Some(m::LOG_SEGMENTS), None, |one| Some(one.segments as i64)),
     (Some(m::REPLICAS), None, |one| Some(one.led?.replicas.len() as i64)),

@@ -122,11 +122,11 @@ fn write_disks<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     page.single(m::DISK_CALL, node.env.longest_disk_call().as_secs_f64());
     page.family(m::COMMIT_TIME, |page| {
         dirs.iter()
-            .for_each(|(path, dir)| page.histogram(&[path], &dir.write_spread().0, 5..24, 1e6));
+            .for_each(|(path, dir)| page.histogram(&[path], &dir.write_histograms().0, 5..24, 1e6));
     });
     page.family(m::COMMIT_BYTES, |page| {
         dirs.iter()
-            .for_each(|(path, dir)| page.histogram(&[path], &dir.write_spread().1, 9..25, 1.0));
+            .for_each(|(path, dir)| page.histogram(&[path], &dir.write_histograms().1, 9..25, 1.0));
     });
     page.family(m::BACKGROUND_PAUSES, |page| {
         dirs.iter()

@@ -134,12 +134,16 @@ pub fn damaged_identity<D: Disk>(
     node_id: i32,
 ) -> Result<Option<MetaProperties>, OpenError> {
     let manifest = manifest::read(disk, root)?;
-    let Some((directory_id, roster)) = manifest.roster.filter(|(_, own)| own.node_id == node_id)
+    let Some((directory_id, dir_list)) =
+        manifest.dir_list.filter(|(_, own)| own.node_id == node_id)
     else {
         return Ok(None);
     };
-    let known =
-        MetaProperties { cluster_id: roster.cluster_id, node_id, directory_id: Some(directory_id) };
+    let known = MetaProperties {
+        cluster_id: dir_list.cluster_id,
+        node_id,
+        directory_id: Some(directory_id),
+    };
     let bytes = read_small_file(disk, &root.join(META_PROPERTIES), BYTES_MAX)?.unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     let is_damaged = match meta_properties::parse(&text) {
@@ -150,7 +154,7 @@ pub fn damaged_identity<D: Disk>(
         Err(_) => !text.starts_with(UNFINISHED) && !meta_properties::has_other_version(&text),
     };
     // During an export to Kafka, the directory id may be removed from the file on purpose. That is not damage.
-    let is_restorable = is_damaged && !manifest.is_handing_over && checkpoint::exists(disk, root)?;
+    let is_restorable = is_damaged && !manifest.is_migrating && checkpoint::exists(disk, root)?;
     Ok(is_restorable.then_some(known))
 }
 

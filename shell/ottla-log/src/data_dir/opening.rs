@@ -18,7 +18,7 @@ use crate::registry::LogRegistry;
 use crate::repair::loss::Loss;
 use crate::repair::manifest::ManifestFile;
 use crate::volume::Volume;
-use crate::write::wal::{Wal, WalSession};
+use crate::write::wal::{Wal, WalEpochId};
 
 /// A locked directory with its recovery plan.
 pub(crate) struct PlannedDir<E: Env> {
@@ -61,8 +61,9 @@ impl<E: Env> PlannedDir<E> {
         node_losses: &[Loss],
     ) -> Result<(DataDir<E>, RecoveryReport, StartTraces), OpenError> {
         let PlannedDir { env, options, lock, identity, plan, manifest } = self;
-        let epoch_id = WalSession { directory: plan.directory, epoch: plan.session.old_epoch + 1 };
-        let wal = Arc::new(Wal::new(env.clone(), &options, epoch_id, plan.session.start_lsn));
+        let epoch_id =
+            WalEpochId { directory: plan.directory, epoch: plan.epoch_start.old_epoch + 1 };
+        let wal = Arc::new(Wal::new(env.clone(), &options, epoch_id, plan.epoch_start.start_lsn));
         let volume = Arc::new(Volume::new(env, options, plan.directory, wal, manifest));
         let next_number =
             plan.survey.checkpoint.as_ref().map_or(1, |found| found.header.next_number);

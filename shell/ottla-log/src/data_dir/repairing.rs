@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_env::Env;
 use ottla_protocol::records::BatchHeader;
-use ottla_repair::manifest::ScrubPlace;
+use ottla_repair::manifest::ScrubProgress;
 
 use super::DataDir;
 use crate::error::DiskError;
@@ -23,9 +23,10 @@ impl<E: Env> DataDir<E> {
         let find = |number| {
             let log = self.by_number(number).filter(|log| log.is_damaged());
             if log.is_none() {
-                let log_start =
-                    self.by_number(number).map_or(i64::MAX, |log| log.offsets().log_start);
-                marks.update(number, |mark| mark.offsets.end > log_start);
+                let local_log_start = self
+                    .by_number(number)
+                    .map_or(i64::MAX, |log| log.offsets().local_log_start_offset.get());
+                marks.update(number, |mark| mark.offsets.end > local_log_start);
             }
             log.filter(|log| !log.is_copy())
         };
@@ -56,12 +57,12 @@ impl<E: Env> DataDir<E> {
         &self.inner.volume.damage.counts
     }
 
-    pub fn scrub_place(&self) -> ScrubPlace {
+    pub fn scrub_place(&self) -> ScrubProgress {
         self.inner.volume.damage.place()
     }
 
     /// Sets the scrubber's position in memory. [`DataDir::save_marks`] makes it durable.
-    pub fn set_scrub_place(&self, place: ScrubPlace) {
+    pub fn set_scrub_place(&self, place: ScrubProgress) {
         self.inner.volume.damage.set_place(place);
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_env::Env;
-use ottla_repair::twins::{TwinLog, TwinRepair, plan_duplicates, plan_moves};
+use ottla_repair::duplicates::{DuplicateLog, DuplicateRepair, plan_duplicates, plan_moves};
 
 use crate::data_dir::DataDir;
 use crate::fault::OpenError;
@@ -51,16 +51,16 @@ pub(super) fn settle_duplicates<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenE
 fn apply<E: Env>(
     dirs: &[DataDir<E>],
     id: &TopicIdPartition,
-    repair: TwinRepair,
+    repair: DuplicateRepair,
 ) -> Result<(), OpenError> {
     match repair {
-        TwinRepair::DeleteMoved { dir } => forget(&dirs[dir], id, RemovalReason::Moved),
-        TwinRepair::SetCopyAside { dir, why } => {
+        DuplicateRepair::DeleteMoved { dir } => forget(&dirs[dir], id, RemovalReason::Moved),
+        DuplicateRepair::SetCopyAside { dir, why } => {
             if let Err(error) = dirs[dir].set_aside(id.topic_id, id.partition, why) {
                 tracing::warn!(partition = %id, %error, "cannot set aside the copy of a log; the next start retries it");
             }
         }
-        TwinRepair::SetDuplicateAside { dir, kept } => {
+        DuplicateRepair::SetDuplicateAside { dir, kept } => {
             report_unclean_shutdown(dirs[kept].env().disk(), dirs[kept].path())?;
             dirs[dir].set_aside(id.topic_id, id.partition, AsideReason::Duplicate).map_err(
                 |error| {
@@ -86,7 +86,7 @@ pub(super) fn forget<E: Env>(dir: &DataDir<E>, id: &TopicIdPartition, why: Remov
 fn survey_duplicates<E: Env>(
     dirs: &[DataDir<E>],
     traces: &[StartTraces],
-) -> Vec<(TopicIdPartition, Vec<TwinLog>)> {
+) -> Vec<(TopicIdPartition, Vec<DuplicateLog>)> {
     let mut by_id: BTreeMap<_, Vec<Arc<PartitionLog<E>>>> = BTreeMap::new();
     for dir in dirs {
         let replicas = if dirs.len() > 1 { dir.partitions() } else { Vec::new() };
@@ -102,13 +102,13 @@ fn survey_duplicates<E: Env>(
         .collect()
 }
 
-pub(super) fn describe_log<E: Env>(log: &PartitionLog<E>, traces: &[StartTraces]) -> TwinLog {
+pub(super) fn describe_log<E: Env>(log: &PartitionLog<E>, traces: &[StartTraces]) -> DuplicateLog {
     let dir = log.dir_index().as_usize();
     let offsets = log.offsets();
     let earlier = traces.get(dir).into_iter().flat_map(|own| &own.earlier_gaps);
-    TwinLog {
+    DuplicateLog {
         dir,
-        log_start: offsets.log_start,
+        local_log_start: offsets.local_log_start,
         log_end: offsets.log_end,
         bytes: log.size_in_bytes(),
         copying: log.copying(),

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use ottla_env::Disk;
-use ottla_repair::roll_call::{FoundDir, RollCall};
+use ottla_repair::log_dir_check::{FoundDir, LogDirCheck};
 
 use super::report_offline;
 use crate::data_dir::{check_owner, read_identity};
@@ -24,7 +24,10 @@ const QUORUM_STATE: &str = "__cluster_metadata-0/quorum-state";
 ///
 /// # Errors
 /// The error with which the node would refuse to start.
-pub fn check_roll<D: Disk>(disk: &D, mut options: Vec<DataDirOptions>) -> Result<(), OpenError> {
+pub fn check_log_dirs<D: Disk>(
+    disk: &D,
+    mut options: Vec<DataDirOptions>,
+) -> Result<(), OpenError> {
     let call = check_dir_list(disk, &mut options)?;
     let roots: Vec<&Path> = options.iter().map(|one| one.path.as_path()).collect();
     migration::refuse_unlisted_folders(
@@ -38,7 +41,7 @@ pub fn check_roll<D: Disk>(disk: &D, mut options: Vec<DataDirOptions>) -> Result
 pub(super) fn check_dir_list<D: Disk>(
     disk: &D,
     options: &mut Vec<DataDirOptions>,
-) -> Result<RollCall, OpenError> {
+) -> Result<LogDirCheck, OpenError> {
     let mut found = Vec::new();
     let mut unreadable = Vec::new();
     for one in std::mem::take(options) {
@@ -58,7 +61,7 @@ pub(super) fn check_dir_list<D: Disk>(
             Err(error) => return Err(error),
         }
     }
-    let call = RollCall::new(found, unreadable);
+    let call = LogDirCheck::new(found, unreadable);
     options.first().map_or(Ok(()), |first| call.judge(first.log_dir_settings()))?;
     Ok(call)
 }
@@ -66,7 +69,7 @@ pub(super) fn check_dir_list<D: Disk>(
 /// The index of the directory that has the metadata log, if any has. Skips directories that cannot be read; startup reports them.
 pub fn metadata_home<D: Disk>(disk: &D, paths: &[&Path]) -> Option<usize> {
     let found = paths.iter().map(|path| inspect_dir(disk, path).unwrap_or_default());
-    RollCall::new(found.collect(), Vec::new()).metadata_home()
+    LogDirCheck::new(found.collect(), Vec::new()).metadata_home()
 }
 
 fn inspect_dir<D: Disk>(disk: &D, path: &Path) -> Result<FoundDir, OpenError> {
@@ -80,7 +83,7 @@ fn inspect_dir<D: Disk>(disk: &D, path: &Path) -> Result<FoundDir, OpenError> {
     Ok(FoundDir {
         path: path.to_path_buf(),
         has_kafka_run: migration::has_kafka_run(disk, path)?,
-        roster: manifest::read(disk, path)?.roster,
+        dir_list: manifest::read(disk, path)?.dir_list,
         run: if identity.is_some() { last_run::read(disk, path)? } else { None },
         id: identity.as_ref().and_then(|identity| identity.directory_id),
         identity,
@@ -97,7 +100,10 @@ fn inspect_dir<D: Disk>(disk: &D, path: &Path) -> Result<FoundDir, OpenError> {
 ///
 /// # Errors
 /// If one of them belongs to another node or cluster than `first` names.
-pub(super) fn settle_owner(call: &RollCall, first: &mut DataDirOptions) -> Result<(), OpenError> {
+pub(super) fn settle_owner(
+    call: &LogDirCheck,
+    first: &mut DataDirOptions,
+) -> Result<(), OpenError> {
     for dir in &call.found {
         let Some(known) = &dir.identity else { continue };
         check_owner(&dir.path, known, first)?;
@@ -107,7 +113,7 @@ pub(super) fn settle_owner(call: &RollCall, first: &mut DataDirOptions) -> Resul
 }
 
 /// Reads `ottla.run` again after recovery, which removes the file if it finds that records were lost.
-pub(super) fn read_runs_again<D: Disk>(disk: &D, call: &mut RollCall) {
+pub(super) fn read_runs_again<D: Disk>(disk: &D, call: &mut LogDirCheck) {
     for dir in call.found.iter_mut().filter(|dir| dir.run.is_some()) {
         dir.run = last_run::read(disk, &dir.path).unwrap_or_default();
     }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use ottla_env::Env;
 use ottla_protocol::records::BatchHeader;
+use ottla_repair::duplicates::{ManualMove, ManualMoveVerdict};
 use ottla_repair::outcomes::ended_since;
-use ottla_repair::twins::{HandMove, HandMoveVerdict};
 
 use super::DataDirs;
 use super::duplicates::describe_log;
@@ -42,15 +42,16 @@ pub(super) fn finish_manual_moves<E: Env>(
         what: format!("cannot finish the move of this folder: {error}. The next start retries it"),
     };
     // `ottla.run` may list a directory as empty that has an imported log now, so the file is no longer true.
-    if traces.iter().any(|own| !own.taken_in.is_empty()) {
+    if traces.iter().any(|own| !own.imported.is_empty()) {
         dirs.iter().try_for_each(|dir| report_unclean_shutdown(dir.env().disk(), dir.path()))?;
     }
-    let is_taken_in =
-        |log: &PartitionLog<E>| traces[log.dir_index().as_usize()].taken_in.contains(&log.number());
-    for to in dirs.iter().filter(|dir| !dir.manifest().arrivals.is_empty()) {
-        let arrivals: BTreeSet<u64> = to.manifest().arrivals.iter().copied().collect();
+    let is_imported =
+        |log: &PartitionLog<E>| traces[log.dir_index().as_usize()].imported.contains(&log.number());
+    for to in dirs.iter().filter(|dir| !dir.manifest().pending_imports.is_empty()) {
+        let pending_imports: BTreeSet<u64> =
+            to.manifest().pending_imports.iter().copied().collect();
         let mut waiting = Vec::new();
-        for new in to.partitions().iter().filter(|log| arrivals.contains(&log.number())) {
+        for new in to.partitions().iter().filter(|log| pending_imports.contains(&log.number())) {
             let id = new.id();
             let others = dirs.iter().filter(|dir| dir.directory_id() != to.directory_id());
             let mut found =
@@ -60,18 +61,18 @@ pub(super) fn finish_manual_moves<E: Env>(
                 waiting.push(new.number());
                 continue;
             };
-            let facts = HandMove {
+            let facts = ManualMove {
                 old: &describe_log(&old, traces),
                 new: &describe_log(new, traces),
-                is_first: is_taken_in(new),
-                is_old_taken_in: is_taken_in(&old),
+                is_first: is_imported(new),
+                is_old_imported: is_imported(&old),
             };
             if !facts.is_first {
                 report_unclean_shutdown(to.env().disk(), to.path())?;
             }
             let (verdict, why) = facts.decide();
             tracing::debug!(path = %new.folder().display(), ?verdict, "a folder was moved by hand: {why}");
-            if verdict == HandMoveVerdict::Leave {
+            if verdict == ManualMoveVerdict::Leave {
                 continue;
             }
             // An old log that never had records cannot confirm the imported folder's log start offset.
@@ -84,7 +85,7 @@ pub(super) fn finish_manual_moves<E: Env>(
                 .map_err(|error| unfinished(new.folder(), error))?;
         }
         to.make_stable().map_err(|error| unfinished(to.path().to_path_buf(), error))?;
-        to.update_manifest(|manifest| manifest.arrivals = waiting)?;
+        to.update_manifest(|manifest| manifest.pending_imports = waiting)?;
     }
     Ok(())
 }
@@ -92,24 +93,25 @@ pub(super) fn finish_manual_moves<E: Env>(
 impl<E: Env> DataDirs<E> {
     /// Whether an operator has put this log's folder here, and the log has not served as a replica since. A metadata record that
     /// removes the replica may be older than the import, so it does not justify deleting the folder.
-    pub fn has_arrived(&self, log: &PartitionLog<E>) -> bool {
-        self.at(log.dir_index()).manifest().arrivals.contains(&log.number())
+    pub fn is_pending_import(&self, log: &PartitionLog<E>) -> bool {
+        self.at(log.dir_index()).manifest().pending_imports.contains(&log.number())
     }
 
     /// Clears the imported flag of logs that no longer exist, and of replicas whose log start offset is confirmed. Blocks if that
     /// changes a manifest.
-    pub fn forget_arrivals(&self, is_replica: &dyn Fn(&TopicIdPartition) -> bool) {
+    pub fn clear_pending_imports(&self, is_replica: &dyn Fn(&TopicIdPartition) -> bool) {
         let waits = |log: Arc<PartitionLog<E>>| !is_replica(log.id()) || log.has_unproven_start();
         // Keep the flags while a directory is offline: the old log of a moved folder may be there.
         if self.has_offline_dirs {
             return;
         }
         for dir in self.iter() {
-            let mut waiting = dir.manifest().arrivals.clone();
+            let mut waiting = dir.manifest().pending_imports.clone();
             let count = waiting.len();
             waiting.retain(|number| dir.by_number(*number).is_some_and(waits));
             if waiting.len() < count
-                && let Err(error) = dir.update_manifest(|manifest| manifest.arrivals = waiting)
+                && let Err(error) =
+                    dir.update_manifest(|manifest| manifest.pending_imports = waiting)
             {
                 tracing::warn!(%error, "cannot note that folders were taken in; the node retries it");
             }
@@ -123,17 +125,17 @@ fn settle<E: Env>(
     old: &Arc<PartitionLog<E>>,
     to: &DataDir<E>,
     new: &Arc<PartitionLog<E>>,
-    facts: &HandMove<'_>,
-    verdict: HandMoveVerdict,
+    facts: &ManualMove<'_>,
+    verdict: ManualMoveVerdict,
     traces: &StartTraces,
 ) -> Result<(), LogError> {
     let id = new.id();
-    if verdict == HandMoveVerdict::ReplaceBlank {
+    if verdict == ManualMoveVerdict::ReplaceBlank {
         delete_before(new, traces.replayed_starts.get(&old.number()).copied().unwrap_or(0))?;
         return end_old(from, to, id, Some(RemovalReason::Empty));
     }
     let epochs = traces.epochs_with_gaps.get(&old.number()).unwrap_or(&facts.old.epochs);
-    let lost = if verdict == HandMoveVerdict::Continue { facts.lost() } else { None };
+    let lost = if verdict == ManualMoveVerdict::Continue { facts.lost() } else { None };
     let Some((kept_end, lost)) =
         lost.and_then(|lost| Some((continue_with(old, epochs, new, &lost)?, lost)))
     else {
@@ -142,7 +144,7 @@ fn settle<E: Env>(
     let (gaps, earlier) = facts.gaps(lost, kept_end);
     to.note_gaps(id, gaps);
     new.inherit_losses(earlier, 0);
-    let is_empty = facts.old.log_start == facts.old.log_end && kept_end >= facts.old.log_end;
+    let is_empty = facts.old.local_log_start == facts.old.log_end && kept_end >= facts.old.log_end;
     end_old(from, to, id, is_empty.then_some(RemovalReason::Moved))
 }
 
@@ -175,24 +177,28 @@ fn continue_with<E: Env>(
         new.truncate_with_copy(offset).ok()?;
     }
     // Compare the batches that both logs have. In a compacted folder, offsets alone do not show which segments are missing.
-    let mut next = Some(had.log_start);
+    let mut next = Some(had.local_log_start);
     while let Some(from) = next.filter(|from| *from < had.log_end) {
-        next = new.keep_shared(old, from, COPY_BYTES).ok()?;
+        next = new.truncate_to_common_prefix(old, from, COPY_BYTES).ok()?;
     }
     let kept_end = new.offsets().log_end;
     let ended = ended_since(&old.producers(), &new.producers());
     let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(i32::MAX, 0) };
-    if kept_end < had.log_start && !ended.is_empty() {
+    if kept_end < had.local_log_start && !ended.is_empty() {
         // Transactions ended between the two logs, so filler markers must close them. Do that only if the old log is empty:
         // otherwise a filler could abort a transaction whose real marker the old log has.
-        (had.log_start == had.log_end).then_some(())?;
-        let markers =
-            RecoveringLog(Arc::clone(old)).filler_markers(&(kept_end..had.log_start), ended, -1);
+        (had.local_log_start == had.log_end).then_some(())?;
+        let markers = RecoveringLog(Arc::clone(old)).filler_markers(
+            &(kept_end..had.local_log_start),
+            ended,
+            -1,
+        );
         new.append(markers.into(), &copy).ok()?;
     }
     let read = ReadOptions { max_bytes: COPY_BYTES, min_one_batch: true, upper: had.log_end };
     while new.offsets().log_end < had.log_end {
-        let slices = old.read_blocking(new.offsets().log_end.max(had.log_start), &read).ok()?;
+        let slices =
+            old.read_blocking(new.offsets().log_end.max(had.local_log_start), &read).ok()?;
         let batches =
             if slices.bytes > 0 { slices.into_bytes() } else { old.empty_batch(had.log_end - 1) };
         new.append(batches, &copy).ok()?;
@@ -211,7 +217,7 @@ fn divergence<E: Env>(
     // Compare the epochs of actual batches. Within a hole left by compaction, two logs may let the same epoch begin at different
     // offsets.
     for (epoch, start) in epochs.iter().copied().filter(|(_, start)| *start < has.log_end) {
-        let start = start.max(has.log_start);
+        let start = start.max(has.local_log_start);
         let next = match new.read_blocking(start, &one) {
             // Skip the damaged batch. It is reported when a client reads it.
             Err(ReadError::Corrupt { .. }) => continue,

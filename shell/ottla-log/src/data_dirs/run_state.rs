@@ -6,9 +6,9 @@
 
 use ottla_env::Env;
 use ottla_protocol::Uuid;
+use ottla_repair::dir_list::{LogDirEntry, LogDirList};
 use ottla_repair::last_run::{IntactRun, LastRun, RunStage};
-use ottla_repair::roll_call::RollCall;
-use ottla_repair::roster::{Roster, RosterEntry};
+use ottla_repair::log_dir_check::LogDirCheck;
 
 use super::DataDirs;
 use crate::data_dir::DataDir;
@@ -64,17 +64,17 @@ impl<E: Env> DataDirs<E> {
     }
 
     /// Writes the current list of the node's directories into each manifest that has a different list.
-    pub(super) fn note_members(&self, call: &RollCall) {
+    pub(super) fn note_members(&self, call: &LogDirCheck) {
         let entry =
-            |dir: &DataDir<E>| RosterEntry { id: dir.directory_id(), path: dir.path().into() };
-        let opened = Roster {
+            |dir: &DataDir<E>| LogDirEntry { id: dir.directory_id(), path: dir.path().into() };
+        let opened = LogDirList {
             generation: 0,
             cluster_id: self.main().cluster_id().to_owned(),
             node_id: self.main().node_id(),
             members: self.iter().map(entry).collect(),
             is_first_apart: self.is_first_apart,
         };
-        let roster = call.next_roster(
+        let dir_list = call.next_dir_list(
             opened,
             self.has_offline_dirs,
             self.main().options().log_dir_settings(),
@@ -82,7 +82,7 @@ impl<E: Env> DataDirs<E> {
         // The node has lost a directory with data, and the new list will no longer show that. Record an unclean shutdown first,
         // because the process may end before the controller has heard of the loss.
         let is_emptied = |id| self.iter().any(|dir| dir.directory_id() == id);
-        if call.missed().any(|member| !roster.has(member.id) || is_emptied(member.id))
+        if call.missing_with_data().any(|member| !dir_list.has(member.id) || is_emptied(member.id))
             && let Err(error) = self
                 .iter()
                 .try_for_each(|dir| report_unclean_shutdown(dir.env().disk(), dir.path()))
@@ -91,12 +91,12 @@ impl<E: Env> DataDirs<E> {
             return;
         }
         for dir in self.iter() {
-            let own = Some((dir.directory_id(), roster.clone()));
-            if let Err(error) = dir.update_manifest(|manifest| manifest.roster = own) {
+            let own = Some((dir.directory_id(), dir_list.clone()));
+            if let Err(error) = dir.update_manifest(|manifest| manifest.dir_list = own) {
                 tracing::warn!(%error, "cannot note this node's directories; the next start retries it");
             }
         }
-        for RosterEntry { id, path } in call.missing().filter(|member| !roster.has(member.id)) {
+        for LogDirEntry { id, path } in call.missing().filter(|member| !dir_list.has(member.id)) {
             tracing::warn!(%id, path = %path.display(), "this node goes on without a directory that it had");
         }
     }

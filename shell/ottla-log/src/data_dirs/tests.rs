@@ -7,7 +7,7 @@ use ottla_env::{Disk, Env};
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
 use ottla_protocol::{Str, Uuid};
 
-use super::{DataDirs, IntactRun, Mark, RunStage};
+use super::{DataDirs, IntactRun, RunStage, WalPositions};
 use crate::config::LogConfig;
 use crate::fault::OpenError;
 use crate::options::{AppendOptions, DataDirOptions, DirIndex, FlushMode, TopicIdPartition};
@@ -40,7 +40,7 @@ fn create(dirs: &DataDirs<SimEnv>, index: i32) -> usize {
 
 #[test]
 fn a_mark_keeps_the_highest_position_of_each_directory() {
-    let mut mark = Mark::default();
+    let mut mark = WalPositions::default();
     for (dir, lsn) in [(0, 5), (2, 9), (0, 3), (1, 1), (2, 11)] {
         mark.raise(DirIndex::new(dir), lsn);
     }
@@ -311,7 +311,7 @@ fn a_moved_folder_outlives_the_deletion_of_an_earlier_log() {
 
         let dirs = open(&env, &["/a", "/b"], false);
         let offsets = dirs.partition(Uuid([7; 16]), 1).unwrap().offsets();
-        assert_eq!((offsets.log_start, offsets.log_end, dirs.losses()), (0, 2, Vec::new()));
+        assert_eq!((offsets.local_log_start, offsets.log_end, dirs.losses()), (0, 2, Vec::new()));
         assert!(env.disk().try_exists(Path::new("/a/t-1/00000000000000000000.log")).unwrap());
     });
 }

@@ -32,7 +32,7 @@ pub(super) fn hide<D: Disk>(roots: &[DiskFolder<'_, D>]) -> Result<(), OpenError
         // The manifest's list of the node's directories identifies them by these ids, so it must go too.
         roots
             .iter()
-            .try_for_each(|root| root.update_manifest(|manifest| manifest.roster = None))?;
+            .try_for_each(|root| root.update_manifest(|manifest| manifest.dir_list = None))?;
     }
     Ok(hidden.iter().try_for_each(|(root, text)| root.write(META_PROPERTIES, text.as_bytes()))?)
 }

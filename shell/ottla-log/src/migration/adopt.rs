@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use ottla_env::{Disk, FileKind};
 use ottla_protocol::{Str, Uuid};
-use ottla_repair::arrival::keep_start;
+use ottla_repair::import::keep_start;
 
 use super::folder::DiskFolder;
 use super::kafka_log::{FlushedPart, KafkaLog};
@@ -54,7 +54,7 @@ pub(crate) fn adopt<D: Disk>(
     };
     let has_fence = is_first && !partitions.is_empty();
     root.update_manifest(|manifest| {
-        manifest.is_handing_over = true;
+        manifest.is_migrating = true;
         manifest.is_adopted |= has_fence;
     })?;
     if has_fence {
@@ -108,7 +108,7 @@ fn from_kafkas_files<D: Disk>(
     let mut number = used.unwrap_or(0) + 1;
     let mut partitions = Vec::new();
     let mut found = BTreeMap::new();
-    let mut arrivals = Vec::new();
+    let mut pending_imports = Vec::new();
     for (name, parsed) in folders {
         if parsed.role == DirRole::Future {
             set_aside(&root, name)?;
@@ -118,10 +118,10 @@ fn from_kafkas_files<D: Disk>(
         if let Some(mut record) =
             partition(&root, name, &parsed, guessed.as_ref().unwrap_or(&offsets))?
         {
-            found.insert(name, (number, record.log_start..record.log_end));
+            found.insert(name, (number, record.local_log_start..record.log_end));
             keep_start(&mut record, aside::read_note(disk, root.join(name).path())?.as_ref());
             clear_log_number(&root.join(name), record.id.topic_id)?;
-            arrivals.extend(guessed.map(|_| number));
+            pending_imports.extend(guessed.map(|_| number));
             partitions.push(PartitionRecord { number, ..record });
             number += 1;
         }
@@ -130,8 +130,8 @@ fn from_kafkas_files<D: Disk>(
         let log_end = found.get(METADATA_FOLDER).map(|(_, offsets)| offsets.end);
         missing::refuse_shorter_metadata(&root, &offsets, log_end, options.is_controller)?;
     }
-    arrivals.extend(missing::report_shorter_logs(disk, &root, &offsets, &found)?);
-    root.update_manifest(|manifest| manifest.arrivals = arrivals)?;
+    pending_imports.extend(missing::report_shorter_logs(disk, &root, &offsets, &found)?);
+    root.update_manifest(|manifest| manifest.pending_imports = pending_imports)?;
     let header = CheckpointHeader {
         directory,
         epoch: 0,
@@ -189,7 +189,7 @@ fn check<D: Disk>(
     is_first: bool,
 ) -> Result<(), OpenError> {
     let metadata = root.join(METADATA_FOLDER);
-    if metadata.has(FENCE)? && !root.manifest()?.is_handing_over {
+    if metadata.has(FENCE)? && !root.manifest()?.is_migrating {
         let what =
             format!("Ottla has used it last, but {FILE_NAME} and the write-ahead log are missing");
         return Err(OpenError::Corrupt { path: root.path().to_path_buf(), what });
@@ -258,18 +258,18 @@ fn partition<D: Disk>(
             return Err(refusal(folder.path().join(PARTITION_METADATA), what));
         }
     };
-    let log_start = match is_metadata {
+    let local_log_start = match is_metadata {
         true => metadata_start(&folder, first, log.log_end)?,
-        false => of(&offsets.log_starts).max(first),
+        false => of(&offsets.local_log_starts).max(first),
     };
-    if log_start > log.log_end {
+    if local_log_start > log.log_end {
         // A crash has lost the end of the log, and all remaining records are below the log start offset.
         log = KafkaLog::default();
-        log.log_end = log_start;
+        log.log_end = local_log_start;
     }
-    let high_watermark = of(&offsets.high_watermarks).clamp(log_start, log.log_end);
-    log.epochs.truncate_from_start(log_start);
-    log.aborted.truncate_from_start(log_start);
+    let high_watermark = of(&offsets.high_watermarks).clamp(local_log_start, log.log_end);
+    log.epochs.truncate_from_start(local_log_start);
+    log.aborted.truncate_from_start(local_log_start);
     log.producers.on_high_watermark(high_watermark);
     Ok(Some(PartitionRecord {
         number: 0,
@@ -279,7 +279,7 @@ fn partition<D: Disk>(
             partition: parsed.partition,
         },
         applied_lsn: 0,
-        log_start,
+        local_log_start,
         high_watermark,
         log_end: log.log_end,
         segment_bytes: LogConfig::default().segment_bytes,
@@ -318,7 +318,7 @@ pub(super) struct KafkaOffsets {
     pub(super) is_clean: bool,
     recovery_points: BTreeMap<String, i64>,
     high_watermarks: BTreeMap<String, i64>,
-    log_starts: BTreeMap<String, i64>,
+    local_log_starts: BTreeMap<String, i64>,
     pub(super) cleaned: BTreeMap<String, i64>,
     /// The offsets are assumed, because Kafka's files do not list the folder.
     is_guess: bool,
@@ -348,9 +348,10 @@ impl KafkaOffsets {
         if name == METADATA_FOLDER || !is_unlisted && !root.join(name).has(aside::NOTE)? {
             return Ok(None);
         }
-        let log_starts = self.log_starts.get(name).map(|start| (name.to_owned(), *start));
+        let local_log_starts =
+            self.local_log_starts.get(name).map(|start| (name.to_owned(), *start));
         Ok(Some(KafkaOffsets {
-            log_starts: log_starts.into_iter().collect(),
+            local_log_starts: local_log_starts.into_iter().collect(),
             ..KafkaOffsets::guess(root, name)?
         }))
     }
@@ -364,7 +365,9 @@ impl KafkaOffsets {
     /// The offset range that each log with records had at the last shutdown. Empty unless that shutdown was clean.
     pub(super) fn bounds(&self) -> impl Iterator<Item = (&str, Range<i64>)> {
         let ends = self.recovery_points.iter().filter(|_| self.is_clean);
-        ends.map(|(name, end)| (&**name, self.log_starts.get(name).copied().unwrap_or(0)..*end))
+        ends.map(|(name, end)| {
+            (&**name, self.local_log_starts.get(name).copied().unwrap_or(0)..*end)
+        })
     }
 
     pub(super) fn read<D: Disk>(root: &DiskFolder<'_, D>) -> Result<KafkaOffsets, OpenError> {
@@ -376,7 +379,7 @@ impl KafkaOffsets {
             is_clean: root.has(CLEAN_SHUTDOWN)?,
             recovery_points: read(RECOVERY_POINT_CHECKPOINT)?,
             high_watermarks: read(REPLICATION_OFFSET_CHECKPOINT)?,
-            log_starts: read(LOG_START_CHECKPOINT)?,
+            local_log_starts: read(LOG_START_CHECKPOINT)?,
             cleaned: read(CLEANER_OFFSET_CHECKPOINT)?,
             is_guess: false,
         })

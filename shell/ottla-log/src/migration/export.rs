@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use ottla_env::Disk;
 use ottla_protocol::Uuid;
-use ottla_repair::session::{RecoveryCase, case_of};
-use ottla_repair::surplus::Surplus;
+use ottla_repair::extra_records::ExtraRecords;
+use ottla_repair::wal_replay::{RecoveryCase, case_of};
 
 use super::folder::{DiskFolder, lock};
 use super::unused_export::{CLEAN_SHUTDOWN_TEXT, EXPORTED};
@@ -57,14 +57,16 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
     let is_clean = matches!(case_of(&found), RecoveryCase::Clean | RecoveryCase::New);
     let records = found.checkpoint.map(|checkpoint| checkpoint.partitions);
     let metadata = root.join(METADATA_FOLDER);
-    let is_lost = records.is_none() && metadata.has(FENCE)? && !root.manifest()?.is_handing_over;
+    let is_lost = records.is_none() && metadata.has(FENCE)? && !root.manifest()?.is_migrating;
     if !is_clean || is_lost || records.iter().flatten().any(|record| record.copying.is_copy) {
         let what = "its segments may lack records, because it was not closed in order. Start Ottla on it, solve the \
                     problem that its log names, stop it, and run `ottla storage export`";
         return Err(refusal(path, what));
     }
     if let Some(records) = &records {
-        if let Some(record) = records.iter().find(|record| record.earliest() < record.log_start) {
+        if let Some(record) =
+            records.iter().find(|record| record.log_start_offset() < record.local_log_start)
+        {
             let what = format!(
                 "Apache Kafka cannot read the records that {} has only in the tier. Start Ottla, copy or delete \
                  them, stop it, and run `ottla storage export`",
@@ -73,14 +75,14 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
             return Err(refusal(path, what));
         }
         refuse_extra_records(disk, path, records)?;
-        root.update_manifest(|manifest| manifest.is_handing_over = true)?;
-        let arrivals = root.manifest()?.arrivals;
+        root.update_manifest(|manifest| manifest.is_migrating = true)?;
+        let pending_imports = root.manifest()?.pending_imports;
         for record in records {
             let folder = root.make(&record.id.to_string())?;
             partition(&folder, record)?;
             // The next adoption renumbers the logs, so the manifest's list of imported logs is lost. This empty file marks the log
             // as imported instead.
-            if arrivals.contains(&record.number) {
+            if pending_imports.contains(&record.number) {
                 folder.touch(crate::repair::aside::NOTE)?;
             }
         }
@@ -101,7 +103,7 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
         metadata.remove(FENCE)?;
         metadata.sync()?;
     }
-    root.update_manifest(|manifest| manifest.is_handing_over = false)?;
+    root.update_manifest(|manifest| manifest.is_migrating = false)?;
     Ok(records.map_or(0, |records| records.len()))
 }
 
@@ -120,8 +122,8 @@ fn refuse_extra_records<D: Disk>(
         let folder = root.join(record.id.to_string());
         let gaps = gaps.remove(&record.id).unwrap_or_default();
         let files = log_files(disk, &folder)?;
-        let extra = Surplus::find(files, &record.segments, record.log_end, &gaps, false, &[])
-            .without_stand_ins(&DiskReader(disk), &folder, &gaps)?;
+        let extra = ExtraRecords::find(files, &record.segments, record.log_end, &gaps, false, &[])
+            .without_gap_fillers(&DiskReader(disk), &folder, &gaps)?;
         let longer = extra.longer.first().map(|segment| &segment.base_offset);
         if let Some(base_offset) = extra.files.first().map(|(base, _)| base).or(longer) {
             let what = "it got records while the node ran that are not part of the log. Start Ottla, which takes \
@@ -230,7 +232,7 @@ fn write_offsets<D: Disk>(
     write(kafka_dir::REPLICATION_OFFSET_CHECKPOINT, |record| {
         if record.replicated { record.high_watermark } else { record.log_end }
     })?;
-    write(kafka_dir::LOG_START_CHECKPOINT, |record| record.log_start)?;
+    write(kafka_dir::LOG_START_CHECKPOINT, |record| record.local_log_start)?;
     write(kafka_dir::CLEANER_OFFSET_CHECKPOINT, |record| record.cleaned_end)?;
     root.write(kafka_dir::CLEAN_SHUTDOWN, CLEAN_SHUTDOWN_TEXT.as_bytes())
 }

@@ -11,7 +11,7 @@ use crate::epochs::EpochCache;
 use crate::error::{Corruption, DiskError};
 use crate::fault::OpenError;
 use crate::kafka_dir::{LEADER_EPOCH_CHECKPOINT, epoch_checkpoint};
-use crate::producers::stands_in;
+use crate::producers::is_filler_batch;
 use crate::producers::{Producers, end_marker};
 use crate::read::index::TxnIndex;
 use crate::segment::names::{FileStage, SegmentFileKind, name};
@@ -60,7 +60,7 @@ impl KafkaLog {
             if base_offset < log.log_end {
                 // The segments overlap. If this one is a filler for a missing file that is now back, drop the filler and read the
                 // log again.
-                if segments::is_stand_in(folder, base_offset)? {
+                if segments::is_gap_filler(folder, base_offset)? {
                     folder.remove_where(|file| file.base_offset == base_offset)?;
                     let others = [&bases[..index], &bases[index + 1..]].concat();
                     return KafkaLog::read(folder, &others, flushed);
@@ -181,7 +181,7 @@ impl KafkaLog {
         if header.base_offset < self.trusted_end {
             return Ok(());
         }
-        let follows_hole = before < header.base_offset && !stands_in(header, marker);
+        let follows_hole = before < header.base_offset && !is_filler_batch(header, marker);
         self.is_compacted |= follows_hole;
         // If compaction has left a hole before this batch, its epoch begins where the hole begins, as it would on a follower.
         let start = if follows_hole { before.max(self.trusted_end) } else { header.base_offset };

@@ -88,7 +88,11 @@ fn carry_losses<D: Disk>(
 }
 
 /// The offset that Kafka's `log-start-offset-checkpoint` has for a folder, or 0.
-pub(crate) fn log_start<D: Disk>(disk: &D, root: &Path, folder: &str) -> Result<i64, OpenError> {
+pub(crate) fn local_log_start<D: Disk>(
+    disk: &D,
+    root: &Path,
+    folder: &str,
+) -> Result<i64, OpenError> {
     let starts = read(&DiskFolder::new(disk, root), LOG_START_CHECKPOINT)?;
     Ok(starts.iter().find(|start| folder_of(start) == folder).map_or(0, |start| start.offset))
 }

@@ -12,7 +12,7 @@ use crate::config::LogConfig;
 use crate::error::{Corruption, DiskError};
 use crate::fault::OpenError;
 use crate::producers::end_marker;
-use crate::producers::stands_in;
+use crate::producers::is_filler_batch;
 use crate::read::index::{AbortedTransaction, FileView, TxnIndex};
 use crate::segment::names::SegmentFileKind::{self, Index, Log, TimeIndex};
 use crate::segment::names::name;
@@ -117,13 +117,13 @@ pub(super) fn scan<D: Disk>(
 }
 
 /// Whether a segment is a filler that recovery wrote in place of missing records: it has batches, and all are filler batches.
-pub(super) fn is_stand_in<D: Disk>(
+pub(super) fn is_gap_filler<D: Disk>(
     folder: &DiskFolder<'_, D>,
     base_offset: i64,
 ) -> Result<bool, OpenError> {
     let mut only_fills = true;
     let scanned = scan(folder, base_offset, |header, batch| {
-        only_fills &= end_marker(header, batch).is_ok_and(|marker| stands_in(header, marker));
+        only_fills &= end_marker(header, batch).is_ok_and(|marker| is_filler_batch(header, marker));
     })?;
     Ok(only_fills && scanned.damage.is_none() && scanned.found.record.size > 0)
 }

@@ -53,7 +53,7 @@ impl<E: Env> PartitionLog<E> {
 
     /// Records these offsets as an accepted loss, and logs their removal.
     pub(crate) fn note_accepted_loss(&self, offsets: Range<i64>) {
-        let offsets = offsets.start.max(self.offsets().log_start)..offsets.end;
+        let offsets = offsets.start.max(self.offsets().local_log_start_offset.get())..offsets.end;
         if !offsets.is_empty() {
             self.volume.losses.put(self.loss(offsets.clone(), true), 0);
             self.note_removed(offsets, crate::repair::removal_log::RemovalReason::Operator);
@@ -65,7 +65,7 @@ impl<E: Env> PartitionLog<E> {
     ///
     /// # Errors
     /// If a disk operation fails, and [`RepairError::Outdated`] if the records are not damaged.
-    pub fn stand_in_for_damage(&self, offset: i64) -> Result<Filler, RepairError> {
+    pub fn fillers_for_damage(&self, offset: i64) -> Result<Filler, RepairError> {
         let view = self.view(offset).ok().flatten().ok_or(RepairError::Outdated)?;
         self.fillers(&view)?
             .into_iter()
@@ -80,26 +80,29 @@ impl<E: Env> PartitionLog<E> {
         base_offset: i64,
         mut visit: impl FnMut(&Bytes) -> Result<(), DiskError>,
     ) -> Result<Vec<Range<i64>>, RepairError> {
-        let log_start = self.offsets().log_start;
-        let view =
-            self.view(base_offset.max(log_start)).ok().flatten().ok_or(RepairError::Outdated)?;
+        let local_log_start = self.offsets().local_log_start_offset.get();
+        let view = self
+            .view(base_offset.max(local_log_start))
+            .ok()
+            .flatten()
+            .ok_or(RepairError::Outdated)?;
         let fillers = self.fillers(&view)?;
         let mut dropped = Vec::new();
         self.each_part(&view, |part| {
             let offsets = match part {
                 SegmentPart::Whole(_, batch)
-                | SegmentPart::Damaged(DamagedPart { mended: Some((_, batch)), .. }) => {
+                | SegmentPart::Damaged(DamagedPart { repaired: Some((_, batch)), .. }) => {
                     return Ok(visit(&batch)?);
                 }
                 SegmentPart::Damaged(part)
-                    if part.offsets.end <= log_start || part.offsets.is_empty() =>
+                    if part.offsets.end <= local_log_start || part.offsets.is_empty() =>
                 {
                     return Ok(());
                 }
                 SegmentPart::Damaged(part) => part.offsets,
             };
             let is_accepted = |one: &crate::repair::damage::Damage| {
-                one.is_accepted && one.offsets == (offsets.start.max(log_start)..offsets.end)
+                one.is_accepted && one.offsets == (offsets.start.max(local_log_start)..offsets.end)
             };
             // Drop only damage whose loss was accepted. The operator has not seen damage that is found only now.
             let found = fillers
@@ -150,14 +153,16 @@ impl<E: Env> PartitionLog<E> {
         known: &KnownOutcomes,
     ) -> Result<(bool, Vec<GapPart>), RepairError> {
         let mut search = HoleSearch::default();
-        let mut from = offsets.start.max(self.offsets().log_start);
+        let mut from = offsets.start.max(self.offsets().local_log_start_offset.get());
         while let Some(view) =
             self.view(from).map_err(|_| RepairError::Outdated)?.filter(|_| from < offsets.end)
         {
             self.each_part(&view, |part| {
                 match part {
                     SegmentPart::Whole(header, batch)
-                    | SegmentPart::Damaged(DamagedPart { mended: Some((header, batch)), .. }) => {
+                    | SegmentPart::Damaged(DamagedPart {
+                        repaired: Some((header, batch)), ..
+                    }) => {
                         search.pass_batch(&header, end_marker(&header, &batch).ok().flatten());
                     }
                     SegmentPart::Damaged(part) if part.offsets.is_empty() => {}

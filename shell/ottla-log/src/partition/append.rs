@@ -75,15 +75,15 @@ impl<E: Env> PartitionLog<E> {
             |panicked: Panicked| refused(ErrorCode::UnknownServerError, panicked.to_string());
         let validated = contained(|| validate(records, &rules)).map_err(unreadable)??;
         let retained_buffer = self.retained_buffer(buffer, &validated, options.origin);
-        let former_log_start = match options.origin {
+        let former_local_log_start = match options.origin {
             BatchOrigin::Replica => {
                 self.begin_in_batch(&validated.batches[0], options.leader_epoch)?
             }
             _ => None,
         };
         let (appended, replicated) = self.append_validated(&validated, retained_buffer, options)?;
-        if let Some(log_start) = former_log_start {
-            self.delete_before(log_start);
+        if let Some(local_log_start) = former_local_log_start {
+            self.delete_before(local_log_start);
         }
         if !options.defer_write {
             match self.volume.options.flush {
@@ -180,7 +180,7 @@ impl<E: Env> PartitionLog<E> {
             base_offset: first,
             last_offset: state.offsets.log_end - 1,
             log_append_time_ms: validated.log_append_time_ms,
-            log_start_offset: state.earliest(),
+            log_start_offset: state.log_start_offset(),
             lsn,
             dir_index: self.dir_index(),
             duplicate: false,
@@ -360,7 +360,7 @@ fn retry_answer(
             NO_TIME => NO_TIME,
             _ => known.timestamp,
         },
-        log_start_offset: state.earliest(),
+        log_start_offset: state.log_start_offset(),
         lsn: if planted(Plant::DuplicateAnsweredEarly) { 0 } else { state.wal.applied_lsn },
         dir_index,
         duplicate: true,

@@ -93,7 +93,7 @@ impl<E: Env> PartitionLog<E> {
             let size = tail.iter().map(|batch| batch.len() as u64).sum();
             kept.push(KeptSegment { base_offset: first.base_offset, size, file: TAIL.to_owned() });
         }
-        let offsets = state.offsets.log_start..state.offsets.log_end;
+        let offsets = state.offsets.local_log_start..state.offsets.log_end;
         let log = self.aside_log(reason, offsets, kept.iter().map(|one| one.size).sum());
         let note = AsideNote { log, ended: self.owner().log, unfinished: Some(kept) };
         (note, tail, state.file_work.has_folder)
@@ -167,7 +167,7 @@ impl<E: Env> PartitionLog<E> {
             let state = self.state.lock();
             state.role.source.check_truncation(Some(epoch))?;
             let committed = state.offsets.high_watermark.max(state.role.presumed_commit);
-            let offsets = offset.max(state.offsets.log_start)..committed;
+            let offsets = offset.max(state.offsets.local_log_start)..committed;
             // A future replica saves nothing, because its original saves the same records. Neither does the metadata log.
             if offsets.is_empty() || state.role.copying.is_copy || self.id.topic_id == Uuid::ONE {
                 return Ok(());
@@ -185,7 +185,7 @@ impl<E: Env> PartitionLog<E> {
     /// If the disk fails or is full.
     pub fn copy_aside(self: &Arc<Self>, offsets: Range<i64>) -> Result<(), LogError> {
         let own = self.offsets();
-        self.save(offsets.start.max(own.log_start)..offsets.end.min(own.log_end), true)
+        self.save(offsets.start.max(own.local_log_start)..offsets.end.min(own.log_end), true)
     }
 
     /// Copies records to a `-stray` folder. It holds no lock, because that may take long. A full disk is an error only with
@@ -266,8 +266,10 @@ impl<E: Env> PartitionLog<E> {
             let slices = match self.read_blocking(from, &options) {
                 Ok(slices) if slices.bytes > 0 => slices,
                 // Retention has moved the local log start offset meanwhile.
-                Err(ReadError::OffsetOutOfRange { log_start, .. }) if log_start > from => {
-                    from = log_start;
+                Err(ReadError::OffsetOutOfRange { local_log_start, .. })
+                    if local_log_start > from =>
+                {
+                    from = local_log_start;
                     continue;
                 }
                 Err(ReadError::Io { path, what, .. }) if !self.has_vanished(from) => {

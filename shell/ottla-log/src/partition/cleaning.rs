@@ -15,7 +15,7 @@ use ottla_plant::{Plant, planted};
 use super::flush::FlushError;
 use super::state::{DroppedFiles, Replacement, ReplacementStage};
 use super::{LogState, PartitionLog};
-use crate::cleaner::{CleanableRange, LastBatch, LogFacts, next_look_ms, roll_due_ms};
+use crate::cleaner::{CleanableRange, LastBatch, LogFacts, next_check_ms, roll_due_ms};
 use crate::config::LogConfig;
 use crate::disk::unsynced::Unsynced;
 use crate::error::DiskError;
@@ -41,7 +41,7 @@ pub enum CleaningNeed {
     /// Nothing until records are appended or the configuration changes.
     None,
     /// Check the log again at this wall clock time (ms).
-    LookAt(i64),
+    CheckAt(i64),
     /// Clean the log now. The value is its dirty ratio, from 0 to 1; the dirtiest log is cleaned first.
     Now(f64),
 }
@@ -77,7 +77,7 @@ impl<E: Env> PartitionLog<E> {
         if range.is_due(config, now_ms) || is_roll_due(&state, now_ms) {
             return CleaningNeed::Now(range.dirty_ratio());
         }
-        next_look_ms(&facts, config, now_ms).map_or(CleaningNeed::None, CleaningNeed::LookAt)
+        next_check_ms(&facts, config, now_ms).map_or(CleaningNeed::None, CleaningNeed::CheckAt)
     }
 
     /// Begins a round of cleaning. `None` if the log needs none. Also `None` if the results of the last round are not in use yet,
@@ -119,11 +119,11 @@ impl<E: Env> PartitionLog<E> {
     ) -> Option<RewriteStart> {
         let mut state = self.state.lock();
         let list = &state.segments.list;
-        let log_start = state.offsets.log_start;
+        let local_log_start = state.offsets.local_log_start;
         let sealed =
             list.iter().zip(list.iter().skip(1)).map(|(one, next)| (*one, next.base_offset));
         let is_wanted = |(one, end): &(SegmentRecord, i64)| {
-            *end > log_start && (is_for_all || (one.base_offset..*end).contains(&offset))
+            *end > local_log_start && (is_for_all || (one.base_offset..*end).contains(&offset))
         };
         let segments: Vec<_> = sealed.filter(is_wanted).collect();
         if state.deleted || state.cleaning.is_running {
@@ -164,12 +164,12 @@ impl<E: Env> PartitionLog<E> {
         if is_compacted && let Some(last) = segments.last_mut() {
             // The other replica may be less compacted, so make the whole log dirty again. Use at least 1, because 0 means never
             // cleaned.
-            last.cleaned_end = Some(state.offsets.log_start.max(1));
+            last.cleaned_end = Some(state.offsets.local_log_start.max(1));
             state.role.purged_end = state.role.purged_end.max(last.end);
         }
         // Make a running move start over, because its copy has batches of the old segments.
         state.cleaning.restarts += 1;
-        state.cleaning.livelock.excuse();
+        state.cleaning.livelock.reset();
         state.cleaning.replacements.append(segments);
         self.request_checkpoint(&mut state);
         true
@@ -349,7 +349,7 @@ impl<E: Env> PartitionLog<E> {
         let begun = count.begun.load(Ordering::Acquire);
         let done = count.done.load(Ordering::Acquire);
         if state.use_replacements(begun, done) {
-            let offsets = state.offsets.log_start..state.cleaning.cleaned_end;
+            let offsets = state.offsets.local_log_start..state.cleaning.cleaned_end;
             // A repair also replaces segments of logs that are not compacted. Do not count that as compaction.
             if state.config.cleanup_policy.compact || !offsets.is_empty() {
                 self.note_removed(offsets, crate::repair::removal_log::RemovalReason::Compacted);
@@ -476,7 +476,7 @@ fn is_roll_due(state: &LogState, now_ms: i64) -> bool {
 fn facts(state: &LogState) -> LogFacts<'_> {
     LogFacts {
         segments: &state.segments.list,
-        log_start: state.offsets.log_start,
+        local_log_start: state.offsets.local_log_start,
         last_stable: if planted(Plant::CleanedAboveStable) {
             i64::MAX
         } else {

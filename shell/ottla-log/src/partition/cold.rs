@@ -125,9 +125,9 @@ impl<E: Env> PartitionLog<E> {
         if state.deleted {
             return Err(ReadError::Deleted);
         }
-        if offset < state.offsets.log_start || offset > state.offsets.log_end {
-            let (log_start, log_end) = (state.offsets.log_start, state.offsets.log_end);
-            return Err(ReadError::OffsetOutOfRange { log_start, log_end });
+        if offset < state.offsets.local_log_start || offset > state.offsets.log_end {
+            let (local_log_start, log_end) = (state.offsets.local_log_start, state.offsets.log_end);
+            return Err(ReadError::OffsetOutOfRange { local_log_start, log_end });
         }
         Ok(view_in(&state, offset))
     }

@@ -31,7 +31,8 @@ impl<E: Env> PartitionLog<E> {
     pub fn damage(&self) -> Vec<Damage> {
         let marks = self.volume.damage.of(self.number).into_iter();
         let named = |MarkedRange { offsets, is_accepted, .. }| {
-            let offsets = offsets.start.max(self.offsets().log_start)..offsets.end;
+            let offsets =
+                offsets.start.max(self.offsets().local_log_start_offset.get())..offsets.end;
             (!offsets.is_empty()).then(|| Damage { id: self.id.clone(), offsets, is_accepted })
         };
         marks.filter_map(named).collect()
@@ -73,7 +74,7 @@ impl<E: Env> PartitionLog<E> {
         {
             return false;
         }
-        let part = DamagedPart { bytes: 0..size, offsets: base_offset..view.end, mended: None };
+        let part = DamagedPart { bytes: 0..size, offsets: base_offset..view.end, repaired: None };
         self.mark(&view, &part, Some("the file is gone"));
         self.is_last_damaged(&self.state.lock())
     }
@@ -82,7 +83,10 @@ impl<E: Env> PartitionLog<E> {
     pub(super) fn mark(&self, view: &SegmentView, part: &DamagedPart, failure: Option<&str>) {
         let state = self.state.lock();
         let is_current = !state.deleted && state.segments.rewrites == view.rewrites;
-        if !is_current || part.offsets.is_empty() || part.offsets.end <= state.offsets.log_start {
+        if !is_current
+            || part.offsets.is_empty()
+            || part.offsets.end <= state.offsets.local_log_start
+        {
             return;
         }
         let offsets = part.offsets.clone();
@@ -186,7 +190,7 @@ impl<E: Env> PartitionLog<E> {
             SegmentPart::Whole(header, batch) => Ok((header, batch)),
             SegmentPart::Damaged(part) => {
                 self.mark(view, &part, source.failure());
-                part.mended.ok_or(part.offsets)
+                part.repaired.ok_or(part.offsets)
             }
         }
     }

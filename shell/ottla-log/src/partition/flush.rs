@@ -21,7 +21,7 @@ use super::{LogState, PartitionLog};
 use crate::disk::unsynced::Unsynced;
 use crate::error::DiskError;
 use crate::lazy::Lazy;
-use crate::livelock::Headway;
+use crate::livelock::LivelockDetector;
 use crate::read::open_file::{OpenFile, OpenOf};
 use crate::segment::{Incoming, IndexFiles, Segment, is_out_of_reach};
 use crate::write::checkpoint::{Builder, PartitionRecord, SegmentRecord};
@@ -234,7 +234,7 @@ impl<E: Env> PartitionLog<E> {
         written: &mut Lazy<Unsynced>,
     ) -> Result<Option<Chunk>, FlushError> {
         let now_ms = self.volume.env.wall_ms();
-        let mut livelock = Headway::new();
+        let mut livelock = LivelockDetector::new();
         loop {
             let mut guard = self.state.lock();
             let state = &mut *guard;

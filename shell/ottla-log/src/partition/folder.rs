@@ -78,10 +78,10 @@ impl<E: Env> PartitionLog<E> {
         // A `.swap` file may hold the only copy of records that are still missing.
         let awaited = offsets_where(&gaps, Loss::is_awaited);
         gaps.retain(|_| !self.volume.is_recovering());
-        let log_start = self.offsets().log_start;
+        let local_log_start = self.offsets().local_log_start_offset.get();
         // A file that fills a missing range at the front of the log may begin below that range, with deleted records.
         let fills = |base: i64, gap: &Range<i64>| {
-            base < gap.end && (base >= gap.start || gap.end <= log_start)
+            base < gap.end && (base >= gap.start || gap.end <= local_log_start)
         };
         let is_kept =
             |base: i64| known.contains(&base) || gaps.iter().any(|gap| fills(base, &gap.offsets));

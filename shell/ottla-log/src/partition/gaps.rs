@@ -19,7 +19,7 @@ use super::PartitionLog;
 use super::role::AppendSource;
 use crate::fault::ReadError;
 use crate::options::ReadOptions;
-use crate::producers::{end_marker, stands_in};
+use crate::producers::{end_marker, is_filler_batch};
 use crate::repair::loss::{LogGap, Loss, merged, offsets_where, without};
 
 /// Bytes that a search for records reads at once.
@@ -61,7 +61,9 @@ impl<E: Env> PartitionLog<E> {
     pub(super) fn outside_gaps(&self, offset: i64) -> i64 {
         let gaps = self.gap_ranges();
         let within = gaps.iter().find(|gap| gap.contains(&offset));
-        within.map_or(offset, |gap| gap.start.max(self.offsets().log_start).min(offset))
+        within.map_or(offset, |gap| {
+            gap.start.max(self.offsets().local_log_start_offset.get()).min(offset)
+        })
     }
 
     /// A batch without records at `offset`, like those that the cleaner leaves.
@@ -87,7 +89,7 @@ impl<E: Env> PartitionLog<E> {
             gaps.extend(ranges.into_iter().map(|offsets| LogGap { offsets, is_accepted }));
         }
         gaps.sort_by_key(|gap| gap.offsets.start);
-        let deleted_to = LogGap::deleted_to(&gaps, self.offsets().log_start);
+        let deleted_to = LogGap::deleted_to(&gaps, self.offsets().local_log_start_offset.get());
         gaps.retain(|gap| gap.offsets.end > deleted_to);
         gaps
     }
@@ -111,20 +113,20 @@ impl<E: Env> PartitionLog<E> {
 
     /// The offset below which records were really deleted. The log may start later than that if its oldest files are missing.
     pub fn deleted_to(&self) -> i64 {
-        self.whole_start().min(self.offsets().earliest)
+        self.whole_start().min(self.offsets().log_start_offset)
     }
 
     /// The local log start offset that the log would have if its oldest files were not missing.
     pub fn whole_start(&self) -> i64 {
-        LogGap::deleted_to(&self.gaps(), self.offsets().log_start)
+        LogGap::deleted_to(&self.gaps(), self.offsets().local_log_start_offset.get())
     }
 
     /// Stops trying to refetch missing records below the leader's log start offset. Their gaps stay recorded until a deletion
     /// covers them, because the leader may also just be missing those files.
-    pub fn keep_gaps_below(&self, log_start: i64) {
+    pub fn keep_gaps_below(&self, local_log_start: i64) {
         let mut state = self.state.lock();
         state.role.kept_gaps_end =
-            state.role.kept_gaps_end.max(log_start.min(state.offsets.log_end));
+            state.role.kept_gaps_end.max(local_log_start.min(state.offsets.log_end));
     }
 
     /// Compares this follower's gaps with those of the leader of `epoch`. If the leader lacks the same records, the follower keeps
@@ -160,7 +162,7 @@ impl<E: Env> PartitionLog<E> {
         for LogGap { offsets, .. } in leaders.iter().filter(|gap| gap.is_accepted && !state.deleted)
         {
             let passed = offsets.start..offsets.end.min(own.log_end);
-            let is_passed = before < passed.end || offsets.end <= own.log_start;
+            let is_passed = before < passed.end || offsets.end <= own.local_log_start;
             if is_passed && !without(std::slice::from_ref(&passed), &known).is_empty() {
                 self.volume.losses.put(self.loss(passed, true), state.wal.applied_lsn);
                 // Request a checkpoint, because recovery only applies gaps that lie within the checkpointed log.
@@ -183,7 +185,7 @@ impl<E: Env> PartitionLog<E> {
     pub fn has_records_in(self: &Arc<Self>, offsets: &Range<i64>) -> Result<bool, ReadError> {
         let options =
             ReadOptions { max_bytes: SEARCH_BYTES, min_one_batch: true, upper: offsets.end };
-        let mut from = offsets.start.max(self.offsets().log_start);
+        let mut from = offsets.start.max(self.offsets().local_log_start_offset.get());
         while from < offsets.end {
             let slices = self.read_blocking(from, &options)?;
             if slices.bytes == 0 {
@@ -206,6 +208,6 @@ impl<E: Env> PartitionLog<E> {
 pub fn has_records_below(bytes: &Bytes, end: i64) -> bool {
     batches(bytes).map_while(Result::ok).any(|(header, batch)| {
         let marker = end_marker(&header, &batch).ok().flatten();
-        header.base_offset < end && header.records_count > 0 && !stands_in(&header, marker)
+        header.base_offset < end && header.records_count > 0 && !is_filler_batch(&header, marker)
     })
 }

@@ -17,7 +17,7 @@ pub struct CleaningHold<E: Env> {
 
 impl<E: Env> PartitionLog<E> {
     /// Stops the cleaner for this log. Segments that a round has already finished are still swapped in; see
-    /// [`CleaningHold::is_firm`].
+    /// [`CleaningHold::is_cleaner_idle`].
     pub fn hold_cleaning(self: &Arc<Self>) -> CleaningHold<E> {
         let mut state = self.state.lock();
         state.cleaning.holds += 1;
@@ -32,7 +32,7 @@ impl<E: Env> CleaningHold<E> {
     }
 
     /// Whether the cleaner has no running round and no pending swap, so that the segments no longer change.
-    pub fn is_firm(&self) -> bool {
+    pub fn is_cleaner_idle(&self) -> bool {
         !self.log.state.lock().cleaning.is_busy()
     }
 }

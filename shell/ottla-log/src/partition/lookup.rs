@@ -36,7 +36,7 @@ impl<E: Env> PartitionLog<E> {
         timestamp: i64,
         upper: i64,
     ) -> Result<Option<TimestampedOffset>, ReadError> {
-        self.find_from(timestamp, self.offsets().log_start, upper)
+        self.find_from(timestamp, self.offsets().local_log_start_offset.get(), upper)
     }
 
     fn find_from(
@@ -97,7 +97,7 @@ impl<E: Env> PartitionLog<E> {
     /// have it cached. The others, at most one at each end, are read.
     fn largest_timestamp_within(self: &Arc<Self>, upper: i64) -> Result<i64, ReadError> {
         let (mut largest, mut partly) = (-1, Vec::new());
-        let log_start = {
+        let local_log_start = {
             let state = self.state.lock();
             let next_bases = state.segments.list.iter().skip(1).map(|next| next.base_offset);
             let ends = next_bases.chain([state.offsets.flushed_end]);
@@ -107,17 +107,17 @@ impl<E: Env> PartitionLog<E> {
             let staged =
                 staged.map(|one| (one.base_offset..one.last_offset + 1, one.max_timestamp));
             for (range, max_timestamp) in flushed.chain(staged) {
-                let seen = range.start.max(state.offsets.log_start)..range.end.min(upper);
+                let seen = range.start.max(state.offsets.local_log_start)..range.end.min(upper);
                 if seen == range {
                     largest = largest.max(max_timestamp);
                 } else if !seen.is_empty() {
                     partly.push(seen);
                 }
             }
-            state.offsets.log_start
+            state.offsets.local_log_start
         };
         for range in partly {
-            largest = largest.max(self.read_largest_timestamp(range, log_start)?);
+            largest = largest.max(self.read_largest_timestamp(range, local_log_start)?);
         }
         Ok(largest)
     }
@@ -125,7 +125,7 @@ impl<E: Env> PartitionLog<E> {
     fn read_largest_timestamp(
         self: &Arc<Self>,
         range: Range<i64>,
-        log_start: i64,
+        local_log_start: i64,
     ) -> Result<i64, ReadError> {
         let (mut from, mut largest) = (range.start, -1);
         while from < range.end {
@@ -138,8 +138,8 @@ impl<E: Env> PartitionLog<E> {
             from = slices.next_offset;
             for batch in batches(&slices.into_bytes()) {
                 let found = batch.and_then(|(header, batch)| match header.base_offset {
-                    base_offset if base_offset >= log_start => Ok(header.max_timestamp),
-                    _ => largest_of_kept(&header, &batch, log_start),
+                    base_offset if base_offset >= local_log_start => Ok(header.max_timestamp),
+                    _ => largest_of_kept(&header, &batch, local_log_start),
                 });
                 let invalid = |error: BatchError| {
                     let error = io::Error::new(io::ErrorKind::InvalidData, error.to_string());
@@ -256,12 +256,16 @@ impl<E: Env> PartitionLog<E> {
 }
 
 /// The largest timestamp among the records at or after the local log start offset.
-fn largest_of_kept(header: &BatchHeader, batch: &Bytes, log_start: i64) -> Result<i64, BatchError> {
+fn largest_of_kept(
+    header: &BatchHeader,
+    batch: &Bytes,
+    local_log_start: i64,
+) -> Result<i64, BatchError> {
     let mut records = records(header, batch, UNPACKED_BYTES_MAX)?;
     let mut largest = -1;
     while let Some(record) = records.next_ref() {
         let record = record?;
-        if record.offset >= log_start {
+        if record.offset >= local_log_start {
             largest = largest.max(record.timestamp);
         }
     }

@@ -60,14 +60,15 @@ impl<E: Env> PartitionLog<E> {
     ///
     /// # Errors
     /// If a read or the truncation fails. The call may be repeated.
-    pub fn keep_shared(
+    pub fn truncate_to_common_prefix(
         self: &Arc<Self>,
         original: &Arc<PartitionLog<E>>,
         from: i64,
         max_bytes: usize,
     ) -> Result<Option<i64>, LogError> {
         let theirs = original.offsets();
-        let from = from.max(theirs.log_start).max(self.offsets().log_start);
+        let from =
+            from.max(theirs.local_log_start).max(self.offsets().local_log_start_offset.get());
         if from >= self.offsets().log_end {
             return Ok(None);
         }

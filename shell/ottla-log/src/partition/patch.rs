@@ -47,7 +47,7 @@ impl<E: Env> PartitionLog<E> {
         offsets: &Range<i64>,
     ) -> Result<Option<SegmentPatch<E>>, RepairError> {
         let Some(_open) = self.keep_open() else { return Err(RepairError::Outdated) };
-        let mut from = offsets.start.max(self.offsets().log_start);
+        let mut from = offsets.start.max(self.offsets().local_log_start_offset.get());
         let segment_with = |offset| view_in(&self.state.lock(), offset);
         while from < offsets.end
             && let Some(view) = segment_with(from)
@@ -90,7 +90,7 @@ impl<E: Env> PartitionLog<E> {
             match part {
                 SegmentPart::Whole(header, _) if header.base_offset >= offsets.end => break,
                 SegmentPart::Whole(header, _) => self.note_time(view, &header),
-                SegmentPart::Damaged(DamagedPart { bytes, mended: Some((_, batch)), .. }) => {
+                SegmentPart::Damaged(DamagedPart { bytes, repaired: Some((_, batch)), .. }) => {
                     self.write_patch(view, bytes.start, &batch)?;
                 }
                 SegmentPart::Damaged(part) if part.offsets.start >= offsets.end => break,
@@ -125,12 +125,12 @@ impl<E: Env> PartitionLog<E> {
 
     fn end_mark(&self, offsets: &Range<i64>) {
         let state = self.state.lock();
-        let (log_start, mut has_ended) = (state.offsets.log_start, false);
+        let (local_log_start, mut has_ended) = (state.offsets.local_log_start, false);
         self.volume.damage.update(self.number, |mark| {
-            let is_within = offsets.start <= mark.offsets.start.max(log_start)
+            let is_within = offsets.start <= mark.offsets.start.max(local_log_start)
                 && mark.offsets.end <= offsets.end;
             has_ended |= is_within;
-            !is_within && mark.offsets.end > log_start
+            !is_within && mark.offsets.end > local_log_start
         });
         self.note_changed(&state);
         drop(state);

@@ -43,7 +43,7 @@ impl<E: Env> RecoveringLog<E> {
             has_folder: state.file_work.has_folder,
             is_replicated: state.role.replicated,
             copying: state.role.copying,
-            log_start: state.offsets.log_start,
+            local_log_start: state.offsets.local_log_start,
             log_end: state.offsets.log_end,
             bytes,
             segments: state.segments.list.to_vec(),

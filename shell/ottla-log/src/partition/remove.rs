@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_env::Env;
 use ottla_format::wal::entry::TIERED;
 
-use super::{LogState, PartitionLog, TierFront};
+use super::{LogState, PartitionLog, TieredPrefix};
 use crate::repair::removal_log::RemovalReason;
 use crate::volume::DeletedFolder;
 use crate::write::checkpoint::encode_name;
@@ -23,7 +23,7 @@ pub(super) enum RemovedPart<'a> {
     Local(i64),
     /// All local records. The log continues at this offset. The second value describes the records before it in tiered storage, if
     /// any.
-    All(i64, Option<&'a TierFront>),
+    All(i64, Option<&'a TieredPrefix>),
 }
 
 impl<E: Env> PartitionLog<E> {
@@ -34,11 +34,11 @@ impl<E: Env> PartitionLog<E> {
         part: RemovedPart<'_>,
         why: RemovalReason,
     ) -> Result<u64, StageError> {
-        let (start, end) = (state.offsets.log_start, state.offsets.log_end);
-        let earliest = state.tier_start.unwrap_or(start).min(start);
+        let (start, end) = (state.offsets.local_log_start, state.offsets.log_end);
+        let log_start_offset = state.tier_start.unwrap_or(start).min(start);
         let (kind, offset, removed) = match part {
             RemovedPart::From(offset, _) => (EntryKind::Truncate, offset, offset..end),
-            RemovedPart::Below(offset) => (EntryKind::LogStart, offset, earliest..offset),
+            RemovedPart::Below(offset) => (EntryKind::LogStart, offset, log_start_offset..offset),
             RemovedPart::Local(offset) => (EntryKind::LogStart, offset, start..offset),
             RemovedPart::All(offset, _) => (EntryKind::Restart, offset, start..end),
         };
@@ -83,7 +83,7 @@ impl<E: Env> PartitionLog<E> {
         super::truncate::check_exists(&state)?;
         let lsn = self.stage_end(&mut state)?;
         self.end(&mut state, lsn);
-        self.note_removed(state.offsets.log_start..state.offsets.log_end, why);
+        self.note_removed(state.offsets.local_log_start..state.offsets.log_end, why);
         if state.file_work.has_folder || state.file_work.has_partial_folder {
             self.volume.deleted_folders.lock().push(self.deleted_folder(lsn));
         }

@@ -82,7 +82,8 @@ impl Default for LogRole {
 
 /// Whether a log has neither records nor leader epochs, as after a restart at its leader's local log start offset.
 fn is_blank(state: &LogState) -> bool {
-    state.offsets.log_start == state.offsets.log_end && state.derived.epochs.latest().is_none()
+    state.offsets.local_log_start == state.offsets.log_end
+        && state.derived.epochs.latest().is_none()
 }
 
 impl<E: Env> PartitionLog<E> {
@@ -142,10 +143,10 @@ impl<E: Env> PartitionLog<E> {
     pub fn has_unproven_start(&self) -> bool {
         let gap_start = self.missing().map_or(i64::MAX, |gap| gap.start);
         let state = self.state.lock();
-        let log_start = state.offsets.log_start;
+        let local_log_start = state.offsets.local_log_start;
         let is_in_doubt =
-            state.role.doubt.is_some() && (is_blank(&state) || gap_start <= log_start);
-        log_start.min(gap_start) > 0
+            state.role.doubt.is_some() && (is_blank(&state) || gap_start <= local_log_start);
+        local_log_start.min(gap_start) > 0
             && !state.role.may_lead
             && (state.role.is_start_guessed || is_in_doubt)
     }
@@ -154,7 +155,7 @@ impl<E: Env> PartitionLog<E> {
     pub fn settle_start(&self, leaders_start: i64) {
         let gap_start = self.missing().map_or(i64::MAX, |gap| gap.start);
         let mut state = self.state.lock();
-        state.role.is_start_guessed &= leaders_start < state.offsets.log_start.min(gap_start);
+        state.role.is_start_guessed &= leaders_start < state.offsets.local_log_start.min(gap_start);
     }
 
     /// Records whether the metadata has this replica in the ISR or the ELR.
@@ -166,7 +167,7 @@ impl<E: Env> PartitionLog<E> {
 
     pub(crate) fn note_guessed_start(&self) {
         let mut state = self.state.lock();
-        state.role.is_start_guessed = state.offsets.log_start > 0;
+        state.role.is_start_guessed = state.offsets.local_log_start > 0;
     }
 
     /// Treats the start offset of a log without records and epochs as unconfirmed. Such a log may come from a backup, and no
@@ -238,7 +239,7 @@ impl<E: Env> PartitionLog<E> {
     /// The leader epoch of the record before `offset`, if the log has records there.
     pub fn epoch_before(&self, offset: i64) -> Option<i32> {
         let state = self.state.lock();
-        if offset <= state.offsets.log_start {
+        if offset <= state.offsets.local_log_start {
             return None;
         }
         state.derived.epochs.epoch_for_offset(offset - 1)

@@ -210,7 +210,7 @@ impl<E: Env> PartitionLog<E> {
                 // Keep at least one byte for them, even if the file is too short. With no bytes, a reader would mistake the skipped
                 // offsets for compaction.
                 let bytes = kept.size..walk.position().max(kept.size + 1);
-                let part = DamagedPart { bytes, offsets: end..offset, mended: None };
+                let part = DamagedPart { bytes, offsets: end..offset, repaired: None };
                 prefix.pass_damage(&mut kept, part, (from, before));
             }
             _ => {}
@@ -243,9 +243,9 @@ impl LogPrefix {
         part: DamagedPart,
         known: (i64, &Producers),
     ) {
-        let DamagedPart { bytes, offsets, mended } = part;
+        let DamagedPart { bytes, offsets, repaired } = part;
         let (bytes, mut timestamp) = (bytes.end - bytes.start, kept.max_timestamp);
-        match mended {
+        match repaired {
             Some((header, batch)) => {
                 self.pass_batch(&header, &batch, known);
                 timestamp = header.max_timestamp;

@@ -42,7 +42,7 @@ impl<E: Env> PartitionLog<E> {
             if state.deleted {
                 return Ok(None);
             }
-            view_in(&state, offset.max(state.offsets.log_start))
+            view_in(&state, offset.max(state.offsets.local_log_start))
         };
         let Some(view) = view else { return Ok(None) };
         if view.record.is_swap {
@@ -111,7 +111,7 @@ impl<E: Env> SegmentScrub<E> {
         let (_, mut files) = self.segment.clone().seal(0);
         // Check the transaction index only if the whole segment is above the local log start offset. The log has forgotten the
         // aborted transactions below it.
-        if base_offset >= log.offsets().log_start {
+        if base_offset >= log.offsets().local_log_start_offset.get() {
             files.txn = log.txn_index(base_offset, self.view.end);
         }
         let has = |suffix: &str, bytes: &[u8]| {

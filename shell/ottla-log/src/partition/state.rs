@@ -19,14 +19,14 @@ use super::role::LogRole;
 use crate::config::LogConfig;
 use crate::lazy::{Empty, Lazy};
 use crate::options::{Offsets, TopicIdPartition};
-use crate::producers::{EndMarker, TransactionGuards};
+use crate::producers::{EndMarker, VerificationGuards};
 use crate::write::checkpoint::{PartitionRecord, SegmentRecord};
 use crate::write::tail::{BatchLocation, Tail};
 pub(crate) use cleaning::{CleaningState, DroppedFiles, Replacement, ReplacementStage};
 use derived::DerivedState;
 use files::{FileWork, SegmentList};
 use offsets::LogOffsets;
-pub use tier::TierFront;
+pub use tier::TieredPrefix;
 pub(crate) use wal_progress::WalProgress;
 
 /// The state of a partition.
@@ -44,7 +44,7 @@ pub(crate) struct LogState {
     pub(crate) tail: Lazy<Tail>,
     pub(crate) readers: Lazy<ReaderPositions>,
     pub(crate) derived: DerivedState,
-    pub(crate) guards: Lazy<TransactionGuards>,
+    pub(crate) guards: Lazy<VerificationGuards>,
     pub(crate) wal: WalProgress,
     pub(crate) segments: SegmentList,
     pub(crate) file_work: FileWork,
@@ -85,7 +85,7 @@ impl LogState {
         let config = LogConfig { segment_bytes: record.segment_bytes, ..LogConfig::default() };
         let mut state = LogState {
             offsets: LogOffsets {
-                log_start: record.log_start,
+                local_log_start: record.local_log_start,
                 high_watermark: record.high_watermark,
                 ..LogOffsets::empty_at(record.log_end)
             },
@@ -110,7 +110,7 @@ impl LogState {
         state.role.replicated = record.replicated;
         state.role.copying = record.copying;
         state.role.purged_end = record.log_end;
-        if record.high_watermark == record.log_start {
+        if record.high_watermark == record.local_log_start {
             state.role.presumed_commit = record.log_end;
         }
         // Without followers, all records on this disk are committed. This includes appends that were not yet
@@ -134,7 +134,7 @@ impl LogState {
             number,
             id: id.clone(),
             applied_lsn: self.wal.applied_lsn,
-            log_start: self.offsets.log_start,
+            local_log_start: self.offsets.local_log_start,
             high_watermark: self.offsets.high_watermark,
             log_end: self.offsets.log_end,
             segment_bytes: self.config.segment_bytes,
@@ -153,12 +153,12 @@ impl LogState {
 
     /// The offsets that callers see, with the last stable offset.
     pub(crate) fn reported_offsets(&self) -> Offsets {
-        let LogOffsets { log_start, high_watermark, durable_end, log_end, .. } = self.offsets;
+        let LogOffsets { local_log_start, high_watermark, durable_end, log_end, .. } = self.offsets;
         let unstable = self.derived.producers.first_unstable_offset().unwrap_or(i64::MAX);
-        let last_stable = unstable.max(log_start).min(high_watermark);
+        let last_stable = unstable.max(local_log_start).min(high_watermark);
         Offsets {
-            earliest: self.earliest(),
-            log_start,
+            log_start_offset: self.log_start_offset(),
+            local_log_start_offset: crate::options::LocalLogStartOffset(local_log_start),
             last_stable,
             high_watermark,
             durable_end,
@@ -233,10 +233,10 @@ impl LogState {
 
     /// Moves the local log start offset forward. To delete records, call [`LogState::raise_tier_start`] first. Returns the segments
     /// that are removed from the list, see [`LogState::remove_expired`].
-    pub(crate) fn raise_log_start(&mut self, offset: i64) -> Vec<SegmentRecord> {
+    pub(crate) fn raise_local_log_start(&mut self, offset: i64) -> Vec<SegmentRecord> {
         assert!(offset <= self.offsets.log_end, "the log start is at most the log end");
-        if offset > self.offsets.log_start {
-            self.offsets.raise_log_start(offset);
+        if offset > self.offsets.local_log_start {
+            self.offsets.raise_local_log_start(offset);
             self.derived.truncate_from_start(offset, self.tier_start.unwrap_or(offset));
         }
         self.remove_expired()
@@ -244,7 +244,10 @@ impl LogState {
 
     /// Whether segments lie wholly below the local log start offset.
     pub(crate) fn has_expired(&self) -> bool {
-        self.segments.list.get(1).is_some_and(|next| next.base_offset <= self.offsets.log_start)
+        self.segments
+            .list
+            .get(1)
+            .is_some_and(|next| next.base_offset <= self.offsets.local_log_start)
     }
 
     /// Removes the segments that lie wholly below the local log start offset from the list, and returns them. They stay while the
@@ -253,7 +256,7 @@ impl LogState {
         if self.cleaning.is_busy() {
             return Vec::new();
         }
-        self.segments.remove_below(self.offsets.log_start)
+        self.segments.remove_below(self.offsets.local_log_start)
     }
 
     /// Drops batches that reach `offset` or begin after it. Returns the segments removed from the list.

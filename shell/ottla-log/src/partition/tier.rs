@@ -9,7 +9,7 @@ use ottla_tier::{TierObject, TieredLog};
 
 use super::remove::RemovedPart;
 use super::truncate::{check_exists, check_moving, facts};
-use super::{LogState, PartitionLog, TierFront};
+use super::{LogState, PartitionLog, TieredPrefix};
 use crate::fault::LogError;
 use crate::repair::loss::LogGap;
 use crate::repair::removal_log::RemovalReason;
@@ -26,14 +26,15 @@ impl<E: Env> PartitionLog<E> {
         flaws.sort_by_key(|flaw| flaw.start);
         let state = self.state.lock();
         let offsets = state.reported_offsets();
-        let whole_start = LogGap::deleted_to(&gaps, offsets.log_start).max(offsets.earliest);
+        let whole_start =
+            LogGap::deleted_to(&gaps, offsets.local_log_start).max(offsets.log_start_offset);
         flaws.retain(|flaw| flaw.end > whole_start);
         (!state.deleted).then(|| TieredLog {
             is_attached: state.tier_start.is_some(),
             was_untiered: state.was_untiered,
-            earliest: offsets.earliest,
+            log_start_offset: offsets.log_start_offset,
             whole_start,
-            log_start: offsets.log_start,
+            local_log_start: offsets.local_log_start,
             last_stable: offsets.last_stable,
             high_watermark: offsets.high_watermark,
             flushed_end: state.offsets.flushed_end,
@@ -60,19 +61,23 @@ impl<E: Env> PartitionLog<E> {
     /// Whether the log start offset is still unknown, and must be looked up in the bucket.
     pub fn lacks_start(&self) -> bool {
         let state = self.state.lock();
-        state.tier_start.is_none() && state.earliest() < state.offsets.log_start
+        state.tier_start.is_none() && state.log_start_offset() < state.offsets.local_log_start
     }
 
-    /// Sets the log start offset and the leader epochs that were found in the bucket. `log_start` is the local log start offset for
+    /// Sets the log start offset and the leader epochs that were found in the bucket. `local_log_start` is the local log start offset for
     /// which they were looked up. Does nothing if the log has changed since.
     ///
     /// # Errors
     /// If the log is being moved or was deleted, or the directory is offline.
-    pub fn attach(self: &Arc<Self>, log_start: i64, front: &TierFront) -> Result<(), LogError> {
+    pub fn attach(
+        self: &Arc<Self>,
+        local_log_start: i64,
+        front: &TieredPrefix,
+    ) -> Result<(), LogError> {
         let mut state = self.state.lock();
         check_exists(&state)?;
         check_moving(&state)?;
-        if state.tier_start.is_some() || state.offsets.log_start != log_start {
+        if state.tier_start.is_some() || state.offsets.local_log_start != local_log_start {
             return Ok(());
         }
         self.stage_front(&mut state, front)
@@ -97,7 +102,7 @@ impl<E: Env> PartitionLog<E> {
             return Ok(());
         }
         let lsn = self.stage_removal(&mut state, RemovedPart::Local(end), RemovalReason::Tiered)?;
-        let mut removed = state.raise_log_start(end);
+        let mut removed = state.raise_local_log_start(end);
         // As with retention, the active segment is removed too if all its records are covered.
         if end == state.offsets.flushed_end && !state.cleaning.is_busy() {
             removed.extend(state.segments.take_below(end));
@@ -139,14 +144,14 @@ impl<E: Env> PartitionLog<E> {
         let mut state = self.state.lock();
         check_exists(&state)?;
         check_moving(&state)?;
-        let offset = offset.min(state.offsets.log_start);
+        let offset = offset.min(state.offsets.local_log_start);
         self.advance_log_start(&mut state, offset, why).map(drop)
     }
 
     /// If the start in tiered storage is still unknown, sets it to the local log start offset. A deletion that reaches that offset
     /// removes all tiered records, so the bucket need not be asked.
     pub(super) fn attach_here(self: &Arc<Self>, state: &mut LogState) -> Result<(), LogError> {
-        match state.empty_front(state.offsets.log_start) {
+        match state.empty_front(state.offsets.local_log_start) {
             Some(front) if state.tier_start.is_none() => self.stage_front(state, &front),
             _ => Ok(()),
         }
@@ -155,7 +160,7 @@ impl<E: Env> PartitionLog<E> {
     pub(super) fn stage_front(
         self: &Arc<Self>,
         state: &mut LogState,
-        front: &TierFront,
+        front: &TieredPrefix,
     ) -> Result<(), LogError> {
         let (bytes, offset) = (front.encode(), front.start);
         let head = EntryHead { kind: EntryKind::Tier, number: self.number, offset, extra: 0 };

@@ -15,7 +15,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 use super::remove::RemovedPart;
 use super::role::{AppendSource, LogDoubt};
 use super::scan::{LogPrefix, TruncationKind};
-use super::{LogState, PartitionLog, TierFront};
+use super::{LogState, PartitionLog, TieredPrefix};
 use crate::disk::unsynced::Unsynced;
 use crate::fault::{AppendError, LogError};
 use crate::options::{DeletedRecords, FlushMode, TopicIdPartition};
@@ -67,9 +67,11 @@ impl<E: Env> PartitionLog<E> {
             if offset >= state.offsets.log_end {
                 return self.truncate_epochs(&mut state);
             }
-            if offset < state.offsets.log_start {
-                let message =
-                    format!("offset {offset} is below the log start {}", state.offsets.log_start);
+            if offset < state.offsets.local_log_start {
+                let message = format!(
+                    "offset {offset} is below the log start {}",
+                    state.offsets.local_log_start
+                );
                 return Err(out_of_range(message));
             }
         }
@@ -166,18 +168,18 @@ impl<E: Env> PartitionLog<E> {
     /// # Errors
     /// The errors of [`PartitionLog::restart_at`].
     pub fn restart_following(self: &Arc<Self>, epoch: i32, offset: i64) -> Result<u64, LogError> {
-        self.restart_behind(epoch, offset, None)
+        self.restart_after_tier(epoch, offset, None)
     }
 
     /// Like [`PartitionLog::restart_following`]. With a `front`, the records before `offset` are in tiered storage.
     ///
     /// # Errors
     /// The errors of [`PartitionLog::restart_at`].
-    pub fn restart_behind(
+    pub fn restart_after_tier(
         self: &Arc<Self>,
         epoch: i32,
         offset: i64,
-        front: Option<TierFront>,
+        front: Option<TieredPrefix>,
     ) -> Result<u64, LogError> {
         // The leader has deleted or tiered the records below `offset`, so they need no copy. After an unclean election it may never
         // have had them, so then all records are set aside.
@@ -190,7 +192,7 @@ impl<E: Env> PartitionLog<E> {
         self: &Arc<Self>,
         epoch: Option<i32>,
         offset: i64,
-        front: Option<TierFront>,
+        front: Option<TieredPrefix>,
     ) -> Result<u64, LogError> {
         let _files = self.files.lock();
         let mut state = self.state.lock();
@@ -205,7 +207,7 @@ impl<E: Env> PartitionLog<E> {
         };
         let front = front.or_else(|| state.empty_front(offset));
         let lsn = self.stage_removal(&mut state, RemovedPart::All(offset, front.as_ref()), why)?;
-        let removed = state.restart_behind(offset, front);
+        let removed = state.restart_after_tier(offset, front);
         self.remove_segments(&mut state, removed, lsn);
         Ok(lsn)
     }
@@ -239,7 +241,7 @@ impl<E: Env> PartitionLog<E> {
         let is_unknown = state.tier_start.is_none() && state.is_tiered();
         if is_unknown
             && why == RemovalReason::DeleteRecords
-            && (1..state.offsets.log_start).contains(&offset)
+            && (1..state.offsets.local_log_start).contains(&offset)
         {
             let message = "the log has not found its start in the tier yet; retry".to_owned();
             return Err(LogError::Refused { code: ErrorCode::KafkaStorageError, message });
@@ -247,7 +249,9 @@ impl<E: Env> PartitionLog<E> {
         let is_missing =
             || self.volume.losses.of(&self.id).iter().any(|loss| loss.offsets.start < offset);
         let is_asked = matches!(why, RemovalReason::DeleteRecords | RemovalReason::LeaderLogStart);
-        if is_asked && offset <= state.tier_start.unwrap_or(state.offsets.log_start) && is_missing()
+        if is_asked
+            && offset <= state.tier_start.unwrap_or(state.offsets.local_log_start)
+            && is_missing()
         {
             // Missing files have raised the log start offset above `offset`, and it falls again if they are put back. Write the
             // entry anyway, so that it cannot fall below `offset`.
@@ -265,7 +269,7 @@ impl<E: Env> PartitionLog<E> {
         epoch: i32,
     ) -> Result<Option<i64>, AppendError> {
         let is_within = |state: &LogState| {
-            state.offsets.log_start == state.offsets.log_end
+            state.offsets.local_log_start == state.offsets.log_end
                 && first.base_offset < state.offsets.log_end
                 && first.next_offset() > state.offsets.log_end
                 && !state.deleted
@@ -283,18 +287,18 @@ impl<E: Env> PartitionLog<E> {
         let front = state.empty_front(first.base_offset);
         let part = RemovedPart::All(first.base_offset, front.as_ref());
         let lsn = self.stage_removal(&mut state, part, RemovalReason::LeaderLogStart)?;
-        let log_start = state.offsets.log_start;
-        let removed = state.restart_behind(first.base_offset, front);
+        let local_log_start = state.offsets.local_log_start;
+        let removed = state.restart_after_tier(first.base_offset, front);
         self.remove_segments(&mut state, removed, lsn);
-        Ok(Some(log_start))
+        Ok(Some(local_log_start))
     }
 
     /// Moves the log start offset to that of the leader. If the write-ahead log has no room now, the leader's next response repeats
     /// the request.
-    pub(super) fn delete_before(self: &Arc<Self>, log_start: i64) {
+    pub(super) fn delete_before(self: &Arc<Self>, local_log_start: i64) {
         let mut state = self.state.lock();
         if let Err(error) =
-            self.advance_log_start(&mut state, log_start, RemovalReason::LeaderLogStart)
+            self.advance_log_start(&mut state, local_log_start, RemovalReason::LeaderLogStart)
         {
             tracing::debug!(partition = %self.id, %error, "cannot move the log start now; the next fetch retries it");
         }
@@ -339,11 +343,11 @@ impl<E: Env> PartitionLog<E> {
         }
         let facts: Vec<SegmentFacts> = state.segments.list.iter().map(facts).collect();
         let bounds = Bounds {
-            log_start: state.offsets.log_start,
+            local_log_start: state.offsets.local_log_start,
             high_watermark: state.offsets.high_watermark.min(state.offsets.flushed_end),
             log_end: state.offsets.flushed_end,
         };
-        let RetentionPlan { delete, roll_active, new_log_start } =
+        let RetentionPlan { delete, roll_active, new_local_log_start } =
             plan(&facts, &bounds, now_ms, &state.config);
         if delete.is_empty() {
             return Ok(0);
@@ -352,13 +356,14 @@ impl<E: Env> PartitionLog<E> {
         let is_by_time = delete.last() == Some(&Breach::Time);
         let why =
             if is_by_time { RemovalReason::RetentionTime } else { RemovalReason::RetentionSize };
-        if new_log_start > state.offsets.log_start {
-            self.advance_log_start(&mut state, new_log_start, why)?;
+        if new_local_log_start > state.offsets.local_log_start {
+            self.advance_log_start(&mut state, new_local_log_start, why)?;
         }
         if roll_active || state.has_expired() {
             // Write an entry even if the start offset is unchanged. The last checkpoint may still list these segments, so their
             // files must wait for a checkpoint after this entry.
-            let lsn = self.stage_control(&mut state, EntryKind::LogStart, new_log_start, 0)?;
+            let lsn =
+                self.stage_control(&mut state, EntryKind::LogStart, new_local_log_start, 0)?;
             let removed = if roll_active { state.segments.take() } else { state.remove_expired() };
             self.expire_segments(&mut state, &removed, lsn);
         }
@@ -389,8 +394,8 @@ impl<E: Env> PartitionLog<E> {
         prefix: LogPrefix,
         lsn: u64,
     ) -> Vec<MarkedRange> {
-        let offset = prefix.offset.max(state.offsets.log_start);
-        let found = self.mark_kept(prefix.marks, state.offsets.log_start..offset);
+        let offset = prefix.offset.max(state.offsets.local_log_start);
+        let found = self.mark_kept(prefix.marks, state.offsets.local_log_start..offset);
         let aborted = state.derived.aborted.entries().iter();
         let reopened = aborted.filter(|one| one.first_offset < offset && offset <= one.last_offset);
         let reopened: Vec<_> = reopened.map(|one| (one.producer_id, one.first_offset)).collect();
@@ -433,20 +438,23 @@ impl<E: Env> PartitionLog<E> {
         offset: i64,
         why: RemovalReason,
     ) -> Result<DeletedRecords, LogError> {
-        if offset >= state.offsets.log_start {
+        if offset >= state.offsets.local_log_start {
             self.attach_here(state)?;
         }
-        if offset <= state.tier_start.unwrap_or(state.offsets.log_start) {
-            return Ok(DeletedRecords { log_start: state.earliest(), lsn: state.wal.applied_lsn });
+        if offset <= state.tier_start.unwrap_or(state.offsets.local_log_start) {
+            return Ok(DeletedRecords {
+                log_start_offset: state.log_start_offset(),
+                lsn: state.wal.applied_lsn,
+            });
         }
         let lsn = self.stage_removal(state, RemovedPart::Below(offset), why)?;
         state.raise_tier_start(offset);
-        let removed = state.raise_log_start(offset);
+        let removed = state.raise_local_log_start(offset);
         self.expire_segments(state, &removed, lsn);
         if state.has_expired() {
             self.note_expired();
         }
-        Ok(DeletedRecords { log_start: offset, lsn })
+        Ok(DeletedRecords { log_start_offset: offset, lsn })
     }
 
     /// Queues segments below the local log start offset for deletion. The flusher removes their files once recovery no longer needs

@@ -45,9 +45,9 @@ impl<E: Env> PartitionLog<E> {
         if state.segments.rewrites != view.rewrites {
             return Ok(None);
         }
-        let (log_start, log_end) = (state.offsets.log_start, state.offsets.log_end);
-        if read.start < log_start {
-            return Err(ReadError::OffsetOutOfRange { log_start, log_end });
+        let (local_log_start, log_end) = (state.offsets.local_log_start, state.offsets.log_end);
+        if read.start < local_log_start {
+            return Err(ReadError::OffsetOutOfRange { local_log_start, log_end });
         }
         let mut aborted = Vec::new();
         if wants_aborted {

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_env::Env;
 use ottla_protocol::records::batches;
-use ottla_repair::changes::StoredRecords;
+use ottla_repair::changes::DirectAppends;
 use ottla_repair::findings::Findings;
 
 use crate::epochs::EpochEntry;
@@ -73,7 +73,7 @@ impl From<DiskError> for EntryReplayError {
 
 /// The replay state of a partition with direct appends.
 struct Progress {
-    records: StoredRecords,
+    records: DirectAppends,
     /// The log end offset after the replayed entries, if their records are not loaded from the segments yet.
     wanted: Option<i64>,
     /// Files are missing that the checkpoint lists.
@@ -97,7 +97,7 @@ pub(super) struct DirectAppendReplay {
 
 impl DirectAppendReplay {
     pub(super) fn new(
-        stored: BTreeMap<u64, StoredRecords>,
+        stored: BTreeMap<u64, DirectAppends>,
         findings: &Findings,
     ) -> DirectAppendReplay {
         let begin = |(number, records)| {

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use ottla_env::{Disk, Env, FileKind};
 use ottla_plant::{Plant, planted};
-use ottla_repair::arrival::ArrivedFolder;
 use ottla_repair::folders::FolderSurvey;
+use ottla_repair::import::ImportedFolder;
 use ottla_repair::plan::{NumberedLog, StartPlan, StartRepair, SurveyedLogs};
 
 use super::replay::replay;
@@ -50,8 +50,10 @@ impl<'a, E: Env> Executor<'a, E> {
         node_losses: &'a [Loss],
     ) -> Result<StartTraces, OpenError> {
         let cut = plan.survey.cut_logs();
-        let traces =
-            StartTraces { replayed_starts: plan.survey.log_starts(), ..StartTraces::default() };
+        let traces = StartTraces {
+            replayed_starts: plan.survey.local_log_starts(),
+            ..StartTraces::default()
+        };
         let mut executor = Executor {
             volume,
             registry,
@@ -69,7 +71,7 @@ impl<'a, E: Env> Executor<'a, E> {
         executor.assert_invariants();
         let Executor { plan, traces, .. } = executor;
         Ok(StartTraces {
-            taken_in: std::mem::take(&mut plan.findings.taken_in),
+            imported: std::mem::take(&mut plan.findings.imported),
             earlier_gaps: std::mem::take(&mut plan.findings.earlier),
             ..traces
         })
@@ -111,7 +113,7 @@ impl<'a, E: Env> Executor<'a, E> {
         let repairs =
             self.plan.folder_repairs(&FolderSurvey { logs, deleted, folders, with_first_batch })?;
         let reads_folders =
-            repairs.iter().any(|repair| matches!(repair, StartRepair::TakeIn { .. }));
+            repairs.iter().any(|repair| matches!(repair, StartRepair::ImportFolder { .. }));
         self.apply_all(repairs)?;
         if reads_folders { Ok(self.list_damaged_copies()?) } else { Ok(()) }
     }
@@ -120,7 +122,7 @@ impl<'a, E: Env> Executor<'a, E> {
         let disk = self.volume.env.disk();
         let numbers = self.plan.findings.logs().into_iter();
         let logs = self.survey_logs(numbers.filter_map(|number| self.registry.by_number(number)));
-        let names = self.plan.with_surplus(&logs).map(|log| log.id.to_string());
+        let names = self.plan.with_extra_records(&logs).map(|log| log.id.to_string());
         let folders = list_folders(disk, self.volume.path(), names)?;
         self.apply_all(self.plan.log_repairs(&logs, &folders, &DiskReader(disk))?)
     }
@@ -141,9 +143,11 @@ impl<'a, E: Env> Executor<'a, E> {
             StartRepair::Mark { log, offsets } => self.log(&log).mark_absent(offsets),
             StartRepair::Replay { groups, lost_groups } => self.replay(groups, lost_groups)?,
             StartRepair::FinishAside(note) => aside::finish(disk, &note)?,
-            StartRepair::Confess { .. } => last_run::report_unclean_shutdown(disk, volume.path())?,
+            StartRepair::ReportUncleanShutdown { .. } => {
+                last_run::report_unclean_shutdown(disk, volume.path())?
+            }
             StartRepair::NoteLostWrites { of_metadata } => self.note_lost_writes(of_metadata)?,
-            StartRepair::TakeIn { folder, replaces, .. } => {
+            StartRepair::ImportFolder { folder, replaces, .. } => {
                 if !self.import_folder(&folder, replaces)? {
                     set_unknown_aside(volume, &folder)?;
                 }
@@ -160,7 +164,7 @@ impl<'a, E: Env> Executor<'a, E> {
                 }
                 volume.losses.restore(loss);
             }
-            StartRepair::SetSurplusAside { log, surplus: records } => {
+            StartRepair::SetExtraRecordsAside { log, extra: records } => {
                 self.log(&log).set_extra_records_aside(records)?
             }
             StartRepair::MakeEmptiedFile { log, base_offset } => {
@@ -181,8 +185,8 @@ impl<'a, E: Env> Executor<'a, E> {
                 flushed(self.log(&log).settle_outcomes(&unseen, returned))?
             }
             StartRepair::Checkpoint => self.write_checkpoint()?,
-            StartRepair::NameFolder { log, is_taken_in: false } => self.log(&log).claim_folder()?,
-            StartRepair::NameFolder { log, is_taken_in: true } => {
+            StartRepair::NameFolder { log, is_imported: false } => self.log(&log).claim_folder()?,
+            StartRepair::NameFolder { log, is_imported: true } => {
                 let log = self.log(&log);
                 aside::forget_note(disk, &log.folder())?;
                 owner::write(disk, &log.folder(), log.owner())?;
@@ -260,7 +264,7 @@ impl<'a, E: Env> Executor<'a, E> {
             Ok(None) | Err(_) => return Ok(false),
         };
         record.number = replaces.unwrap_or_else(|| self.registry.take_number());
-        let folder = ArrivedFolder {
+        let folder = ImportedFolder {
             record,
             note: aside::read_note(disk, &path)?,
             replaces: replaces
@@ -268,9 +272,11 @@ impl<'a, E: Env> Executor<'a, E> {
                 .map(|log| RecoveringLog(log).surveyed()),
             node_losses: self.node_losses,
         };
-        let Some(record) = self.plan.take_in(folder, &DiskReader(disk))? else { return Ok(false) };
+        let Some(record) = self.plan.import_folder(folder, &DiskReader(disk))? else {
+            return Ok(false);
+        };
         tracing::warn!(
-            path = %path.display(), from = record.log_start, to = record.log_end,
+            path = %path.display(), from = record.local_log_start, to = record.log_end,
             "took in a folder that was moved or put back by hand"
         );
         let log = PartitionLog::restore(record, self.volume.clone());
@@ -353,8 +359,8 @@ impl<'a, E: Env> Executor<'a, E> {
         sync_all(self.volume, self.registry.all().into_iter(), &mut self.written)?;
         let header = CheckpointHeader {
             directory: self.plan.directory,
-            epoch: self.plan.session.old_epoch,
-            wal_start_lsn: self.plan.session.end_lsn,
+            epoch: self.plan.epoch_start.old_epoch,
+            wal_start_lsn: self.plan.epoch_start.end_lsn,
             next_number: self.registry.next_number(),
             clean: true,
         };

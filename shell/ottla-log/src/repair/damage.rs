@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ottla_env::Disk;
-use ottla_repair::manifest::{DirManifest, ScrubPlace, StoredMark};
+use ottla_repair::manifest::{DirManifest, ScrubProgress, StoredDamageMark};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -68,7 +68,7 @@ pub(crate) struct DamageMarks {
 struct MarkList {
     /// The marks of each log, by log number and then by offset.
     by_log: BTreeMap<u64, Vec<MarkedRange>>,
-    place: ScrubPlace,
+    place: ScrubProgress,
     is_changed: bool,
 }
 
@@ -78,7 +78,7 @@ const SAVED_MAX: usize = 10_000;
 impl DamageMarks {
     pub(crate) fn restore(manifest: &DirManifest) -> DamageMarks {
         let marks = DamageMarks::default();
-        for StoredMark { number, offsets, is_accepted } in manifest.marks.iter().cloned() {
+        for StoredDamageMark { number, offsets, is_accepted } in manifest.marks.iter().cloned() {
             marks.add(number, MarkedRange { offsets, bytes: 0, is_accepted });
         }
         marks.set_place(manifest.scrub);
@@ -94,7 +94,7 @@ impl DamageMarks {
             return Ok(());
         }
         let all = inner.by_log.iter().flat_map(|(number, own)| {
-            own.iter().map(|mark| StoredMark {
+            own.iter().map(|mark| StoredDamageMark {
                 number: *number,
                 offsets: mark.offsets.clone(),
                 is_accepted: mark.is_accepted,
@@ -161,11 +161,11 @@ impl DamageMarks {
         }
     }
 
-    pub(crate) fn place(&self) -> ScrubPlace {
+    pub(crate) fn place(&self) -> ScrubProgress {
         self.inner.lock().place
     }
 
-    pub(crate) fn set_place(&self, place: ScrubPlace) {
+    pub(crate) fn set_place(&self, place: ScrubProgress) {
         let mut inner = self.inner.lock();
         inner.place = place;
         inner.is_changed = true;

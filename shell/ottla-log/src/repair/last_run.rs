@@ -56,7 +56,7 @@ pub(crate) fn report_unclean_shutdown<D: Disk>(disk: &D, root: &Path) -> Result<
 pub(crate) fn refuse_missing_wal<D: Disk>(disk: &D, root: &Path) -> Result<(), OpenError> {
     // A missing `wal` is expected during an export, which removes it first.
     if has_epoch(disk, root)?
-        || manifest::read(disk, root)?.is_handing_over
+        || manifest::read(disk, root)?.is_migrating
         || read(disk, root)?.is_none_or(|run| run.stage == RunStage::Stopped)
         || !checkpoint::read(disk, root)?.is_some_and(|found| found.header.clean)
     {
@@ -80,7 +80,7 @@ pub(crate) fn replace_lost_wal<D: Disk>(disk: &D, root: &Path) -> Result<(), Ope
     let entries = disk.read_dir(root).map_err(DiskError::at("list", root))?;
     if header.clean && !was_killed
         || entries.iter().any(|entry| entry.name == "wal")
-        || manifest::read(disk, root)?.is_handing_over
+        || manifest::read(disk, root)?.is_migrating
     {
         return Ok(());
     }

@@ -10,7 +10,9 @@ use std::sync::Arc;
 
 use ottla_env::Disk;
 use ottla_repair::manifest::DirManifest;
-use ottla_repair::upgrade::{self, FILES, GUARD, GUARD_TEXT, ManifestSources};
+use ottla_repair::upgrade::{
+    self, DOWNGRADE_BLOCKER, DOWNGRADE_BLOCKER_TEXT, FILES, ManifestSources,
+};
 use parking_lot::Mutex;
 
 use crate::disk::small_file::read_small_file;
@@ -88,7 +90,7 @@ impl ManifestFile {
         let (manifest, sources) = read_files(disk, root)?;
         let is_stale = sources.is_damaged
             || !sources.older.is_empty()
-            || sources.has_guard != manifest.needs_guard();
+            || sources.has_downgrade_blocker != manifest.needs_downgrade_blocker();
         let file = ManifestFile::empty(root);
         *file.current.lock() = Arc::new(manifest);
         *file.files.lock() = ManifestFiles { sources, is_stale };
@@ -117,17 +119,19 @@ impl ManifestFile {
         let sources = &mut files.sources;
         // First write the current content as a manifest, and remove the older files. They would take precedence over the change,
         // and a downgrade blocker without a manifest would make the next start fail.
-        if !sources.older.is_empty() || !sources.is_whole && next.needs_guard() {
+        if !sources.older.is_empty() || !sources.is_whole && next.needs_downgrade_blocker() {
             self.replace(disk, sources, &current)?;
-            self.remove_older(disk, sources, current.needs_guard())?;
+            self.remove_older(disk, sources, current.needs_downgrade_blocker())?;
         }
-        if next.needs_guard() && !sources.has_guard {
+        if next.needs_downgrade_blocker() && !sources.has_downgrade_blocker {
             self.write_downgrade_blocker(disk, sources)?;
         }
         self.replace(disk, sources, &next)?;
-        if !next.needs_guard() && (sources.has_guard || current.needs_guard()) {
-            sources.has_guard = false;
-            self.remove(disk, &[GUARD])?;
+        if !next.needs_downgrade_blocker()
+            && (sources.has_downgrade_blocker || current.needs_downgrade_blocker())
+        {
+            sources.has_downgrade_blocker = false;
+            self.remove(disk, &[DOWNGRADE_BLOCKER])?;
         }
         *self.current.lock() = Arc::new(next);
         files.is_stale = false;
@@ -139,7 +143,7 @@ impl ManifestFile {
         {
             let mut files = self.files.lock();
             files.is_stale |= files.sources.is_whole;
-            files.sources.has_guard &= !self.current().needs_guard();
+            files.sources.has_downgrade_blocker &= !self.current().needs_downgrade_blocker();
         }
         self.update(disk, |_| {})
     }
@@ -170,11 +174,11 @@ impl ManifestFile {
         &self,
         disk: &D,
         sources: &mut ManifestSources,
-        needs_guard: bool,
+        needs_downgrade_blocker: bool,
     ) -> Result<(), DiskError> {
-        if needs_guard {
+        if needs_downgrade_blocker {
             self.write_downgrade_blocker(disk, sources)?;
-            sources.older.retain(|name| *name != GUARD);
+            sources.older.retain(|name| *name != DOWNGRADE_BLOCKER);
         }
         self.remove(disk, &sources.older)?;
         sources.older.clear();
@@ -186,9 +190,10 @@ impl ManifestFile {
         disk: &D,
         sources: &mut ManifestSources,
     ) -> Result<(), DiskError> {
-        let path = self.root.join(GUARD);
-        disk.replace_file(&path, GUARD_TEXT.as_bytes()).map_err(DiskError::at("replace", &path))?;
-        sources.has_guard = true;
+        let path = self.root.join(DOWNGRADE_BLOCKER);
+        disk.replace_file(&path, DOWNGRADE_BLOCKER_TEXT.as_bytes())
+            .map_err(DiskError::at("replace", &path))?;
+        sources.has_downgrade_blocker = true;
         Ok(())
     }
 

@@ -132,10 +132,10 @@ struct SegmentReader<E: Env> {
 impl<E: Env> SegmentReader<E> {
     /// Skips a damaged range if all its records are below the local log start offset, because such damage is never repaired.
     /// Returns whether it skipped anything.
-    fn skip_deleted(&mut self, log_start: i64) -> bool {
+    fn skip_deleted(&mut self, local_log_start: i64) -> bool {
         let source = FileView { file: &**self.file, size: self.record.size };
         match CheckedWalk::new(self.position, self.offsets.clone(), Vec::new()).next_part(&source) {
-            Ok(Some(SegmentPart::Damaged(part))) if part.offsets.end <= log_start => {
+            Ok(Some(SegmentPart::Damaged(part))) if part.offsets.end <= local_log_start => {
                 (self.position, self.offsets.start) = (part.bytes.end, part.offsets.end);
                 self.walk = BatchWalk::new(self.position);
                 true
@@ -440,7 +440,7 @@ impl<E: Env> Cleaning<E> {
                     return Ok(Some((header, batch)));
                 }
                 Ok(None) => self.reader = None,
-                Err(_) if reader.skip_deleted(self.log.offsets().log_start) => {}
+                Err(_) if reader.skip_deleted(self.log.offsets().local_log_start_offset.get()) => {}
                 Err(damage) => return Err(self.damaged(&damage)),
             }
         }

@@ -28,14 +28,14 @@ use crate::disk::trouble::DiskTask;
 use crate::disk::unsynced::{SyncWork, Unsynced};
 use crate::error::DiskError;
 use crate::fault::Failed;
-use crate::livelock::Headway;
+use crate::livelock::LivelockDetector;
 use crate::partition::{FlushError, PartitionLog};
 use crate::registry::LogRegistry;
 use crate::upkeep::removal::{free_space, remove_deleted_folders};
 use crate::volume::Volume;
 use crate::write::checkpoint::{Builder, CheckpointHeader, FILE_NAME};
 use crate::write::space::{Needs, Space};
-use crate::write::wal::WalSession;
+use crate::write::wal::WalEpochId;
 
 /// Longest pause between two checks for work.
 const TICK: Duration = Duration::from_secs(1);
@@ -71,7 +71,7 @@ impl From<Failed> for Halt {
 pub(crate) struct Flusher<E: Env> {
     volume: Arc<Volume<E>>,
     registry: Arc<LogRegistry<E>>,
-    epoch_id: WalSession,
+    epoch_id: WalEpochId,
     space: Space,
     /// Changed files and folders that belong to no partition, and that the next checkpoint must sync.
     written: Unsynced,
@@ -114,7 +114,7 @@ impl<E: Env> Flusher<E> {
     pub(crate) fn new(
         volume: Arc<Volume<E>>,
         registry: Arc<LogRegistry<E>>,
-        epoch_id: WalSession,
+        epoch_id: WalEpochId,
     ) -> Flusher<E> {
         let now = volume.env.now();
         let space = Space::new(volume.env.disk(), &volume.options);
@@ -141,7 +141,7 @@ impl<E: Env> Flusher<E> {
 
     /// Runs until the directory is closed or goes offline.
     pub(crate) async fn run(mut self) {
-        let mut livelock = Headway::new();
+        let mut livelock = LivelockDetector::new();
         loop {
             let wal = self.volume.wal.clone();
             if wal.check().is_err() {
@@ -161,7 +161,7 @@ impl<E: Env> Flusher<E> {
             // No progress is expected here, so it is not a livelock. For example, readers may hold the buffers that appends wait
             // for.
             if wal.was_busy() || wal.is_stalled() || self.must_retry {
-                livelock.excuse();
+                livelock.reset();
             }
             let position = (wal.next_lsn(), wal.flushed(), wal.checkpointed_lsn());
             if !self.may_continue(&mut livelock, position) {
@@ -169,7 +169,7 @@ impl<E: Env> Flusher<E> {
             }
             let done = match self.due() {
                 DueWork::Nothing => {
-                    livelock.excuse();
+                    livelock.reset();
                     tokio::select! {
                         biased;
                         () = wal.flush_wanted.notified() => {}
@@ -314,7 +314,7 @@ impl<E: Env> Flusher<E> {
         partition: &Arc<PartitionLog<E>>,
         schedule: &mut FlushSchedule,
     ) -> Result<(), Halt> {
-        let (mut livelock, mut written) = (Headway::new(), 0);
+        let (mut livelock, mut written) = (LivelockDetector::new(), 0);
         while !self.is_urgent() {
             if !self.may_continue(&mut livelock, written) {
                 return Err(Halt::Offline);
@@ -463,7 +463,7 @@ impl<E: Env> Flusher<E> {
         &mut self,
         mut flush: impl FnMut() -> Result<T, FlushError>,
     ) -> Result<T, Halt> {
-        let mut livelock = Headway::new();
+        let mut livelock = LivelockDetector::new();
         loop {
             self.volume.wal.check()?;
             match flush() {

@@ -54,7 +54,7 @@ impl<E: Env> PartitionLog<E> {
             log: Arc::clone(self),
             number,
             is_compacted,
-            next_offset: segments[0].0.base_offset.max(self.offsets().log_start),
+            next_offset: segments[0].0.base_offset.max(self.offsets().local_log_start_offset.get()),
             old: segments.into(),
             writer: None,
             written: Vec::new(),

@@ -11,14 +11,14 @@ use super::Volume;
 use crate::disk::unsynced::Unsynced;
 use crate::options::DataDirOptions;
 use crate::repair::manifest::ManifestFile;
-use crate::write::wal::{Wal, WalSession};
+use crate::write::wal::{Wal, WalEpochId};
 
 /// The WAL writer and the flusher both sync the same segment, and the first sync fails. Returns the error of the second.
 fn second_sync_after(errno: Errno) -> Option<String> {
     let sim = Sim::new(1);
     let (env, disk) = (sim.node("n"), sim.disk("n"));
     let options = DataDirOptions::new(Path::new("/data"));
-    let epoch_id = WalSession { directory: Uuid::ONE, epoch: 1 };
+    let epoch_id = WalEpochId { directory: Uuid::ONE, epoch: 1 };
     let wal = Arc::new(Wal::new(env.clone(), &options, epoch_id, 0));
     let manifest = ManifestFile::empty(&options.path);
     let volume = Volume::new(env, options, epoch_id.directory, wal, manifest);

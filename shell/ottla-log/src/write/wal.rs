@@ -67,7 +67,7 @@ pub(crate) use files::SPARE;
 pub(crate) use files::file_name;
 #[cfg(feature = "fuzzing")]
 pub(crate) use group::GroupHeader;
-pub(crate) use group::{PAGE_BYTES, WalSession};
+pub(crate) use group::{PAGE_BYTES, WalEpochId};
 pub(crate) use newest::{list_notes, note_name, remove_notes};
 pub(crate) use ottla_format::wal::epoch::EpochFile;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -95,8 +95,8 @@ pub(crate) struct Wal<E: Env> {
     staging: Mutex<Staging>,
     /// Builds the WAL groups that cannot be written straight from a staging buffer. Only the task that holds `files` uses it.
     assembler: Mutex<Assembler>,
-    /// See [`DataDirOptions::stored_bytes_min`].
-    stored_bytes_min: usize,
+    /// See [`DataDirOptions::direct_append_bytes_min`].
+    direct_append_bytes_min: usize,
     /// Largest request buffer that staged entries may keep in memory.
     retained_buffer_bytes_max: usize,
     large_steps: Mutex<LargeSteps>,
@@ -125,12 +125,13 @@ impl<E: Env> Wal<E> {
     pub(crate) fn new(
         env: E,
         options: &DataDirOptions,
-        epoch_id: WalSession,
+        epoch_id: WalEpochId,
         start_lsn: u64,
     ) -> Wal<E> {
         let folder = options.path.join("wal");
         let disk = env.disk().clone();
-        let stored_bytes_min = options.stored_bytes_min.unwrap_or_else(|| disk.large_write_bytes());
+        let direct_append_bytes_min =
+            options.direct_append_bytes_min.unwrap_or_else(|| disk.large_write_bytes());
         let file_bytes = options.wal_file_bytes;
         // Keep as many files for reuse as fill up between two checkpoints, and one more.
         let free_max = usize::try_from(options.checkpoint_bytes / file_bytes).unwrap_or(0) + 2;
@@ -151,9 +152,9 @@ impl<E: Env> Wal<E> {
             flush: options.flush,
             staging: Mutex::new(Staging::new(limits, start_lsn)),
             assembler: Mutex::new(Assembler::new(epoch_id, limits.boundary)),
-            stored_bytes_min,
+            direct_append_bytes_min,
             retained_buffer_bytes_max: options.buffer_budget_bytes / 4,
-            large_steps: Mutex::new(LargeSteps::new(stored_bytes_min)),
+            large_steps: Mutex::new(LargeSteps::new(direct_append_bytes_min)),
             failed_group: Mutex::default(),
             linger: Mutex::default(),
             files: Mutex::new(files),
@@ -190,7 +191,7 @@ impl<E: Env> Wal<E> {
     /// Whether records of this size stay in a request buffer of `buffer_bytes`, instead of being copied. They do if they will
     /// probably go straight to their segment, and if the buffer fits the budget beside the cached records.
     pub(crate) fn retains(&self, records_bytes: usize, buffer_bytes: usize) -> bool {
-        records_bytes >= large::least_bytes(self.stored_bytes_min)
+        records_bytes >= large::least_bytes(self.direct_append_bytes_min)
             && buffer_bytes <= self.retained_buffer_bytes_max
     }
 
@@ -220,7 +221,7 @@ impl<E: Env> Wal<E> {
         let Ok(staged) = staged else { return Err(self.busy()) };
         // Let a worker start the direct append early, but only if the writer is busy. An idle writer is about to write the records
         // itself, which saves a thread switch.
-        if author.run_mark.unwritten_bytes >= self.stored_bytes_min
+        if author.run_mark.unwritten_bytes >= self.direct_append_bytes_min
             && self.flush == FlushMode::Wal
             && self.durable() < staged.lsn - length
             && self.write_ahead(head.number, (author.partition)())

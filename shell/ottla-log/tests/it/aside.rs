@@ -56,10 +56,11 @@ pub(crate) fn numbers_aside(disk: &SimDisk, log: &AsideLog) -> Vec<u8> {
 /// A new log reuses the partition's name at once. It belongs to the same topic, or to a recreated one with another id.
 #[test]
 fn a_power_cut_leaves_each_record_in_the_log_or_aside() {
-    for (count, incarnation, stored_bytes_min) in
+    for (count, incarnation, direct_append_bytes_min) in
         [(2, 1, usize::MAX), (14, 2, usize::MAX), (14, 1, 1)]
     {
-        let options = DataDirOptions { stored_bytes_min: Some(stored_bytes_min), ..options() };
+        let options =
+            DataDirOptions { direct_append_bytes_min: Some(direct_append_bytes_min), ..options() };
         let sim = Sim::new(3);
         let (env, recording) = (sim.node("n"), sim.disk("n").record());
         let (old, new) = (id("t", 1, 0), id("t", incarnation, 0));

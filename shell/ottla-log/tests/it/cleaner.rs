@@ -73,7 +73,7 @@ pub(crate) type Seen = (i64, Vec<u8>, Option<Vec<u8>>);
 pub(crate) fn consume(log: &Log) -> (Vec<Seen>, Vec<BatchHeader>) {
     let (mut found, mut headers) = (Vec::new(), Vec::new());
     let offsets = log.offsets();
-    let mut from = offsets.log_start;
+    let mut from = offsets.local_log_start;
     let mut aborted = log.aborted_transactions(from, offsets.log_end);
     aborted.sort_by_key(|one| one.first_offset);
     let (mut aborted, mut skipped) = (aborted.into_iter().peekable(), Vec::new());
@@ -163,7 +163,7 @@ fn a_quiet_log_is_compacted_in_time() {
                 env.sleep(Duration::from_secs(20)).await;
                 assert_eq!(dir.take_changed().len(), 1, "the cleaner learns of the records");
                 let need = log.cleaning_need(env.wall_ms());
-                let CleaningNeed::LookAt(at_ms) = need else { panic!("{need:?}") };
+                let CleaningNeed::CheckAt(at_ms) = need else { panic!("{need:?}") };
                 let left_ms = u64::try_from(at_ms - env.wall_ms()).unwrap();
                 assert!(left_ms <= 60_000);
                 env.sleep(Duration::from_millis(left_ms)).await;
@@ -244,7 +244,7 @@ fn a_fetch_from_each_offset_finds_the_next_record() {
         clean_all(&env, &log, &LIMITS).await;
         let (seen, _) = consume(&log);
         let offsets = log.offsets();
-        for from in offsets.log_start..offsets.log_end {
+        for from in offsets.local_log_start..offsets.log_end {
             let upper = offsets.log_end;
             let options = ReadOptions { max_bytes: 100, min_one_batch: true, upper };
             let slices = log.read_blocking(from, &options).unwrap();
@@ -355,18 +355,25 @@ fn expired_segments_wait_for_the_cleaner() {
             }
             settle(&env).await;
             let (mut cleaning, segments) = (log.clean(&LIMITS).unwrap(), log.segments_count());
-            let log_start = if by_size { 0 } else { 30 };
+            let local_log_start = if by_size { 0 } else { 30 };
             if by_size {
                 // Retention runs every five minutes.
                 env.sleep(Duration::from_secs(400)).await;
             } else {
-                log.delete_records_before(log_start).unwrap();
+                log.delete_records_before(local_log_start).unwrap();
             }
-            assert_eq!((log.offsets().log_start, log.segments_count()), (log_start, segments));
+            assert_eq!(
+                (log.offsets().local_log_start_offset.get(), log.segments_count()),
+                (local_log_start, segments)
+            );
             while !cleaning.step().unwrap().is_done {}
             drop(cleaning);
             env.sleep(Duration::from_secs(30)).await;
-            assert!(log.offsets().log_start >= log_start.max(1), "{:?}", log.offsets());
+            assert!(
+                log.offsets().local_log_start_offset.get() >= local_log_start.max(1),
+                "{:?}",
+                log.offsets()
+            );
             assert!(log.size_in_bytes() < 8 << 10, "{}", log.size_in_bytes());
             let seen = consume(&log).0;
             assert!(seen.iter().map(|one| one.0).eq(seen[0].0..60));
@@ -515,7 +522,7 @@ fn end(
 fn follow(log: &Log, copy: &Log) {
     copy.follow(1);
     let upper = log.offsets().log_end;
-    let mut from = log.offsets().log_start;
+    let mut from = log.offsets().local_log_start_offset.get();
     while from < upper {
         let read = ReadOptions { max_bytes: 2000, min_one_batch: true, upper };
         let slices = log.read_blocking(from, &read).unwrap();

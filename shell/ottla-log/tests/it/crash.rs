@@ -47,7 +47,7 @@ pub(crate) fn fingerprint(dir: &Dir) -> u64 {
     for partition in dir.partitions() {
         let offsets = partition.offsets();
         let mut hasher = DefaultHasher::new();
-        (offsets.log_start, offsets.log_end).hash(&mut hasher);
+        (offsets.local_log_start, offsets.log_end).hash(&mut hasher);
         format!("{:?}", partition.producers()).hash(&mut hasher);
         if &*partition.id().topic == "latest" {
             // The cleaner removes older values at any time.
@@ -100,7 +100,7 @@ impl Scenario {
             flush,
             flush_bytes,
             checkpoint_bytes,
-            stored_bytes_min: Some(way.stored_bytes_min),
+            direct_append_bytes_min: Some(way.direct_append_bytes_min),
             ..small(path)
         };
         let script = Script { recording, steps: Vec::new(), options };
@@ -382,15 +382,15 @@ fn sweep(script: &Script, plans: impl Fn(u64) -> LossPlan + Sync, seeds: u64) ->
 /// Whether records go through the write-ahead log or straight to their segments; see [`DataDirOptions`].
 #[derive(Clone, Copy)]
 struct DiskWay {
-    stored_bytes_min: usize,
+    direct_append_bytes_min: usize,
 }
 
 /// The write-ahead log holds all records.
-const IN_LOG: DiskWay = DiskWay { stored_bytes_min: usize::MAX };
+const IN_LOG: DiskWay = DiskWay { direct_append_bytes_min: usize::MAX };
 /// All records go straight to segments.
-const IN_SEGMENTS: DiskWay = DiskWay { stored_bytes_min: 1 };
+const IN_SEGMENTS: DiskWay = DiskWay { direct_append_bytes_min: 1 };
 /// Large writes go straight to segments, and small ones through the write-ahead log.
-const MIXED: DiskWay = DiskWay { stored_bytes_min: 600 };
+const MIXED: DiskWay = DiskWay { direct_append_bytes_min: 600 };
 
 fn cut_power_everywhere(script: &Script) {
     let started = std::time::Instant::now();

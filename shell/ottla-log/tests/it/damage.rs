@@ -21,7 +21,7 @@ pub(crate) type Seen = Vec<(i64, Vec<u8>)>;
 pub(crate) fn read_all(partition: &Arc<PartitionLog<SimEnv>>) -> Result<Seen, ReadError> {
     let mut seen = Vec::new();
     let offsets = partition.offsets();
-    let mut from = offsets.log_start;
+    let mut from = offsets.local_log_start;
     while from < offsets.log_end {
         let options = ReadOptions { max_bytes: 900, min_one_batch: true, upper: offsets.log_end };
         let slices = partition.read_blocking(from, &options)?;
@@ -226,7 +226,7 @@ fn a_start_keeps_the_epoch_of_a_batch_that_was_fetched_just_before_leading() {
     for leads_in in [3, 2] {
         let sim = Sim::new(1);
         let env = sim.node("n");
-        let options = DataDirOptions { stored_bytes_min: Some(1), ..options() };
+        let options = DataDirOptions { direct_append_bytes_min: Some(1), ..options() };
         let (dir, _) = DataDir::open(env.clone(), options).unwrap();
         let log = dir.create_partition(&id("t", 1, 0), config()).unwrap();
         let fetch = |base_offset, leader_epoch| {

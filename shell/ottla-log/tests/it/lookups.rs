@@ -37,19 +37,19 @@ fn the_largest_timestamp_is_that_of_an_existing_record() {
                 partition.append(builder.build(), &AppendOptions::client(0, 100)).unwrap();
             dir.wait_durable(appended.lsn).await.unwrap();
         }
-        let expected = |log_start: usize, upper: usize| {
-            let seen = timestamps[log_start..upper].iter().enumerate();
+        let expected = |local_log_start: usize, upper: usize| {
+            let seen = timestamps[local_log_start..upper].iter().enumerate();
             // If several records have the timestamp, the first one is expected.
             let largest = seen.rev().max_by_key(|(_, time)| **time)?;
-            Some(((log_start + largest.0) as i64, *largest.1))
+            Some(((local_log_start + largest.0) as i64, *largest.1))
         };
-        for log_start in 0..=timestamps.len() {
-            partition.delete_records_before(log_start as i64).unwrap();
-            for upper in (log_start.next_multiple_of(2)..=timestamps.len()).step_by(2) {
+        for local_log_start in 0..=timestamps.len() {
+            partition.delete_records_before(local_log_start as i64).unwrap();
+            for upper in (local_log_start.next_multiple_of(2)..=timestamps.len()).step_by(2) {
                 let found = latest(&partition, upper as i64);
-                assert_eq!(found, expected(log_start, upper), "{log_start}..{upper}");
+                assert_eq!(found, expected(local_log_start, upper), "{local_log_start}..{upper}");
             }
-            if log_start == 3 {
+            if local_log_start == 3 {
                 // From here on, the records are in segments.
                 dir.close().await;
                 (dir, partition) = open();

@@ -25,7 +25,7 @@ fn options() -> DataDirOptions {
         flush_bytes: 1 << 20,
         checkpoint_bytes: 4 << 20,
         checkpoint_idle_ms: u64::MAX,
-        stored_bytes_min: Some(2_000),
+        direct_append_bytes_min: Some(2_000),
         ..small(Path::new("/data"))
     }
 }

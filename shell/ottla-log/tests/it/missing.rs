@@ -48,7 +48,7 @@ enum Stop {
 fn options() -> Vec<DataDirOptions> {
     let of = |folder: &str| DataDirOptions {
         cluster_id: Some("MkU3OEVBNTcwNTJENDM2Qg".to_owned()),
-        stored_bytes_min: Some(900),
+        direct_append_bytes_min: Some(900),
         checkpoint_bytes: 80 << 10,
         ..small(Path::new(folder))
     };
@@ -173,10 +173,14 @@ fn a_start_serves_the_segments_that_are_left() {
                 (all_but(end, lost), lost.to_vec(), end.into()),
                 "{case}"
             );
-            assert_eq!(offsets.log_start, if lost[0].0 == 0 { lost[0].1 } else { 0 }, "{case}");
+            assert_eq!(
+                offsets.local_log_start,
+                if lost[0].0 == 0 { lost[0].1 } else { 0 },
+                "{case}"
+            );
             let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: offsets.log_end };
             let last =
-                log.read_blocking(offsets.log_start.max(offsets.log_end - 1), &read).unwrap();
+                log.read_blocking(offsets.local_log_start.max(offsets.log_end - 1), &read).unwrap();
             assert_eq!(last.next_offset, offsets.log_end, "{case}: a reader reaches the end");
             node.write(end..end + 1);
             node = Node::start(&node.stop(if end % 2 == 0 { Stop::InOrder } else { Stop::Killed }));

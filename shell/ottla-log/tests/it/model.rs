@@ -77,7 +77,7 @@ struct World {
     options: DataDirOptions,
     config: LogConfig,
     log: Vec<Known>,
-    log_start: i64,
+    local_log_start: i64,
     log_end: i64,
 }
 
@@ -92,7 +92,8 @@ impl World {
             ..LogConfig::default()
         };
         let (log, sim) = (Vec::new(), Sim::new(seed));
-        let mut world = World { sim, dir: None, options, config, log, log_start: 0, log_end: 0 };
+        let mut world =
+            World { sim, dir: None, options, config, log, local_log_start: 0, log_end: 0 };
         world.open();
         world
     }
@@ -140,7 +141,7 @@ impl World {
     }
 
     fn share(&self, percent: i64) -> i64 {
-        self.log_start + (self.log_end - self.log_start) * percent / 100
+        self.local_log_start + (self.log_end - self.local_log_start) * percent / 100
     }
 
     fn apply(&mut self, operation: &Operation) {
@@ -154,14 +155,14 @@ impl World {
                     return;
                 }
                 let deleted = deleted.unwrap();
-                self.log_start = self.log_start.max(offset);
-                assert_eq!(deleted.log_start, self.log_start);
+                self.local_log_start = self.local_log_start.max(offset);
+                assert_eq!(deleted.local_log_start, self.local_log_start);
                 self.settle(deleted.lsn);
             }
             Operation::Truncate { percent } => {
                 let index = self.log.len() * percent / 100;
                 let Some(to) = self.log.get(index).map(|known| known.batch) else { return };
-                if to < self.log_start {
+                if to < self.local_log_start {
                     return;
                 }
                 let lsn = self.partition().truncate_to(to).unwrap();
@@ -172,9 +173,9 @@ impl World {
             Operation::Pass { ms } => self.sim.advance(Duration::from_millis(*ms)),
             Operation::Retain => {
                 self.dir.as_ref().unwrap().run_maintenance(2_000_000);
-                let now = self.partition().offsets().log_start;
-                assert!(now >= self.log_start && now <= self.log_end);
-                self.log_start = now;
+                let now = self.partition().offsets().local_log_start_offset.get();
+                assert!(now >= self.local_log_start && now <= self.log_end);
+                self.local_log_start = now;
                 self.settle(self.dir.as_ref().unwrap().staged());
             }
             Operation::Reopen { orderly } => {
@@ -197,7 +198,10 @@ impl World {
 
     fn check(&self) {
         let offsets = self.partition().offsets();
-        assert_eq!((offsets.log_start, offsets.log_end), (self.log_start, self.log_end));
+        assert_eq!(
+            (offsets.local_log_start, offsets.log_end),
+            (self.local_log_start, self.log_end)
+        );
         assert_eq!(offsets.high_watermark, self.log_end);
         assert_eq!(offsets.last_stable, self.log_end);
     }
@@ -254,7 +258,7 @@ impl World {
     }
 
     fn find(&self, timestamp: i64) {
-        let live = || self.log.iter().filter(|known| known.offset >= self.log_start);
+        let live = || self.log.iter().filter(|known| known.offset >= self.local_log_start);
         let expected = live().find(|known| known.timestamp >= timestamp);
         let found = self.partition().offset_for_timestamp(timestamp, self.log_end).unwrap();
         let found = found.map(|found| (found.offset, found.timestamp));
@@ -275,7 +279,7 @@ proptest! {
         for operation in &operations {
             world.apply(operation);
         }
-        world.read(world.log_start, 2500);
+        world.read(world.local_log_start, 2500);
     }
 }
 
@@ -306,5 +310,5 @@ fn a_removed_segment_does_not_disturb_an_older_truncation() {
     ];
     let mut world = World::new(0, 9000);
     operations.iter().for_each(|operation| world.apply(operation));
-    world.read(world.log_start, 2500);
+    world.read(world.local_log_start, 2500);
 }

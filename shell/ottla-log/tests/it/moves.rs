@@ -12,7 +12,7 @@ use ottla_env::Disk;
 use ottla_env::sim::{LossPlan, Recording, Sim, SimDisk, SimEnv};
 use ottla_log::{
     AppendOptions, BatchOrigin, DataDirOptions, DataDirs, LogConfig, PartitionLog, ReadOptions,
-    TierFront, TopicIdPartition,
+    TieredPrefix, TopicIdPartition,
 };
 use ottla_tier::TierObject;
 
@@ -189,10 +189,10 @@ fn retention_leaves_a_copy_alone() {
         target.advance_high_watermark(1);
         target.set_config(LogConfig { retention_ms: 1000, ..config() });
         sim.sleep(Duration::from_secs(10)).await;
-        assert_eq!(target.offsets().log_start, 0);
+        assert_eq!(target.offsets().local_log_start_offset.get(), 0);
         target.become_replica(&log).unwrap();
         sim.sleep(Duration::from_secs(10)).await;
-        assert_eq!(target.offsets().log_start, 1);
+        assert_eq!(target.offsets().local_log_start_offset.get(), 1);
     });
 }
 
@@ -208,7 +208,7 @@ fn a_moved_replica_removes_a_last_segment_that_the_tier_has() {
         tiered.tier.is_on = true;
         let log = dirs.create_partition(&of(), tiered.clone()).unwrap();
         log.lead(0).unwrap();
-        log.attach(0, &TierFront::default()).unwrap();
+        log.attach(0, &TieredPrefix::default()).unwrap();
         log.append(batch(&[b"old"], 100), &AppendOptions::client(0, 0)).unwrap();
         let other = dirs.iter().find(|dir| dir.directory_id() != log.directory_id()).unwrap();
         let target = dirs.begin_copy(&log, other.directory_id()).unwrap();
@@ -223,7 +223,7 @@ fn a_moved_replica_removes_a_last_segment_that_the_tier_has() {
             &TierObject { offsets: 0..1, epoch: 0, newest_ms: 100, bytes: 0, generation: 0 },
         )
         .unwrap();
-        target.delete_records_before(log.offsets().log_start).unwrap();
+        target.delete_records_before(log.offsets().local_log_start_offset.get()).unwrap();
         target.become_replica(&log).unwrap();
         dirs.delete_replaced(&log).unwrap();
         let has_segment = || {
@@ -232,7 +232,7 @@ fn a_moved_replica_removes_a_last_segment_that_the_tier_has() {
         };
         let facts = || {
             let log = target.tiered().unwrap();
-            (log.earliest, log.log_start, log.segments.len())
+            (log.log_start_offset, log.local_log_start, log.segments.len())
         };
         assert_eq!((facts(), has_segment()), ((0, 1, 1), true));
         sim.sleep(Duration::from_secs(60)).await;

@@ -64,10 +64,15 @@ fn open(sim: &Sim, options: &[DataDirOptions], config: &LogConfig) -> (DataDirs<
 }
 
 impl Replica {
-    fn new(seed: u64, config: LogConfig, flush: FlushMode, stored_bytes_min: usize) -> Replica {
+    fn new(
+        seed: u64,
+        config: LogConfig,
+        flush: FlushMode,
+        direct_append_bytes_min: usize,
+    ) -> Replica {
         let of = |folder: &str| DataDirOptions {
             flush,
-            stored_bytes_min: Some(stored_bytes_min),
+            direct_append_bytes_min: Some(direct_append_bytes_min),
             checkpoint_bytes: 6 << 10,
             producer_check_ms: 1 << 40,
             cluster_id: Some("MkU3OEVBNTcwNTJENDM2Qg".to_owned()),
@@ -197,8 +202,8 @@ impl Replica {
         let copy = self.dirs.begin_copy(&log, other.directory_id()).unwrap();
         copy.set_replicated(true).unwrap();
         copy.follow(0);
-        if offsets.log_start > 0 {
-            copy.restart_at(offsets.log_start).unwrap();
+        if offsets.local_log_start > 0 {
+            copy.restart_at(offsets.local_log_start).unwrap();
         }
         while copy.offsets().log_end < offsets.log_end {
             let options = ReadOptions { max_bytes: 900, min_one_batch: true, upper: i64::MAX };
@@ -217,7 +222,7 @@ impl Replica {
     fn shown(&self) -> Vec<Shown> {
         let view = self.log.begin_read();
         let (mut from, upper, mut shown) =
-            (view.offsets.log_start, view.offsets.last_stable, vec![]);
+            (view.offsets.local_log_start, view.offsets.last_stable, vec![]);
         loop {
             let options = ReadOptions { max_bytes: 700, min_one_batch: true, upper };
             let read = self.log.read_blocking(from, &options).unwrap();
@@ -247,7 +252,8 @@ impl Replica {
             }
             let counts =
                 !header.is_transactional() || commits.get(&header.producer_id) == Some(&true);
-            let is_visible = (offsets.log_start..offsets.last_stable).contains(&header.base_offset);
+            let is_visible =
+                (offsets.local_log_start..offsets.last_stable).contains(&header.base_offset);
             found.extend(record(batch).filter(|_| counts && is_visible));
         }
         found.reverse();
@@ -257,7 +263,7 @@ impl Replica {
     fn check(&self, at: &str) {
         let (live, offsets) = (self.live(), self.log.offsets());
         let unstable = live.first_unstable_offset().unwrap_or(i64::MAX);
-        let last_stable = unstable.max(offsets.log_start).min(offsets.high_watermark);
+        let last_stable = unstable.max(offsets.local_log_start).min(offsets.high_watermark);
         assert_eq!(offsets.last_stable, last_stable, "{at}");
         let last_offset = self.history.last().map_or(-1, |last| header(last).last_offset());
         assert!(last_offset < offsets.log_end, "{at}: {offsets:?} lacks offset {last_offset}");
@@ -304,7 +310,9 @@ impl Replica {
             55..68 => self.commit(self.boundary(random, offsets.high_watermark, offsets.log_end)),
             68..76 => self.truncate(self.boundary(random, offsets.high_watermark, offsets.log_end)),
             76..85 if self.config.cleanup_policy.compact => self.clean(),
-            76..82 => self.delete(self.boundary(random, offsets.log_start, offsets.last_stable)),
+            76..82 => {
+                self.delete(self.boundary(random, offsets.local_log_start, offsets.last_stable))
+            }
             82..92 => self.sim.advance(Duration::from_millis(random.below(3000))),
             92..98 => self.reopen(random.chance(30)),
             _ => self.relocate(),
@@ -334,7 +342,10 @@ fn rebuilt_equals_live() {
         let config = if random.chance(40) { compacted() } else { plain() };
         let flush = if random.chance(25) { FlushMode::None } else { FlushMode::Wal };
         let mut replica = Replica::new(seed, config, flush, [1, usize::MAX][random.index(2)]);
-        println!("seed {seed}: {flush:?}, stored from {:?}", replica.options[0].stored_bytes_min);
+        println!(
+            "seed {seed}: {flush:?}, stored from {:?}",
+            replica.options[0].direct_append_bytes_min
+        );
         for step in 0..120 {
             replica.step(&mut random);
             replica.check(&format!("seed {seed}, step {step}"));
@@ -370,12 +381,12 @@ fn a_log_may_end_in_a_gap() {
         let mut replica = Replica::usual(plain());
         (0..batches_before).for_each(|_| replica.write(0, 0, 0, true));
         replica.sim.advance(Duration::from_secs(3));
-        replica.options.iter_mut().for_each(|one| one.stored_bytes_min = Some(usize::MAX));
+        replica.options.iter_mut().for_each(|one| one.direct_append_bytes_min = Some(usize::MAX));
         replica.reopen(true);
         replica.write(0, 10, 1, true);
         replica.truncate(batches_before + 5);
         replica.commit(batches_before + 5);
-        replica.options.iter_mut().for_each(|one| one.stored_bytes_min = Some(1));
+        replica.options.iter_mut().for_each(|one| one.direct_append_bytes_min = Some(1));
         replica.reopen(false);
         replica.check("in the gap");
         replica.write(0, 0, 2, true);
@@ -459,9 +470,9 @@ fn a_hold_keeps_the_cleaner_away() {
     replica.fill();
     let mut cleaning = replica.log.clean(&LIMITS).unwrap();
     let hold = replica.log.hold_cleaning();
-    assert!(!hold.is_firm() && matches!(cleaning.step(), Err(CleaningError::Outdated)));
+    assert!(!hold.is_cleaner_idle() && matches!(cleaning.step(), Err(CleaningError::Outdated)));
     drop(cleaning);
-    assert!(hold.is_firm() && replica.log.clean(&LIMITS).is_none());
+    assert!(hold.is_cleaner_idle() && replica.log.clean(&LIMITS).is_none());
     drop(hold);
     assert!(replica.log.clean(&LIMITS).is_some());
 }

@@ -21,18 +21,30 @@ fn an_idle_log_expires() {
         let now_ms = env.wall_ms();
         partition.append(batch(&[b"old"], now_ms), &AppendOptions::client(0, now_ms)).unwrap();
         env.sleep(Duration::from_secs(50)).await;
-        assert_eq!((partition.offsets().log_start, partition.offsets().log_end), (0, 1));
+        assert_eq!(
+            (partition.offsets().local_log_start_offset.get(), partition.offsets().log_end),
+            (0, 1)
+        );
         env.sleep(Duration::from_secs(30)).await;
-        assert_eq!((partition.offsets().log_start, partition.offsets().log_end), (1, 1));
+        assert_eq!(
+            (partition.offsets().local_log_start_offset.get(), partition.offsets().log_end),
+            (1, 1)
+        );
 
         // A changed setting is applied soon, too.
         let now_ms = env.wall_ms();
         partition.append(batch(&[b"new"], now_ms), &AppendOptions::client(0, now_ms)).unwrap();
         env.sleep(Duration::from_secs(20)).await;
-        assert_eq!((partition.offsets().log_start, partition.offsets().log_end), (1, 2));
+        assert_eq!(
+            (partition.offsets().local_log_start_offset.get(), partition.offsets().log_end),
+            (1, 2)
+        );
         partition.set_config(LogConfig { retention_ms: 10_000, ..LogConfig::default() });
         env.sleep(Duration::from_secs(5)).await;
-        assert_eq!((partition.offsets().log_start, partition.offsets().log_end), (2, 2));
+        assert_eq!(
+            (partition.offsets().local_log_start_offset.get(), partition.offsets().log_end),
+            (2, 2)
+        );
     });
 }
 
@@ -54,7 +66,7 @@ fn a_busy_log_expires_after_a_restart() {
                 partition.append(batch(&[b"v"], now_ms), &options).unwrap();
                 env.sleep(Duration::from_secs(10)).await;
             }
-            starts.push(partition.offsets().log_start);
+            starts.push(partition.offsets().local_log_start_offset.get());
             dir.close().await;
         }
         assert_eq!(starts, [0, 3]);

@@ -278,7 +278,8 @@ fn a_retried_write_of_the_log_has_the_same_group() {
     for earlier in 0..12 {
         let sim = Sim::new(3);
         let (env, disk) = (sim.node("n"), sim.disk("n"));
-        let options = DataDirOptions { stored_bytes_min: Some(1), ..small(Path::new("/data")) };
+        let options =
+            DataDirOptions { direct_append_bytes_min: Some(1), ..small(Path::new("/data")) };
         let (dir, _) = DataDir::open(env.clone(), options.clone()).unwrap();
         let partition = dir.create_partition(&id("t", 1, 0), config()).unwrap();
         sim.block_on(async {
@@ -311,7 +312,7 @@ fn a_checkpoint_before_a_retried_write_loses_no_later_records() {
     let (env, disk) = (sim.node("n"), sim.disk("n"));
     let options = DataDirOptions {
         flush: FlushMode::None,
-        stored_bytes_min: Some(1),
+        direct_append_bytes_min: Some(1),
         ..small(Path::new("/data"))
     };
     let (dir, _) = DataDir::open(env.clone(), options.clone()).unwrap();

@@ -81,7 +81,7 @@ pub(super) async fn read_voters<E: Env>(
     folder: &Path,
     snapshots: &mut Vec<OffsetAndEpoch>,
 ) -> Result<LoggedVoters, RaftStartError> {
-    let log_start = log.partition.offsets().log_start;
+    let log_start = log.partition.offsets().local_log_start_offset.get();
     let mut replaced = Vec::new();
     let first = loop {
         let before = snapshots.iter().rev().nth(1).map_or(0, |before| before.offset);

@@ -103,7 +103,10 @@ mod tests {
                     raft.take_snapshot(OffsetAndEpoch::new(last + 1, epoch), Vec::new(), false)
                         .await;
                 }
-                assert!(raft.log().offsets().log_start > expected.last().unwrap().offset);
+                assert!(
+                    raft.log().offsets().local_log_start_offset.get()
+                        > expected.last().unwrap().offset
+                );
                 assert_eq!(
                     raft.lineage_below(raft.next_offset()).await,
                     Ok(Some(expected.clone()))

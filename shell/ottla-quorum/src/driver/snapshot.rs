@@ -187,7 +187,7 @@ pub(crate) async fn open<E: Env>(
             return Err(RaftStartError::Gap { log_start: view.start, snapshot_end });
         }
     }
-    let start = log.partition.offsets().log_start;
+    let start = log.partition.offsets().local_log_start_offset.get();
     found.retain(|at| at.offset >= start);
     Ok(found)
 }

@@ -127,7 +127,7 @@ impl<E: Env> Cleaner<E> {
         let check_again = |pause: Duration| {
             let pause_ms = i64::try_from(pause.as_millis()).unwrap_or(i64::MAX);
             let at_ms = self.handles.env.wall_ms().saturating_add(pause_ms);
-            self.queue.lock().put(key(log), CleaningNeed::LookAt(at_ms));
+            self.queue.lock().put(key(log), CleaningNeed::CheckAt(at_ms));
         };
         let own = Arc::clone(log);
         let limits = self.limits();

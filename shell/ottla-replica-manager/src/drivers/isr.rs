@@ -147,7 +147,7 @@ impl<E: Env> IsrDriver<E> {
         };
         if proposals.values().any(|proposal| proposal.successor.is_some()) {
             let node_wide = self.registry.node_wide();
-            node_wide.slow_brokers.lock().note_hand_over(me.id, node_wide.now_ms());
+            node_wide.slow_brokers.lock().note_leadership_transfer(me.id, node_wide.now_ms());
             let own = SlowBroker { node_id: me.id, has_slow_disk: true };
             request.unknown_tagged_fields.push(SlowBroker::field(&[own]));
         }

@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use ottla_env::{Env, Task};
 use ottla_log::{
-    CleaningHold, DataDirs, Headway, LogError, Mark, Offsets, PartitionLog, WorkPiece,
+    CleaningHold, DataDirs, LivelockDetector, LogError, Offsets, PartitionLog, WalPositions,
+    WorkPiece,
 };
 use ottla_plant::{Plant, planted};
 use ottla_replica::Throttle;
@@ -72,7 +73,7 @@ struct CopyInProgress<E: Env> {
     uncompared: Option<i64>,
     /// No step begins before this time.
     resumes_ms: i64,
-    headway: Headway<CopyPosition>,
+    livelock: LivelockDetector<CopyPosition>,
 }
 
 /// The original's leader epoch; the copy's offsets, its last epoch, and its first uncompared offset.
@@ -84,7 +85,7 @@ impl<E: Env> CopyInProgress<E> {
         if !self.hold.as_ref().is_some_and(|hold| hold.is_of(original)) {
             (self.hold, self.uncompared) = (Some(original.hold_cleaning()), Some(0));
         }
-        self.hold.as_ref().is_some_and(CleaningHold::is_firm)
+        self.hold.as_ref().is_some_and(CleaningHold::is_cleaner_idle)
     }
 }
 
@@ -148,7 +149,7 @@ impl<E: Env> MoveDriver<E> {
                 hold: None,
                 uncompared: None,
                 resumes_ms: i64::MIN,
-                headway: Headway::new(),
+                livelock: LivelockDetector::new(),
             });
         }
         for moving in self.registry.moving() {
@@ -179,7 +180,7 @@ impl<E: Env> MoveDriver<E> {
         // Wait until the original has fetched its missing records. A copy would not know of the gap, and could join the ISR without
         // them.
         if original.log.missing().is_some() && !planted(Plant::MoveHidesGap) {
-            progress.headway.excuse();
+            progress.livelock.reset();
             return false;
         }
         let now_ms = self.registry.node_wide().now_ms();
@@ -211,20 +212,20 @@ impl<E: Env> MoveDriver<E> {
                     progress.uncompared,
                 );
                 progress
-                    .headway
+                    .livelock
                     .note(&self.env, position, || format!("the move of {}", copy.log.id()))
             }
             CopyStep::Waits => {
-                progress.headway.excuse();
+                progress.livelock.reset();
                 false
             }
             CopyStep::Stuck => {
                 progress.resumes_ms = now_ms + STUCK_PAUSE_MS;
-                progress.headway.excuse();
+                progress.livelock.reset();
                 false
             }
             CopyStep::HasAll => {
-                progress.headway.excuse();
+                progress.livelock.reset();
                 self.registry.begin_swap(key, copy.log.directory_id());
                 self.is_in_metadata(key, copy) && self.swap(original, progress).await
             }
@@ -241,7 +242,9 @@ impl<E: Env> MoveDriver<E> {
     ) -> CopyStep {
         let copy = Arc::clone(&progress.copy.log);
         let original = Arc::clone(original);
-        let compared = self.env.run_blocking(move || copy.keep_shared(&original, from, max_bytes));
+        let compared = self
+            .env
+            .run_blocking(move || copy.truncate_to_common_prefix(&original, from, max_bytes));
         let next = match compared.await {
             Ok(Ok(next)) => next,
             Ok(Err(error @ LogError::Refused { .. })) => {
@@ -325,7 +328,7 @@ impl<E: Env> MoveDriver<E> {
             self.delete(original).await;
             return true;
         }
-        let mut mark = Mark::default();
+        let mut mark = WalPositions::default();
         mark.raise(moved.log.dir_index(), lsn);
         self.data_dirs.commit().await;
         if self.data_dirs.wait_durable(&mark).await.is_ok() {

@@ -227,7 +227,7 @@ impl<E: Env> DirRepairs<E> {
         mut patch: SegmentPatch<E>,
     ) -> Result<(), RepairError> {
         // The damaged part includes records below the local log start offset, which no replica serves.
-        if patch.wanted().start < log.offsets().log_start {
+        if patch.wanted().start < log.offsets().local_log_start_offset.get() {
             return Err(RepairError::Differs);
         }
         if patch.wanted_bytes() > PIECE_BYTES {

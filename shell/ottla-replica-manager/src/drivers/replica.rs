@@ -134,7 +134,7 @@ impl<E: Env> ReplicaDriver<E> {
             false => return Ok(()),
         };
         self.proofs.lock().forget_removals();
-        self.data_dirs.forget_arrivals(&|id| {
+        self.data_dirs.clear_pending_imports(&|id| {
             let state = image.topics.partition(id.topic_id, id.partition);
             state.is_some_and(|state| state.replicas.contains(&self.node.node_id))
         });

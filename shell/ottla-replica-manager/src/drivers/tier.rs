@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use ottla_env::{Env, MonoTime, Task};
-use ottla_tier::{TierStep, TierTurn, TieredLog};
+use ottla_tier::{TierPermissions, TierStep, TieredLog};
 use parking_lot::Mutex;
 
 use crate::durations::milliseconds;
@@ -174,12 +174,12 @@ impl<E: Env> TierDriver<E> {
         // Only a listing can show that missing objects are back, so list more often while some are missing.
         let has_hole = objects.known.lock().catalogue.has_hole(log);
         let holds = |at: MonoTime| is_fresh(at) && (!has_hole || now.since(at) < RETRY_PAUSE_MAX);
-        let turn = TierTurn {
+        let turn = TierPermissions {
             leads_in,
             is_listed: schedule
                 .listed
                 .is_some_and(|(epoch, at)| leads_in == Some(epoch) && holds(at)),
-            may_look: schedule.follower_checks.backoff.until <= now
+            may_list: schedule.follower_checks.backoff.until <= now
                 && !self.tier.ownership.is_refused(),
             may_delete: schedule.deletions.until <= now,
             may_upload_small: schedule

@@ -225,7 +225,8 @@ impl<E: Env> HostedPartition<E> {
         // A leader of an earlier release adds this replica to the ISR at its next fetch. So if the leader has deleted the records
         // of the gaps, that deletion must be stored here first. It stops at the local log start offset and removes no record,
         // because the leader has not yet checked this log for divergence.
-        let deleted_to = LogGap::deleted_to(gaps, log_start).min(self.log.offsets().log_start);
+        let deleted_to = LogGap::deleted_to(gaps, log_start)
+            .min(self.log.offsets().local_log_start_offset.get());
         let ends_gaps = self.log.missing() != lacked.0 && self.log.deleted_to() < deleted_to;
         actions
             .into_iter()
@@ -374,7 +375,7 @@ impl<E: Env> HostedPartition<E> {
     /// lie above records that are still in the tier.
     fn restart_offset(&self, own: &LogBounds) -> i64 {
         let offsets = self.log.offsets();
-        if offsets.has_tiered() { offsets.earliest.min(own.log_end) } else { own.log_end }
+        if offsets.has_tiered() { offsets.log_start_offset.min(own.log_end) } else { own.log_end }
     }
 
     /// Whether the leader may have dropped a tombstone or a marker that belongs to a record of this log.

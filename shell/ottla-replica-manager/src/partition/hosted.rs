@@ -11,7 +11,9 @@ use ottla_config::ThrottledReplicas;
 use ottla_env::Env;
 use ottla_log::{LogConfig, LogError, PartitionLog, ProgressListener};
 use ottla_protocol::{ErrorCode, Str, Uuid};
-use ottla_replica::leader::{self, Altered, DelayLook, FetchVerdict, FollowerFetch, OwnLog};
+use ottla_replica::leader::{
+    self, Altered, FetchVerdict, FollowerFetch, LeaderLogOffsets, SlowReplicaCheck,
+};
 use ottla_replica::{Follower, IsrMember, Leader, PartitionState};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -167,11 +169,11 @@ impl<E: Env> HostedPartition<E> {
     /// reports the stalls that have ended to the node's record of slow brokers.
     pub(crate) fn prepare_slow_replica_check(
         &self,
-        check: DelayLook<'_>,
+        check: SlowReplicaCheck<'_>,
         advancing: &mut BTreeSet<i32>,
     ) {
         let node_wide = &self.replica.node_wide;
-        let check = DelayLook { is_lag_expected: self.is_lag_expected(), ..check };
+        let check = SlowReplicaCheck { is_lag_expected: self.is_lag_expected(), ..check };
         self.with_leader(|leader| {
             advancing.extend(leader.advancing());
             leader.report_stalls(node_wide.now_ms(), &check, &mut node_wide.slow_brokers.lock());
@@ -183,17 +185,18 @@ impl<E: Env> HostedPartition<E> {
     }
 
     /// Lets the leader check whether a replica delays commits, and schedules another check if one is needed.
-    pub(crate) fn check_slow_replicas(&self, check: DelayLook<'_>) {
+    pub(crate) fn check_slow_replicas(&self, check: SlowReplicaCheck<'_>) {
         // Clear the flag first, so that a request that begins to wait during this check schedules the next check.
         self.replica.is_check_due.store(false, Ordering::SeqCst);
         let is_awaited = self.replica.commits.is_awaited();
-        let check = DelayLook { is_awaited, is_lag_expected: self.is_lag_expected(), ..check };
+        let check =
+            SlowReplicaCheck { is_awaited, is_lag_expected: self.is_lag_expected(), ..check };
         let mut is_changing = false;
         self.as_leader(|leader| {
             if leader.has_returning_follower() {
                 leader.note_deleted(self.log.deleted_to());
             }
-            self.step(leader, leader::LeaderEvent::Look(check));
+            self.step(leader, leader::LeaderEvent::SlowReplicaCheck(check));
             if is_awaited || leader.has_returning_follower() {
                 self.replica.schedule_check();
             }
@@ -267,7 +270,7 @@ impl<E: Env> HostedPartition<E> {
         let node_wide = &self.replica.node_wide;
         let offsets = self.log.offsets();
         let own_epoch = self.log.last_epoch().filter(|last| last.epoch == state.leader_epoch);
-        let own = OwnLog {
+        let own = LeaderLogOffsets {
             high_watermark: offsets.high_watermark,
             durable_end: offsets.durable_end,
             log_end: offsets.log_end,
@@ -409,7 +412,7 @@ impl<E: Env> HostedPartition<E> {
 
     /// The lowest log start offset of all live replicas. Only the leader knows it.
     pub fn low_watermark(&self, is_alive: impl Fn(i32) -> bool) -> Result<i64, ErrorCode> {
-        let own = self.log.offsets().earliest;
+        let own = self.log.offsets().log_start_offset;
         match &*self.replica.role.lock() {
             ReplicaRole::Alone => Ok(own),
             ReplicaRole::Leader(leader) => Ok(leader.low_watermark(own, is_alive)),

@@ -20,11 +20,11 @@ impl<E: Env> HostedPartition<E> {
     }
 
     /// The log start offset: the first offset that clients can read, from the tier or from the disk.
-    pub fn earliest(&self) -> Result<i64, ErrorCode> {
+    pub fn log_start_offset(&self) -> Result<i64, ErrorCode> {
         if self.log.lacks_start() {
             return Err(ErrorCode::KafkaStorageError);
         }
-        Ok(self.log.offsets().earliest)
+        Ok(self.log.offsets().log_start_offset)
     }
 
     /// The highest leader epoch up to `epoch`, and its end offset. Fails for an epoch that ends in the tier if the log has not

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_env::Env;
-use ottla_log::TierFront;
+use ottla_log::TieredPrefix;
 use ottla_tier::{TierChunk, TierIndex, TierObject};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -34,12 +34,12 @@ impl<E: Env> NodeTier<E> {
         &self,
         partition: &PartitionTier,
         object: &TierObject,
-    ) -> Result<TierFront, TierFault> {
+    ) -> Result<TieredPrefix, TierFault> {
         let index = self.read_index(partition, object).await?;
         let path = partition.path(object);
         let bytes = self.bucket.get(&path, index.producers.clone()).await?;
         let producers = index.decode_producers(bytes).map_err(|why| damaged(&path, &why.what))?;
-        Ok(TierFront { start: 0, epochs: index.epochs, producers })
+        Ok(TieredPrefix { start: 0, epochs: index.epochs, producers })
     }
 
     /// Starts a listing of a partition whose catalogue lacks an object that a reader needs. If the object is still missing
@@ -187,7 +187,7 @@ impl<E: Env> NodeTier<E> {
 
 impl PartitionTier {
     /// Takes the result of [`NodeTier::load_beginning`]: the offset at which the follower restarts, and the log's state before it.
-    pub(crate) fn take_beginning(&self, leader_epoch: i32) -> Option<(i64, TierFront)> {
+    pub(crate) fn take_beginning(&self, leader_epoch: i32) -> Option<(i64, TieredPrefix)> {
         let (epoch, offset, front) = self.known.lock().beginning.take()?;
         (epoch == leader_epoch).then_some((offset, front))
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ottla_env::{Env, MonoTime};
 use ottla_log::DataDir;
 use ottla_protocol::Uuid;
-use ottla_tier::{ClaimRefusal, ClaimTerms, IssuedClaims, TierClaim, TierTrust};
+use ottla_tier::{ClaimCheck, ClaimRefusal, IssuedClaims, TierClaim, TierTrust};
 use parking_lot::Mutex;
 
 use super::{NodeTier, TierFault};
@@ -90,7 +90,7 @@ impl<E: Env> TierOwnership<E> {
     pub(super) fn note_divergence(&self) {
         let mut verdict = self.verdict.lock();
         verdict.refusal = Some(ClaimRefusal::Diverged);
-        verdict.trust.has_right = false;
+        verdict.trust.owns_bucket = false;
     }
 }
 
@@ -130,7 +130,7 @@ impl<E: Env> NodeTier<E> {
             records.renewed = number;
         }
         let trust = ownership.trust();
-        Ok(trust.has_right.then(|| trust.generation()))
+        Ok(trust.owns_bucket.then(|| trust.generation()))
     }
 
     /// Some object stores have no conditional write. So the node writes its claim, and then checks whether that claim is the
@@ -138,7 +138,7 @@ impl<E: Env> NodeTier<E> {
     async fn write_claim(&self, records: &mut ClaimRecords) -> Result<(), TierFault> {
         let ownership = &self.ownership;
         let generations = ownership.trust().generations;
-        let terms = ClaimTerms {
+        let terms = ClaimCheck {
             node_id: ownership.node_id,
             generations: &generations,
             issued: None,
@@ -186,7 +186,7 @@ impl<E: Env> NodeTier<E> {
         let mut peers = if self.knows_peers() { (ownership.live_brokers)() } else { Vec::new() };
         peers.retain(|(id, _)| *id != ownership.node_id);
         let issued = records.issued.as_ref();
-        let terms = ClaimTerms {
+        let terms = ClaimCheck {
             node_id: ownership.node_id,
             generations: &generations,
             issued,
@@ -205,7 +205,7 @@ impl<E: Env> NodeTier<E> {
         let latest = claimed.chain(generations.iter().copied()).max().unwrap_or(0);
         *verdict = OwnershipVerdict {
             setting: Some(setting),
-            trust: TierTrust { generations, has_right: refusal.is_none() },
+            trust: TierTrust { generations, owns_bucket: refusal.is_none() },
             refusal,
             free_generation: latest.saturating_add(1),
         };

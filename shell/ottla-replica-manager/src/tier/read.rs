@@ -86,7 +86,7 @@ impl<E: Env> NodeTier<E> {
     ) -> Result<Option<TierRead>, TierDelay> {
         let partition = self.of(log.id());
         let log = log.tiered().ok_or(TierDelay::Failed)?;
-        if from < log.earliest {
+        if from < log.log_start_offset {
             return Ok(Some(TierRead::Deleted));
         }
         while from < log.log_start {
@@ -138,7 +138,7 @@ impl<E: Env> NodeTier<E> {
         let is_consumer = options.max_bytes >= CONSUMER_BYTES_MIN;
         let kept_for = if is_consumer { KEPT_FOR_CONSUMER } else { KEPT_BRIEFLY };
         let mut begin = || -> Result<(), TierDelay> {
-            while (log.earliest..log.log_start).contains(&from) {
+            while (log.log_start_offset..log.log_start).contains(&from) {
                 let object = self.holding(&partition, &log, from)?;
                 let index = self.index(&partition, &object)?;
                 if let Some(number) = index.value.chunk_of(from) {

@@ -40,7 +40,7 @@ impl<E: Env> NodeTier<E> {
         let mut from = 0;
         loop {
             let facts = log.tiered().ok_or(UNAVAILABLE)?;
-            from = facts.earliest.max(from);
+            from = facts.log_start_offset.max(from);
             while from < facts.log_start {
                 let object = self.object_at(log, &facts, from).await?;
                 if let Some(found) = self.find_in(log, &object, timestamp, from).await? {
@@ -52,7 +52,7 @@ impl<E: Env> NodeTier<E> {
             let found = self.env.run_blocking(move || own.offset_for_timestamp(timestamp, upper));
             let found = found.await.map_err(|_stopped| UNAVAILABLE)?;
             // If the local log start offset has risen, records were removed from the disk during the search. Search again.
-            if log.offsets().log_start <= from {
+            if log.offsets().local_log_start_offset.get() <= from {
                 return found.map_err(|error| error.kafka_code());
             }
         }
@@ -68,7 +68,7 @@ impl<E: Env> NodeTier<E> {
         let local = self.env.run_blocking(move || own.max_timestamp_offset(upper)).await;
         let local = local.map_err(|_stopped| UNAVAILABLE)?.map_err(|error| error.kafka_code())?;
         let facts = log.tiered().ok_or(UNAVAILABLE)?;
-        let mut from = facts.earliest;
+        let mut from = facts.log_start_offset;
         let mut times = Vec::new();
         while from < facts.log_start {
             let object = self.object_at(log, &facts, from).await?;

@@ -61,7 +61,7 @@ impl<E: Env> NodeTier<E> {
         let last = object.offsets.start - 1;
         let follows =
             partition.known.lock().catalogue.ending_with(last, facts.epoch_at(last)).is_some();
-        if !follows && facts.earliest < facts.whole_start {
+        if !follows && facts.log_start_offset < facts.whole_start {
             // The previous object is missing. All others may be gone too, for example if the bucket is a folder that is no longer
             // mounted.
             self.list(&partition, 0).await?;
@@ -114,7 +114,7 @@ impl<E: Env> NodeTier<E> {
         let last = object.offsets.start - 1;
         let before =
             partition.known.lock().catalogue.ending_with(last, facts.epoch_at(last)).cloned();
-        let before = if last >= facts.earliest { before } else { None };
+        let before = if last >= facts.log_start_offset { before } else { None };
         let Some(before) = before else {
             return Ok(Producers::new());
         };

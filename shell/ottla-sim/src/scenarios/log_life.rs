@@ -134,8 +134,9 @@ fn options(random: &mut Random) -> DataDirOptions {
     };
     // Decides whether all, some or no appends are direct appends, which write to the segment instead of the write-ahead log.
     // The choice uses no random number, so that older seeds keep their runs.
-    let stored_bytes_min = [1, 2_000, usize::MAX, usize::MAX][(options.flush_age_ms % 4) as usize];
-    DataDirOptions { stored_bytes_min: Some(stored_bytes_min), ..options }
+    let direct_append_bytes_min =
+        [1, 2_000, usize::MAX, usize::MAX][(options.flush_age_ms % 4) as usize];
+    DataDirOptions { direct_append_bytes_min: Some(direct_append_bytes_min), ..options }
 }
 
 fn config(random: &mut Random) -> LogConfig {

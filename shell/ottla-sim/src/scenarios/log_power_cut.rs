@@ -106,7 +106,7 @@ fn options(flush: Flush, random: &mut Random) -> DataDirOptions {
         flush_age_ms: random.between(5, 200),
         checkpoint_bytes: random.between(1 << 13, 1 << 16),
         handles_max: random.between(8, 40) as usize,
-        stored_bytes_min: Some(
+        direct_append_bytes_min: Some(
             DIRECT_APPEND_BYTES_MIN[random.index(DIRECT_APPEND_BYTES_MIN.len())],
         ),
         ..DataDirOptions::new(Path::new("/data"))

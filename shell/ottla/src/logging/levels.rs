@@ -17,15 +17,15 @@ const LOGGERS: [(&str, &[&str]); 13] = [
     ("kafka.coordinator", &["ottla_broker::drivers::coordinator", "ottla_broker::drivers::groups",
         "ottla_broker::drivers::transactions"]),
     ("kafka.log", &["ottla_log"]),
-    ("kafka.log.LogCleaner", &["ottla_broker::drivers::cleaner", "ottla_log::clean"]),
+    ("kafka.log.LogCleaner", &["ottla_replica_manager::drivers::cleaner", "ottla_log::upkeep::cleaning"]),
     ("kafka.network", &["ottla_broker::net", "ottla_broker::security", "ottla_http"]),
     ("kafka.server.BrokerLifecycleManager", &["ottla_broker::drivers::lifecycle"]),
     ("kafka.server.KafkaApis", &["ottla_broker::api"]),
-    ("kafka.server.ReplicaFetcherThread", &["ottla_broker::drivers::fetchers"]),
+    ("kafka.server.ReplicaFetcherThread", &["ottla_replica_manager::drivers::fetchers"]),
     ("org.apache.kafka.clients", &["ottla_client"]),
     ("org.apache.kafka.raft", &["ottla_quorum", "ottla_broker::drivers::metadata"]),
-    ("state.change.logger", &["ottla_broker::drivers::replica", "ottla_broker::drivers::isr",
-        "ottla_broker::partition"]),
+    ("state.change.logger", &["ottla_replica_manager::drivers::replica", "ottla_replica_manager::drivers::isr",
+        "ottla_replica_manager::partition"]),
 ];
 
 pub(super) fn logger_of(module: &str) -> &'static str {

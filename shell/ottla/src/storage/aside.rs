@@ -50,7 +50,7 @@ pub(super) fn run(env: &OsEnv, command: &AsideCommand) -> Result<(), String> {
                 .into_iter()
                 .filter(|root| log.path.parent() != Some(root));
             others
-                .try_for_each(|root| inspect::check_unrivalled(&OsDisk, root, &log))
+                .try_for_each(|root| inspect::check_no_newer_log(&OsDisk, root, &log))
                 .and_then(|()| inspect::restore_aside(&OsDisk, &log))
                 .map_err(|error| error.to_string())?;
             output::print(&format!(

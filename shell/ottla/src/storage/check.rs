@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use ottla_config::BrokerConfig;
 use ottla_env::os::OsDisk;
 use ottla_log::data_dir::{damaged_identity, read_identity};
-use ottla_log::data_dirs::check_roll;
+use ottla_log::data_dirs::check_log_dirs;
 use ottla_log::inspect::{self, Inventory};
 use ottla_log::verify::{DamagedBytes, verify};
 use ottla_tools::exit::Exit;
@@ -49,7 +49,7 @@ pub(super) fn check(config: &BrokerConfig) -> Exit {
     }
     let options =
         super::directories(config).into_iter().map(|path| super::roll_options(config, path));
-    if let Err(refusal) = check_roll(&OsDisk, options.collect()) {
+    if let Err(refusal) = check_log_dirs(&OsDisk, options.collect()) {
         output::print(&format!("A start refuses {refusal}\n"));
         exit = Exit::Failed;
     }
@@ -85,7 +85,7 @@ fn describe_copies(paths: &[PathBuf]) -> String {
 }
 
 fn describe_damage(damage: &[DamagedBytes]) -> String {
-    let line = |one: &DamagedBytes| match one.is_mendable {
+    let line = |one: &DamagedBytes| match one.is_fixable_locally {
         true => format!("  damaged: {one}; the node restores their header by itself\n"),
         false => format!("  damaged: {one}; the node repairs them if another replica has them\n"),
     };

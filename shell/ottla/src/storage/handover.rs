@@ -5,7 +5,7 @@ use std::path::Path;
 use ottla_config::BrokerConfig;
 use ottla_env::os::{self, OsDisk, OsEnv};
 use ottla_log::data_dir::read_identity;
-use ottla_log::{DataDirOptions, handover};
+use ottla_log::{DataDirOptions, migration};
 use ottla_tools::output;
 
 use crate::logging;
@@ -38,7 +38,7 @@ pub(super) async fn export(env: &OsEnv, config: &BrokerConfig) -> Result<(), Str
 
 pub(super) fn stay(config: &BrokerConfig) -> Result<(), String> {
     owner(config)?;
-    handover::stay(&OsDisk, Path::new(&config.data_dir)).map_err(|error| error.to_string())?;
+    migration::stay(&OsDisk, Path::new(&config.data_dir)).map_err(|error| error.to_string())?;
     output::print(
         "The data stays with Ottla. `ottla storage export` still leads back to Apache Kafka.\n",
     );

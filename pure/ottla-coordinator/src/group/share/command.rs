@@ -16,7 +16,7 @@ pub type StartOffsets = BTreeMap<Uuid, BTreeMap<i32, i64>>;
 
 #[derive(Debug, Clone)]
 pub enum ShareGroupCommand {
-    Heartbeat(Box<ShareBeat>),
+    Heartbeat(Box<ShareHeartbeat>),
     Describe,
     /// Asks for the partitions that have state.
     Partitions,
@@ -30,7 +30,7 @@ pub enum ShareGroupCommand {
 
 /// A heartbeat, with everything that it needs from outside.
 #[derive(Debug, Clone)]
-pub struct ShareBeat {
+pub struct ShareHeartbeat {
     pub client_id: Str,
     /// In Java's format: `/127.0.0.1`.
     pub client_host: Str,

@@ -11,7 +11,7 @@ use ottla_protocol::messages::share_group_heartbeat_response::{
 use ottla_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use ottla_protocol::{ErrorCode, Str};
 
-use super::command::{ShareBeat, ShareGroupAnswer, ShareGroupReply};
+use super::command::{ShareGroupAnswer, ShareGroupReply, ShareHeartbeat};
 use super::draft::ShareDraft;
 use super::group::{ShareAssignment, ShareChange, ShareGroup, ShareMember, ShareProfile};
 use crate::assignor::TopicPartitions;
@@ -32,7 +32,7 @@ pub(super) fn heartbeat(
     hard: &Hard,
     step: &mut GroupStep,
     token: RequestToken,
-    beat: &ShareBeat,
+    beat: &ShareHeartbeat,
 ) -> ShareGroupReply {
     let (image, request) = (Arc::clone(&groups.image), &beat.request);
     check_request(request)?;
@@ -115,7 +115,7 @@ impl ShareDraft {
         image: &MetadataImage,
         member_id: &Str,
         before: &ShareMember,
-        beat: &ShareBeat,
+        beat: &ShareHeartbeat,
     ) -> ShareAssignment {
         let topics = beat.request.subscribed_topic_names.as_ref();
         let topics = topics.map(|names| Arc::new(names.iter().cloned().collect()));

@@ -1,6 +1,6 @@
 //! Tests of which part of a log the cleaner covers, and when it is due.
 
-use super::{CleanableRange, LogFacts, groups, next_look_ms};
+use super::{CleanableRange, LogFacts, groups, next_check_ms};
 use crate::checkpoint::SegmentRecord;
 use crate::config::LogConfig;
 
@@ -15,7 +15,7 @@ fn segments(count: i64) -> Vec<SegmentRecord> {
 }
 
 fn facts(segments: &[SegmentRecord]) -> LogFacts<'_> {
-    LogFacts { segments, log_start: 0, last_stable: i64::MAX, cleaned_end: 0 }
+    LogFacts { segments, local_log_start: 0, last_stable: i64::MAX, cleaned_end: 0 }
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn a_round_ends_before_what_it_must_not_touch() {
         (LogFacts { cleaned_end: 25, ..base }, none, 0, (25, 40, 300, 200)),
         (LogFacts { cleaned_end: 40, ..base }, none, 0, (40, 40, 400, 0)),
         (LogFacts { cleaned_end: 99, ..base }, none, 0, (0, 40, 0, 400)),
-        (LogFacts { log_start: 12, ..base }, none, 0, (12, 40, 200, 300)),
+        (LogFacts { local_log_start: 12, ..base }, none, 0, (12, 40, 200, 300)),
         (base, lag, 4500, (0, 30, 0, 300)),
         (base, lag, 4499, (0, 20, 0, 200)),
         (base, lag, 0, (0, 0, 0, 0)),
@@ -56,7 +56,7 @@ fn without_a_lag_timestamps_do_not_matter() {
     let range = CleanableRange::of(&facts(&segments), &LogConfig::default(), 5000);
     assert_eq!(range.end, 20);
     assert!(range.is_due(&LogConfig::default(), 5000));
-    assert_eq!(next_look_ms(&facts(&segments), &LogConfig::default(), 5000), None);
+    assert_eq!(next_check_ms(&facts(&segments), &LogConfig::default(), 5000), None);
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn a_log_is_due_if_it_is_dirty_enough_or_too_old() {
     // Exactly half of the log is dirty, which is not more than the ratio. The oldest dirty batch is from 3000.
     let range = CleanableRange::of(&log, &config, 5000);
     assert!(!range.is_due(&config, 5000) && range.is_due(&config, 5001));
-    assert_eq!(next_look_ms(&log, &config, 4000), Some(5001));
+    assert_eq!(next_check_ms(&log, &config, 4000), Some(5001));
     let ratio = LogConfig { min_cleanable_dirty_ratio: 0.49, ..LogConfig::default() };
     assert!(range.is_due(&ratio, 0));
 }
@@ -77,7 +77,7 @@ fn a_log_is_due_if_it_is_dirty_enough_or_too_old() {
 fn an_open_transaction_needs_another_check() {
     let segments = segments(5);
     let log = LogFacts { last_stable: 3, ..facts(&segments) };
-    assert!(next_look_ms(&log, &LogConfig::default(), 7).is_some_and(|at_ms| at_ms > 7));
+    assert!(next_check_ms(&log, &LogConfig::default(), 7).is_some_and(|at_ms| at_ms > 7));
 }
 
 #[test]

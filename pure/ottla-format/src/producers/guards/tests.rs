@@ -30,7 +30,7 @@ fn batch(epoch: i16, attributes: i16) -> BatchHeader {
 #[derive(Default)]
 struct GuardedLog {
     producers: Producers,
-    guards: TransactionGuards,
+    guards: VerificationGuards,
 }
 
 impl GuardedLog {
@@ -45,7 +45,7 @@ impl GuardedLog {
         self.guards.end(PRODUCER);
     }
 
-    fn check(&self, epoch: i16, guard: Option<TransactionGuard>) -> Result<(), ErrorCode> {
+    fn check(&self, epoch: i16, guard: Option<VerificationGuard>) -> Result<(), ErrorCode> {
         let batch = batch(epoch, TRANSACTIONAL);
         let rule = TransactionRule::Open(guard);
         let checked = self.guards.check(&self.producers, &batch, None, rule);

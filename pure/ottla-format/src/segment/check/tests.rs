@@ -48,7 +48,7 @@ fn walked(bytes: &[u8], size: usize, read_bytes: usize) -> (Vec<Bytes>, Vec<Rang
     while let Some(part) = walk.next_part(&source).unwrap() {
         match part {
             SegmentPart::Whole(_, batch)
-            | SegmentPart::Damaged(DamagedPart { mended: Some((_, batch)), .. }) => {
+            | SegmentPart::Damaged(DamagedPart { repaired: Some((_, batch)), .. }) => {
                 found.push(batch);
             }
             SegmentPart::Damaged(part) => lost.push(part.offsets),

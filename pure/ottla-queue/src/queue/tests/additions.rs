@@ -3,7 +3,7 @@
 use ottla_protocol::records::{Compression, Record, batches, records};
 
 use super::*;
-use crate::dead_letters::{DeadLetterBatch, DeathCause};
+use crate::dead_letters::{DeadLetterBatch, DeadLetterCause};
 use crate::notices::{NoticeKind, QueueLimit};
 use crate::rules::{RetryBackoff, TimeRule};
 
@@ -122,7 +122,7 @@ fn records_that_are_given_up_are_counted_and_summed_up_in_notices() {
     bench.queue.resume_given_up(10);
     bench.fetch(ANN, 4);
     let notice = |offset, records| {
-        vec![QueueNotice { kind: NoticeKind::GivenUp(DeathCause::Rejected), records, offset }]
+        vec![QueueNotice { kind: NoticeKind::GivenUp(DeadLetterCause::Rejected), records, offset }]
     };
     for (offset, notices) in [(0, notice(0, 1)), (1, vec![]), (2, vec![])] {
         bench.begin_ack(ANN, offset, offset, REJECT).unwrap();
@@ -246,7 +246,7 @@ fn a_record_past_its_time_to_live_is_given_up_undelivered() {
     bench.pass(1000);
     assert_eq!(bench.fetch(ANN, 9), [(1, 1, 1)]);
     assert_eq!(bench.store().2, [(0, 0, 3, 0), (2, 3, 3, 0)]);
-    assert_eq!(bench.queue.dead_letters()[0].cause, DeathCause::TimeToLive);
+    assert_eq!(bench.queue.dead_letters()[0].cause, DeadLetterCause::TimeToLive);
 }
 
 fn letters(
@@ -254,7 +254,7 @@ fn letters(
     offsets: Range<i64>,
     originals: Option<&LogReading>,
 ) -> Vec<Record> {
-    let dead = [DeadRange { offsets, deliveries: 5, cause: DeathCause::DeliveryLimit }];
+    let dead = [DeadRange { offsets, deliveries: 5, cause: DeadLetterCause::DeliveryLimit }];
     let (batch, count) = form.build(&dead, originals).unwrap();
     assert!(batch.len() <= form.max_bytes.max(1000));
     let letters = records(&BatchHeader::parse(&batch).unwrap(), &batch, 1 << 20).unwrap();

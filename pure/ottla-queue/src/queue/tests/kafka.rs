@@ -1,7 +1,7 @@
 //! Tests that a share partition behaves like Kafka's. Comments name the Kafka bugs that a test covers.
 
 use super::*;
-use crate::dead_letters::DeathCause;
+use crate::dead_letters::DeadLetterCause;
 
 fn plain(sizes: &[usize]) -> TestQueue {
     TestQueue::of(QueueRules::default(), sizes)
@@ -209,8 +209,11 @@ fn a_dead_record_holds_the_start_until_its_letter_is_written() {
     let (start, _, stored) = bench.store();
     bench.restart(start, &stored);
     let dead = bench.queue.dead_letters();
-    assert_eq!(dead, [DeadRange { offsets: 0..3, deliveries: 1, cause: DeathCause::Rejected }]);
-    bench.queue.buried(&dead, 2);
+    assert_eq!(
+        dead,
+        [DeadRange { offsets: 0..3, deliveries: 1, cause: DeadLetterCause::Rejected }]
+    );
+    bench.queue.archive_dead_letters(&dead, 2);
     assert_eq!(bench.store(), (0, 2, vec![(0, 1, 4, 1)]));
     assert_eq!((bench.start(), bench.queue.counts().dead_unwritten), (2, 1));
 }

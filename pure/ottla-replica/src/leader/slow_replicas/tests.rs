@@ -2,7 +2,7 @@
 //! Method: a leader with steady writes, replicas whose writes take a given time, and a controller that stores each proposal at
 //! once.
 
-use super::super::{FollowerFetch, LeaderEvent, LeaderSettings, OwnLog, PartitionState};
+use super::super::{FollowerFetch, LeaderEvent, LeaderLogOffsets, LeaderSettings, PartitionState};
 use super::*;
 use crate::IsrMember;
 
@@ -49,7 +49,8 @@ impl Partition {
             leader_epoch: 0,
             partition_epoch: 0,
         };
-        let log = OwnLog { high_watermark: 0, durable_end: 0, log_end: 0, epoch_start: 0 };
+        let log =
+            LeaderLogOffsets { high_watermark: 0, durable_end: 0, log_end: 0, epoch_start: 0 };
         let settings = LeaderSettings { lag_max_ms: 30_000, min_insync };
         let leader = Leader::new(0, IsrMember::bare(1), &state, &log, settings, &mut Vec::new());
         let writers =
@@ -103,7 +104,7 @@ impl Partition {
 
     fn check(&mut self) {
         let advancing: Vec<i32> = self.leader.advancing().collect();
-        let check = DelayLook {
+        let check = SlowReplicaCheck {
             pause_ms: PAUSE_MS as i32,
             limit_ms: self.limit_ms,
             is_awaited: self.is_awaited,
@@ -116,7 +117,7 @@ impl Partition {
             self.brokers.note_slow_disk(id, self.now_ms);
         }
         let speeds = self.brokers.speeds(self.now_ms, self.limit_ms);
-        self.handle(LeaderEvent::Look(DelayLook { speeds: &speeds, ..check }));
+        self.handle(LeaderEvent::SlowReplicaCheck(SlowReplicaCheck { speeds: &speeds, ..check }));
     }
 
     /// Follower 3 stores `batch` records in `write_ms`, and producers wait once `in_flight_max` records are uncommitted.

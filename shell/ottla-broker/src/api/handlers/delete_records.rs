@@ -20,7 +20,7 @@ use ottla_replica_manager::{HostedPartition, is_internal};
 
 use crate::api::context::RequestContext;
 use crate::api::named_topic::{ANY_EPOCH, led_partition};
-use crate::log::Mark;
+use crate::log::WalPositions;
 use crate::node::Node;
 
 /// Offset that stands for the high watermark.
@@ -35,7 +35,7 @@ pub(crate) async fn handle<E: Env>(
     let mut response = DeleteRecordsResponse::default();
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deadline = node.env.now() + timeout;
-    let mut mark = Mark::default();
+    let mut mark = WalPositions::default();
     let mut replicated = Vec::new();
     for topic in request.topics {
         let mut result = DeleteRecordsTopicResult { name: topic.name, ..Default::default() };
@@ -108,7 +108,7 @@ async fn delete<E: Env>(
     node: &Arc<Node<E>>,
     topic: &Str,
     asked: &DeleteRecordsPartition,
-    mark: &mut Mark,
+    mark: &mut WalPositions,
 ) -> Result<Deleted<E>, ErrorCode> {
     if is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);

@@ -136,7 +136,7 @@ impl<E: Env> TierSearch<E> {
         };
         Ok(match (newest.ok_or(failed)?, self.timestamp) {
             (None, LATEST_TIERED) => NOT_FOUND,
-            (None, _) => position(partition, partition.earliest()?),
+            (None, _) => position(partition, partition.log_start_offset()?),
             (Some(last), LATEST_TIERED) => {
                 let offset = last.offsets.end - 1;
                 let leader_epoch = last.epoch;
@@ -223,7 +223,7 @@ async fn find<E: Env>(
     }
     Ok(OffsetAnswer::Known(match asked.timestamp {
         LATEST => TimestampedOffset { offset: upper, timestamp: NONE, leader_epoch },
-        EARLIEST => position(&partition, partition.earliest()?),
+        EARLIEST => position(&partition, partition.log_start_offset()?),
         EARLIEST_LOCAL => position(&partition, offsets.log_start),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => NOT_FOUND,
         timestamp => look_up(&node.env, &partition, timestamp, upper).await?,

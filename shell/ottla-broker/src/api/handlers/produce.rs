@@ -33,7 +33,7 @@ use crate::api::body;
 use crate::api::context::RequestContext;
 use crate::api::named_topic::{NamedTopic, error_without_replica};
 use crate::log::{
-    AppendError, AppendOptions, Appended, Mark, RecordError, RecordsBuffer, TransactionRule,
+    AppendError, AppendOptions, Appended, RecordError, RecordsBuffer, TransactionRule, WalPositions,
 };
 use crate::node::Node;
 use crate::rejected_batches::{ProducerPartition, is_retried};
@@ -88,7 +88,7 @@ pub(crate) struct Append<E: Env> {
     /// The partition whose append must be retried, because the write-ahead log was full or the schemas were not read yet.
     waiting: Option<PartitionProduceData>,
     response: ProduceResponse,
-    mark: Mark,
+    mark: WalPositions,
     /// Appends that other replicas must have before the request is answered.
     awaited: Vec<Awaited<E>>,
     first_error: Option<ErrorCode>,
@@ -122,7 +122,7 @@ pub(crate) fn begin<E: Env>(
         current: None,
         waiting: None,
         response: ProduceResponse { responses, ..ProduceResponse::default() },
-        mark: Mark::default(),
+        mark: WalPositions::default(),
         awaited: Vec::new(),
         first_error: None,
     })
@@ -461,7 +461,7 @@ fn log_start_beside<E: Env>(partition: &HostedPartition<E>, code: ErrorCode) -> 
         | ErrorCode::RecordListTooLarge
         | ErrorCode::CorruptMessage
         | ErrorCode::KafkaStorageError => NONE,
-        _ => partition.log.offsets().earliest,
+        _ => partition.log.offsets().log_start_offset,
     }
 }
 

@@ -17,7 +17,7 @@ use ottla_protocol::messages::share_fetch_response::{
 use ottla_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 use ottla_protocol::private_fields::LeaseField;
 use ottla_protocol::{ApiKey, ErrorCode};
-use ottla_queue::{AckRange, SessionPartition, ShareTurn};
+use ottla_queue::{AckRange, SessionPartition, ShareSessionContext};
 
 use crate::api::context::RequestContext;
 use crate::api::nodes::NodeAddress;
@@ -136,7 +136,7 @@ fn admit<E: Env>(
     connection: u64,
     added: &[SessionPartition],
     has_acks: bool,
-) -> Result<ShareTurn, ErrorCode> {
+) -> Result<ShareSessionContext, ErrorCode> {
     match request.share_session_epoch {
         0 if has_acks => Err(ErrorCode::InvalidRequest),
         0 => {

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_coordinator::ConsumerGroupTimes;
-use ottla_coordinator::group::share::command::{ShareBeat, ShareGroupAnswer, ShareGroupCommand};
+use ottla_coordinator::group::share::command::{
+    ShareGroupAnswer, ShareGroupCommand, ShareHeartbeat,
+};
 use ottla_env::Env;
 use ottla_metadata::controller::Refusal;
 use ottla_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
@@ -55,7 +57,7 @@ async fn beat<E: Env>(
     let client_host = Str::from(context.client_host());
     let starts_at_beginning = FromBeginning::is_among(&request.unknown_tagged_fields)
         && !image.configs.group(&group).contains_key("share.auto.offset.reset");
-    let command = ShareGroupCommand::Heartbeat(Box::new(ShareBeat {
+    let command = ShareGroupCommand::Heartbeat(Box::new(ShareHeartbeat {
         client_id,
         client_host,
         times,

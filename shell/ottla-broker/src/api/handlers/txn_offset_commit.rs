@@ -167,7 +167,7 @@ async fn confirm<E: Env>(
     let mut patience = node.coordinators.membership.patience();
     loop {
         // The marker of the previous transaction invalidates a verification guard, so each attempt takes a new one.
-        let Some(guard) = live.guard_transaction(producer) else {
+        let Some(guard) = live.start_verification(producer) else {
             return Ok(TransactionRule::Open(None));
         };
         let checked = node
@@ -177,7 +177,7 @@ async fn confirm<E: Env>(
             .await;
         let refused = checked.iter().find(|(.., error)| *error != ErrorCode::None);
         let Some((.., error)) = refused else { return Ok(TransactionRule::Open(Some(guard))) };
-        live.end_guard(producer);
+        live.clear_verification(producer);
         match error {
             error if is_too_early(*error) && patience.pause().await => {}
             // Translate the code: clients of this API retry after COORDINATOR_NOT_AVAILABLE, not after NOT_ENOUGH_REPLICAS.

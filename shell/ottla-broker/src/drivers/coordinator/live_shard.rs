@@ -22,7 +22,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, oneshot, watch};
 use super::batch::{batch, fitting};
 use super::committed::{Appends, committed, led_in};
 use super::marker::{TransactionEnd, marker_error};
-use crate::log::{AppendError, AppendOptions, DataDirs, TransactionGuard, TransactionRule};
+use crate::log::{AppendError, AppendOptions, DataDirs, TransactionRule, VerificationGuard};
 
 /// Longest wait for a notification that the log has space, before an append is retried anyway.
 const SPACE_PAUSE: Duration = Duration::from_millis(100);
@@ -193,16 +193,16 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
 
     /// Takes the verification guard (KIP-890) for a transaction's first records in this partition. `None` if the partition already
     /// has records of the transaction.
-    pub(crate) fn guard_transaction(
+    pub(crate) fn start_verification(
         &self,
         producer: TransactionalProducer,
-    ) -> Option<TransactionGuard> {
-        self.led.partition.log.guard_transaction(producer.id, producer.epoch)
+    ) -> Option<VerificationGuard> {
+        self.led.partition.log.start_verification(producer.id, producer.epoch)
     }
 
     /// Releases the verification guard after a failed verification.
-    pub(crate) fn end_guard(&self, producer: TransactionalProducer) {
-        self.led.partition.log.end_guard(producer.id);
+    pub(crate) fn clear_verification(&self, producer: TransactionalProducer) {
+        self.led.partition.log.clear_verification(producer.id);
     }
 
     /// Gives the state machine a command. The reply arrives at the returned receiver. The offset is the log end offset after the

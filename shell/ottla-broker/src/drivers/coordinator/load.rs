@@ -102,7 +102,7 @@ pub(super) async fn load<E: Env, M: CoordinatorMachine>(
         if skips_damage && let Err(ReadError::Corrupt { .. }) = read {
             let own = Arc::clone(log);
             if let Ok(Ok((damaged, markers))) =
-                world.env.run_blocking(move || own.stand_in_for_damage(next)).await
+                world.env.run_blocking(move || own.fillers_for_damage(next)).await
             {
                 machine.skip_missing();
                 replay(&mut machine, &markers.concat().into(), next..offsets.log_end, &mut gaps)?;

@@ -207,7 +207,7 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
             stopped: self.stopped.subscribe(),
         };
         let is_needed = || !self.is_stopped() && led_in(&slot.partition) == Some(epoch);
-        let log_start = slot.partition.log.offsets().log_start;
+        let log_start = slot.partition.log.offsets().local_log_start_offset.get();
         let log = &slot.partition.log;
         // With one replica nothing can restore damaged records, and an older committed offset only makes consumers read records
         // again. `ottla cluster health` reports the damage meanwhile.
@@ -216,7 +216,8 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         let loaded = load::load(world, led, settings, skips_damage, is_needed).await;
         // Retry if the shard of the previous epoch has deleted records during the load, or if the damage is already repaired.
         if loaded.is_err()
-            && (log.offsets().log_start > log_start || log.repairs_in_directory() > repairs)
+            && (log.offsets().local_log_start_offset.get() > log_start
+                || log.repairs_in_directory() > repairs)
         {
             return None;
         }

@@ -49,8 +49,12 @@ impl<E: Env> RebalanceLog<E> {
     }
 
     /// The groups that keep rebalancing.
-    pub(crate) fn restless_groups(&self) -> Vec<String> {
-        self.history.lock().restless_groups(self.now().mono_ms).map(ToString::to_string).collect()
+    pub(crate) fn rebalancing_groups(&self) -> Vec<String> {
+        self.history
+            .lock()
+            .rebalancing_groups(self.now().mono_ms)
+            .map(ToString::to_string)
+            .collect()
     }
 
     fn now(&self) -> Now {

@@ -52,7 +52,7 @@ impl<E: Env> LifecycleDriver<E> {
         let log = self.data_dirs.partition(id.topic_id, id.partition)?;
         let offsets = log.offsets();
         let (log_start, log_end) =
-            if log.is_void() { (0, 0) } else { (offsets.earliest, offsets.log_end) };
+            if log.is_void() { (0, 0) } else { (offsets.log_start_offset, offsets.log_end) };
         let standing = match log.doubt() {
             None => LogStanding::Valid,
             Some(LogDoubt::Unknown) => LogStanding::Unknown,

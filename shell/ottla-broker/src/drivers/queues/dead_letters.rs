@@ -72,7 +72,7 @@ async fn write<E: Env>(
         partition: queue.key.partition,
         timestamp: driver.env.wall_ms(),
         keeps_headers: settings.keeps_headers,
-        log_start: queue.partition.log.offsets().earliest,
+        log_start: queue.partition.log.offsets().log_start_offset,
         max_bytes: message_bytes_max.min(BATCH_BYTES_MAX),
     };
     let dead = dead.to_vec();
@@ -133,8 +133,9 @@ async fn originals<E: Env>(
     dead: &[DeadRange],
 ) -> Result<Option<LogReading>, String> {
     let offsets = queue.partition.log.offsets();
-    let kept =
-        dead.iter().map(|range| range.offsets.start.max(offsets.earliest)..range.offsets.end);
+    let kept = dead
+        .iter()
+        .map(|range| range.offsets.start.max(offsets.log_start_offset)..range.offsets.end);
     let wanted: Vec<_> = kept.filter(|offsets| !offsets.is_empty()).collect();
     if wanted.is_empty() {
         return Ok(None);

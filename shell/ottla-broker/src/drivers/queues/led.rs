@@ -347,7 +347,7 @@ impl<E: Env> LedQueue<E> {
             if machine.rules().delay_max_ms != self.delay_max_ms(&state.settings.rules) {
                 machine.configure(&self.rules(&state.settings));
             }
-            machine.advance(self.time(), offsets.earliest);
+            machine.advance(self.time(), offsets.log_start_offset);
             machine.set_node_full(state.tracked.set(machine.tracked()) >= NODE_TRACKED_MAX);
             state.ahead_bytes.set(machine.ahead_bytes());
         }

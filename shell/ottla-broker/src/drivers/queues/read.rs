@@ -8,7 +8,7 @@ use ottla_env::Env;
 use ottla_log::index::AbortedTransaction;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::share_fetch_response::AcquiredRecords;
-use ottla_queue::{AcquireTerms, LockHolder, LogReading, QueueRefusal, QueueRules, QueueStep};
+use ottla_queue::{AcquireParams, LockHolder, LogReading, QueueRefusal, QueueRules, QueueStep};
 use ottla_replica_manager::{HostedPartition, TierDelay, TierRead};
 
 use super::led::LedQueue;
@@ -27,7 +27,7 @@ const TIER_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(1);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TakeLimits {
     /// Its `upper` is ignored.
-    pub(crate) terms: AcquireTerms,
+    pub(crate) terms: AcquireParams,
     pub(crate) max_bytes: usize,
     /// The answer has no records yet, so it gets one batch of any size.
     pub(crate) is_first: bool,
@@ -58,7 +58,7 @@ impl<E: Env> LedQueue<E> {
         holder: LockHolder,
         limits: TakeLimits,
     ) -> Result<TakeOutcome, QueueRefusal> {
-        if self.next_step(AcquireTerms { max_records: 1, ..limits.terms }, false)?.is_none() {
+        if self.next_step(AcquireParams { max_records: 1, ..limits.terms }, false)?.is_none() {
             return Ok(TakeOutcome::Nothing);
         }
         let mut offset_bytes = self.reader.lock().await;
@@ -120,8 +120,8 @@ impl<E: Env> LedQueue<E> {
     }
 
     /// The bytes from the first offset that a fetch would get to the end of the log, or `enough` if there are more.
-    pub(crate) async fn ready_bytes(&self, terms: AcquireTerms, enough: usize) -> usize {
-        let Ok(Some((step, AcquireTerms { upper, .. }, _))) = self.next_step(terms, false) else {
+    pub(crate) async fn ready_bytes(&self, terms: AcquireParams, enough: usize) -> usize {
+        let Ok(Some((step, AcquireParams { upper, .. }, _))) = self.next_step(terms, false) else {
             return 0;
         };
         let from = match step {
@@ -140,11 +140,11 @@ impl<E: Env> LedQueue<E> {
 
     fn next_step(
         &self,
-        terms: AcquireTerms,
+        terms: AcquireParams,
         fills: bool,
-    ) -> Result<Option<(QueueStep, AcquireTerms, Arc<QueueSettings>)>, QueueRefusal> {
+    ) -> Result<Option<(QueueStep, AcquireParams, Arc<QueueSettings>)>, QueueRefusal> {
         self.with_state(|state| {
-            let terms = AcquireTerms { upper: state.upper, ..terms };
+            let terms = AcquireParams { upper: state.upper, ..terms };
             let step = state.serving()?.and_then(|machine| machine.next_step(&terms, fills));
             Ok(step.map(|step| (step, terms, Arc::clone(&state.settings))))
         })
@@ -248,7 +248,7 @@ impl<E: Env> QueueReads<E> {
             let view = log.begin_read();
             let options = ReadOptions { max_bytes, min_one_batch: true, upper: *upper };
             let mut start = start;
-            if (view.offsets.earliest..view.offsets.log_start).contains(&start) {
+            if (view.offsets.log_start_offset..view.offsets.log_start).contains(&start) {
                 match partition.read_tiered(start, &options) {
                     Ok(TierRead::Records(slices, mut aborted)) => {
                         aborted.retain(|_| *hides_aborted);

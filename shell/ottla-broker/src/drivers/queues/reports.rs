@@ -2,7 +2,7 @@
 //! cluster health`.
 
 use ottla_env::{Env, WarningPause};
-use ottla_queue::{DeathCause, NoticeKind, QueueLimit, QueueNotice};
+use ottla_queue::{DeadLetterCause, NoticeKind, QueueLimit, QueueNotice};
 
 use super::QueueDriver;
 use super::led::{LedQueue, LedState};
@@ -17,9 +17,9 @@ pub(super) fn log_notices<E: Env>(queue: &LedQueue<E>, state: &mut LedState, is_
         let text = match kind {
             NoticeKind::GivenUp(cause) => {
                 let cause = match cause {
-                    DeathCause::Rejected => "a worker has rejected",
-                    DeathCause::DeliveryLimit => "failed at their last delivery",
-                    DeathCause::TimeToLive => "outlived their time to live",
+                    DeadLetterCause::Rejected => "a worker has rejected",
+                    DeadLetterCause::DeliveryLimit => "failed at their last delivery",
+                    DeadLetterCause::TimeToLive => "outlived their time to live",
                 };
                 &format!("a share group has given up records that {cause}; {fate}")
             }

@@ -93,7 +93,7 @@ async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i3
         machine.allow_ranges(ranges_max);
         machine.resume_given_up(given_up);
         machine.resume_pauses(&pauses);
-        machine.advance(now, queue.partition.log.offsets().earliest);
+        machine.advance(now, queue.partition.log.offsets().log_start_offset);
         state.machine = Some(machine);
     });
     queue.has_loaded.send_replace(true);
@@ -106,7 +106,7 @@ async fn first_offset<E: Env>(queue: &LedQueue<E>) -> Result<i64, ErrorCode> {
     let knows_end = partition.knows_committed_end();
     let offsets = partition.log.offsets();
     match queue.settings().offset_reset {
-        ShareOffsetReset::Earliest => partition.earliest(),
+        ShareOffsetReset::Earliest => partition.log_start_offset(),
         // Wait for a new leader's high watermark to catch up. Otherwise the group could get records that are older than it is.
         _ if !knows_end => Err(ErrorCode::OffsetNotAvailable),
         ShareOffsetReset::Latest => Ok(offsets.high_watermark),
@@ -171,7 +171,7 @@ impl<'a, E: Env> QueueTask<'a, E> {
                 biased;
                 outcome = finished(&mut self.write) => self.written(outcome),
                 (dead, count) = finished(&mut self.letters) => queue.step(|state| {
-                    state.machine.iter_mut().for_each(|machine| machine.buried(&dead, count));
+                    state.machine.iter_mut().for_each(|machine| machine.archive_dead_letters(&dead, count));
                 }),
                 () = finished(&mut self.alarm) => {}
                 () = queue.task.notified() => {}

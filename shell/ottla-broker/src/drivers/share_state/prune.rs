@@ -47,7 +47,9 @@ async fn run<E: Env>(shares: Arc<ShareCoordinator<E>>, mut prunes: Prunes<E>) {
         let Some(CommittedEffect { live, effect }) = next else { return };
         let partition = live.partition();
         let before = effect.0;
-        if before <= partition.log.offsets().log_start || partition.check_leader().is_err() {
+        if before <= partition.log.offsets().local_log_start_offset.get()
+            || partition.check_leader().is_err()
+        {
             continue;
         }
         let log = Arc::clone(&partition.log);

@@ -33,7 +33,7 @@ pub(super) async fn bounds<E: Env>(
             let SurveyedPartition { topic, index, .. } = &survey.partitions[place];
             let partition = monitor.node.partitions.partition(topic, *index)?;
             let offsets = partition.knows_committed_end().then(|| partition.log.offsets())?;
-            Some((place, (offsets.earliest, offsets.high_watermark)))
+            Some((place, (offsets.log_start_offset, offsets.high_watermark)))
         });
         return own.collect();
     }

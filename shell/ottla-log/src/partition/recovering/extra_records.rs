@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use ottla_env::{Disk, Env, File, OpenOptions};
-use ottla_repair::surplus::Surplus;
+use ottla_repair::extra_records::ExtraRecords;
 
 use super::RecoveringLog;
 use crate::error::{DiskError, SYNC};
@@ -19,7 +19,7 @@ impl<E: Env> RecoveringLog<E> {
     /// long.
     pub(crate) fn set_extra_records_aside(
         &self,
-        Surplus { files, longer }: Surplus,
+        ExtraRecords { files, longer }: ExtraRecords,
     ) -> Result<(), DiskError> {
         let disk = self.volume.env.disk();
         let aside_note = self.in_new_folder(|folder| {

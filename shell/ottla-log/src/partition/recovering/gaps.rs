@@ -70,7 +70,8 @@ impl<E: Env> RecoveringLog<E> {
             let first = last
                 .and(list.iter().find(|one| one.size > 0 || is_there(one.base_offset)))
                 .copied();
-            let expired = state.raise_log_start(first.map_or(log_end, |first| first.base_offset));
+            let expired =
+                state.raise_local_log_start(first.map_or(log_end, |first| first.base_offset));
             self.expire_segments(&mut state, &expired, 0);
             // If only empty segments are left, drop them. An append to one of them would make it span the gap.
             let is_emptied = |one: &mut SegmentRecord| last.is_none() && one.base_offset < log_end;

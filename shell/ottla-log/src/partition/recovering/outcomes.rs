@@ -23,8 +23,8 @@ impl<E: Env> RecoveringLog<E> {
         returned: Vec<Range<i64>>,
     ) -> Result<(), FlushError> {
         let gaps = self.gap_ranges();
-        let log_start = self.offsets().log_start;
-        let is_plain = returned.is_empty() && gaps.iter().all(|gap| gap.end <= log_start);
+        let local_log_start = self.offsets().local_log_start_offset.get();
+        let is_plain = returned.is_empty() && gaps.iter().all(|gap| gap.end <= local_log_start);
         if is_plain && unseen.is_empty() {
             return Ok(());
         }
@@ -41,7 +41,7 @@ impl<E: Env> RecoveringLog<E> {
         let folder =
             ChangedFolder { reader: &reader, path: &self.folder(), gaps: &gaps, known: &known };
         let listed = self.state.lock().segments.list.to_vec();
-        let (mut list, old) = folder.part_stand_ins(&listed)?;
+        let (mut list, old) = folder.split_gap_fillers(&listed)?;
         // `None` means that a segment is damaged. The damage is reported when it is read.
         let Some(found) = folder.find_holes(&list)? else { return Ok(()) };
         let must_read = found.has_transactions || !known.returned.is_empty();
@@ -59,7 +59,7 @@ impl<E: Env> RecoveringLog<E> {
             folder.rebuild_producers(if must_read { &list } else { &[] })?;
         {
             let mut state = self.state.lock();
-            aborted.retain(|one| one.last_offset >= state.offsets.log_start);
+            aborted.retain(|one| one.last_offset >= state.offsets.local_log_start);
             state.derived.set_aborted(&aborted);
             state.derived.set_producers(producers);
             let is_unlisted = |base: &i64| list.iter().all(|one| one.base_offset != *base);

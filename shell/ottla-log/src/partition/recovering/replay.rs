@@ -8,7 +8,7 @@ use ottla_protocol::records::batches;
 
 use super::{LogState, RecoveringLog};
 use crate::error::DiskError;
-use crate::partition::TierFront;
+use crate::partition::TieredPrefix;
 use crate::partition::moving::replay_producers;
 use crate::partition::scan::TruncationKind;
 use crate::producers::end_marker;
@@ -51,7 +51,7 @@ impl<E: Env> RecoveringLog<E> {
                 let front =
                     (entry.head.extra == TIERED).then(|| self.front_in(entry)).transpose()?;
                 let mut state = self.state.lock();
-                let removed = state.restart_behind(offset, front);
+                let removed = state.restart_after_tier(offset, front);
                 self.mark_kept(Vec::new(), 0..0);
                 self.remove_segments(&mut state, removed, 0);
                 self.mark_dirty(&mut state);
@@ -91,16 +91,17 @@ impl<E: Env> RecoveringLog<E> {
         state.role.purged_end = state.offsets.log_end;
         // A power cut may also keep the entry of a deletion and lose the deleted records, which leaves the log start offset too
         // high.
-        state.tier_start = state.tier_start.map(|start| start.min(state.offsets.log_start));
-        let is_found =
-            |mark: &&MarkedRange| mark.bytes > 0 && mark.offsets.end > state.offsets.log_start;
+        state.tier_start = state.tier_start.map(|start| start.min(state.offsets.local_log_start));
+        let is_found = |mark: &&MarkedRange| {
+            mark.bytes > 0 && mark.offsets.end > state.offsets.local_log_start
+        };
         let marks = self.volume.damage.of(self.number);
         marks.iter().filter(is_found).for_each(|mark| self.report_mark(mark));
     }
 
-    fn front_in(&self, entry: &WalEntry) -> Result<TierFront, EntryError> {
+    fn front_in(&self, entry: &WalEntry) -> Result<TieredPrefix, EntryError> {
         let malformed = || format!("{}: its start in the tier is malformed", self.id);
-        TierFront::decode(entry.payload.clone())
+        TieredPrefix::decode(entry.payload.clone())
             .ok_or_else(|| EntryError::Contradiction(malformed()))
     }
 
@@ -108,7 +109,7 @@ impl<E: Env> RecoveringLog<E> {
     pub(crate) fn replay_start(&self, offset: i64) {
         let mut state = self.state.lock();
         let offset = offset.min(state.offsets.log_end);
-        let removed = state.raise_log_start(offset);
+        let removed = state.raise_local_log_start(offset);
         self.expire_segments(&mut state, &removed, 0);
         // A flush before the crash may have written files that the checkpoint does not know.
         self.mark_dirty(&mut state);

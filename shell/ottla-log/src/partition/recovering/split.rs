@@ -46,10 +46,10 @@ impl<E: Env> RecoveringLog<E> {
             .walk_unseen(last.size, synced)
             .next_part(&source)
             .map_err(DiskError::at("read", &path))?;
-        let Some(SegmentPart::Damaged(DamagedPart { bytes, offsets, mended })) = part else {
+        let Some(SegmentPart::Damaged(DamagedPart { bytes, offsets, repaired })) = part else {
             return Ok(false);
         };
-        if let Some((_, batch)) = mended {
+        if let Some((_, batch)) = repaired {
             file.write_all_at(&batch, bytes.start).map_err(DiskError::at("write", &path))?;
             tracing::warn!(path = %path.display(), byte = bytes.start, "mended a damaged header of a batch; check the disk");
         } else if bytes.end < size || is_complete || next_base.is_some() {

@@ -5,7 +5,7 @@
 
 use super::LogState;
 use crate::lazy::Empty;
-use crate::livelock::Headway;
+use crate::livelock::LivelockDetector;
 use crate::read::index::AbortedTransaction;
 use crate::write::checkpoint::{PartitionRecord, SegmentRecord};
 
@@ -65,7 +65,7 @@ pub(crate) struct CleaningState {
     /// one of these may lack tombstones or markers.
     pub(crate) restarts: u64,
     /// Detects a cleaner whose rounds keep beginning at the same offset.
-    pub(crate) livelock: Headway<i64>,
+    pub(crate) livelock: LivelockDetector<i64>,
 }
 
 impl Empty for CleaningState {
@@ -78,7 +78,7 @@ impl Empty for CleaningState {
         free_after: 0,
         holds: 0,
         restarts: 0,
-        livelock: Headway::new(),
+        livelock: LivelockDetector::new(),
     };
 }
 
@@ -98,7 +98,7 @@ impl CleaningState {
     /// tombstone because an earlier one no longer has the record that it deleted.
     fn cancel(&mut self) {
         self.round += 1;
-        self.livelock.excuse();
+        self.livelock.reset();
         let dropped = self.replacements.drain(..);
         let files =
             dropped.map(|one| DroppedFiles { base_offset: one.new.base_offset, until: None });
@@ -123,7 +123,7 @@ impl LogState {
             }
             one.stage = ReplacementStage::Listed(number);
             replace_segments(&mut record.segments, one);
-            replace_aborted(&mut record.aborted, one, record.log_start);
+            replace_aborted(&mut record.aborted, one, record.local_log_start);
             record.cleaned_end = one.cleaned_end.unwrap_or(record.cleaned_end);
         }
     }
@@ -139,7 +139,7 @@ impl LogState {
             self.file_work.removed.extend(old);
             replace_segments(&mut self.segments.list, &one);
             let mut aborted = self.derived.aborted.entries().to_vec();
-            replace_aborted(&mut aborted, &one, self.offsets.log_start);
+            replace_aborted(&mut aborted, &one, self.offsets.local_log_start);
             self.derived.set_aborted(&aborted);
             cleaning.cleaned_end = one.cleaned_end.unwrap_or(cleaning.cleaned_end);
             cleaning.free_after = begun + 1;
@@ -161,11 +161,11 @@ fn replace_segments(list: &mut Vec<SegmentRecord>, one: &Replacement) {
     list.splice(from..to, [one.new]);
 }
 
-/// Replaces the aborted transactions in the range of a cleaned segment. Skips those below `log_start`, which may have risen since
+/// Replaces the aborted transactions in the range of a cleaned segment. Skips those below `local_log_start`, which may have risen since
 /// the segment was written.
-fn replace_aborted(list: &mut Vec<AbortedTransaction>, one: &Replacement, log_start: i64) {
+fn replace_aborted(list: &mut Vec<AbortedTransaction>, one: &Replacement, local_log_start: i64) {
     let from = list.partition_point(|aborted| aborted.last_offset < one.new.base_offset);
     let to = list.partition_point(|aborted| aborted.last_offset < one.end);
-    let known = one.aborted.iter().filter(|aborted| aborted.last_offset >= log_start);
+    let known = one.aborted.iter().filter(|aborted| aborted.last_offset >= local_log_start);
     list.splice(from..to, known.copied());
 }

@@ -108,10 +108,10 @@ impl DerivedState {
 
     /// Drops aborted transactions that end below the local log start offset. The leader epochs of tiered records stay, because they
     /// tell this log's objects from those of a diverged replica.
-    pub(super) fn truncate_from_start(&mut self, log_start: i64, tier_start: i64) {
-        self.epochs.truncate_from_start(tier_start.min(log_start));
+    pub(super) fn truncate_from_start(&mut self, local_log_start: i64, tier_start: i64) {
+        self.epochs.truncate_from_start(tier_start.min(local_log_start));
         if let Some(aborted) = self.aborted.existing() {
-            aborted.truncate_from_start(log_start);
+            aborted.truncate_from_start(local_log_start);
         }
     }
 

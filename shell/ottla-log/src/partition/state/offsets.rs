@@ -1,10 +1,10 @@
 //! Offsets of one log.
 
-/// `log_start <= high_watermark <= log_end`, `flushed_end <= log_end` and `durable_end <= log_end`:
+/// `local_log_start <= high_watermark <= log_end`, `flushed_end <= log_end` and `durable_end <= log_end`:
 /// [`LogOffsets::check`] asserts it after changes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LogOffsets {
-    pub(crate) log_start: i64,
+    pub(crate) local_log_start: i64,
     pub(crate) high_watermark: i64,
     /// The offset of the next record.
     pub(crate) log_end: i64,
@@ -18,7 +18,7 @@ impl LogOffsets {
     /// A log without records, whose next one gets `offset`.
     pub(super) fn empty_at(offset: i64) -> LogOffsets {
         LogOffsets {
-            log_start: offset,
+            local_log_start: offset,
             high_watermark: offset,
             log_end: offset,
             flushed_end: offset,
@@ -37,8 +37,8 @@ impl LogOffsets {
     }
 
     /// Moves the local log start offset forward, and the high watermark with it.
-    pub(super) fn raise_log_start(&mut self, offset: i64) {
-        self.log_start = offset;
+    pub(super) fn raise_local_log_start(&mut self, offset: i64) {
+        self.local_log_start = offset;
         self.high_watermark = self.high_watermark.max(offset);
         self.check();
     }
@@ -48,14 +48,14 @@ impl LogOffsets {
         self.log_end = offset;
         self.durable_end = self.durable_end.min(offset);
         self.high_watermark = self.high_watermark.min(offset);
-        self.log_start = self.log_start.min(offset);
+        self.local_log_start = self.local_log_start.min(offset);
         self.flushed_end = self.flushed_end.min(offset);
     }
 
     /// # Panics
     /// If the offsets contradict each other.
     pub(crate) fn check(&self) {
-        assert!(self.log_start <= self.high_watermark, "log start <= high watermark");
+        assert!(self.local_log_start <= self.high_watermark, "log start <= high watermark");
         assert!(self.high_watermark <= self.log_end, "high watermark <= log end");
         assert!(self.flushed_end <= self.log_end, "flushed end <= log end");
         assert!(self.durable_end <= self.log_end, "durable end <= log end");

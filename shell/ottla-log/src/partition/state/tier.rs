@@ -9,7 +9,7 @@ use crate::write::checkpoint::SegmentRecord;
 
 /// Describes the records below the local log start offset, which are only in tiered storage.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct TierFront {
+pub struct TieredPrefix {
     /// The first offset in tiered storage.
     pub start: i64,
     pub epochs: EpochCache,
@@ -17,7 +17,7 @@ pub struct TierFront {
     pub producers: Producers,
 }
 
-impl TierFront {
+impl TieredPrefix {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         bytes.put_i64(self.start);
@@ -26,8 +26,8 @@ impl TierFront {
         bytes
     }
 
-    pub(crate) fn decode(mut bytes: Bytes) -> Option<TierFront> {
-        Some(TierFront {
+    pub(crate) fn decode(mut bytes: Bytes) -> Option<TieredPrefix> {
+        Some(TieredPrefix {
             start: bytes.try_get_i64().ok().filter(|start| *start >= 0)?,
             epochs: EpochCache::decode(&mut bytes)?,
             producers: Producers::decode(&mut bytes).ok()?,
@@ -40,11 +40,11 @@ impl LogState {
     ///
     /// A log of a tiered topic may not know its start in tiered storage, after a lost checkpoint or a move by hand. It then
     /// reports 0. If it reported its local log start offset, its followers would delete the tiered records.
-    pub(crate) fn earliest(&self) -> i64 {
+    pub(crate) fn log_start_offset(&self) -> i64 {
         match self.tier_start {
-            Some(start) => start.min(self.offsets.log_start),
+            Some(start) => start.min(self.offsets.local_log_start),
             None if self.is_tiered() => 0,
-            None => self.offsets.log_start,
+            None => self.offsets.local_log_start,
         }
     }
 
@@ -54,20 +54,20 @@ impl LogState {
     }
 
     /// The log's tiered start offset and leader epochs, without producer state. `None` if the start offset is unknown.
-    pub(crate) fn front(&self) -> Option<TierFront> {
+    pub(crate) fn front(&self) -> Option<TieredPrefix> {
         let epochs = self.derived.epochs.clone();
-        Some(TierFront { start: self.tier_start?, epochs, producers: Producers::new() })
+        Some(TieredPrefix { start: self.tier_start?, epochs, producers: Producers::new() })
     }
 
     /// For a log that uses tiered storage: a description that says that no tiered records exist below `start`.
-    pub(crate) fn empty_front(&self, start: i64) -> Option<TierFront> {
-        self.is_tiered().then(|| TierFront { start, ..TierFront::default() })
+    pub(crate) fn empty_front(&self, start: i64) -> Option<TieredPrefix> {
+        self.is_tiered().then(|| TieredPrefix { start, ..TieredPrefix::default() })
     }
 
-    pub(crate) fn attach(&mut self, front: &TierFront) {
+    pub(crate) fn attach(&mut self, front: &TieredPrefix) {
         self.tier_start = Some(front.start);
-        if front.start < self.offsets.log_start {
-            self.derived.epochs.continue_from(&front.epochs, self.offsets.log_start);
+        if front.start < self.offsets.local_log_start {
+            self.derived.epochs.continue_from(&front.epochs, self.offsets.local_log_start);
             self.derived.epochs.truncate_from_start(front.start);
         }
     }
@@ -76,15 +76,15 @@ impl LogState {
     pub(crate) fn raise_tier_start(&mut self, offset: i64) {
         if self.tier_start.is_some_and(|start| start < offset) {
             self.tier_start = Some(offset);
-            self.derived.epochs.truncate_from_start(offset.min(self.offsets.log_start));
+            self.derived.epochs.truncate_from_start(offset.min(self.offsets.local_log_start));
         }
     }
 
     /// Like [`LogState::restart`]. With a `front`, the records before `offset` are in tiered storage.
-    pub(crate) fn restart_behind(
+    pub(crate) fn restart_after_tier(
         &mut self,
         offset: i64,
-        front: Option<TierFront>,
+        front: Option<TieredPrefix>,
     ) -> Vec<SegmentRecord> {
         let removed = self.restart(offset);
         if let Some(front) = front {

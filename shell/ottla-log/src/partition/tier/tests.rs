@@ -34,7 +34,7 @@ fn an_eviction_keeps_an_empty_last_segment() {
         sim.block_on(dir.wait_durable(dir.staged())).unwrap();
         log.flush(None).unwrap();
     };
-    log.attach(0, &TierFront::default()).unwrap();
+    log.attach(0, &TieredPrefix::default()).unwrap();
     write();
     log.roll(1, 1000, &mut log.files.lock()).unwrap();
     log.evict_to(
@@ -47,6 +47,6 @@ fn an_eviction_keeps_an_empty_last_segment() {
     drop(log);
     let (_dir, log) = open();
     let read = ReadOptions { max_bytes: 1000, min_one_batch: true, upper: 2 };
-    assert_eq!((log.offsets().log_start, log.missing()), (1, None));
+    assert_eq!((log.offsets().local_log_start_offset.get(), log.missing()), (1, None));
     assert_eq!(log.read_blocking(1, &read).unwrap().next_offset, 2);
 }

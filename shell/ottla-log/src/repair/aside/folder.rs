@@ -287,7 +287,7 @@ pub(crate) fn last_batch<D: Disk>(
             let mut last = None;
             while let Some(part) = walk.next_part(&source)? {
                 if let SegmentPart::Whole(header, batch) = part
-                    && !crate::producers::stands_in(
+                    && !crate::producers::is_filler_batch(
                         &header,
                         crate::producers::end_marker(&header, &batch).ok().flatten(),
                     )

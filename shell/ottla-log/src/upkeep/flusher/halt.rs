@@ -7,7 +7,7 @@ use ottla_env::Env;
 use super::{Flusher, Halt};
 use crate::disk::trouble::DiskTask;
 use crate::error::DiskError;
-use crate::livelock::Headway;
+use crate::livelock::LivelockDetector;
 
 impl<E: Env> Flusher<E> {
     /// Passes a success through. A transient disk error stops the pass, and any other takes the directory offline.
@@ -28,7 +28,7 @@ impl<E: Env> Flusher<E> {
     /// node. It also takes the directory offline, so that no task waits for the flusher during the shutdown.
     pub(super) fn may_continue<P: PartialEq + Debug>(
         &self,
-        livelock: &mut Headway<P>,
+        livelock: &mut LivelockDetector<P>,
         position: P,
     ) -> bool {
         let (volume, path) = (&self.volume, self.volume.path());

@@ -10,7 +10,7 @@ use ottla_protocol::records::BatchHeader;
 
 use super::checksum::Checksum;
 use super::entry::{EntryHead, EntryKind, HEAD_BYTES, OPEN_END};
-use super::group::{GroupHeader, HEADER_BYTES, WalSession};
+use super::group::{GroupHeader, HEADER_BYTES, WalEpochId};
 use super::run::{RunEntry, StagedRun};
 
 /// Size of a `Stored` entry, which refers to directly appended records.
@@ -50,7 +50,7 @@ struct Pending {
 
 /// Builds WAL groups in a buffer of its own.
 pub(super) struct Assembler {
-    epoch_id: WalSession,
+    epoch_id: WalEpochId,
     boundary: usize,
     group: AlignedBuffer,
     /// The end of the entries in `group`, and their checksum.
@@ -61,7 +61,7 @@ pub(super) struct Assembler {
 }
 
 impl Assembler {
-    pub(super) fn new(epoch_id: WalSession, boundary: usize) -> Assembler {
+    pub(super) fn new(epoch_id: WalEpochId, boundary: usize) -> Assembler {
         Assembler {
             epoch_id,
             boundary,

@@ -7,14 +7,17 @@
 use std::path::{Path, PathBuf};
 
 use ottla_env::{Disk, File, OpenOptions};
-use ottla_format::wal::found::NewestNote;
+use ottla_format::wal::found::NewestFileNote;
 
 use super::files::{file_name, parse_file_name};
 use crate::disk::small_file::read_small_file;
 use crate::error::{DiskError, SYNC, if_there};
 
 /// The marker files in a folder. A crash may leave more than one.
-pub(crate) fn list_notes<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<NewestNote>, DiskError> {
+pub(crate) fn list_notes<D: Disk>(
+    disk: &D,
+    folder: &Path,
+) -> Result<Vec<NewestFileNote>, DiskError> {
     let entries = match disk.read_dir(folder) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries.map_err(DiskError::at("list", folder))?,
@@ -29,7 +32,7 @@ pub(crate) fn list_notes<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<NewestN
         let path = folder.join(&entry.name);
         let text = read_small_file(disk, &path, 128)?.unwrap_or_default();
         let file_bytes = parse_length(&text, start_lsn);
-        notes.push(NewestNote { epoch, start_lsn, file_bytes, path });
+        notes.push(NewestFileNote { epoch, start_lsn, file_bytes, path });
     }
     Ok(notes)
 }
@@ -52,8 +55,8 @@ fn parse_length(text: &[u8], start_lsn: u64) -> Option<u64> {
 }
 
 /// Removes marker files durably. Recovery must do this before it removes or reuses the files that they name.
-pub(crate) fn remove_notes<D: Disk>(disk: &D, notes: &[NewestNote]) -> Result<(), DiskError> {
-    for NewestNote { path, .. } in notes {
+pub(crate) fn remove_notes<D: Disk>(disk: &D, notes: &[NewestFileNote]) -> Result<(), DiskError> {
+    for NewestFileNote { path, .. } in notes {
         if_there(disk.remove_file(path)).map_err(DiskError::at("remove", path))?;
     }
     let Some(folder) = notes.first().and_then(|note| note.path.parent()) else { return Ok(()) };
@@ -74,7 +77,7 @@ impl NewestWriter {
     /// Removes all marker files durably, including those that a failed call has left. The call may be repeated.
     pub(super) fn withdraw<D: Disk>(&mut self, disk: &D, folder: &Path) -> Result<(), DiskError> {
         self.path = None;
-        for NewestNote { path, .. } in list_notes(disk, folder)? {
+        for NewestFileNote { path, .. } in list_notes(disk, folder)? {
             if_there(disk.remove_file(&path)).map_err(DiskError::at("remove", &path))?;
         }
         // Sync even if there was nothing to remove, because an earlier call may have failed only at the sync.

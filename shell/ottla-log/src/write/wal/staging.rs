@@ -19,7 +19,7 @@ use ottla_protocol::records::BatchHeader;
 
 use super::checksum::Checksum;
 use super::entry::{EntryHead, EntryKind, HEAD_BYTES};
-use super::group::{GroupHeader, HEADER_BYTES, PAGE_BYTES, WalSession};
+use super::group::{GroupHeader, HEADER_BYTES, PAGE_BYTES, WalEpochId};
 use super::run::{RetainedEntry, RunMark, RunPartition, Staged, StagedRun, TakenRuns};
 use crate::write::retained::RetainedRecords;
 
@@ -112,7 +112,7 @@ impl Urgency {
 /// The format of WAL groups, and size limits in bytes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StagingLimits {
-    pub(crate) epoch_id: WalSession,
+    pub(crate) epoch_id: WalEpochId,
     /// WAL groups begin at multiples of this.
     pub(crate) boundary: usize,
     pub(crate) group_bytes: usize,

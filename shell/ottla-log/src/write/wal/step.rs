@@ -183,7 +183,7 @@ impl<E: Env> Wal<E> {
 
     /// The partitions whose records may go straight to segments. `bytes` is the size of all entries.
     fn large(&self, runs: &[StagedRun], bytes: usize) -> LargePartitions {
-        if self.flush == FlushMode::None && self.stored_bytes_min < usize::MAX {
+        if self.flush == FlushMode::None && self.direct_append_bytes_min < usize::MAX {
             return large(runs.iter(), |_, _| true);
         }
         let mut steps = self.large_steps.lock();

@@ -6,11 +6,11 @@ use ottla_protocol::Uuid;
 use proptest::prelude::*;
 
 use super::checksum::Checksum;
-use super::group::{GroupHeader, HEADER_BYTES, WalSession};
+use super::group::{GroupHeader, HEADER_BYTES, WalEpochId};
 use super::{EntryHead, EntryKind, EpochFile, StageError, Wal, WalEntry, entries, groups};
 use crate::options::DataDirOptions;
 
-const EPOCH_ID: WalSession = WalSession { directory: Uuid([5; 16]), epoch: 9 };
+const EPOCH_ID: WalEpochId = WalEpochId { directory: Uuid([5; 16]), epoch: 9 };
 
 fn group(start_lsn: u64, payload: &[u8]) -> Vec<u8> {
     let end = HEADER_BYTES + payload.len();
@@ -56,7 +56,7 @@ fn a_group_with_a_flipped_bit_is_invalid() {
         }
     }
     for other in
-        [WalSession { epoch: 8, ..EPOCH_ID }, WalSession { directory: Uuid([6; 16]), ..EPOCH_ID }]
+        [WalEpochId { epoch: 8, ..EPOCH_ID }, WalEpochId { directory: Uuid([6; 16]), ..EPOCH_ID }]
     {
         assert_eq!(GroupHeader::parse(&other, &bytes), None);
     }

@@ -236,7 +236,7 @@ impl<E: Env> Wal<E> {
     }
 
     /// Histograms of the writes since startup: by duration in microseconds, and by size in bytes.
-    pub(crate) fn write_spread(&self) -> (BucketCounts, BucketCounts) {
+    pub(crate) fn write_histograms(&self) -> (BucketCounts, BucketCounts) {
         (self.pace.micros.read(), self.pace.bytes.read())
     }
 

@@ -55,7 +55,7 @@ fn served(disk: &SimDisk, lost: &[&str]) -> Result<Option<Vec<i64>>, OpenError> 
     let (sim, options) = (Sim::new(1), options().into_iter().map(with).collect());
     let dirs = DataDirs::open(&sim.node_on("n", disk.clone()), options, false)?;
     let offsets = dirs.partition(id("t", 1, 0).topic_id, 0).map(|log| log.offsets());
-    Ok(offsets.map(|offsets| (offsets.log_start..offsets.log_end).collect()))
+    Ok(offsets.map(|offsets| (offsets.local_log_start..offsets.log_end).collect()))
 }
 
 fn refusal(disk: &SimDisk) -> String {
@@ -116,7 +116,7 @@ fn a_copy_of_an_exported_folder_is_refused() {
     let disk = exported();
     copy_folder((&disk, "/a/t-0"), (&disk, "/b/t-0"));
     assert!(refusal(&disk).contains("also has a folder in /a"));
-    assert!(ottla_log::data_dirs::check_roll(&disk, options()).is_err());
+    assert!(ottla_log::data_dirs::check_log_dirs(&disk, options()).is_err());
     disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
     assert_eq!(served(&disk, &[]).unwrap(), kept());
 }
@@ -176,7 +176,7 @@ fn a_disk_that_comes_back_revives_no_deleted_record() {
     copy_folder((&old, "/b/t-0"), (&disk, "/a/t-0"));
     let lost = |one| DataDirOptions { lost_directories: vec!["*".into()], ..one };
     let node = Node::start_with(&disk, lost);
-    node.dirs.forget_arrivals(&|_| true);
+    node.dirs.clear_pending_imports(&|_| true);
     node.log().advance_high_watermark(12);
     node.log().delete_records_before(4).unwrap();
     let disk = node.stop(Stop::InOrder);

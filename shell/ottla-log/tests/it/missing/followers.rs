@@ -172,7 +172,7 @@ fn a_copy_keeps_what_its_original_has_and_sets_the_rest_aside() {
         change(&node);
         let mut from = Some(0);
         while let Some(offset) = from {
-            from = copy.keep_shared(&node.log(), offset, 2500).unwrap();
+            from = copy.truncate_to_common_prefix(&node.log(), offset, 2500).unwrap();
         }
         assert_eq!(copy.offsets().log_end, end);
         assert_eq!(aside(&node), Vec::from_iter((end < 12).then_some((end, 12))));

@@ -22,8 +22,8 @@ fn a_restored_log_is_a_pending_import_until_a_leader_has_confirmed_its_start() {
         let node = Node::start(&first.stop(Stop::InOrder));
         for (leaders_start, is_open) in [(3, true), (4, false)] {
             node.log().settle_start(leaders_start);
-            node.dirs.forget_arrivals(&|_| true);
-            let found = (node.log().has_unproven_start(), node.dirs.has_arrived(&node.log()));
+            node.dirs.clear_pending_imports(&|_| true);
+            let found = (node.log().has_unproven_start(), node.dirs.is_pending_import(&node.log()));
             assert_eq!(found, (is_open, is_open), "{is_exported}");
         }
     }
@@ -68,7 +68,7 @@ fn a_later_log_in_another_directory_rules_a_restore_out() {
         if is_exported {
             export(&disk);
         }
-        let checked = inspect::check_unrivalled(&disk, Path::new("/b"), &aside);
+        let checked = inspect::check_no_newer_log(&disk, Path::new("/b"), &aside);
         assert_eq!(checked.is_ok(), end == 0, "{is_exported}");
     }
 }
@@ -137,7 +137,7 @@ fn a_log_that_waits_for_the_records_does_not_rule_their_restore_out() {
     let disk = Node::filled().stop(Stop::InOrder);
     disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
     let disk = Node::start(&disk).stop(Stop::InOrder);
-    inspect::check_unrivalled(&disk, Path::new("/a"), &aside).unwrap();
+    inspect::check_no_newer_log(&disk, Path::new("/a"), &aside).unwrap();
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn an_unknown_folder_may_be_restored_beside_a_log_that_waits_with_a_later_start(
     let disk = node.stop(Stop::InOrder);
     disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
     let disk = Node::start(&disk).stop(Stop::InOrder);
-    inspect::check_unrivalled(&disk, Path::new("/a"), &aside).unwrap();
+    inspect::check_no_newer_log(&disk, Path::new("/a"), &aside).unwrap();
 }
 
 /// Goal: an adopted folder is not mistaken for that of its cancelled future replica, whose deletion recovery replays.

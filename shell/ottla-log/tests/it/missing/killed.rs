@@ -17,7 +17,7 @@ fn a_log_start_within_a_batch_survives_a_kill() {
         node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
         delete_before(&node, 14);
         let offsets = start(&node.stop(Stop::Killed)).log().offsets();
-        assert_eq!((offsets.log_start, offsets.log_end), (14, 15), "{flush:?}");
+        assert_eq!((offsets.local_log_start, offsets.log_end), (14, 15), "{flush:?}");
     }
 }
 
@@ -80,7 +80,7 @@ fn a_replica_without_the_folder_of_its_write_ahead_log_starts_and_says_so() {
 #[test]
 fn a_folder_that_comes_back_after_a_kill_is_no_leftover_of_the_new_log() {
     let old = Node::filled().stop(Stop::InOrder);
-    let in_memory = |one| DataDirOptions { stored_bytes_min: Some(usize::MAX), ..one };
+    let in_memory = |one| DataDirOptions { direct_append_bytes_min: Some(usize::MAX), ..one };
     let node = Node::start_with(&SimDisk::new(2), in_memory);
     node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
     node.write(100..101);
@@ -132,9 +132,9 @@ fn a_kill_does_not_age_records_without_a_timestamp() {
         let log = dirs.partition(id("t", 1, 0).topic_id, 0).unwrap();
         log.set_config(config());
         log.lead(0).unwrap();
-        for (later, log_start) in [(30, 0), (45, 2)] {
+        for (later, local_log_start) in [(30, 0), (45, 2)] {
             sim.advance(minutes(later));
-            assert_eq!(log.offsets().log_start, log_start, "{flush:?}");
+            assert_eq!(log.offsets().local_log_start_offset.get(), local_log_start, "{flush:?}");
         }
     }
 }

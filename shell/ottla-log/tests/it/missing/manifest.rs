@@ -4,7 +4,7 @@
 use super::*;
 
 const MANIFEST: &str = "/a/ottla.manifest";
-const GUARD: &str = "/a/ottla.losses";
+const DOWNGRADE_BLOCKER: &str = "/a/ottla.losses";
 
 fn without_a_segment() -> SimDisk {
     let disk = Node::filled().stop(Stop::InOrder);
@@ -21,7 +21,7 @@ fn has(disk: &SimDisk, path: &str) -> bool {
 /// ranges from that file, or refuses to start.
 fn assert_downgrade_is_blocked(disk: &SimDisk) {
     let has_gap = has(disk, MANIFEST) && !noted_in_manifest(disk, "loss=").is_empty();
-    assert!(!has_gap || has(disk, GUARD));
+    assert!(!has_gap || has(disk, DOWNGRADE_BLOCKER));
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn a_migration_may_be_interrupted_anywhere() {
             ),
         ),
         (
-            GUARD,
+            DOWNGRADE_BLOCKER,
             format!(
                 "# topic, partition, topic id, first missing offset, offset after the last, stage\nversion 1\n{}\n",
                 values("loss=")
@@ -76,7 +76,7 @@ fn the_downgrade_blocker_exists_for_as_long_as_a_gap() {
             let disk = recording.state_at(effects, &LossPlan::seeded(effects as u64));
             assert_downgrade_is_blocked(&disk);
             assert_eq!(Node::start(&disk).lost(), lost, "effect {effects}");
-            assert_eq!(has(&disk, GUARD), !lost.is_empty());
+            assert_eq!(has(&disk, DOWNGRADE_BLOCKER), !lost.is_empty());
         }
     }
 }
@@ -100,7 +100,9 @@ fn a_damaged_manifest_heals_unless_it_had_a_gap() {
     let refusal =
         DataDirs::open(&Sim::new(1).node_on("n", disk.clone()), options(), false).err().unwrap();
     assert!(refusal.to_string().contains("remove both files"), "{refusal}");
-    [MANIFEST, GUARD].iter().for_each(|path| disk.remove_file(Path::new(path)).unwrap());
+    [MANIFEST, DOWNGRADE_BLOCKER]
+        .iter()
+        .for_each(|path| disk.remove_file(Path::new(path)).unwrap());
     assert_eq!(numbers(&Node::start(&disk).log()), all_but(12, &[(3, 6)]));
 }
 

@@ -58,7 +58,7 @@ fn a_set_aside_folder_ends_no_log_of_a_restored_directory() {
     // Without direct appends, a killed node has its records only in the write-ahead log.
     let start = |disk: &SimDisk| {
         Node::start_with(disk, |options| DataDirOptions {
-            stored_bytes_min: Some(usize::MAX),
+            direct_append_bytes_min: Some(usize::MAX),
             ..options
         })
     };
@@ -192,7 +192,10 @@ fn an_older_folder_in_another_directory_gives_no_offset_twice() {
     assert_eq!(numbers(&Node::start(&disk).log()), (4..10).collect::<Vec<_>>());
     for effects in 0..=recording.len() {
         let log = Node::start(&recording.state_at(effects, &LossPlan::kill())).log();
-        assert!(log.offsets().log_start >= 4 && log.offsets().log_end == 10, "effect {effects}");
+        assert!(
+            log.offsets().local_log_start_offset.get() >= 4 && log.offsets().log_end == 10,
+            "effect {effects}"
+        );
     }
 }
 
@@ -244,7 +247,8 @@ fn a_set_aside_log_with_a_changed_note_never_expires() {
 fn a_backup_may_be_unpacked_over_its_directory() {
     let disk = Node::filled().stop(Stop::InOrder);
     let backup = disk.after(&LossPlan::kill());
-    let only_wal = |options| DataDirOptions { stored_bytes_min: Some(usize::MAX), ..options };
+    let only_wal =
+        |options| DataDirOptions { direct_append_bytes_min: Some(usize::MAX), ..options };
     let abandoned = Node::start_with(&disk, only_wal);
     abandoned.write(100..200);
     let disk = abandoned.stop(Stop::InOrder);
@@ -268,7 +272,7 @@ fn a_copy_keeps_the_batches_that_are_damaged_in_its_original_unless_that_is_comp
         node.dirs.create_partition(&id("t", 1, 0), config).unwrap();
         let (copy, mut from) = (node.dirs.copies().remove(0), Some(0));
         while let Some(offset) = from {
-            from = copy.keep_shared(&node.log(), offset, 1 << 20).unwrap();
+            from = copy.truncate_to_common_prefix(&node.log(), offset, 1 << 20).unwrap();
         }
         assert_eq!(numbers(&copy), all_but(end, &[]));
         let aside = node.dirs.aside();

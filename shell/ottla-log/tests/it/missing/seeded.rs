@@ -118,7 +118,7 @@ impl Trial<'_> {
     fn describe(&mut self, node: &Node) {
         for log in node.dirs.partitions().iter().chain(&node.dirs.copies()) {
             let offsets = log.offsets();
-            let place = (log.dir_index(), log.is_copy(), node.dirs.has_arrived(log));
+            let place = (log.dir_index(), log.is_copy(), node.dirs.is_pending_import(log));
             let state = (log.epochs(), log.producers(), log.aborted_transactions(0, i64::MAX));
             let served: Vec<_> = served(log).into_iter().collect();
             self.tell(format_args!(
@@ -183,7 +183,7 @@ fn open(disk: &SimDisk, history: &History, seed: u64) -> Result<Node, OpenError>
     let small = |one| DataDirOptions {
         flush,
         expects_kafka: history.is_exported,
-        stored_bytes_min: Some(history.stored_bytes_min),
+        direct_append_bytes_min: Some(history.direct_append_bytes_min),
         wal_file_bytes: 16 << 10,
         reserve_bytes: 0,
         ..one
@@ -199,7 +199,7 @@ fn served(log: &Log) -> BTreeMap<i64, Option<u32>> {
     let offsets = log.offsets();
     let read = ReadOptions { max_bytes: 1 << 16, min_one_batch: true, upper: offsets.log_end };
     let mut found = BTreeMap::new();
-    let mut from = offsets.log_start;
+    let mut from = offsets.local_log_start;
     while from < offsets.log_end {
         let Ok(slices) = log.read_blocking(from, &read) else {
             found.insert(from, None);
@@ -211,5 +211,5 @@ fn served(log: &Log) -> BTreeMap<i64, Option<u32>> {
             found.insert(header.base_offset, Some(crc32c(&batch)));
         }
     }
-    found.split_off(&offsets.log_start)
+    found.split_off(&offsets.local_log_start)
 }

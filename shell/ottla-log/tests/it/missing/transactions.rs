@@ -391,7 +391,7 @@ fn half_a_move_aborts_no_transaction_whose_marker_is_there() {
             disk.remove_file(Path::new(&format!("/b/t-0/{base:020}.log"))).unwrap();
         }
         let node = Node::start(&disk);
-        let start = node.log().offsets().log_start;
+        let start = node.log().offsets().local_log_start_offset.get();
         let expected: Vec<i64> = without_move.into_iter().filter(|at| *at >= start).collect();
         assert_eq!(committed(&node), expected, "seed {seed}");
     }

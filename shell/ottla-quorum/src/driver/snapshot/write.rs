@@ -76,7 +76,7 @@ impl<E: Env> RaftDriver<E> {
                 return tracing::error!(%error, "cannot list the metadata snapshots to delete old ones");
             }
         };
-        let log_start = self.log.partition.offsets().log_start;
+        let log_start = self.log.partition.offsets().local_log_start_offset.get();
         let kept_from = snapshots::kept_from(&on_disk, at.offset, replaces_all, log_start);
         if let Err(error) = self.log.partition.delete_records_before(kept_from) {
             if !matches!(error, LogError::Busy) {

@@ -38,7 +38,7 @@ impl CleaningQueue {
         let place = match need {
             _ if self.uncleanable.contains(&log) => return,
             CleaningNeed::None => return,
-            CleaningNeed::LookAt(at_ms) => {
+            CleaningNeed::CheckAt(at_ms) => {
                 self.later.insert((at_ms, log));
                 Place::Later(at_ms)
             }
@@ -88,7 +88,7 @@ mod tests {
     fn the_dirtiest_log_comes_first() {
         let log = |number: u8| (Uuid([number; 16]), 0);
         let mut queue = CleaningQueue::default();
-        queue.put(log(1), CleaningNeed::LookAt(50));
+        queue.put(log(1), CleaningNeed::CheckAt(50));
         queue.put(log(2), CleaningNeed::Now(0.6));
         queue.put(log(3), CleaningNeed::Now(0.9));
         queue.put(log(4), CleaningNeed::Now(0.7));

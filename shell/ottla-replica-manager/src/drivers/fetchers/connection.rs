@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_client::{Connection, Error};
 use ottla_env::Env;
-use ottla_log::Headway;
+use ottla_log::LivelockDetector;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_request::ReplicaState;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -46,7 +46,7 @@ pub(super) struct LeaderConnection<E: Env> {
     pub(super) session: FollowerSession,
     pub(super) problems: FetchProblems,
     /// Detects a livelock. It has the partitions that the last response truncated, and the positions from which they were fetched.
-    headway: Headway<Vec<(String, FetchPoint)>>,
+    livelock: LivelockDetector<Vec<(String, FetchPoint)>>,
 }
 
 impl<E: Env> LeaderConnection<E> {
@@ -55,7 +55,7 @@ impl<E: Env> LeaderConnection<E> {
             connection: None,
             session: FollowerSession::default(),
             problems: FetchProblems::default(),
-            headway: Headway::new(),
+            livelock: LivelockDetector::new(),
         }
     }
 
@@ -63,10 +63,11 @@ impl<E: Env> LeaderConnection<E> {
     /// without new records. So that fetch must use another position, or the fetcher would spin forever.
     pub(super) fn note_cuts(&mut self, env: &E, leader: i32, cuts: Vec<(String, FetchPoint)>) {
         if cuts.is_empty() {
-            return self.headway.excuse();
+            return self.livelock.reset();
         }
         // A livelock fails the node, which also ends this task.
-        let _goes_on = self.headway.note(env, cuts, || format!("the fetcher from broker {leader}"));
+        let _goes_on =
+            self.livelock.note(env, cuts, || format!("the fetcher from broker {leader}"));
     }
 
     pub(super) fn close(&mut self) {

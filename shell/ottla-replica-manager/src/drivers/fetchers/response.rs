@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_env::Env;
-use ottla_log::{AppendError, LogError, LogGap, Mark, ReadError};
+use ottla_log::{AppendError, LogError, LogGap, ReadError, WalPositions};
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::private_fields::PurgedEnd;
 use ottla_protocol::{ErrorCode, Str, Uuid};
@@ -41,7 +41,7 @@ pub(super) async fn apply<E: Env>(
         return 0;
     }
     let mut lag = 0;
-    let mut mark = Mark::default();
+    let mut mark = WalPositions::default();
     let mut appended = Vec::new();
     let mut cut_back = Vec::new();
     for topic in response.responses {
@@ -233,7 +233,10 @@ async fn truncate_if_asked<E: Env>(
     let epoch = due.point.leader_epoch;
     if applied.begins_at_tier_end {
         let lsn = begin_at_tier_end(fetchers, leader, connection, due, gaps).await?;
-        return Some((LogChange::Restart { at: partition.log.offsets().log_start }, lsn));
+        return Some((
+            LogChange::Restart { at: partition.log.offsets().local_log_start_offset.get() },
+            lsn,
+        ));
     }
     let mut change = applied.change;
     if applied.asks_for_bounds {

@@ -76,7 +76,7 @@ impl FollowerSession {
                 leader_epoch: one.point.leader_epoch,
                 offset: one.point.offset,
                 last_fetched_epoch: one.point.last_fetched_epoch,
-                log_start: one.partition.log.offsets().earliest,
+                log_start: one.partition.log.offsets().log_start_offset,
                 gaps: one.partition.own_gaps(),
                 max_bytes: params.partition_max_bytes,
                 directory: one.partition.log.directory_id(),

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use ottla_env::Env;
-use ottla_log::{LogError, LogGap, TierFront};
+use ottla_log::{LogError, LogGap, TieredPrefix};
 
 use super::Fetchers;
 use super::connection::{EARLIEST, LATEST_TIERED, LeaderConnection};
@@ -72,7 +72,7 @@ async fn attempt<E: Env>(
         for gap in gaps.iter().filter(|gap| gap.offsets.start < at) {
             log.copy_aside(gap.offsets.clone())?;
         }
-        log.restart_behind(epoch, at, Some(TierFront { start: offset, ..front }))
+        log.restart_after_tier(epoch, at, Some(TieredPrefix { start: offset, ..front }))
     });
     match restarted.await {
         Ok(Ok(lsn)) => Ok(Some(lsn)),

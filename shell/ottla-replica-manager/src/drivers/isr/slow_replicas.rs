@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_env::Env;
-use ottla_replica::leader::DelayLook;
+use ottla_replica::leader::SlowReplicaCheck;
 
 use super::IsrDriver;
 
@@ -28,14 +28,14 @@ impl<E: Env> IsrDriver<E> {
             self.env.sleep(Duration::from_millis(pause_ms.unsigned_abs().into())).await;
             let watched = node_wide.take_due_for_check().into_iter();
             let watched: Vec<_> = watched.filter_map(|key| self.partition(key)).collect();
-            let check = DelayLook { pause_ms, limit_ms, ..DelayLook::default() };
+            let check = SlowReplicaCheck { pause_ms, limit_ms, ..SlowReplicaCheck::default() };
             let mut advancing = BTreeSet::new();
             for partition in &watched {
                 partition.prepare_slow_replica_check(check, &mut advancing);
             }
             let advancing: Vec<i32> = advancing.into_iter().collect();
             let speeds = node_wide.slow_brokers.lock().speeds(node_wide.now_ms(), limit_ms);
-            let check = DelayLook { advancing: &advancing, speeds: &speeds, ..check };
+            let check = SlowReplicaCheck { advancing: &advancing, speeds: &speeds, ..check };
             watched.iter().for_each(|partition| partition.check_slow_replicas(check));
         }
     }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ottla_env::Env;
-use ottla_log::{AppendError, LogError, Mark, PartitionLog, ReadError, ReadOptions};
+use ottla_log::{AppendError, LogError, PartitionLog, ReadError, ReadOptions, WalPositions};
 use ottla_plant::{Plant, planted};
 use ottla_replica::FetchPoint;
 use ottla_replica::follower::EpochEnd;
@@ -57,7 +57,7 @@ impl<E: Env> MoveDriver<E> {
         };
         let Some(applied) = applied else { return CopyStep::Waits };
         let was_cut = applied.change.is_some() || applied.asks_for_bounds;
-        let mut mark = Mark::default();
+        let mut mark = WalPositions::default();
         let place = copy.log.dir_index();
         if let Some(lsn) = applied.lsn {
             mark.raise(place, lsn);
@@ -148,7 +148,7 @@ fn restart_if_ahead<E: Env>(
     copy: &PartitionLog<E>,
     original: &PartitionLog<E>,
 ) -> Option<AppliedFetch> {
-    let at = original.offsets().log_start;
+    let at = original.offsets().local_log_start_offset.get();
     let restart =
         AppliedFetch { change: Some(LogChange::Restart { at }), ..AppliedFetch::default() };
     let epoch = |log: &PartitionLog<E>| log.last_epoch().map(|last| last.epoch);

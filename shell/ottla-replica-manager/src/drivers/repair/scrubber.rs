@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_env::Env;
-use ottla_log::{RepairError, ScrubPlace, WorkPiece};
+use ottla_log::{RepairError, ScrubProgress, WorkPiece};
 use ottla_protocol::Uuid;
 
 use super::{DirRepairs, RepairedLog, blocking};
@@ -43,10 +43,10 @@ impl<E: Env> DirRepairs<E> {
                     continue;
                 }
                 None if milliseconds(interval_ms) > CHECK_PAUSE => {
-                    self.dir.set_scrub_place(ScrubPlace { began_ms: Some(now_ms), ..place });
+                    self.dir.set_scrub_place(ScrubProgress { began_ms: Some(now_ms), ..place });
                 }
                 _ => {
-                    self.dir.set_scrub_place(ScrubPlace {
+                    self.dir.set_scrub_place(ScrubProgress {
                         began_ms: Some(now_ms),
                         next: Some((0, 0)),
                         ..place
@@ -70,7 +70,7 @@ impl<E: Env> DirRepairs<E> {
             let end = log.offsets().log_end;
             while offset < end {
                 self.dir
-                    .set_scrub_place(ScrubPlace { next: Some((log.number(), offset)), ..place });
+                    .set_scrub_place(ScrubProgress { next: Some((log.number(), offset)), ..place });
                 if env.now().since(saved) >= CHECK_PAUSE {
                     self.save_marks().await;
                     saved = env.now();
@@ -89,7 +89,7 @@ impl<E: Env> DirRepairs<E> {
         }
         let dir = self.dir.clone();
         match blocking(env, move || Ok(dir.scrub_own_files()?)).await {
-            Ok(()) => self.dir.set_scrub_place(ScrubPlace {
+            Ok(()) => self.dir.set_scrub_place(ScrubProgress {
                 finished_ms: Some(env.wall_ms()),
                 next: None,
                 ..place

@@ -19,7 +19,7 @@ impl<E: Env> ReplicaDriver<E> {
         let own = (**image.configs.broker(self.node.node_id)).clone();
         let all = (**image.configs.all_brokers()).clone();
         for warning in own.iter().chain(&all).filter_map(|(key, text)| {
-            review::missing_guard(key, text).or_else(|| review::name_in_secret(key, text))
+            review::missing_protection(key, text).or_else(|| review::name_in_secret(key, text))
         }) {
             tracing::warn!("the dynamic setting {warning}");
         }

@@ -65,10 +65,10 @@ impl<E: Env> ReplicaDriver<E> {
             return Ok(());
         };
         let clear = || match fate {
-            StrayFate::Delete(RemovalReason::ReplicaRemoved) if dirs.has_arrived(log) => {
+            StrayFate::Delete(RemovalReason::ReplicaRemoved) if dirs.is_pending_import(log) => {
                 dirs.set_aside(id.topic_id, id.partition, AsideReason::NotAssigned)
             }
-            StrayFate::Delete(_) if dirs.has_arrived(log) => {
+            StrayFate::Delete(_) if dirs.is_pending_import(log) => {
                 dirs.set_aside(id.topic_id, id.partition, AsideReason::NotInMetadata)
             }
             StrayFate::Delete(why) => dirs.delete_partition(id.topic_id, id.partition, why),

@@ -98,7 +98,9 @@ impl<E: Env> TierDriver<E> {
                 );
             }
         }
-        for (_, why) in known.damaged.iter().filter(|(one, _)| one.offsets.end > log.earliest) {
+        for (_, why) in
+            known.damaged.iter().filter(|(one, _)| one.offsets.end > log.log_start_offset)
+        {
             add(
                 "the tier has damaged objects: put them back, or run kafka-delete-records",
                 format!("{id} ({why})"),
@@ -131,7 +133,7 @@ impl<E: Env> TierDriver<E> {
 pub fn without_store<E: Env>(registry: &PartitionRegistry<E>) -> Vec<NodeFinding> {
     let needs_store = |partition: &HostedPartition<E>| {
         let log = partition.log.tiered();
-        log.is_some_and(|log| log.config.tier.is_on || log.earliest < log.whole_start)
+        log.is_some_and(|log| log.config.tier.is_on || log.log_start_offset < log.whole_start)
     };
     let topics = registry.topics().into_iter();
     let tiered = topics.filter(|topic| topic.partitions().any(|one| needs_store(one)));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_env::Env;
 use ottla_log::retention::Breach;
-use ottla_log::{LogError, PartitionLog, ReadView, RemovalReason, TierFront};
+use ottla_log::{LogError, PartitionLog, ReadView, RemovalReason, TieredPrefix};
 use ottla_tier::{TierObject, TierStep, TieredLog, is_small_upload};
 
 use super::TierDriver;
@@ -78,7 +78,7 @@ impl<E: Env> TierDriver<E> {
     async fn attach(&self, log: &Arc<PartitionLog<E>>, facts: &TieredLog) -> Result<(), TierFault> {
         let objects = self.tier.of(log.id());
         let log_start = facts.log_start;
-        let mut front = TierFront { start: log.whole_start(), ..TierFront::default() };
+        let mut front = TieredPrefix { start: log.whole_start(), ..TieredPrefix::default() };
         if log_start > 0 {
             // A log that was not tiered before attaches even if the listing fails. Otherwise a restart that fixes the store's URL
             // would forget that the log expects no objects.
@@ -166,7 +166,7 @@ impl<E: Env> TierDriver<E> {
                 let now = self.tier.env.now();
                 let first = {
                     let damaged = &mut objects.known.lock().damaged;
-                    damaged.retain(|(one, _)| one.offsets.end > facts.earliest);
+                    damaged.retain(|(one, _)| one.offsets.end > facts.log_start_offset);
                     damaged.first().map(|(one, _)| one.clone())
                 };
                 let is_due = self.with_schedule(&partition, |own| {

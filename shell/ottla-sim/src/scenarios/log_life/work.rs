@@ -576,7 +576,7 @@ impl<E: Env> Worker<E> {
             let offsets = job.lives.iter().map(|life| {
                 self.data_dir
                     .partition(life.lock().id, 0)
-                    .map_or(0, |found| found.offsets().log_start)
+                    .map_or(0, |found| found.offsets().local_log_start_offset.get())
             });
             offsets.collect::<Vec<_>>()
         };
@@ -587,7 +587,9 @@ impl<E: Env> Worker<E> {
             life.start_tried = life.start_tried.max(start);
         }
         let left = partition.size_in_bytes();
-        if partition.offsets().log_start > before[index] && left < keep.unsigned_abs() {
+        if partition.offsets().local_log_start_offset.get() > before[index]
+            && left < keep.unsigned_abs()
+        {
             let text = format!("retention left {left} bytes, but must keep {keep}");
             self.job.wrong.lock().push(violation("retention", text));
         }

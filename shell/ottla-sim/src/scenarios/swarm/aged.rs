@@ -8,9 +8,9 @@ use std::path::Path;
 
 use ottla_env::Disk;
 use ottla_env::sim::SimDisk;
-use ottla_log::handover;
 use ottla_log::kafka_dir::meta_properties::{self, MetaProperties};
 use ottla_log::kafka_dir::partition_metadata;
+use ottla_log::migration;
 use ottla_metadata::MetadataRecord;
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::{
@@ -75,7 +75,7 @@ impl SwarmRun<'_> {
                 write(&disk, &folder, "partition.metadata", text.as_bytes())?;
                 write(&disk, &folder, &format!("{first:020}.log"), &[])?;
             }
-            handover::stay(&disk, Path::new(DATA)).map_err(Error::other)?;
+            migration::stay(&disk, Path::new(DATA)).map_err(Error::other)?;
         }
         Ok(())
     }

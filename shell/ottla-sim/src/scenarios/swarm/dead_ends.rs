@@ -1,4 +1,4 @@
-//! Handles the two states after a flipped bit in which a partition needs an operator (see `docs/known-limits.md`).
+//! Handles the two states after a flipped bit in which a partition needs an operator (see `docs/reference/storage.md`).
 //!
 //! The simulated operator acts only if the nodes report such a state. He accepts no loss of records, so all invariants are
 //! still checked.

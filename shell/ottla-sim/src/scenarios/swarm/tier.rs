@@ -46,7 +46,7 @@ impl SwarmRun<'_> {
         Ok(Some(spawn(env, "archivist", run)))
     }
 
-    /// Confirms that the topic on prepared disks (`aged.rs`) has no records below its first offset. `docs/known-limits.md` asks
+    /// Confirms that the topic on prepared disks (`aged.rs`) has no records below its first offset. `docs/reference/tiered-storage.md` asks
     /// an operator to do that if a leader has failed just when tiering was turned on. It deletes nothing. If a partition needs
     /// the confirmation and rejects it, the later checks fail.
     pub(super) async fn confirm_tier_start(&self) {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_balance::{
-    BalanceHistory, BalanceView, BrokerFuture, BrokerLoad, BrokerView, Hindrance, PartitionView,
-    PlanGoals, ProposedMove, TrafficByPartition, traffic_between,
+    BalanceHistory, BalanceProblem, BalanceView, BrokerFuture, BrokerLoad, BrokerView,
+    PartitionView, PlanGoals, ProposedMove, TrafficByPartition, traffic_between,
 };
 use ottla_client::admin::{NodeContact, Reassignment};
 use ottla_client::cluster::Cluster;
@@ -47,7 +47,7 @@ pub(super) struct MovePlanner<'a> {
 /// A plan for the cluster as it is.
 pub(super) struct MoveProposal {
     pub(super) moves: Vec<ProposedMove>,
-    pub(super) hindrances: Vec<Hindrance>,
+    pub(super) hindrances: Vec<BalanceProblem>,
     /// Moves that the plan counts as finished, and that can finish.
     pub(super) under_way: Vec<TopicPartition>,
 }

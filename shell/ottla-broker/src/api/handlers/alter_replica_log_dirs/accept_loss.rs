@@ -49,7 +49,9 @@ pub(super) async fn accept<E: Env>(
             () if gaps.iter().any(|gap| overlaps(&gap.offsets)) => LossOutcome::Lost,
             // The log's own note of the loss may be gone already, after a move or retention. So also check that a repair has
             // happened.
-            () if has_repaired && offsets.start >= log.offsets().log_start => LossOutcome::Repaired,
+            () if has_repaired && offsets.start >= log.offsets().local_log_start_offset.get() => {
+                LossOutcome::Repaired
+            }
             () => LossOutcome::Lost,
         };
         AcceptedLoss::new(offsets, outcome)

@@ -44,7 +44,7 @@ pub(super) fn check_partition<E: Env>(
     let mut offsets = view.offsets;
     if params.is_repair {
         // A repair compares only the records on the replicas' disks, so hide the tier.
-        offsets.earliest = offsets.log_start;
+        offsets.log_start_offset = offsets.log_start;
     }
     note_offsets(fetched, offsets);
     if params.reads_committed {
@@ -73,7 +73,7 @@ pub(super) fn check_partition<E: Env>(
             offset: cached.fetch_offset,
             log_start: cached.log_start_offset,
             gaps: cached.gaps,
-            deleted_to: LogGap::deleted_to(&fetched.gaps, offsets.earliest),
+            deleted_to: LogGap::deleted_to(&fetched.gaps, offsets.log_start_offset),
             log_end: offsets.log_end,
         });
         // This fetch may have moved the high watermark.
@@ -124,7 +124,7 @@ fn outside_log<E: Env>(
     cached: &CachedPartition,
     offsets: &Offsets,
 ) -> Option<ErrorCode> {
-    if !(offsets.earliest..offsets.log_start).contains(&cached.fetch_offset) {
+    if !(offsets.log_start_offset..offsets.log_start).contains(&cached.fetch_offset) {
         return Some(out_of_range(partition, params, cached));
     }
     (params.isolation() == FetchIsolation::LogEnd).then_some(ErrorCode::OffsetMovedToTieredStorage)
@@ -227,5 +227,5 @@ fn state_of<E: Env>(node: &Node<E>, id: i32, broker_epoch: i64) -> FollowerState
 fn note_offsets<F>(fetched: &mut FetchedPartition<F>, offsets: Offsets) {
     fetched.high_watermark = offsets.high_watermark;
     fetched.last_stable_offset = offsets.last_stable;
-    fetched.log_start_offset = offsets.earliest;
+    fetched.log_start_offset = offsets.log_start_offset;
 }

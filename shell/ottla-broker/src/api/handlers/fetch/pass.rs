@@ -223,7 +223,7 @@ async fn read_local<E: Env>(
         fill(fetched, params, partition, view, from, run)
     });
     // The records have moved to the tier during the read. The client must not reset its offset.
-    let is_tiered = |now: Offsets| (now.earliest..now.log_start).contains(&from);
+    let is_tiered = |now: Offsets| (now.log_start_offset..now.log_start).contains(&from);
     if filled == Err(ErrorCode::OffsetOutOfRange)
         && !params.is_repair
         && is_tiered(partition.log.offsets())

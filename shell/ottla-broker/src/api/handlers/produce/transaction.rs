@@ -14,7 +14,7 @@ use super::BY_ID;
 use crate::api::context::RequestContext;
 use crate::api::named_topic::NamedTopic;
 use crate::drivers::transactions::membership::{Participation, by_partition, is_too_early};
-use crate::log::{TransactionGuard, TransactionRule};
+use crate::log::{TransactionRule, VerificationGuard};
 use crate::node::Node;
 
 /// First version that knows TRANSACTION_ABORTABLE.
@@ -24,7 +24,7 @@ const ADDING_VERSION: i16 = 12;
 
 /// For each partition that this node led: the verification guard if the partition was new in the transaction, or the error for the
 /// client.
-type GuardOutcomes = BTreeMap<PartitionKey, Result<Option<TransactionGuard>, ErrorCode>>;
+type GuardOutcomes = BTreeMap<PartitionKey, Result<Option<VerificationGuard>, ErrorCode>>;
 
 /// The coordinator's confirmations for the partitions of one request.
 pub(super) struct Confirmed {
@@ -51,7 +51,7 @@ impl Confirmed {
 struct NewPartition {
     topic: Str,
     place: PartitionKey,
-    guard: TransactionGuard,
+    guard: VerificationGuard,
 }
 
 /// Asks the coordinator about the partitions in which the transaction has no records yet. Retries while the producer's previous
@@ -117,7 +117,7 @@ async fn confirm_once<E: Env>(
             let partition = node.partitions.topic_by_id(place.0);
             let partition = partition.and_then(|topic| topic.partition(place.1).cloned());
             if let Some(partition) = partition {
-                partition.log.end_guard(producer.id);
+                partition.log.clear_verification(producer.id);
             }
         }
         outcomes.insert(place, outcome);
@@ -150,7 +150,7 @@ fn new_partitions<E: Env>(
             let Some(header) = header else { continue };
             let id = header.producer_id;
             let epoch = header.producer_epoch;
-            if let Some(guard) = partition.log.guard_transaction(id, epoch) {
+            if let Some(guard) = partition.log.start_verification(id, epoch) {
                 let partition = NewPartition { topic: topic.name.clone(), place, guard };
                 new.push((TransactionalProducer { id, epoch }, partition));
             }

@@ -10,7 +10,7 @@ use ottla_replica_manager::Ticket;
 
 use super::{NONE, failure};
 use crate::api::answer::{Envelope, RequestError};
-use crate::log::Mark;
+use crate::log::WalPositions;
 use crate::meters::{AwaitedThing, NodeMeters};
 
 /// The wait of a request for other replicas.
@@ -23,7 +23,7 @@ pub(crate) struct ReplicaWait {
 /// A request whose records are appended and not yet committed. It is answered when the write-ahead logs of this node are durable up
 /// to the positions in `mark`, and `awaited` is done.
 pub(crate) struct Unacknowledged {
-    pub(crate) mark: Mark,
+    pub(crate) mark: WalPositions,
     pub(crate) deadline: MonoTime,
     pub(super) envelope: Envelope,
     pub(super) response: ProduceResponse,

@@ -8,7 +8,7 @@ use ottla_env::{Env, MonoTime};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ShareFetchRequest;
 use ottla_protocol::messages::share_fetch_response::AcquiredRecords;
-use ottla_queue::{AcquireTerms, LockHolder, QueueRefusal, SessionPartition, ShareTurn};
+use ottla_queue::{AcquireParams, LockHolder, QueueRefusal, SessionPartition, ShareSessionContext};
 use ottla_replica_manager::{FetchIsolation, Waiter};
 use tokio::sync::Notify;
 
@@ -57,7 +57,7 @@ impl ShareFetchParams {
         if wait >= LONG_WAIT {
             deadline.0 = deadline.0.next_multiple_of(WAIT_STEP_NANOS);
         }
-        let terms = AcquireTerms {
+        let terms = AcquireParams {
             max_records: max_records.into(),
             batch_size: request.batch_size.into(),
             is_exact: request.share_acquire_mode == RECORD_LIMIT,
@@ -135,7 +135,7 @@ async fn confirm<E: Env>(call: &ShareCall<'_, E>, arrivals: Vec<SessionPartition
 /// for the others, or the client would retry in a tight loop.
 pub(super) async fn gather<E: Env>(
     call: &ShareCall<'_, E>,
-    turn: &ShareTurn,
+    turn: &ShareSessionContext,
     wants: &ShareFetchParams,
     phase: &mut PhaseWatch,
 ) -> Vec<SharedPartitionFetch<E>> {

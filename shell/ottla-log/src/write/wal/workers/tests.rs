@@ -11,7 +11,7 @@ use ottla_protocol::Uuid;
 use parking_lot::{Condvar, Mutex};
 
 use super::super::run::{DirectAppendResult, LargePartitions, Staged};
-use super::super::{Wal, WalSession};
+use super::super::{Wal, WalEpochId};
 use crate::error::{DiskError, SYNC};
 use crate::options::DataDirOptions;
 
@@ -55,7 +55,7 @@ async fn direct_append_step<E: Env>(
     count: u64,
     together: usize,
 ) -> (Vec<DirectAppendResult>, usize) {
-    let epoch_id = WalSession { directory: Uuid([5; 16]), epoch: 1 };
+    let epoch_id = WalEpochId { directory: Uuid([5; 16]), epoch: 1 };
     let wal = Arc::new(Wal::new(env, &DataDirOptions::new("/unused"), epoch_id, 0));
     let partitions = Arc::new(Partitions { together, ..Partitions::default() });
     let step: LargePartitions =

@@ -14,7 +14,7 @@ pub(super) struct History {
     /// Whether the test may require that all missing records are reported. That is impossible after an export, because Kafka's
     /// files know too little, and with `flush=none`, where no entry refers to the newest records.
     pub(super) is_judged: bool,
-    pub(super) stored_bytes_min: usize,
+    pub(super) direct_append_bytes_min: usize,
     /// The disk after the last stop.
     pub(super) disk: SimDisk,
     /// The disk after an earlier stop.
@@ -30,7 +30,7 @@ impl History {
             is_exported: false,
             is_compacted: false,
             is_judged: false,
-            stored_bytes_min: [1, 400, usize::MAX][random.below(3) as usize],
+            direct_append_bytes_min: [1, 400, usize::MAX][random.below(3) as usize],
             disk: SimDisk::new(1),
             backup: SimDisk::new(1),
             logs: KnownLogs::new(),
@@ -90,8 +90,8 @@ impl Writer {
         let log = node.dirs.create_partition(&name, config.clone()).unwrap();
         log.set_replicated(self.is_replicated).unwrap();
         let offsets = log.offsets();
-        let within =
-            offsets.log_start + self.below(offsets.log_end - offsets.log_start + 1).cast_signed();
+        let within = offsets.local_log_start
+            + self.below(offsets.log_end - offsets.local_log_start + 1).cast_signed();
         match self.below(48) {
             0..5 => self.transact(node, &log),
             5 | 6 => self.epoch += 1,
@@ -109,7 +109,9 @@ impl Writer {
             17 if self.below(2) == 0 => self.end_log(node, &name),
             18 if self.incarnation == 1 && log.dir_index().is_first() && self.below(2) == 0 => {
                 // The future replica fetches with leader epoch 1, so it would reject later epochs.
-                if log.epoch_of_last_record() <= Some(1) || offsets.log_start == offsets.log_end {
+                if log.epoch_of_last_record() <= Some(1)
+                    || offsets.local_log_start == offsets.log_end
+                {
                     put_back::move_by_copy(node);
                 }
             }

@@ -3,7 +3,7 @@
 use ottla_judge::watch::LogEntry;
 use ottla_replica::follower::{EpochEnd, LeaderResponse};
 use ottla_replica::leader::{
-    AlterOutcome, Altered, FetchVerdict, FollowerFetch, LeaderSettings, OwnLog,
+    AlterOutcome, Altered, FetchVerdict, FollowerFetch, LeaderLogOffsets, LeaderSettings,
 };
 use ottla_replica::{FetchPoint, Follower, IsrMember, Leader, follower, leader};
 
@@ -169,7 +169,7 @@ impl PartitionWorld {
             return self.fetch_if_due(id);
         }
         let me = IsrMember { id, broker_epoch: node.broker_epoch };
-        let log = OwnLog {
+        let log = LeaderLogOffsets {
             high_watermark: node.disk.high_watermark,
             durable_end: node.disk.synced,
             log_end: node.disk.end(),

@@ -107,7 +107,7 @@ impl SwarmRun<'_> {
 
     /// Waits until the objects of deleted topics are gone.
     ///
-    /// `docs/known-limits.md` has one exception: objects stay if the topic's deletion marker has not reached the bucket, and
+    /// `docs/reference/tiered-storage.md` has one exception: objects stay if the topic's deletion marker has not reached the bucket, and
     /// every broker has restarted from a later metadata snapshot. Only runs with an operator have snapshots, so they also call
     /// this before their last restart.
     pub(in super::super) async fn until_swept(&self) -> Result<(), String> {

@@ -10,13 +10,13 @@ use ottla_format::segment::HeaderWalk;
 use ottla_format::segment::names::{SegmentFileKind, name};
 
 use crate::aside::AsideNote;
-use crate::listing::{FolderReader, is_stand_in};
+use crate::listing::{FolderReader, is_gap_filler};
 use crate::loss::{Loss, merged, offsets_where, without};
 use crate::plan::StartPlan;
 use crate::survey::SurveyedLog;
 
-/// A folder that [`crate::plan::StartRepair::TakeIn`] has read.
-pub struct ArrivedFolder<'a> {
+/// A folder that [`crate::plan::StartRepair::ImportFolder`] has read.
+pub struct ImportedFolder<'a> {
     /// The log as its files describe it, with the log number that it will get.
     pub record: PartitionRecord,
     /// Set if the folder had been set aside (renamed to `-stray`) and the operator has renamed it back.
@@ -32,18 +32,18 @@ impl StartPlan {
     ///
     /// # Errors
     /// If the `reader` cannot read a segment.
-    pub fn take_in(
+    pub fn import_folder(
         &mut self,
-        ArrivedFolder { mut record, note, replaces, node_losses }: ArrivedFolder<'_>,
+        ImportedFolder { mut record, note, replaces, node_losses }: ImportedFolder<'_>,
         reader: &dyn FolderReader,
     ) -> Result<Option<PartitionRecord>, DiskError> {
         let folder = self.root.join(record.id.to_string());
         keep_start(&mut record, note.as_ref());
-        let found = record.log_start..record.log_end;
+        let found = record.local_log_start..record.log_end;
         let mut gap_fillers = Vec::new();
         for segment in &record.segments {
             gap_fillers
-                .extend(is_stand_in(reader, &folder, segment)?.then_some(segment.base_offset));
+                .extend(is_gap_filler(reader, &folder, segment)?.then_some(segment.base_offset));
         }
         let mut gaps = match missing_segments(reader, &folder, &record, &gap_fillers) {
             // A corrupt segment does not stop the import. The damage is reported when the segment is read.
@@ -55,11 +55,11 @@ impl StartPlan {
         // start offset: the empty log may have deleted different records with the same offsets.
         if let Some(log) = replaces.filter(|log| !log.copying.is_copy)
             && (!self.continue_log(&mut record, &log)
-                || note.is_some() && record.log_start > found.start)
+                || note.is_some() && record.local_log_start > found.start)
         {
             return Ok(None);
         }
-        gaps.retain(|gap| gap.end > record.log_start);
+        gaps.retain(|gap| gap.end > record.local_log_start);
         let known = self.findings.gaps.remove(&record.number).unwrap_or_default();
         gaps.extend(without(&merged(known), std::slice::from_ref(&found)));
         // A gap filler segment has transaction markers only for the gap that it was written for.
@@ -72,7 +72,7 @@ impl StartPlan {
             .changed
             .insert(record.number, gaps.iter().filter(is_unseen).cloned().collect());
         self.findings.gaps.insert(record.number, gaps);
-        self.findings.taken_in.push(record.number);
+        self.findings.imported.push(record.number);
         Ok(Some(record))
     }
 
@@ -80,13 +80,13 @@ impl StartPlan {
     /// offsets.
     fn continue_log(&self, record: &mut PartitionRecord, log: &SurveyedLog) -> bool {
         let gaps = self.findings.gaps_of(log.number).iter();
-        let log_start = gaps.map(|gap| gap.start).fold(log.log_start, i64::min);
-        if log_start >= record.log_end {
+        let local_log_start = gaps.map(|gap| gap.start).fold(log.local_log_start, i64::min);
+        if local_log_start >= record.log_end {
             return false;
         }
-        record.log_start = record.log_start.max(log_start);
+        record.local_log_start = record.local_log_start.max(local_log_start);
         record.log_end = record.log_end.max(log.log_end);
-        record.high_watermark = record.log_start;
+        record.high_watermark = record.local_log_start;
         record.replicated = log.is_replicated;
         record.copying = log.copying;
         true
@@ -96,8 +96,10 @@ impl StartPlan {
 /// Restores the local log start offset that a folder's log had when it was set aside, as written in its `note`.
 pub fn keep_start(record: &mut PartitionRecord, note: Option<&AsideNote>) {
     let start = note.map(|note| note.log.offsets.start);
-    if let Some(start) = start.filter(|start| (record.log_start..record.log_end).contains(start)) {
-        record.log_start = start;
+    if let Some(start) =
+        start.filter(|start| (record.local_log_start..record.log_end).contains(start))
+    {
+        record.local_log_start = start;
         record.high_watermark = record.high_watermark.max(start);
     }
 }
@@ -128,5 +130,5 @@ fn missing_segments(
         }
         present.push(segment.base_offset..end);
     }
-    Ok(without(std::slice::from_ref(&(record.log_start..record.log_end)), &present))
+    Ok(without(std::slice::from_ref(&(record.local_log_start..record.log_end)), &present))
 }

@@ -8,25 +8,25 @@ use crate::note::NoteFile;
 
 /// The directories with which a node last started.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Roster {
+pub struct LogDirList {
     /// Rises with each change. The highest one among the directories counts, because some may be old copies.
     pub generation: u64,
     pub cluster_id: String,
     pub node_id: i32,
     /// The first directory has the metadata log.
-    pub members: Vec<RosterEntry>,
+    pub members: Vec<LogDirEntry>,
     /// The first directory has no other log than the metadata log.
     pub is_first_apart: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RosterEntry {
+pub struct LogDirEntry {
     pub id: Uuid,
     /// Only for messages: a directory is known by its id, wherever it is.
     pub path: PathBuf,
 }
 
-impl Roster {
+impl LogDirList {
     pub fn has(&self, id: Uuid) -> bool {
         self.members.iter().any(|member| member.id == id)
     }
@@ -37,25 +37,25 @@ impl Roster {
         note.add("node.id", self.node_id);
         note.add("directory.id", own);
         note.add("metadata.apart", self.is_first_apart);
-        for RosterEntry { id, path } in &self.members {
+        for LogDirEntry { id, path } in &self.members {
             note.add("member", format!("{id} {}", path.display()));
         }
     }
 
     /// The list in a file, and the id that the file's directory had when it was written.
-    pub(crate) fn of(note: &NoteFile) -> Option<(Uuid, Roster)> {
+    pub(crate) fn of(note: &NoteFile) -> Option<(Uuid, LogDirList)> {
         let member = |line: &str| {
             let (id, path) = line.split_once(' ')?;
-            Some(RosterEntry { id: id.parse().ok()?, path: path.into() })
+            Some(LogDirEntry { id: id.parse().ok()?, path: path.into() })
         };
-        let members: Vec<RosterEntry> = note.all("member").map(member).collect::<Option<_>>()?;
-        let roster = Roster {
+        let members: Vec<LogDirEntry> = note.all("member").map(member).collect::<Option<_>>()?;
+        let dir_list = LogDirList {
             generation: note.one("generation")?,
             cluster_id: note.one("cluster.id")?,
             node_id: note.one("node.id")?,
             members: Some(members).filter(|members| !members.is_empty())?,
             is_first_apart: note.one("metadata.apart")?,
         };
-        Some((note.one("directory.id")?, roster))
+        Some((note.one("directory.id")?, dir_list))
     }
 }

@@ -18,20 +18,20 @@ use ottla_format::kafka_dir::meta_properties::MetaProperties;
 use ottla_format::kafka_dir::{MANIFEST, META_PROPERTIES};
 use ottla_protocol::Uuid;
 
+use crate::dir_list::{LogDirEntry, LogDirList};
 use crate::failure::{PlanFailure, refusal};
 use crate::last_run::{IntactRun, LastRun};
-use crate::roster::{Roster, RosterEntry};
 
 /// The settings that decide whether a node may start although a data directory is missing.
 #[derive(Debug, Clone, Copy)]
-pub struct RollTerms<'a> {
+pub struct LogDirSettings<'a> {
     pub is_controller: bool,
     pub is_broker: bool,
     /// `ottla.log.dirs.lost`.
     pub lost_directories: &'a [String],
 }
 
-impl RollTerms<'_> {
+impl LogDirSettings<'_> {
     /// Whether the operator has declared the directory lost.
     pub fn is_lost(self, directory: Uuid) -> bool {
         let id = directory.to_string();
@@ -41,7 +41,7 @@ impl RollTerms<'_> {
 
 /// The configured data directories as startup finds them. The first one must hold the metadata log.
 #[derive(Debug)]
-pub struct RollCall {
+pub struct LogDirCheck {
     pub found: Vec<FoundDir>,
     /// Further directories, which cannot be read.
     pub unreadable: Vec<PathBuf>,
@@ -53,7 +53,7 @@ pub struct FoundDir {
     pub path: PathBuf,
     pub identity: Option<MetaProperties>,
     pub id: Option<Uuid>,
-    pub roster: Option<(Uuid, Roster)>,
+    pub dir_list: Option<(Uuid, LogDirList)>,
     pub run: Option<LastRun>,
     pub has_checkpoint: bool,
     pub has_quorum_state: bool,
@@ -63,39 +63,39 @@ pub struct FoundDir {
     pub is_emptied: bool,
 }
 
-impl RollCall {
-    pub fn new(mut found: Vec<FoundDir>, unreadable: Vec<PathBuf>) -> RollCall {
+impl LogDirCheck {
+    pub fn new(mut found: Vec<FoundDir>, unreadable: Vec<PathBuf>) -> LogDirCheck {
         // If Kafka ran last, the operator may have changed the directories meanwhile, so the stored lists do not count.
         if found.iter().any(|dir| dir.has_kafka_run) && !found.iter().any(|dir| dir.has_checkpoint)
         {
-            found.iter_mut().for_each(|dir| dir.roster = None);
+            found.iter_mut().for_each(|dir| dir.dir_list = None);
         }
-        RollCall { found, unreadable }
+        LogDirCheck { found, unreadable }
     }
 
     /// The newest of the stored directory lists.
-    pub fn roster(&self) -> Option<&Roster> {
-        let rosters = self.found.iter().rev().filter_map(|dir| dir.roster.as_ref());
-        rosters.map(|(_, roster)| roster).max_by_key(|roster| roster.generation)
+    pub fn dir_list(&self) -> Option<&LogDirList> {
+        let rosters = self.found.iter().rev().filter_map(|dir| dir.dir_list.as_ref());
+        rosters.map(|(_, dir_list)| dir_list).max_by_key(|dir_list| dir_list.generation)
     }
 
     /// The directories that the node had, and that it lacks now.
-    pub fn missing(&self) -> impl Iterator<Item = &RosterEntry> {
-        let members = self.roster().into_iter().flat_map(|roster| &roster.members);
+    pub fn missing(&self) -> impl Iterator<Item = &LogDirEntry> {
+        let members = self.dir_list().into_iter().flat_map(|dir_list| &dir_list.members);
         members.filter(|member| self.position(member.id).is_none_or(|at| self.found[at].is_emptied))
     }
 
     /// The missing directories that may have records.
-    pub fn missed(&self) -> impl Iterator<Item = &RosterEntry> {
+    pub fn missing_with_data(&self) -> impl Iterator<Item = &LogDirEntry> {
         let runs = || self.found.iter().filter_map(|dir| dir.run.as_ref());
         let last = runs().max_by_key(|run| run.broker_epoch);
         self.missing().filter(move |member| last.is_none_or(|run| !run.empty.contains(&member.id)))
     }
 
     /// An unreadable directory, unless the operator has declared all missing directories lost.
-    pub fn awaited(&self, terms: RollTerms<'_>) -> Option<&Path> {
-        let is_given_up = match self.roster() {
-            Some(_) => self.missed().all(|member| terms.is_lost(member.id)),
+    pub fn awaited(&self, terms: LogDirSettings<'_>) -> Option<&Path> {
+        let is_given_up = match self.dir_list() {
+            Some(_) => self.missing_with_data().all(|member| terms.is_lost(member.id)),
             None => terms.lost_directories.iter().any(|lost| lost == "*"),
         };
         if is_given_up { None } else { self.unreadable.first().map(PathBuf::as_path) }
@@ -103,7 +103,7 @@ impl RollCall {
 
     /// The last run, unless the node may have lost records since.
     pub fn intact_run(&self) -> Option<IntactRun> {
-        if !self.unreadable.is_empty() || self.missed().next().is_some() {
+        if !self.unreadable.is_empty() || self.missing_with_data().next().is_some() {
             return None;
         }
         // A directory that was migrated to Kafka has no checkpoint but is in use, so a missing `ottla.run` counts there too.
@@ -115,7 +115,7 @@ impl RollCall {
     ///
     /// # Errors
     /// The first reason to refuse.
-    pub fn judge(&self, terms: RollTerms<'_>) -> Result<(), PlanFailure> {
+    pub fn judge(&self, terms: LogDirSettings<'_>) -> Result<(), PlanFailure> {
         self.found.iter().try_for_each(|dir| self.check_identity(dir))?;
         if let Some(home) = self.metadata_home().filter(|home| *home > 0) {
             let home = self.found[home].path.display();
@@ -125,11 +125,11 @@ impl RollCall {
             );
             return Err(refusal(&self.found[0].path, what));
         }
-        let Some(roster) = self.roster() else { return self.check_first_of_old(terms) };
-        let first = &roster.members[0];
-        let is_copy_only = roster.is_first_apart && !terms.is_controller;
+        let Some(dir_list) = self.dir_list() else { return self.check_first_of_old(terms) };
+        let first = &dir_list.members[0];
+        let is_copy_only = dir_list.is_first_apart && !terms.is_controller;
         let is_needed = |member| if member == first { !is_copy_only } else { terms.is_broker };
-        let needed = self.missed().filter(|member| !terms.is_lost(member.id));
+        let needed = self.missing_with_data().filter(|member| !terms.is_lost(member.id));
         let needed: Vec<_> = needed.filter(|member| is_needed(*member)).collect();
         // Each unreadable directory is assumed to be one of the missing ones.
         let is_explained = needed.len() <= self.unreadable.len() && !needed.contains(&first);
@@ -140,18 +140,18 @@ impl RollCall {
     }
 
     /// The directory list to store after startup. `opened` has the directories that were opened; this sets its generation.
-    pub fn next_roster(
+    pub fn next_dir_list(
         &self,
-        mut opened: Roster,
+        mut opened: LogDirList,
         has_offline_dirs: bool,
-        terms: RollTerms<'_>,
-    ) -> Roster {
-        let before = self.roster();
+        terms: LogDirSettings<'_>,
+    ) -> LogDirList {
+        let before = self.dir_list();
         // A directory that is offline still belongs to the node.
-        let known = before.iter().flat_map(|roster| &roster.members);
+        let known = before.iter().flat_map(|dir_list| &dir_list.members);
         let offline =
             known.filter(|one| has_offline_dirs && !terms.is_lost(one.id) && !opened.has(one.id));
-        let offline: Vec<RosterEntry> = offline.cloned().collect();
+        let offline: Vec<LogDirEntry> = offline.cloned().collect();
         opened.members.extend(offline);
         opened.generation = before.map_or(0, |before| before.generation);
         opened.generation += u64::from(before != Some(&opened));
@@ -160,8 +160,8 @@ impl RollCall {
 
     /// The index of the directory that has the metadata log, if one does.
     pub fn metadata_home(&self) -> Option<usize> {
-        match self.roster() {
-            Some(roster) => self.position(roster.members[0].id),
+        match self.dir_list() {
+            Some(dir_list) => self.position(dir_list.members[0].id),
             None => self.found.iter().position(|dir| dir.has_quorum_state),
         }
     }
@@ -171,8 +171,8 @@ impl RollCall {
     }
 
     fn check_identity(&self, dir: &FoundDir) -> Result<(), PlanFailure> {
-        if let Some((id, roster)) = dir.roster.as_ref().filter(|(id, _)| dir.id != Some(*id)) {
-            let Roster { cluster_id, node_id, .. } = roster;
+        if let Some((id, dir_list)) = dir.dir_list.as_ref().filter(|(id, _)| dir.id != Some(*id)) {
+            let LogDirList { cluster_id, node_id, .. } = dir_list;
             let what = format!(
                 "its {META_PROPERTIES} was removed or replaced, but it has the data of node {node_id} of cluster \
                  {cluster_id}, as its {MANIFEST} says. Nothing was changed. Write these lines to {META_PROPERTIES}: \
@@ -196,7 +196,7 @@ impl RollCall {
 
     /// Checks the first directory if there is no stored directory list, as with earlier releases. They always formatted the first
     /// directory before the others, so it is suspicious if only that one is empty.
-    fn check_first_of_old(&self, terms: RollTerms<'_>) -> Result<(), PlanFailure> {
+    fn check_first_of_old(&self, terms: LogDirSettings<'_>) -> Result<(), PlanFailure> {
         let used = self.found.iter().find(|dir| dir.has_checkpoint);
         let is_given_up = terms.lost_directories.iter().any(|lost| lost == "*");
         let is_empty = self.found[0].identity.is_none();
@@ -214,7 +214,7 @@ impl RollCall {
         }
     }
 
-    fn lacks(&self, member: &RosterEntry, has_metadata: bool) -> PlanFailure {
+    fn lacks(&self, member: &LogDirEntry, has_metadata: bool) -> PlanFailure {
         let id = member.id;
         let (found, fix) = match self.found.iter().any(|dir| dir.path == member.path) {
             true => {

@@ -8,18 +8,18 @@ use ottla_format::checkpoint::SegmentRecord;
 use ottla_format::error::DiskError;
 use ottla_protocol::records::BATCH_HEADER_SIZE;
 
-use crate::listing::{FolderReader, is_stand_in};
+use crate::listing::{FolderReader, is_gap_filler};
 
 /// The records in a log's folder that do not belong to the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Surplus {
+pub struct ExtraRecords {
     /// Base offset and length of whole files.
     pub files: Vec<(i64, u64)>,
     /// The segments whose files are longer than the segment.
     pub longer: Vec<SegmentRecord>,
 }
 
-impl Surplus {
+impl ExtraRecords {
     /// Finds unlisted `files` in the `gaps` and between the segments, and bytes after the end of a listed segment.
     ///
     /// After a crash, only files in the gaps count, and the ends of the `broken` files, which reach into a gap. Anything else is
@@ -31,7 +31,7 @@ impl Surplus {
         gaps: &[Range<i64>],
         follows_crash: bool,
         broken: &[i64],
-    ) -> Surplus {
+    ) -> ExtraRecords {
         let counted = files.iter().filter(|(base, _)| !follows_crash || broken.contains(base));
         let longer = counted.filter_map(|(base, size)| {
             let at = listed.binary_search_by_key(base, |one| one.base_offset).ok()?;
@@ -49,29 +49,29 @@ impl Surplus {
             // A file with only the empty batch that ends a gap has no records.
             is_foreign && !is_listed && *size > BATCH_HEADER_SIZE as u64
         });
-        Surplus { files, longer }
+        ExtraRecords { files, longer }
     }
 
     /// Leaves out the gap fillers of gaps whose files were restored. They have no records, and startup removes them.
     ///
     /// # Errors
     /// If a segment cannot be read.
-    pub fn without_stand_ins(
+    pub fn without_gap_fillers(
         self,
         reader: &dyn FolderReader,
         folder: &Path,
         gaps: &[Range<i64>],
-    ) -> Result<Surplus, DiskError> {
+    ) -> Result<ExtraRecords, DiskError> {
         let mut files = Vec::new();
         for (base_offset, size) in self.files {
             let segment = SegmentRecord { size, ..SegmentRecord::empty(base_offset, 0) };
             if gaps.iter().any(|gap| gap.contains(&base_offset))
-                || !is_stand_in(reader, folder, &segment)?
+                || !is_gap_filler(reader, folder, &segment)?
             {
                 files.push((base_offset, size));
             }
         }
-        Ok(Surplus { files, ..self })
+        Ok(ExtraRecords { files, ..self })
     }
 
     /// The base offsets of the files with such records.

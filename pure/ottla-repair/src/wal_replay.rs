@@ -44,16 +44,16 @@ pub enum RecoveryPlan {
 
 /// The end of the old WAL epoch and the start of the new one.
 #[derive(Debug, Clone, Copy)]
-pub struct SessionStart {
+pub struct WalEpochStart {
     /// The WAL epoch of the last run.
     pub old_epoch: u64,
     pub end_lsn: u64,
     pub start_lsn: u64,
 }
 
-impl SessionStart {
+impl WalEpochStart {
     /// The start of the next WAL epoch, if the entries of the last one end at `end_lsn`.
-    pub(crate) fn after(survey: &Survey, end_lsn: u64) -> SessionStart {
+    pub(crate) fn after(survey: &Survey, end_lsn: u64) -> WalEpochStart {
         let known_epoch = survey.checkpoint.as_ref().map_or(0, |found| found.header.epoch);
         let old_epoch = survey.epoch.map_or(known_epoch, |file| file.epoch.max(known_epoch));
         // Files are named by position. A position above all existing names keeps new names unique.
@@ -61,7 +61,7 @@ impl SessionStart {
         // A flush may have copied entries to segments whose group was never durable. New entries must get positions
         // above those that a partition in the checkpoint has already applied.
         let covered = survey.records().map(|record| record.applied_lsn).max().unwrap_or(0);
-        SessionStart { old_epoch, end_lsn, start_lsn: end_lsn.max(above).max(covered) }
+        WalEpochStart { old_epoch, end_lsn, start_lsn: end_lsn.max(above).max(covered) }
     }
 }
 

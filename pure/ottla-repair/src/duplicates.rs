@@ -14,10 +14,10 @@ use crate::table::{TableRow, decide, row};
 
 /// One of the logs of a partition.
 #[derive(Debug, Clone, Default)]
-pub struct TwinLog {
+pub struct DuplicateLog {
     /// The index of its directory.
     pub dir: usize,
-    pub log_start: i64,
+    pub local_log_start: i64,
     pub log_end: i64,
     pub bytes: u64,
     pub copying: CopyState,
@@ -37,7 +37,7 @@ pub struct TwinLog {
 
 /// A step that removes the log in the directory `dir` from service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TwinRepair {
+pub enum DuplicateRepair {
     /// Deletes a log that its future replica has replaced. A crash interrupted the move before the deletion.
     DeleteMoved {
         dir: usize,
@@ -56,13 +56,13 @@ pub enum TwinRepair {
 
 /// Finishes the moves of one partition between directories. A future replica without an original is set aside instead of deleted,
 /// because the original may have been on a lost disk.
-pub fn plan_moves(logs: &[TwinLog], has_offline_dirs: bool) -> Vec<TwinRepair> {
-    let mut replicas: Vec<&TwinLog> = logs.iter().filter(|log| !log.copying.is_copy).collect();
+pub fn plan_moves(logs: &[DuplicateLog], has_offline_dirs: bool) -> Vec<DuplicateRepair> {
+    let mut replicas: Vec<&DuplicateLog> = logs.iter().filter(|log| !log.copying.is_copy).collect();
     let mut repairs = Vec::new();
     for log in replicas.clone() {
         if replicas.iter().any(|other| other.has_replaced(log)) {
             replicas.retain(|one| !std::ptr::eq(*one, log));
-            repairs.push(TwinRepair::DeleteMoved { dir: log.dir });
+            repairs.push(DuplicateRepair::DeleteMoved { dir: log.dir });
         }
     }
     for copy in logs.iter().filter(|log| log.copying.is_copy) {
@@ -78,39 +78,41 @@ pub fn plan_moves(logs: &[TwinLog], has_offline_dirs: bool) -> Vec<TwinRepair> {
             }
             _ => continue,
         };
-        repairs.push(TwinRepair::SetCopyAside { dir: copy.dir, why });
+        repairs.push(DuplicateRepair::SetCopyAside { dir: copy.dir, why });
     }
     repairs
 }
 
 /// Keeps the most advanced replica of one partition, and sets the others aside.
-pub fn plan_duplicates(logs: &[TwinLog]) -> Vec<TwinRepair> {
-    let mut replicas: Vec<&TwinLog> = logs.iter().filter(|log| !log.copying.is_copy).collect();
+pub fn plan_duplicates(logs: &[DuplicateLog]) -> Vec<DuplicateRepair> {
+    let mut replicas: Vec<&DuplicateLog> = logs.iter().filter(|log| !log.copying.is_copy).collect();
     let mut repairs = Vec::new();
     for log in replicas.clone() {
-        let is_better =
-            |other: &&&TwinLog| !std::ptr::eq(**other, log) && other.progress() >= log.progress();
+        let is_better = |other: &&&DuplicateLog| {
+            !std::ptr::eq(**other, log) && other.progress() >= log.progress()
+        };
         if let Some(kept) = replicas.iter().find(is_better).map(|kept| kept.dir) {
             replicas.retain(|one| !std::ptr::eq(*one, log));
-            repairs.push(TwinRepair::SetDuplicateAside { dir: log.dir, kept });
+            repairs.push(DuplicateRepair::SetDuplicateAside { dir: log.dir, kept });
         }
     }
     repairs
 }
 
-impl TwinLog {
+impl DuplicateLog {
     /// Whether this log replaced `old` in a move, so that `old` may be deleted.
     ///
     /// A future replica replaces its original only once it has all of its records. If the two have different leader epochs at the
     /// end of `old`, one of them comes from a disk that was declared lost. If this log starts earlier, it has records that were
     /// deleted since.
-    fn has_replaced(&self, old: &TwinLog) -> bool {
-        let epoch = if old.log_start < old.log_end { old.epoch_of_last_record } else { None };
+    fn has_replaced(&self, old: &DuplicateLog) -> bool {
+        let epoch = if old.local_log_start < old.log_end { old.epoch_of_last_record } else { None };
         let own = self.epochs.iter().rfind(|(_, start)| *start < old.log_end);
-        let own = if old.log_end > self.log_start { own.map(|(epoch, _)| *epoch) } else { None };
+        let own =
+            if old.log_end > self.local_log_start { own.map(|(epoch, _)| *epoch) } else { None };
         self.copying.follows(old.copying)
             && self.log_end >= old.log_end
-            && self.log_start >= old.log_start
+            && self.local_log_start >= old.local_log_start
             && (epoch.is_none() || own == epoch)
             && self.missing.is_none()
     }
@@ -119,7 +121,8 @@ impl TwinLog {
     /// would assign offsets twice. With equal ends, the later start wins, because the other log has records that were deleted
     /// since.
     fn progress(&self) -> (Option<i32>, i64, i64, bool) {
-        let deleted_to = self.first_gap.map_or(self.log_start, |gap| gap.min(self.log_start));
+        let deleted_to =
+            self.first_gap.map_or(self.local_log_start, |gap| gap.min(self.local_log_start));
         (
             self.epochs.last().map(|(epoch, _)| *epoch),
             self.log_end,
@@ -132,17 +135,17 @@ impl TwinLog {
 /// A partition folder that an operator has moved by hand. One directory has imported it as the `new` log, and another still has the
 /// `old` log in its checkpoint.
 #[derive(Debug, Clone, Copy)]
-pub struct HandMove<'a> {
-    pub old: &'a TwinLog,
-    pub new: &'a TwinLog,
+pub struct ManualMove<'a> {
+    pub old: &'a DuplicateLog,
+    pub new: &'a DuplicateLog,
     /// False if an earlier startup imported the folder.
     pub is_first: bool,
     /// The old log was also imported during this startup.
-    pub is_old_taken_in: bool,
+    pub is_old_imported: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HandMoveVerdict {
+pub enum ManualMoveVerdict {
     /// The two logs are treated like any other duplicates.
     Leave,
     /// The new log takes over the offsets and the later records of the old log, which is removed.
@@ -164,8 +167,8 @@ struct ManualMoveCase {
     is_outdated: bool,
 }
 
-const MANUAL_MOVES: &[TableRow<ManualMoveCase, HandMoveVerdict>] = {
-    use HandMoveVerdict::{Continue, Duplicate, Leave, ReplaceBlank};
+const MANUAL_MOVES: &[TableRow<ManualMoveCase, ManualMoveVerdict>] = {
+    use ManualMoveVerdict::{Continue, Duplicate, Leave, ReplaceBlank};
     &[
         row("it has been the replica since it came", |it| !it.is_first && it.has_served, Leave),
         row("its folder has been moved again", |it| !it.is_first && it.has_moved_on, Leave),
@@ -181,20 +184,20 @@ const MANUAL_MOVES: &[TableRow<ManualMoveCase, HandMoveVerdict>] = {
     ]
 };
 
-impl HandMove<'_> {
-    pub fn decide(&self) -> (HandMoveVerdict, &'static str) {
-        let HandMove { old, new, is_first, is_old_taken_in } = *self;
+impl ManualMove<'_> {
+    pub fn decide(&self) -> (ManualMoveVerdict, &'static str) {
+        let ManualMove { old, new, is_first, is_old_imported } = *self;
         let is_later = new.epoch_of_last_record > old.epoch_of_last_record;
         let is_gone =
             new.missing.as_ref().is_some_and(|gap| gap.end >= new.log_end) && new.bytes == 0;
-        let whole_from = new.missing.as_ref().map_or(new.log_start, |gap| gap.end);
+        let whole_from = new.missing.as_ref().map_or(new.local_log_start, |gap| gap.end);
         let case = ManualMoveCase {
             is_first,
             has_served: is_later && old.log_end > 0,
-            has_moved_on: is_gone || is_old_taken_in,
+            has_moved_on: is_gone || is_old_imported,
             is_old_blank: old.log_end == 0 && old.first_gap.is_none(),
             lacks_front: self.lost().is_some(),
-            is_partial: old.log_start < whole_from.min(old.log_end),
+            is_partial: old.local_log_start < whole_from.min(old.log_end),
             is_outdated: is_later && new.log_end < old.log_end,
         };
         let row = decide(MANUAL_MOVES, &case);
@@ -203,14 +206,16 @@ impl HandMove<'_> {
 
     /// The offsets that are missing at the start of the old log, if the moved folder may have them.
     pub fn lost(&self) -> Option<Range<i64>> {
-        let HandMove { old, new, is_first, .. } = *self;
+        let ManualMove { old, new, is_first, .. } = *self;
         // Only the first startup that finds the files missing still knows their leader epochs. A later one can only compare the
         // epochs of the last records.
-        let was_missed = old.earlier.iter().any(|gap| gap.offsets.end == old.log_start);
+        let was_missed = old.earlier.iter().any(|gap| gap.offsets.end == old.local_log_start);
         let is_comparable =
             is_first || !was_missed || old.epoch_of_last_record == new.epoch_of_last_record;
         let lost = old.missing.clone();
-        lost.filter(|lost| is_comparable && lost.end <= old.log_start && lost.start < new.log_end)
+        lost.filter(|lost| {
+            is_comparable && lost.end <= old.local_log_start && lost.start < new.log_end
+        })
     }
 
     /// The gaps of the new log if it keeps the folder's records up to `kept_end`, and the recorded losses that it inherits.
@@ -218,9 +223,10 @@ impl HandMove<'_> {
         // An interrupted startup may have recorded the whole moved folder as a loss. Leave that one out.
         let earlier: Vec<Loss> =
             self.old.earlier.iter().filter(|loss| loss.offsets != lost).cloned().collect();
-        let mut gaps = without(&[lost], std::slice::from_ref(&(self.new.log_start..kept_end)));
+        let mut gaps =
+            without(&[lost], std::slice::from_ref(&(self.new.local_log_start..kept_end)));
         let open = earlier.iter().filter(|loss| loss.is_awaited()).map(|loss| loss.offsets.clone());
-        gaps.extend(open.filter(|gap| gap.start > self.new.log_start));
+        gaps.extend(open.filter(|gap| gap.start > self.new.local_log_start));
         (merged(gaps), earlier)
     }
 }
@@ -245,8 +251,8 @@ mod tests {
             let is_settled = !it.is_first && (it.has_served || it.has_moved_on);
             let fits = it.is_old_blank || it.lacks_front && !it.is_partial && !it.is_outdated;
             let ends_old =
-                matches!(verdict, HandMoveVerdict::Continue | HandMoveVerdict::ReplaceBlank);
-            assert_eq!(*verdict == HandMoveVerdict::Leave, is_settled, "{it:?}");
+                matches!(verdict, ManualMoveVerdict::Continue | ManualMoveVerdict::ReplaceBlank);
+            assert_eq!(*verdict == ManualMoveVerdict::Leave, is_settled, "{it:?}");
             assert_eq!(ends_old, fits && !is_settled, "{it:?}");
         });
     }
@@ -258,20 +264,20 @@ mod tests {
             let log = |dir: u8| {
                 let shape = shapes / 6_u8.pow(dir.into()) % 6;
                 let copying = CopyState { is_copy: false, moves: shape / 2 };
-                TwinLog {
+                DuplicateLog {
                     dir: dir.into(),
                     log_end: (shape % 2).into(),
                     copying,
-                    ..TwinLog::default()
+                    ..DuplicateLog::default()
                 }
             };
-            let mut logs: Vec<TwinLog> = (0..3).map(log).collect();
+            let mut logs: Vec<DuplicateLog> = (0..3).map(log).collect();
             let end = logs.iter().map(|log| log.log_end).max().unwrap();
-            for plan in [|logs: &[TwinLog]| plan_moves(logs, false), plan_duplicates] {
+            for plan in [|logs: &[DuplicateLog]| plan_moves(logs, false), plan_duplicates] {
                 for repair in plan(&logs) {
-                    let (TwinRepair::DeleteMoved { dir }
-                    | TwinRepair::SetCopyAside { dir, .. }
-                    | TwinRepair::SetDuplicateAside { dir, .. }) = repair;
+                    let (DuplicateRepair::DeleteMoved { dir }
+                    | DuplicateRepair::SetCopyAside { dir, .. }
+                    | DuplicateRepair::SetDuplicateAside { dir, .. }) = repair;
                     logs.retain(|log| log.dir != dir);
                 }
             }
