@@ -68,7 +68,7 @@ impl TieredLog {
             log_end: self.flushed_end,
         };
         let segments: Vec<_> = self.segments.iter().map(|segment| self.aging(segment)).collect();
-        plan(&segments, &bounds, self.now_ms, &local).new_log_start
+        plan(&segments, &bounds, self.now_ms, &local).new_local_log_start
     }
 
     /// A segment with a record from the future ages from its last write. It would otherwise keep itself and all later segments on

@@ -55,7 +55,7 @@ impl<E: Env> MetadataLog<E> {
     pub(crate) fn view(&self, snapshots: &[OffsetAndEpoch]) -> LogView {
         let offsets = self.partition.offsets();
         LogView {
-            start: offsets.log_start,
+            start: offsets.local_log_start_offset.get(),
             end: offsets.log_end,
             durable: offsets.log_end,
             epochs: self.partition.epochs(),

@@ -108,7 +108,7 @@ pub(super) fn describe_log<E: Env>(log: &PartitionLog<E>, traces: &[StartTraces]
     let earlier = traces.get(dir).into_iter().flat_map(|own| &own.earlier_gaps);
     DuplicateLog {
         dir,
-        local_log_start: offsets.local_log_start,
+        local_log_start: offsets.local_log_start_offset.get(),
         log_end: offsets.log_end,
         bytes: log.size_in_bytes(),
         copying: log.copying(),

@@ -177,19 +177,19 @@ fn continue_with<E: Env>(
         new.truncate_with_copy(offset).ok()?;
     }
     // Compare the batches that both logs have. In a compacted folder, offsets alone do not show which segments are missing.
-    let mut next = Some(had.local_log_start);
+    let mut next = Some(had.local_log_start_offset.get());
     while let Some(from) = next.filter(|from| *from < had.log_end) {
         next = new.truncate_to_common_prefix(old, from, COPY_BYTES).ok()?;
     }
     let kept_end = new.offsets().log_end;
     let ended = ended_since(&old.producers(), &new.producers());
     let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(i32::MAX, 0) };
-    if kept_end < had.local_log_start && !ended.is_empty() {
+    if kept_end < had.local_log_start_offset.get() && !ended.is_empty() {
         // Transactions ended between the two logs, so filler markers must close them. Do that only if the old log is empty:
         // otherwise a filler could abort a transaction whose real marker the old log has.
-        (had.local_log_start == had.log_end).then_some(())?;
+        (had.local_log_start_offset.get() == had.log_end).then_some(())?;
         let markers = RecoveringLog(Arc::clone(old)).filler_markers(
-            &(kept_end..had.local_log_start),
+            &(kept_end..had.local_log_start_offset.get()),
             ended,
             -1,
         );
@@ -198,7 +198,7 @@ fn continue_with<E: Env>(
     let read = ReadOptions { max_bytes: COPY_BYTES, min_one_batch: true, upper: had.log_end };
     while new.offsets().log_end < had.log_end {
         let slices =
-            old.read_blocking(new.offsets().log_end.max(had.local_log_start), &read).ok()?;
+            old.read_blocking(new.offsets().log_end.max(had.local_log_start_offset.get()), &read).ok()?;
         let batches =
             if slices.bytes > 0 { slices.into_bytes() } else { old.empty_batch(had.log_end - 1) };
         new.append(batches, &copy).ok()?;
@@ -217,7 +217,7 @@ fn divergence<E: Env>(
     // Compare the epochs of actual batches. Within a hole left by compaction, two logs may let the same epoch begin at different
     // offsets.
     for (epoch, start) in epochs.iter().copied().filter(|(_, start)| *start < has.log_end) {
-        let start = start.max(has.local_log_start);
+        let start = start.max(has.local_log_start_offset.get());
         let next = match new.read_blocking(start, &one) {
             // Skip the damaged batch. It is reported when a client reads it.
             Err(ReadError::Corrupt { .. }) => continue,

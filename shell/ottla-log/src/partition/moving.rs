@@ -68,7 +68,7 @@ impl<E: Env> PartitionLog<E> {
     ) -> Result<Option<i64>, LogError> {
         let theirs = original.offsets();
         let from =
-            from.max(theirs.local_log_start).max(self.offsets().local_log_start_offset.get());
+            from.max(theirs.local_log_start_offset.get()).max(self.offsets().local_log_start_offset.get());
         if from >= self.offsets().log_end {
             return Ok(None);
         }

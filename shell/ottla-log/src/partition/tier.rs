@@ -27,14 +27,14 @@ impl<E: Env> PartitionLog<E> {
         let state = self.state.lock();
         let offsets = state.reported_offsets();
         let whole_start =
-            LogGap::deleted_to(&gaps, offsets.local_log_start).max(offsets.log_start_offset);
+            LogGap::deleted_to(&gaps, offsets.local_log_start_offset.get()).max(offsets.log_start_offset);
         flaws.retain(|flaw| flaw.end > whole_start);
         (!state.deleted).then(|| TieredLog {
             is_attached: state.tier_start.is_some(),
             was_untiered: state.was_untiered,
             log_start_offset: offsets.log_start_offset,
             whole_start,
-            local_log_start: offsets.local_log_start,
+            local_log_start: offsets.local_log_start_offset.get(),
             last_stable: offsets.last_stable,
             high_watermark: offsets.high_watermark,
             flushed_end: state.offsets.flushed_end,

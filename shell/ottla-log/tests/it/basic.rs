@@ -20,7 +20,7 @@ pub(crate) fn values<E: ottla_env::Env>(
 ) -> Vec<Vec<u8>> {
     let mut found = Vec::new();
     let offsets = partition.offsets();
-    let mut from = offsets.local_log_start;
+    let mut from = offsets.local_log_start_offset.get();
     while from < offsets.log_end {
         let options = ReadOptions { max_bytes: 3000, min_one_batch: true, upper: offsets.log_end };
         let slices = partition.read_blocking(from, &options).unwrap();

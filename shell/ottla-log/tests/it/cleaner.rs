@@ -73,7 +73,7 @@ pub(crate) type Seen = (i64, Vec<u8>, Option<Vec<u8>>);
 pub(crate) fn consume(log: &Log) -> (Vec<Seen>, Vec<BatchHeader>) {
     let (mut found, mut headers) = (Vec::new(), Vec::new());
     let offsets = log.offsets();
-    let mut from = offsets.local_log_start;
+    let mut from = offsets.local_log_start_offset.get();
     let mut aborted = log.aborted_transactions(from, offsets.log_end);
     aborted.sort_by_key(|one| one.first_offset);
     let (mut aborted, mut skipped) = (aborted.into_iter().peekable(), Vec::new());
@@ -244,7 +244,7 @@ fn a_fetch_from_each_offset_finds_the_next_record() {
         clean_all(&env, &log, &LIMITS).await;
         let (seen, _) = consume(&log);
         let offsets = log.offsets();
-        for from in offsets.local_log_start..offsets.log_end {
+        for from in offsets.local_log_start_offset.get()..offsets.log_end {
             let upper = offsets.log_end;
             let options = ReadOptions { max_bytes: 100, min_one_batch: true, upper };
             let slices = log.read_blocking(from, &options).unwrap();

@@ -47,7 +47,7 @@ pub(crate) fn fingerprint(dir: &Dir) -> u64 {
     for partition in dir.partitions() {
         let offsets = partition.offsets();
         let mut hasher = DefaultHasher::new();
-        (offsets.local_log_start, offsets.log_end).hash(&mut hasher);
+        (offsets.local_log_start_offset.get(), offsets.log_end).hash(&mut hasher);
         format!("{:?}", partition.producers()).hash(&mut hasher);
         if &*partition.id().topic == "latest" {
             // The cleaner removes older values at any time.

@@ -21,7 +21,7 @@ pub(crate) type Seen = Vec<(i64, Vec<u8>)>;
 pub(crate) fn read_all(partition: &Arc<PartitionLog<SimEnv>>) -> Result<Seen, ReadError> {
     let mut seen = Vec::new();
     let offsets = partition.offsets();
-    let mut from = offsets.local_log_start;
+    let mut from = offsets.local_log_start_offset.get();
     while from < offsets.log_end {
         let options = ReadOptions { max_bytes: 900, min_one_batch: true, upper: offsets.log_end };
         let slices = partition.read_blocking(from, &options)?;

@@ -76,7 +76,7 @@ pub(crate) fn export(disk: &SimDisk, options: Vec<DataDirOptions>) -> Result<usi
 pub(crate) fn state(logs: &[Log]) -> States {
     let each = logs.iter().map(|log| {
         let offsets = log.offsets();
-        let (mut from, mut bytes) = (offsets.local_log_start, Vec::new());
+        let (mut from, mut bytes) = (offsets.local_log_start_offset.get(), Vec::new());
         let all = ReadOptions { max_bytes: 1 << 20, min_one_batch: true, upper: offsets.log_end };
         while let Some(slices) =
             Some(log.read_blocking(from, &all).unwrap()).filter(|read| read.bytes > 0)
@@ -91,7 +91,7 @@ pub(crate) fn state(logs: &[Log]) -> States {
             .iter()
             .map(|(id, one)| (id, one.epoch, one.last_sequence(), one.transaction_start));
         let facts = (
-            (log.id().topic_id, offsets.local_log_start, offsets.high_watermark, offsets.log_end),
+            (log.id().topic_id, offsets.local_log_start_offset.get(), offsets.high_watermark, offsets.log_end),
             (epochs, producers.collect::<Vec<_>>(), log.aborted_transactions(0, i64::MAX)),
             log.max_timestamp_offset(offsets.log_end).unwrap(),
         );

@@ -174,13 +174,13 @@ fn a_start_serves_the_segments_that_are_left() {
                 "{case}"
             );
             assert_eq!(
-                offsets.local_log_start,
+                offsets.local_log_start_offset.get(),
                 if lost[0].0 == 0 { lost[0].1 } else { 0 },
                 "{case}"
             );
             let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: offsets.log_end };
             let last =
-                log.read_blocking(offsets.local_log_start.max(offsets.log_end - 1), &read).unwrap();
+                log.read_blocking(offsets.local_log_start_offset.get().max(offsets.log_end - 1), &read).unwrap();
             assert_eq!(last.next_offset, offsets.log_end, "{case}: a reader reaches the end");
             node.write(end..end + 1);
             node = Node::start(&node.stop(if end % 2 == 0 { Stop::InOrder } else { Stop::Killed }));

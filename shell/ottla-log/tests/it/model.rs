@@ -156,7 +156,7 @@ impl World {
                 }
                 let deleted = deleted.unwrap();
                 self.local_log_start = self.local_log_start.max(offset);
-                assert_eq!(deleted.local_log_start, self.local_log_start);
+                assert_eq!(deleted.log_start_offset, self.local_log_start);
                 self.settle(deleted.lsn);
             }
             Operation::Truncate { percent } => {
@@ -199,7 +199,7 @@ impl World {
     fn check(&self) {
         let offsets = self.partition().offsets();
         assert_eq!(
-            (offsets.local_log_start, offsets.log_end),
+            (offsets.local_log_start_offset.get(), offsets.log_end),
             (self.local_log_start, self.log_end)
         );
         assert_eq!(offsets.high_watermark, self.log_end);

@@ -202,8 +202,8 @@ impl Replica {
         let copy = self.dirs.begin_copy(&log, other.directory_id()).unwrap();
         copy.set_replicated(true).unwrap();
         copy.follow(0);
-        if offsets.local_log_start > 0 {
-            copy.restart_at(offsets.local_log_start).unwrap();
+        if offsets.local_log_start_offset.get() > 0 {
+            copy.restart_at(offsets.local_log_start_offset.get()).unwrap();
         }
         while copy.offsets().log_end < offsets.log_end {
             let options = ReadOptions { max_bytes: 900, min_one_batch: true, upper: i64::MAX };
@@ -222,7 +222,7 @@ impl Replica {
     fn shown(&self) -> Vec<Shown> {
         let view = self.log.begin_read();
         let (mut from, upper, mut shown) =
-            (view.offsets.local_log_start, view.offsets.last_stable, vec![]);
+            (view.offsets.local_log_start_offset.get(), view.offsets.last_stable, vec![]);
         loop {
             let options = ReadOptions { max_bytes: 700, min_one_batch: true, upper };
             let read = self.log.read_blocking(from, &options).unwrap();
@@ -253,7 +253,7 @@ impl Replica {
             let counts =
                 !header.is_transactional() || commits.get(&header.producer_id) == Some(&true);
             let is_visible =
-                (offsets.local_log_start..offsets.last_stable).contains(&header.base_offset);
+                (offsets.local_log_start_offset.get()..offsets.last_stable).contains(&header.base_offset);
             found.extend(record(batch).filter(|_| counts && is_visible));
         }
         found.reverse();
@@ -263,7 +263,7 @@ impl Replica {
     fn check(&self, at: &str) {
         let (live, offsets) = (self.live(), self.log.offsets());
         let unstable = live.first_unstable_offset().unwrap_or(i64::MAX);
-        let last_stable = unstable.max(offsets.local_log_start).min(offsets.high_watermark);
+        let last_stable = unstable.max(offsets.local_log_start_offset.get()).min(offsets.high_watermark);
         assert_eq!(offsets.last_stable, last_stable, "{at}");
         let last_offset = self.history.last().map_or(-1, |last| header(last).last_offset());
         assert!(last_offset < offsets.log_end, "{at}: {offsets:?} lacks offset {last_offset}");
@@ -311,7 +311,7 @@ impl Replica {
             68..76 => self.truncate(self.boundary(random, offsets.high_watermark, offsets.log_end)),
             76..85 if self.config.cleanup_policy.compact => self.clean(),
             76..82 => {
-                self.delete(self.boundary(random, offsets.local_log_start, offsets.last_stable))
+                self.delete(self.boundary(random, offsets.local_log_start_offset.get(), offsets.last_stable))
             }
             82..92 => self.sim.advance(Duration::from_millis(random.below(3000))),
             92..98 => self.reopen(random.chance(30)),

@@ -204,7 +204,7 @@ fn a_follower_begins_in_the_middle_of_a_batch() {
         follower.advance_high_watermark(4);
         let shown = |log: &Arc<PartitionLog<OsEnv>>| {
             let offsets = log.offsets();
-            (offsets.local_log_start, offsets.log_end, log.end_offset_for_epoch(2))
+            (offsets.local_log_start_offset.get(), offsets.log_end, log.end_offset_for_epoch(2))
         };
         assert_eq!(shown(&follower), (2, 4, (2, 4)));
         let again = code(follower.append(read.clone(), &replica(2)));

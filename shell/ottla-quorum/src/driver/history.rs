@@ -92,7 +92,7 @@ impl<E: Env> RaftDriver<E> {
     ) -> Result<Option<BatchPrint>, UnreadHistory> {
         let offset = end.saturating_sub(1);
         let offsets = self.log.partition.offsets();
-        if !(offsets.log_start..offsets.log_end).contains(&offset) {
+        if !(offsets.local_log_start_offset.get()..offsets.log_end).contains(&offset) {
             return Ok(None);
         }
         let read = match self.log.read(&self.env, offset, 1, i64::MAX).await {

@@ -188,7 +188,7 @@ impl<E: Env> TierDriver<E> {
         };
         let step = objects.known.lock().catalogue.next_step(log, turn);
         let step = step.or((schedule.has_failed && turn.is_listed).then_some(TierStep::List));
-        if step.is_none() && wanted <= log.log_start {
+        if step.is_none() && wanted <= log.local_log_start {
             (schedule.moved, schedule.work) = (now, TierBackoff::default());
         }
         if step.is_none() && turn.may_delete {

@@ -422,7 +422,7 @@ impl<E: Env> HostedPartition<E> {
 
     fn bounds(&self) -> LogBounds {
         let offsets = self.log.offsets();
-        if offsets.log_start > 0 && self.log.has_unproven_start() {
+        if offsets.local_log_start_offset.get() > 0 && self.log.has_unproven_start() {
             // The log's files were moved or restored, and the leader may have records below their first offset. Report an empty
             // log, so that the leader does not assume that this replica has those records.
             return LogBounds {
@@ -436,7 +436,7 @@ impl<E: Env> HostedPartition<E> {
         if let Some(missing) = self.log.missing() {
             // The leader assumes that a follower has every record below its fetch offset. So report the first gap as the log's end.
             return LogBounds {
-                log_start: offsets.log_start.min(missing.start),
+                log_start: offsets.local_log_start_offset.get().min(missing.start),
                 high_watermark: offsets.high_watermark.min(missing.start),
                 durable_end: missing.start,
                 log_end: missing.start,
@@ -444,7 +444,7 @@ impl<E: Env> HostedPartition<E> {
             };
         }
         LogBounds {
-            log_start: offsets.log_start,
+            log_start: offsets.local_log_start_offset.get(),
             high_watermark: offsets.high_watermark,
             durable_end: offsets.durable_end,
             log_end: offsets.log_end,

@@ -35,7 +35,7 @@ impl<E: Env> NodeTier<E> {
         };
         let offset = tiered.last_offset();
         // The disk no longer has these records, so there is nothing to compare.
-        if offset < facts.log_start || facts.flaws.iter().any(|flaw| flaw.contains(&offset)) {
+        if offset < facts.local_log_start || facts.flaws.iter().any(|flaw| flaw.contains(&offset)) {
             return Ok(true);
         }
         let view = log.begin_read();

@@ -89,7 +89,7 @@ impl<E: Env> NodeTier<E> {
         if from < log.log_start_offset {
             return Ok(Some(TierRead::Deleted));
         }
-        while from < log.log_start {
+        while from < log.local_log_start {
             let object = self.holding(&partition, &log, from)?;
             let path = partition.path(&object);
             lookup.chunk_bytes =
@@ -138,7 +138,7 @@ impl<E: Env> NodeTier<E> {
         let is_consumer = options.max_bytes >= CONSUMER_BYTES_MIN;
         let kept_for = if is_consumer { KEPT_FOR_CONSUMER } else { KEPT_BRIEFLY };
         let mut begin = || -> Result<(), TierDelay> {
-            while (log.log_start_offset..log.log_start).contains(&from) {
+            while (log.log_start_offset..log.local_log_start).contains(&from) {
                 let object = self.holding(&partition, &log, from)?;
                 let index = self.index(&partition, &object)?;
                 if let Some(number) = index.value.chunk_of(from) {
@@ -169,7 +169,7 @@ impl<E: Env> NodeTier<E> {
         let mut left = bytes.min(READ_AHEAD_BYTES) as u64;
         for _ in 0..OBJECTS_AHEAD {
             let object = partition.known.lock().catalogue.holding(&log, from).cloned();
-            if from >= log.log_start {
+            if from >= log.local_log_start {
                 return None;
             }
             let object = object?;

@@ -21,7 +21,7 @@ impl<E: Env> NodeTier<E> {
     ) -> Result<Option<TierObject>, TierDelay> {
         let partition = self.of(log.id());
         let Some(log) = log.tiered() else { return Ok(None) };
-        if !log.is_attached && log.log_start > 0 {
+        if !log.is_attached && log.local_log_start > 0 {
             return Err(TierDelay::Failed);
         }
         let known = partition.known.lock();
@@ -41,7 +41,7 @@ impl<E: Env> NodeTier<E> {
         loop {
             let facts = log.tiered().ok_or(UNAVAILABLE)?;
             from = facts.log_start_offset.max(from);
-            while from < facts.log_start {
+            while from < facts.local_log_start {
                 let object = self.object_at(log, &facts, from).await?;
                 if let Some(found) = self.find_in(log, &object, timestamp, from).await? {
                     return Ok(Some(found).filter(|found| found.offset < upper));
@@ -70,7 +70,7 @@ impl<E: Env> NodeTier<E> {
         let facts = log.tiered().ok_or(UNAVAILABLE)?;
         let mut from = facts.log_start_offset;
         let mut times = Vec::new();
-        while from < facts.log_start {
+        while from < facts.local_log_start {
             let object = self.object_at(log, &facts, from).await?;
             times.extend((object.bytes > 0).then_some(object.newest_ms));
             from = object.offsets.end;

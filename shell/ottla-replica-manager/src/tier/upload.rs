@@ -125,7 +125,7 @@ impl<E: Env> NodeTier<E> {
             Err(TierFault::Missing(_) | TierFault::Damaged(_)) => Producers::new(),
             Err(fault) => return Err(fault),
         };
-        if object.offsets.start < facts.log_start {
+        if object.offsets.start < facts.local_log_start {
             // Close the open transactions, because their markers may have been in the missing files.
             producers.close_where(|_, _| true);
         }
@@ -214,7 +214,7 @@ impl<E: Env> ObjectSource<'_, E> {
             self.builder = Some(builder);
             return Ok(chunk);
         }
-        let confirmed = self.log.confirm(&self.view, start.max(facts.log_start)..end, true);
+        let confirmed = self.log.confirm(&self.view, start.max(facts.local_log_start)..end, true);
         let changed = || TierFault::of("the log has changed during the upload");
         let aborted = confirmed.map_err(TierFault::of)?.ok_or_else(changed)?;
         let idle_before_ms = facts.now_ms.saturating_sub(facts.config.producer_id_expiration_ms);
@@ -230,7 +230,7 @@ async fn read_chunk<E: Env>(
     facts: &TieredLog,
     offsets: Range<i64>,
 ) -> Result<Option<(Bytes, i64)>, TierFault> {
-    if offsets.is_empty() || offsets.end <= facts.log_start {
+    if offsets.is_empty() || offsets.end <= facts.local_log_start {
         return Ok(None);
     }
     let max_bytes = CHUNK_BYTES_MAX.min(facts.config.segment_bytes as usize / 2);

@@ -43,7 +43,7 @@ fn it_leaves_if_it_returns_without_its_records() {
 fn the_last_node_stays_in_sync_although_its_stop_was_not_recorded() {
     let mut world = two_have_stopped(&[0, 1, 2]);
     let request = BrokerRegistrationRequest {
-        previous_broker_epoch: world.image.brokers.get(2).unwrap().epoch,
+        previous_broker_epoch: world.image().brokers.get(2).unwrap().epoch,
         incarnation_id: Uuid::from_u128(77),
         ..registration(2)
     };

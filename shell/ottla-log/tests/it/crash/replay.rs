@@ -23,8 +23,8 @@ fn script(seed: u64, flush: FlushMode, way: DiskWay) -> Script {
         let one = &mut ids[random.index(2)];
         let log = at.partition(one);
         let offsets = log.offsets();
-        let count = (offsets.log_end - offsets.local_log_start) as usize;
-        let within = offsets.local_log_start + random.index(count + 1) as i64;
+        let count = (offsets.log_end - offsets.local_log_start_offset.get()) as usize;
+        let within = offsets.local_log_start_offset.get() + random.index(count + 1) as i64;
         match random.index(20) {
             0 | 1 => at.step("truncate", |_| log.truncate_to(within).unwrap()),
             2 => at.step("restart", |_| log.restart_at(within + 2).unwrap()),
@@ -73,7 +73,7 @@ fn a_power_cut_without_flush_leaves_no_hole() {
                 let count = values(&log).len() as i64;
                 assert_eq!(
                     count,
-                    offsets.log_end - offsets.local_log_start,
+                    offsets.log_end - offsets.local_log_start_offset.get(),
                     "{case}, {}",
                     log.id()
                 );

@@ -17,7 +17,7 @@ fn a_log_start_within_a_batch_survives_a_kill() {
         node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
         delete_before(&node, 14);
         let offsets = start(&node.stop(Stop::Killed)).log().offsets();
-        assert_eq!((offsets.local_log_start, offsets.log_end), (14, 15), "{flush:?}");
+        assert_eq!((offsets.local_log_start_offset.get(), offsets.log_end), (14, 15), "{flush:?}");
     }
 }
 

@@ -23,8 +23,8 @@ pub(super) fn copied(node: &Node) -> Log {
     let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(1, 0) };
     let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: offsets.log_end };
     new.set_replicated(old.is_replicated()).unwrap();
-    if offsets.local_log_start > 0 {
-        new.restart_at(offsets.local_log_start).unwrap();
+    if offsets.local_log_start_offset.get() > 0 {
+        new.restart_at(offsets.local_log_start_offset.get()).unwrap();
     }
     while new.offsets().log_end < offsets.log_end {
         let batch = old.read_blocking(new.offsets().log_end, &read).unwrap().into_bytes();

@@ -199,7 +199,7 @@ fn served(log: &Log) -> BTreeMap<i64, Option<u32>> {
     let offsets = log.offsets();
     let read = ReadOptions { max_bytes: 1 << 16, min_one_batch: true, upper: offsets.log_end };
     let mut found = BTreeMap::new();
-    let mut from = offsets.local_log_start;
+    let mut from = offsets.local_log_start_offset.get();
     while from < offsets.log_end {
         let Ok(slices) = log.read_blocking(from, &read) else {
             found.insert(from, None);
@@ -211,5 +211,5 @@ fn served(log: &Log) -> BTreeMap<i64, Option<u32>> {
             found.insert(header.base_offset, Some(crc32c(&batch)));
         }
     }
-    found.split_off(&offsets.local_log_start)
+    found.split_off(&offsets.local_log_start_offset.get())
 }

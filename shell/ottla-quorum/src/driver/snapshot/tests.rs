@@ -188,7 +188,7 @@ fn a_start_replaces_a_log_that_its_snapshot_contradicts() {
             assert_eq!(open(&env, &raft.data_dir, &raft.log, &raft.folder).await.unwrap(), [at]);
             let after = raft.log.partition.offsets();
             let expected = [(0, before.log_end), (at.offset, at.offset)][later_epochs as usize];
-            assert_eq!((after.log_start, after.log_end), expected);
+            assert_eq!((after.local_log_start_offset.get(), after.log_end), expected);
         });
     }
 }

@@ -115,7 +115,7 @@ impl<E: Env> MoveDriver<E> {
             let now_ms = self.registry.node_wide().now_ms();
             change = copy.take_bounds(
                 epoch,
-                offsets.log_start,
+                offsets.local_log_start_offset.get(),
                 offsets.log_end,
                 &original.log.gaps(),
                 now_ms,
@@ -155,7 +155,7 @@ fn restart_if_ahead<E: Env>(
     let own = copy.offsets();
     // The original cannot say where an epoch ends that it does not have, and the copy has no uncommitted record left to truncate.
     let is_stuck = epoch(copy) > epoch(original) && own.high_watermark >= own.log_end;
-    (own.log_start > at || is_stuck).then_some(restart)
+    (own.local_log_start_offset.get() > at || is_stuck).then_some(restart)
 }
 
 /// The response that a leader with this log would give to a fetch from `point`. `None` if the log has changed meanwhile.
@@ -176,7 +176,7 @@ fn answer<E: Env>(
     if by_offset && point.offset > offsets.log_end {
         return Ok(None);
     }
-    if !(offsets.log_start..=offsets.log_end).contains(&point.offset) {
+    if !(offsets.local_log_start_offset.get()..=offsets.log_end).contains(&point.offset) {
         return Ok(Some(PartitionFetchResponse::OutOfRange));
     }
     let upper = offsets.log_end;
@@ -188,7 +188,7 @@ fn answer<E: Env>(
         // The records may be a small part of a staging buffer of the other directory.
         frame: None,
         high_watermark: offsets.high_watermark,
-        log_start: offsets.log_start,
+        log_start: offsets.local_log_start_offset.get(),
         purged_end: log.purged_end(),
     }))
 }

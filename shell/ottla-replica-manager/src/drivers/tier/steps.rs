@@ -77,7 +77,7 @@ impl<E: Env> TierDriver<E> {
     /// called.
     async fn attach(&self, log: &Arc<PartitionLog<E>>, facts: &TieredLog) -> Result<(), TierFault> {
         let objects = self.tier.of(log.id());
-        let log_start = facts.log_start;
+        let log_start = facts.local_log_start;
         let mut front = TieredPrefix { start: log.whole_start(), ..TieredPrefix::default() };
         if log_start > 0 {
             // A log that was not tiered before attaches even if the listing fails. Otherwise a restart that fixes the store's URL

@@ -1,5 +1,5 @@
 //! Flips bits in segments, and waits until the cluster has repaired them. All flips in a partition hit the same replica, so all
-//! invariants must still hold in a cluster. An operator helps only in the two states of `dead_ends.rs`. `docs/known-limits.md`
+//! invariants must still hold in a cluster. An operator helps only in the two states of `dead_ends.rs`. `docs/reference/storage.md`
 //! says what crashes and damage in several replicas can do.
 
 use std::collections::BTreeMap;

@@ -90,8 +90,8 @@ impl Writer {
         let log = node.dirs.create_partition(&name, config.clone()).unwrap();
         log.set_replicated(self.is_replicated).unwrap();
         let offsets = log.offsets();
-        let within = offsets.local_log_start
-            + self.below(offsets.log_end - offsets.local_log_start + 1).cast_signed();
+        let within = offsets.local_log_start_offset.get()
+            + self.below(offsets.log_end - offsets.local_log_start_offset.get() + 1).cast_signed();
         match self.below(48) {
             0..5 => self.transact(node, &log),
             5 | 6 => self.epoch += 1,
@@ -110,7 +110,7 @@ impl Writer {
             18 if self.incarnation == 1 && log.dir_index().is_first() && self.below(2) == 0 => {
                 // The future replica fetches with leader epoch 1, so it would reject later epochs.
                 if log.epoch_of_last_record() <= Some(1)
-                    || offsets.local_log_start == offsets.log_end
+                    || offsets.local_log_start_offset.get() == offsets.log_end
                 {
                     put_back::move_by_copy(node);
                 }
