@@ -82,7 +82,7 @@ impl<'a> Trial<'a> {
     }
 
     fn admin(&self) -> Admin<SimEnv> {
-        let address = |seat: &Seat| format!("{}:{CLIENT_PORT}", machine.env().ip());
+        let address = |machine: &ottla_on_sim::ClusterMachine| machine.client_address().to_string();
         let bootstrap: Vec<_> = self.cluster.machines.iter().map(address).collect();
         Admin::new(ottla_client::Client::new(
             self.cluster.client.clone(),

@@ -188,7 +188,8 @@ fn a_new_cluster_waits_for_all_voters_that_are_not_excluded() {
 #[test]
 fn the_first_bootstrap_server_waits_for_the_others() {
     for names_cluster in [true, false] {
-        let cluster = Cluster { is_founded: true, names_cluster, ..Cluster::combined(73) };
+        let cluster = Cluster { is_founded: true, ..Cluster::combined(73) };
+        let cluster = if names_cluster { cluster } else { cluster.without_id() };
         cluster.run(async |cluster| {
             let servers = [0, 1, 2].map(|at| cluster.controller_address(at).to_string()).join(",");
             let mounted = [("controller.quorum.bootstrap.servers", servers.as_str())];

@@ -34,7 +34,7 @@ async fn until_found(cluster: &Cluster, node: &Node<SimEnv>) -> usize {
     let deadline = cluster.client.now() + FORMING_MAX;
     loop {
         match find(cluster, node).await {
-            Ok(seat) => return seat,
+            Ok(index) => return index,
             Err(error) => assert!(cluster.client.now() < deadline, "{error}"),
         }
     }
@@ -68,7 +68,7 @@ async fn committed(cluster: &Cluster, node: &Node<SimEnv>) -> i64 {
 
 /// The ids of the three nodes, without the one at this index.
 fn all_but(at: usize) -> Vec<i32> {
-    (0..3).zip(1..).filter(|(seat, _)| *seat != at).map(|(_, id)| id).collect()
+    (0..3).zip(1..).filter(|(index, _)| *index != at).map(|(_, id)| id).collect()
 }
 
 /// Starts three nodes, waits until they know each other, and creates topic `t`.

@@ -149,11 +149,11 @@ impl Cluster {
     /// Starts these nodes at the same time.
     pub(super) async fn start_these(
         &self,
-        seats: &[usize],
+        indexes: &[usize],
         settings: &[(&str, &str)],
     ) -> Vec<Node<SimEnv>> {
         let mut nodes = Vec::new();
-        for started in seats.iter().map(|at| self.begin(*at, settings)).collect::<Vec<_>>() {
+        for started in indexes.iter().map(|at| self.begin(*at, settings)).collect::<Vec<_>>() {
             let started = self.client.timeout(FORMING_MAX, started).await.expect("in time");
             nodes.push(
                 started.expect("the machine is up").unwrap_or_else(|error| panic!("{error}")),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use ottla_client::{Admin, Client, ClientOptions, NodeBuild};
 use ottla_env::Env;
 use ottla_env::sim::SimEnv;
+use ottla_on_sim::NodeLaunch;
 use tokio::sync::oneshot;
 
 use super::{Cluster, FORMING_MAX, create, metadata};

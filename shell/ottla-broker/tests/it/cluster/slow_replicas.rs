@@ -189,7 +189,7 @@ fn a_follower_behind_a_slow_link_gets_back_in_sync_and_stays() {
     Cluster::combined(563).run(async |cluster| {
         let written = Written::start(cluster, &[]).await;
         let [leader, slow] = [written.leader, written.other].map(|at| &cluster.machines[at]);
-        cluster.sim.set_link_delay(leader.name, slow.name, Some((2 * SLOW, 2 * SLOW)));
+        cluster.sim.set_link_delay(leader.name(), slow.name(), Some((2 * SLOW, 2 * SLOW)));
         written.write_for(FAULT * 2).await;
         for _ in 0..10 {
             assert_eq!(written.write_for(FAULT).await.1, 0);

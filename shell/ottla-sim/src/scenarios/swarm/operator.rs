@@ -24,7 +24,7 @@ use super::work::{self, STEADY};
 use super::{CALM_LIMIT, SwarmRun, files};
 
 /// Pause between two checks of a node that is starting.
-const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+const START_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Percentage of starts after an action that a crash interrupts.
 const CRASH_PERCENT: u64 = 35;
 
@@ -249,7 +249,7 @@ impl SwarmRun<'_> {
             if self.left(began).is_zero() {
                 return Err(format!("liveness: {name} does not serve"));
             }
-            self.sim.sleep(CHECK_INTERVAL).await;
+            self.sim.sleep(START_CHECK_INTERVAL).await;
         }
     }
 

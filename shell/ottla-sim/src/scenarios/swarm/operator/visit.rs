@@ -13,7 +13,7 @@ use super::super::operator_actions::Maintenance;
 use super::super::settled::directory_id;
 use super::super::work::{STEADY, admin};
 use super::super::{SwarmRun, directories, files};
-use super::{CHECK_INTERVAL, Takedown, disks};
+use super::{START_CHECK_INTERVAL, Takedown, disks};
 
 const LOG_DIRS: &str = "log.dirs";
 /// The setting that names the log directories that are permanently lost.
@@ -220,7 +220,7 @@ impl SwarmRun<'_> {
         self.start(node);
         let began = self.sim.now();
         while self.cluster.serves(node).is_ok() && self.sim.now().since(began) < REFUSAL_LIMIT {
-            self.sim.sleep(CHECK_INTERVAL).await;
+            self.sim.sleep(START_CHECK_INTERVAL).await;
         }
         match self.cluster.serves(node) {
             Err(text) if text.contains(LOST) => {}
