@@ -67,7 +67,7 @@ impl SheetColumn {
         let cells = cells.filter(|(_, cell)| {
             !cell.is_empty() && !self.null_words.iter().any(|word| word == cell)
         });
-        let (words, cells): (Vec<_>, Vec<_>) = cells.partition(|(_, cell)| is_null_word(cell));
+        let cells = Vec::from_iter(cells.filter(|(_, cell)| !is_null_word(cell)));
         let readings =
             Vec::from_iter(cells.iter().map(|(_, cell)| rules.write_any(&mut String::new(), cell)));
         let count = |wanted| readings.iter().filter(|reading| **reading == wanted).count();
@@ -77,6 +77,7 @@ impl SheetColumn {
         };
         let is_letter = |(_, cell): &(_, &str)| matches!(*cell, "t" | "f");
         let is_quoted_text = has_bare_numbers
+            && rules.decimal.is_none()
             && cells.iter().all(|(row, cell)| row.quoted[self.at] && !cell.contains(','));
         // A word such as "unknown" does not stop the other cells from being numbers. But a code such as 01067 shows that they are
         // codes too.
@@ -85,12 +86,9 @@ impl SheetColumn {
         });
         let dates = count(CellReading::Date) + count(CellReading::BadDate);
         let guess = match cells.len() {
-            0 if words.is_empty()
-                || words.iter().all(|(_, word)| DATABASE_NULLS.contains(word)) =>
-            {
-                ColumnType::Auto
-            }
-            0 => ColumnType::Text,
+            // A column without any value so far may have any type later.
+            0 => ColumnType::Auto,
+            _ if rules.dates.is_some() && count(CellReading::Date) > 0 => ColumnType::Date,
             all if 2 * dates >= all => ColumnType::Date,
             _ if cells.iter().all(is_letter) && cells.iter().any(|(_, cell)| *cell == "t") => {
                 ColumnType::Boolean
@@ -161,6 +159,10 @@ impl SheetColumn {
         };
         let reading = match guess {
             ColumnType::Text => {
+                // The note about numbers must also come if the first rows had none.
+                self.has_numbers = self.has_numbers
+                    || cell.starts_with(|first: char| first.is_ascii_digit())
+                        && json::is_number(cell);
                 json::push_string(out, cell);
                 return Ok(());
             }

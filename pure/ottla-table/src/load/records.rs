@@ -105,7 +105,13 @@ impl RecordShape {
                 part.mark_nulls(&schema, &[]);
             }
         }
-        Ok((is_demanded || has_place || has_fields).then_some(shape))
+        // A load does not send the columns of a record's position. In a table that only looks like an export, they would vanish.
+        let has_content =
+            shape.names.iter().any(|name| PARTS.iter().any(|part| name.starts_with(part)));
+        let has_other = PLACE.iter().chain(&["topic"]).any(|name| shape.whole.contains_key(*name));
+        let keeps_place = options.keeps_partition || options.keeps_timestamp;
+        let is_export = has_place && has_content || has_fields && (keeps_place || !has_other);
+        Ok((is_demanded || is_export).then_some(shape))
     }
 
     /// `None` if no export has such a column.

@@ -84,6 +84,11 @@ pub(super) async fn plan(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Co
     let work = call.work(true)?;
     let options = options_of(&form)?;
     let (format, doubt) = work.run(format_of(&call, &form)).await?;
+    let gives_keys = options.key_field.is_some() || options.format == TableFormat::Csv;
+    let mut key_format = TypedFormat::Text;
+    if gives_keys && form.text("value_format") != "text" {
+        key_format = work.run(schema_of_topic(&call, "key")).await?.0;
+    }
     let input = if options.format == TableFormat::Csv { "csv" } else { "json" };
     let unit = options.format.unit();
     let mut command =
@@ -108,7 +113,7 @@ pub(super) async fn plan(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Co
     }
     let bytes_max = request_body::bytes_max(call.node()?);
     let mut table = LoadedTable { unit, bytes_max, ..LoadedTable::default() };
-    work.run(table.read(&work, &form, options, &format)).await?;
+    work.run(table.read(&work, &form, options, [&key_format, &format])).await?;
     let memory =
         call.node()?.memory.hold_if_large(table.bytes + table.rows.len() * RECORD_BYTES)?;
     let LoadedTable { rows, mut preview, .. } = table;
@@ -130,10 +135,16 @@ async fn format_of(
     if !form.text("value_format").is_empty() {
         return Ok((TypedFormat::of(call, form, "value").await?, None));
     }
-    let subject = format!("{}-value", call.parameter("topic"));
+    schema_of_topic(call, "value").await
+}
+
+/// `part` is "key" or "value". A registry that is away fails the upload, because plain JSON cannot be taken back.
+async fn schema_of_topic(call: &HttpCall, part: &str) -> HttpResult<(TypedFormat, Option<String>)> {
+    let subject = format!("{}-{part}", call.parameter("topic"));
     Ok(match WriterSchemas::new(call).find(&subject, None, SchemaChoice::Latest).await {
         Ok(schema) => (TypedFormat::Schema(schema, subject), None),
         Err(error) if error.status == StatusCode::NOT_FOUND => (TypedFormat::Text, None),
+        Err(error) if error.status.is_server_error() => return Err(error),
         Err(error) => {
             let doubt =
                 "it is unknown whether the topic has a schema, so the values are plain JSON";
@@ -217,23 +228,23 @@ impl LoadedTable {
         work: &HttpWork,
         form: &ActionForm,
         options: LoadOptions,
-        format: &TypedFormat,
+        formats: [&TypedFormat; 2],
     ) -> HttpResult<()> {
         let file = file_of(form)?;
         let sends_null = options.sends_empty_as_null;
         let mut loader = TableLoader::new(options);
-        let value = match format {
+        let [key, value] = formats.map(|format| match format {
             TypedFormat::Schema(schema, _) => Some(TargetSchema(&schema.parsed, &[0])),
             _ => None,
-        };
+        });
         let refused = |problem: String| wrong(format!("{problem}. Nothing was sent."));
         for piece in file.chunks(PIECE_BYTES).chain([&[][..]]) {
             loader.push(piece);
-            while let Some(row) = loader.next_row(LoadSchemas { key: None, value }) {
+            while let Some(row) = loader.next_row(LoadSchemas { key, value }) {
                 let mut row = row.map_err(|problem| refused(in_own_words(&problem)))?;
                 row.value.take_if(|value| sends_null && matches!(&value[..], b"" | b"null"));
                 let number = row.number;
-                self.add(row, format).map_err(|error| {
+                self.add(row, formats).map_err(|error| {
                     let advice =
                         loader.advice().map(|advice| format!("; {}", in_own_words(&advice)));
                     refused(format!(
@@ -255,31 +266,27 @@ impl LoadedTable {
         self.preview.count = self.rows.len();
         self.preview.notes = loader.notes().iter().map(|note| in_own_words(note)).collect();
         self.preview.plan = loader.plan().unwrap_or_default();
-        self.preview.plan.push(match format {
+        if let TypedFormat::Schema(_, subject) = formats[0] {
+            self.preview.plan.push(format!("keys with the schema {subject}"));
+        }
+        self.preview.plan.push(match formats[1] {
             TypedFormat::Schema(_, subject) => format!("values with the schema {subject}"),
             _ => "no schema".to_owned(),
         });
         if self.rows.is_empty() { Err(wrong("the file has no records".to_owned())) } else { Ok(()) }
     }
 
-    fn add(&mut self, row: LoadedRow, format: &TypedFormat) -> HttpResult<()> {
+    fn add(&mut self, row: LoadedRow, formats: [&TypedFormat; 2]) -> HttpResult<()> {
         if self.rows.len() < PREVIEWS_MAX {
             let shown = |bytes: &Option<Vec<u8>>| {
                 ShownPayload::line(bytes.as_deref(), None, PayloadView::Auto, &|_| None)
             };
             self.preview.first.push((shown(&row.key), shown(&row.value)));
         }
-        let value = match (row.value, format) {
-            (Some(json), TypedFormat::Schema(..)) => {
-                let json = String::from_utf8(json)
-                    .map_err(|_| wrong("the value is not JSON".to_owned()))?;
-                format.read("value", &json)?.sent
-            }
-            (value, _) => value.map(Bytes::from),
-        };
+        let key = encoded("key", row.key, formats[0])?;
+        let value = encoded("value", row.value, formats[1])?;
         let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-        let mut record =
-            ProducerRecord { key: row.key.map(Bytes::from), value, ..ProducerRecord::default() };
+        let mut record = ProducerRecord { key, value, ..ProducerRecord::default() };
         self.bytes += size(&record.key) + size(&record.value);
         for (name, value) in row.headers {
             let value = value.map(Bytes::from);
@@ -288,6 +295,17 @@ impl LoadedTable {
         }
         self.rows.push(record);
         Ok(())
+    }
+}
+
+fn encoded(part: &str, json: Option<Vec<u8>>, format: &TypedFormat) -> HttpResult<Option<Bytes>> {
+    match (json, format) {
+        (Some(json), TypedFormat::Schema(..)) => {
+            let json =
+                String::from_utf8(json).map_err(|_| wrong(format!("the {part} is not JSON")))?;
+            Ok(format.read(part, &json)?.sent)
+        }
+        (bytes, _) => Ok(bytes.map(Bytes::from)),
     }
 }
 

@@ -197,8 +197,9 @@ fn continue_with<E: Env>(
     }
     let read = ReadOptions { max_bytes: COPY_BYTES, min_one_batch: true, upper: had.log_end };
     while new.offsets().log_end < had.log_end {
-        let slices =
-            old.read_blocking(new.offsets().log_end.max(had.local_log_start_offset.get()), &read).ok()?;
+        let slices = old
+            .read_blocking(new.offsets().log_end.max(had.local_log_start_offset.get()), &read)
+            .ok()?;
         let batches =
             if slices.bytes > 0 { slices.into_bytes() } else { old.empty_batch(had.log_end - 1) };
         new.append(batches, &copy).ok()?;

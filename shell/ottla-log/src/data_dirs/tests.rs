@@ -311,7 +311,10 @@ fn a_moved_folder_outlives_the_deletion_of_an_earlier_log() {
 
         let dirs = open(&env, &["/a", "/b"], false);
         let offsets = dirs.partition(Uuid([7; 16]), 1).unwrap().offsets();
-        assert_eq!((offsets.local_log_start_offset.get(), offsets.log_end, dirs.losses()), (0, 2, Vec::new()));
+        assert_eq!(
+            (offsets.local_log_start_offset.get(), offsets.log_end, dirs.losses()),
+            (0, 2, Vec::new())
+        );
         assert!(env.disk().try_exists(Path::new("/a/t-1/00000000000000000000.log")).unwrap());
     });
 }

@@ -185,7 +185,10 @@ impl<E: Env> PartitionLog<E> {
     /// If the disk fails or is full.
     pub fn copy_aside(self: &Arc<Self>, offsets: Range<i64>) -> Result<(), LogError> {
         let own = self.offsets();
-        self.save(offsets.start.max(own.local_log_start_offset.get())..offsets.end.min(own.log_end), true)
+        self.save(
+            offsets.start.max(own.local_log_start_offset.get())..offsets.end.min(own.log_end),
+            true,
+        )
     }
 
     /// Copies records to a `-stray` folder. It holds no lock, because that may take long. A full disk is an error only with

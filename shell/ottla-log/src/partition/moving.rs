@@ -67,8 +67,9 @@ impl<E: Env> PartitionLog<E> {
         max_bytes: usize,
     ) -> Result<Option<i64>, LogError> {
         let theirs = original.offsets();
-        let from =
-            from.max(theirs.local_log_start_offset.get()).max(self.offsets().local_log_start_offset.get());
+        let from = from
+            .max(theirs.local_log_start_offset.get())
+            .max(self.offsets().local_log_start_offset.get());
         if from >= self.offsets().log_end {
             return Ok(None);
         }

@@ -26,8 +26,8 @@ impl<E: Env> PartitionLog<E> {
         flaws.sort_by_key(|flaw| flaw.start);
         let state = self.state.lock();
         let offsets = state.reported_offsets();
-        let whole_start =
-            LogGap::deleted_to(&gaps, offsets.local_log_start_offset.get()).max(offsets.log_start_offset);
+        let whole_start = LogGap::deleted_to(&gaps, offsets.local_log_start_offset.get())
+            .max(offsets.log_start_offset);
         flaws.retain(|flaw| flaw.end > whole_start);
         (!state.deleted).then(|| TieredLog {
             is_attached: state.tier_start.is_some(),

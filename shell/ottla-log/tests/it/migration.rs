@@ -91,7 +91,12 @@ pub(crate) fn state(logs: &[Log]) -> States {
             .iter()
             .map(|(id, one)| (id, one.epoch, one.last_sequence(), one.transaction_start));
         let facts = (
-            (log.id().topic_id, offsets.local_log_start_offset.get(), offsets.high_watermark, offsets.log_end),
+            (
+                log.id().topic_id,
+                offsets.local_log_start_offset.get(),
+                offsets.high_watermark,
+                offsets.log_end,
+            ),
             (epochs, producers.collect::<Vec<_>>(), log.aborted_transactions(0, i64::MAX)),
             log.max_timestamp_offset(offsets.log_end).unwrap(),
         );

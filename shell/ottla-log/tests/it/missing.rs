@@ -179,8 +179,9 @@ fn a_start_serves_the_segments_that_are_left() {
                 "{case}"
             );
             let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: offsets.log_end };
-            let last =
-                log.read_blocking(offsets.local_log_start_offset.get().max(offsets.log_end - 1), &read).unwrap();
+            let last = log
+                .read_blocking(offsets.local_log_start_offset.get().max(offsets.log_end - 1), &read)
+                .unwrap();
             assert_eq!(last.next_offset, offsets.log_end, "{case}: a reader reaches the end");
             node.write(end..end + 1);
             node = Node::start(&node.stop(if end % 2 == 0 { Stop::InOrder } else { Stop::Killed }));

@@ -252,8 +252,8 @@ impl Replica {
             }
             let counts =
                 !header.is_transactional() || commits.get(&header.producer_id) == Some(&true);
-            let is_visible =
-                (offsets.local_log_start_offset.get()..offsets.last_stable).contains(&header.base_offset);
+            let is_visible = (offsets.local_log_start_offset.get()..offsets.last_stable)
+                .contains(&header.base_offset);
             found.extend(record(batch).filter(|_| counts && is_visible));
         }
         found.reverse();
@@ -263,7 +263,8 @@ impl Replica {
     fn check(&self, at: &str) {
         let (live, offsets) = (self.live(), self.log.offsets());
         let unstable = live.first_unstable_offset().unwrap_or(i64::MAX);
-        let last_stable = unstable.max(offsets.local_log_start_offset.get()).min(offsets.high_watermark);
+        let last_stable =
+            unstable.max(offsets.local_log_start_offset.get()).min(offsets.high_watermark);
         assert_eq!(offsets.last_stable, last_stable, "{at}");
         let last_offset = self.history.last().map_or(-1, |last| header(last).last_offset());
         assert!(last_offset < offsets.log_end, "{at}: {offsets:?} lacks offset {last_offset}");
@@ -310,9 +311,11 @@ impl Replica {
             55..68 => self.commit(self.boundary(random, offsets.high_watermark, offsets.log_end)),
             68..76 => self.truncate(self.boundary(random, offsets.high_watermark, offsets.log_end)),
             76..85 if self.config.cleanup_policy.compact => self.clean(),
-            76..82 => {
-                self.delete(self.boundary(random, offsets.local_log_start_offset.get(), offsets.last_stable))
-            }
+            76..82 => self.delete(self.boundary(
+                random,
+                offsets.local_log_start_offset.get(),
+                offsets.last_stable,
+            )),
             82..92 => self.sim.advance(Duration::from_millis(random.below(3000))),
             92..98 => self.reopen(random.chance(30)),
             _ => self.relocate(),

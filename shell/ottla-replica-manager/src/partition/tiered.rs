@@ -31,7 +31,10 @@ impl<E: Env> HostedPartition<E> {
     /// loaded its state from there yet, because it then does not know those epochs.
     pub fn end_of_epoch(&self, epoch: i32, offsets: &Offsets) -> Result<(i32, i64), ErrorCode> {
         let (found, end) = self.log.end_offset_for_epoch(epoch);
-        if offsets.has_tiered() && end <= offsets.local_log_start_offset.get() && self.log.lacks_start() {
+        if offsets.has_tiered()
+            && end <= offsets.local_log_start_offset.get()
+            && self.log.lacks_start()
+        {
             return Err(ErrorCode::KafkaStorageError);
         }
         Ok((found, end))

@@ -25,9 +25,11 @@ use super::{ClusterFlags, CommandResult, Failure, Format, record_json};
 use crate::exit::Exit;
 use crate::output;
 
+mod key_order;
 mod last_offsets;
 mod question;
 
+use key_order::KeyOrder;
 use question::{QuestionFlags, ReadingPass, RecordQuestion};
 
 /// `ottla consume ...`
@@ -166,10 +168,22 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
         }
         Ok(consumer)
     };
-    let mut writing =
-        Writing { flags, admin, decoder, failure: None, written: 0, ends, times, question };
+    let is_export = matches!(flags.output, RecordOutput::Csv | RecordOutput::Jsonl);
+    let key_order = (is_export && ends.is_some() && partitions.len() > 1).then(KeyOrder::default);
+    let mut writing = Writing {
+        flags,
+        admin,
+        decoder,
+        failure: None,
+        written: 0,
+        ends,
+        times,
+        key_order,
+        question,
+    };
     let exit = writing.run_passes(open, &mut signals).await;
     writing.question.tell();
+    writing.key_order.and_then(|keys| keys.warning()).inspect(|text| output::complain(text));
     exit
 }
 
@@ -303,6 +317,7 @@ struct Writing<'a> {
     ends: Option<BTreeMap<TopicPartition, i64>>,
     /// The timestamps of the wanted records.
     times: Option<Range<i64>>,
+    key_order: Option<KeyOrder>,
     question: RecordQuestion<'a>,
 }
 
@@ -390,7 +405,7 @@ impl Writing<'_> {
         }
     }
 
-    /// Writes records. Returns false if nobody reads standard output.
+    /// Writes records. Returns false if standard output takes no more.
     async fn write(
         &mut self,
         consumer: &mut Consumer<OsEnv>,
@@ -416,15 +431,17 @@ impl Writing<'_> {
         let mut stdout = std::io::stdout().lock();
         match stdout.write_all(&out).and_then(|()| stdout.flush()) {
             Ok(()) => Ok(true),
-            Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => {
+            Err(error) => {
                 // Some of these records were not written, so none must be committed: seek back to the first ones.
                 for record in records.iter().rev() {
                     let partition = TopicPartition::new(record.topic.clone(), record.partition);
                     consumer.seek(&partition, record.offset)?;
                 }
+                if error.kind() != std::io::ErrorKind::BrokenPipe {
+                    self.failure = Some(error.into());
+                }
                 Ok(false)
             }
-            Err(error) => Err(error.into()),
         }
     }
 
@@ -450,6 +467,9 @@ impl Writing<'_> {
             return Ok(());
         }
         self.written += 1;
+        if let (Some(keys), ReadingPass::Answer) = (&mut self.key_order, self.question.pass) {
+            keys.add(record);
+        }
         if !self.question.take(record, &parts, out)? {
             self.write_one(record, if is_shown { &parts } else { &[None, None] }, out)?;
         }

@@ -174,3 +174,53 @@ fn output_that_cannot_be_written_is_a_failure() {
         assert!(code == 1 && err.contains("cannot write to standard output"), "{command}: {err}");
     }
 }
+
+#[test]
+fn an_export_warns_of_keys_that_a_load_would_bring_back() {
+    let session = session();
+    out(&session, "ottla topic create t -p 2");
+    // One of the two keys ends with its older record, whichever partition comes first.
+    for (key, partition, timestamp) in [("a", 0, 10), ("b", 1, 10), ("a", 1, 20), ("b", 0, 20)] {
+        let line = format!(r#"{{"key":"{key}","value":"v","timestamp":{timestamp}}}"#);
+        out(
+            &session,
+            &format!("echo '{line}' | ottla produce t -i jsonl --keep-timestamp -p {partition}"),
+        );
+    }
+    let (_, _, err) = run(&session, "ottla consume t -e -o jsonl");
+    assert!(err.starts_with("warning: for 1 of the keys"), "{err}");
+}
+
+#[test]
+fn tables_keep_their_columns_and_their_numbers() {
+    let session = session();
+    let sparse = format!("a,b\n{}1,6.5\n", "1,NA\n".repeat(1200));
+    for (text, flags, last) in [
+        (
+            "topic,partition,offset,timestamp\nt,0,5,7\n",
+            "",
+            r#"{"topic":"t","partition":0,"offset":5,"timestamp":7}"#,
+        ),
+        ("timestamp,value.min\n7,1\n", "", r#""timestamp":7"#),
+        ("a;b\n1;\"15\"\n", "--decimal comma", r#"{"a":1,"b":15}"#),
+        ("a,b\n1,tbd\n2,tbd\n3,31.01.2026\n", "--dates dmy", r#""b":"2026-01-31""#),
+        (&sparse, "", r#""b":6.5"#),
+    ] {
+        session.folder.file("t.csv", text);
+        let loaded = out(
+            &session,
+            &format!("ottla produce t t.csv {flags} && ottla consume t --from -1 -e"),
+        );
+        assert!(loaded.contains(last), "{loaded}");
+    }
+}
+
+#[test]
+fn a_table_is_not_sent_while_its_registry_is_away() {
+    let session = session();
+    session.folder.file("t.csv", "a,b\n1,2\n");
+    let load = "ottla produce t t.csv --registry http://$B";
+    let (code, _, err) = run(&session, load);
+    assert!(code != 0 && err.contains("nothing was sent"), "{err}");
+    assert_eq!(out(&session, &format!("{load} --no-schema && ottla consume t --count")), "1\n");
+}

@@ -116,7 +116,8 @@ impl<E: Env> TierDriver<E> {
         }
         // One segment may wait forever without a fault, because the leader's segment with its last records is still active.
         let wanted = log.wanted_start();
-        let due = log.spans().filter(|(_, span)| log.local_log_start < span.end && span.end <= wanted);
+        let due =
+            log.spans().filter(|(_, span)| log.local_log_start < span.end && span.end <= wanted);
         if !partition.is_leader()
             && due.count() > 2
             && self.tier.env.now().since(moved) >= LATE_AFTER

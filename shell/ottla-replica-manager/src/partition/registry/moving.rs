@@ -90,7 +90,7 @@ fn is_complete_copy<E: Env>(copy: &PartitionLog<E>, original: &PartitionLog<E>) 
         return true;
     }
     let epoch = |log: &PartitionLog<E>| log.last_epoch().map(|last| last.epoch);
-    ours.local_log_start_offset.get() == theirs.log_start
+    ours.local_log_start_offset.get() == theirs.local_log_start_offset.get()
         && ours.log_end == theirs.log_end
         && ours.durable_end == ours.log_end
         && epoch(copy) <= epoch(original)

@@ -197,8 +197,9 @@ impl<'a> RecordQuestion<'a> {
             0 => {}
             count => output::complain(&format!(
                 "note: {count} {} an apostrophe, so that no spreadsheet computes a text; \
-                `ottla produce` takes it off again, and --no-formula-guard leaves it out",
-                if count == 1 { "cell has got" } else { "cells have got" }
+                `ottla produce{}` takes it off again, and --no-formula-guard leaves it out",
+                if count == 1 { "cell has got" } else { "cells have got" },
+                if self.flags.columns.is_empty() { "" } else { " --layout export" }
             )),
         }
         match self.last.as_ref().map_or(0, |last| last.scattered) {

@@ -7,6 +7,7 @@ use ottla_env::os::OsEnv;
 use ottla_schema::{JsonStyle, ParsedSchema, framing};
 use ottla_table::load::{LoadSchemas, TargetSchema};
 
+use super::Produce;
 use crate::commands::decoding::JsonLook;
 use crate::commands::registry::{FetchedSchema, RegistryClient, RegistryFlags, escaped};
 use crate::commands::{ClusterFlags, CommandResult, Failure};
@@ -133,25 +134,41 @@ impl PartEncoder {
 }
 
 impl RecordEncoder {
-    /// Chooses schemas when a table is loaded without schema flags. Plain JSON in a topic with a schema would break its consumers,
-    /// and cannot be undone. So the topic's schemas are used; the key schema only if the table provides the keys.
-    pub(super) async fn of_topic(
+    /// Adds the topic's own schemas for the parts of a table's records that have none from a flag. Plain JSON in a topic with a schema
+    /// would break its consumers, and cannot be undone. The key's schema is used only if the table provides the keys.
+    ///
+    /// # Errors
+    /// If the cluster has a registry, and that does not answer. A user who may not ask it gets only a warning.
+    pub(super) async fn add_schemas_of_topic(
+        &mut self,
         env: &OsEnv,
         client: Option<&Client<OsEnv>>,
         topic: &str,
-        flags: &EncodingFlags,
-        cluster: &ClusterFlags,
+        flags: &Produce,
         gives_keys: bool,
-    ) -> Self {
-        let found = flags.of_topic(env, client, cluster, topic, [gives_keys, true]).await;
-        found.unwrap_or_else(|failure| {
-            output::complain(&format!(
+    ) -> CommandResult<()> {
+        let open_parts = [gives_keys && self.0[0].is_none(), self.0[1].is_none()];
+        if flags.encoding.no_schema || open_parts == [false; 2] {
+            return Ok(());
+        }
+        match flags.encoding.of_topic(env, client, &flags.connection, topic, open_parts).await {
+            Ok(found) => {
+                for (own, found) in self.0.iter_mut().zip(found.0) {
+                    *own = own.take().or(found);
+                }
+            }
+            Err(Failure::Unreachable(cause) | Failure::TimedOut(cause)) if !flags.dry_run => {
+                return Err(Failure::Unreachable(format!(
+                    "it is unknown whether the topic has a schema, so nothing was sent: {cause}; --no-schema sends plain JSON"
+                )));
+            }
+            Err(failure) => output::complain(&format!(
                 "warning: it is unknown whether the topic has a schema, so the values are plain JSON: {}; \
                 --schema or --no-schema decides",
                 failure.text()
-            ));
-            Self::default()
-        })
+            )),
+        }
+        Ok(())
     }
 
     /// The line of the plan, unless there is no schema.

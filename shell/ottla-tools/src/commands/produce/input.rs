@@ -71,22 +71,14 @@ impl<'a> InputRecords<'a> {
         let table = flags.load_options().map_err(Failure::Input)?;
         let source = InputSource::open(flags.file.as_deref())?;
         let Produce { encoding, connection, .. } = flags;
-        let encoder = match &table {
-            Some(options) if encoding.leaves_schema_open() => {
-                let gives_keys =
-                    options.key_field.is_some() || flags.input == Input::Csv && flags.key.is_none();
-                RecordEncoder::of_topic(
-                    env,
-                    client.as_ref(),
-                    topic,
-                    encoding,
-                    connection,
-                    gives_keys,
-                )
-                .await
-            }
-            _ => RecordEncoder::fetch(env, topic, encoding, connection).await?,
-        };
+        let mut encoder = RecordEncoder::fetch(env, topic, encoding, connection).await?;
+        if let Some(options) = &table {
+            let gives_keys =
+                options.key_field.is_some() || flags.input == Input::Csv && flags.key.is_none();
+            let finding =
+                encoder.add_schemas_of_topic(env, client.as_ref(), topic, flags, gives_keys);
+            finding.await?;
+        }
         let cluster = client.as_ref().map(Client::cluster);
         let partitions = cluster.and_then(|cluster| Some(cluster.topic(topic)?.partitions.len()));
         Ok(InputRecords {
