@@ -6,6 +6,7 @@ usage: checks.py [NAME...]; READS=10000 lengthens the first check.
 from __future__ import annotations
 
 import base64
+import itertools
 import json
 import os
 import pathlib
@@ -202,8 +203,22 @@ def a_topic_that_is_created_again_starts_empty(scene: Scene) -> None:
 def a_topic_that_does_not_fit_is_refused(scene: Scene) -> None:
     scene.create()
     scene.write({f"k{number}": "x" * 100_000 for number in range(200)})
-    assert scene.answer("k1") == 507
+    scene.create(topic="small")
+    with Stream(scene.nodes[0], "/topics/small/events?from=state").until("ready") as stream, ThreadPoolExecutor(1) as threads:
+        refusal = threads.submit(scene.answer, "k1", Web(scene.nodes[0]))
+        for number in itertools.takewhile(lambda number: number < 3 or not refusal.done(), itertools.count()):
+            scene.write({str(number): "x" * 1000}, "small")
+            assert stream.next()[1]["key"] == str(number), "the view that works has ended, or its key is a number"
+        assert refusal.result() == 507
     assert "ottla.http.keys.bytes" in scene.web.get(f"/topics/{scene.topic}/keys")[1]["message"]
+
+
+def a_default_quota_does_not_hold_a_view_back(scene: Scene) -> None:
+    scene.create()
+    scene.write({f"k{number}": "x" * 50_000 for number in range(60)} | {"tiny": 1})
+    scene.run("quota set --each-client consumer_byte_rate=1000")
+    assert scene.answer("tiny") == 1
+    scene.run("quota delete --each-client")
 
 
 def a_restarted_node_gives_no_old_value(scene: Scene) -> None:
@@ -258,8 +273,13 @@ TOGETHER: list[Callable[[Scene], None]] = [
     one_stream_has_several_topics_and_resumes,
     a_topic_that_is_created_again_starts_empty,
 ]
-# These use all memory for views, or stop nodes.
-ALONE = [a_topic_that_does_not_fit_is_refused, a_restarted_node_gives_no_old_value, a_missing_leader_is_no_missing_key_and_a_truncation_resets]
+# These use all memory for views, set a quota, or stop nodes.
+ALONE = [
+    a_topic_that_does_not_fit_is_refused,
+    a_default_quota_does_not_hold_a_view_back,
+    a_restarted_node_gives_no_old_value,
+    a_missing_leader_is_no_missing_key_and_a_truncation_resets,
+]
 
 
 def main() -> None:

@@ -10,5 +10,8 @@ mod key_index;
 
 mod view;
 
+mod cursor;
+
+pub use cursor::{ChangeCursor, CursorExpired};
 pub use entry::{Entry, NewRecord};
-pub use view::{ChangeCursor, CursorExpired, KeyView};
+pub use view::KeyView;

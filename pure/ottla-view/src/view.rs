@@ -1,4 +1,4 @@
-//! The view of one topic, and the cursor of a reader that follows its changes.
+//! The view of one topic.
 
 use crate::changelog::{Changelog, Position};
 use crate::entry::{Entry, EntryState, NewRecord};
@@ -7,28 +7,14 @@ use crate::key_index::KeyIndex;
 /// The last record of each key. Each partition has its own keys, as in compaction, so one key can have several entries.
 #[derive(Debug, Default)]
 pub struct KeyView {
-    log: Changelog,
-    index: KeyIndex,
+    pub(crate) log: Changelog,
+    pub(crate) index: KeyIndex,
     last_change: u64,
     /// The memory of the deletions that the changelog remembers for its readers.
     deletion_bytes: usize,
     /// The changelog has forgotten all deletions up to this change number.
-    forgotten_through: u64,
+    pub(crate) forgotten_through: u64,
 }
-
-/// The position of a reader that first gets all current records, and then each change.
-///
-/// The changelog has only the newest entry of each key. So a slow reader skips the values in between, and costs no memory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ChangeCursor {
-    /// The last change when the reader began. The reader has never seen a key that was deleted before.
-    began_at: u64,
-    read_through: u64,
-}
-
-/// The view has forgotten a deletion that the reader needs. The reader must drop its keys, and begin with a new cursor.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct CursorExpired;
 
 impl KeyView {
     /// The records of each partition must come in the order of their offsets.
@@ -101,38 +87,6 @@ impl KeyView {
         entries.take_while(move |entry| entry.key().starts_with(prefix))
     }
 
-    pub fn cursor(&self) -> ChangeCursor {
-        ChangeCursor { began_at: self.last_change, read_through: 0 }
-    }
-
-    /// Hands the next changes to `take`, until it returns false. Returns whether the cursor has reached the end. If so, the reader
-    /// has the current state.
-    ///
-    /// # Errors
-    /// If the reader was too slow.
-    pub fn read_changes(
-        &self,
-        cursor: &mut ChangeCursor,
-        mut take: impl FnMut(&Entry) -> bool,
-    ) -> Result<bool, CursorExpired> {
-        if self.forgotten_through > cursor.read_through.max(cursor.began_at) {
-            return Err(CursorExpired);
-        }
-        for position in self.log.position_after(cursor.read_through)..self.log.len() {
-            let entry = &self.log[position];
-            cursor.read_through = entry.change;
-            let is_wanted = match entry.state {
-                EntryState::Current => true,
-                EntryState::Deletion => cursor.may_know_key_of(entry.change),
-                EntryState::Obsolete => false,
-            };
-            if is_wanted && !take(entry) {
-                return Ok(position + 1 == self.log.len());
-            }
-        }
-        Ok(true)
-    }
-
     fn delete(&mut self, tombstone: &NewRecord<'_>) {
         let Some(deleted) = self.index.remove(&self.log, tombstone.key, tombstone.partition) else {
             return;
@@ -165,13 +119,6 @@ impl KeyView {
         if let Some(new_positions) = self.log.compact_if_due() {
             self.index.relocate(&new_positions);
         }
-    }
-}
-
-impl ChangeCursor {
-    /// Whether the reader may have got an earlier value of the key that this change concerns.
-    pub fn may_know_key_of(&self, change: u64) -> bool {
-        change > self.began_at
     }
 }
 

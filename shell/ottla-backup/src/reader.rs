@@ -188,7 +188,7 @@ impl<'a, E: Env> ChainReader<'a, E> {
                 Vec::from_iter(numbers.iter().map(|number| vault.index(self.chain.id, *number)));
             for index in join_all(reads).await {
                 match index {
-                    Ok(index) => index.spans.iter().for_each(|span| drop(self.cover(span))),
+                    Ok(index) => index.spans.iter().for_each(|span| _ = self.cover(span)),
                     Err(BackupError::Damaged(_)) => self.doubtful.fill(true),
                     Err(error) => return Err(error),
                 }

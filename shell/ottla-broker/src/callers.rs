@@ -44,6 +44,7 @@ pub struct HttpCaller {
     kind: &'static str,
     name: Str,
     host: IpAddr,
+    client_id: &'static str,
 }
 
 impl HttpCaller {
@@ -54,11 +55,26 @@ impl HttpCaller {
     /// The node itself. No ACL limits it.
     pub fn node() -> HttpCaller {
         let (kind, name) = NODE_PRINCIPAL;
-        HttpCaller { kind, name: Str::from_static(name), host: Ipv4Addr::LOCALHOST.into() }
+        HttpCaller {
+            kind,
+            name: Str::from_static(name),
+            host: Ipv4Addr::LOCALHOST.into(),
+            client_id: CLIENT_ID,
+        }
+    }
+
+    /// The node as it fills the views of compacted topics. No quota limits it, because the callers who read a view are charged.
+    pub fn view_reader() -> HttpCaller {
+        HttpCaller { client_id: crate::api::context::VIEW_CLIENT_ID, ..HttpCaller::node() }
     }
 
     fn user(name: &str, host: IpAddr) -> HttpCaller {
-        HttpCaller { kind: "User", name: Str::copy_from(name), host: host.to_canonical() }
+        HttpCaller {
+            kind: "User",
+            name: Str::copy_from(name),
+            host: host.to_canonical(),
+            client_id: CLIENT_ID,
+        }
     }
 
     /// The name without its kind: `ann`.

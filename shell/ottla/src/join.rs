@@ -23,7 +23,7 @@ use ottla_log::OpenError;
 use ottla_log::data_dir::read_identity;
 use ottla_log::error::DiskError;
 use ottla_log::kafka_dir::meta_properties::MetaProperties;
-use ottla_log::kafka_dir::{MANIFEST, META_PROPERTIES, ROSTER};
+use ottla_log::kafka_dir::{MANIFEST, META_PROPERTIES, OLD_DIR_LIST};
 
 /// File with the settings of a node that has joined.
 const FILE: &str = "joined.properties";
@@ -148,7 +148,7 @@ pub(crate) fn forget(config: &BrokerConfig) -> io::Result<()> {
         own.extend(found.filter(|found| found.node_id == config.node_id).map(|_| folder));
     }
     // Remove the lists of log directories first. A leftover list would make the node report the other directories as missing.
-    for name in [MANIFEST, ROSTER, META_PROPERTIES] {
+    for name in [MANIFEST, OLD_DIR_LIST, META_PROPERTIES] {
         own.iter().try_for_each(|folder| removed(&folder.join(name)))?;
     }
     // Remove this file last: while it exists, the next start can finish the removal.

@@ -31,13 +31,17 @@ struct Reader {
 impl Reader {
     /// Returns whether it has reached the end.
     fn read(&mut self, view: &KeyView, mut count: usize) -> bool {
-        let taken = view.read_changes(&mut self.cursor, |entry| {
+        let taken = self.cursor.read(view, |entry| {
             fold(&mut self.keys, [entry]);
             count -= 1;
             count > 0
         });
         taken.unwrap_or_else(|CursorExpired| {
-            *self = Reader { cursor: view.cursor(), keys: Model::new(), resets: self.resets + 1 };
+            *self = Reader {
+                cursor: ChangeCursor::new(view),
+                keys: Model::new(),
+                resets: self.resets + 1,
+            };
             false
         })
     }
@@ -51,7 +55,8 @@ fn lists_and_readers_agree_with_a_map() {
         let keys = [3, 200, 4000][seed as usize % 3];
         let mut view = KeyView::default();
         let mut model = Model::new();
-        let new_reader = |_| Reader { cursor: view.cursor(), keys: Model::new(), resets: 0 };
+        let new_reader =
+            |_| Reader { cursor: ChangeCursor::new(&view), keys: Model::new(), resets: 0 };
         let mut readers = [0, 1, 2].map(new_reader);
         for offset in 0..20_000 {
             let key = rng.below(keys).to_string().replace('0', "").into_bytes();
@@ -100,13 +105,14 @@ fn lists_and_readers_agree_with_a_map() {
 fn headers_come_back_and_a_deletion_keeps_them() {
     let headers: [(&[u8], Option<&[u8]>); 3] = [(b"a", None), (b"", Some(b"")), (b"a", Some(b"b"))];
     let mut view = KeyView::default();
-    let mut cursor = view.cursor();
+    let mut cursor = ChangeCursor::new(&view);
+    assert_eq!(cursor.read(&view, |_| true), Ok(true));
     let mut changes = Vec::new();
     for change in
         [NewRecord { headers: &headers, ..record(0, b"k", Some(b"")) }, record(1, b"k", None)]
     {
         view.apply(&change);
-        let is_at_end = view.read_changes(&mut cursor, |entry| {
+        let is_at_end = cursor.read(&view, |entry| {
             assert_eq!(Vec::from_iter(entry.headers()), headers);
             changes.push((entry.offset, entry.value().map(<[u8]>::len)));
             true
@@ -132,4 +138,24 @@ fn memory_follows_the_current_keys_and_not_the_history() {
         view.apply(&record(60_000 + number, &key(number), None));
     }
     assert!(view.is_empty() && view.memory_bytes() < 400_000, "{}", view.memory_bytes());
+}
+
+#[test]
+fn a_reader_that_never_catches_up_still_gets_the_busiest_key() {
+    let mut view = KeyView::default();
+    let mut offsets = 0..;
+    let mut write = |view: &mut KeyView, key: &[u8]| {
+        view.apply(&record(offsets.next().unwrap(), key, Some(b"")));
+    };
+    let mut keys = (0..3000).map(|number| number.to_string().into_bytes()).cycle();
+    keys.by_ref().take(3000).for_each(|key| write(&mut view, &key));
+    let mut reader = Reader { cursor: ChangeCursor::new(&view), keys: Model::new(), resets: 0 };
+    let mut seen_offsets = std::collections::BTreeSet::new();
+    for _ in 0..1000 {
+        keys.by_ref().take(30).for_each(|key| write(&mut view, &key));
+        write(&mut view, b"busy");
+        assert!(!reader.read(&view, 10));
+        seen_offsets.extend(reader.keys.get(&(b"busy".to_vec(), 0)).map(|(offset, _)| *offset));
+    }
+    assert!(reader.cursor.has_first_state() && seen_offsets.len() >= 2, "{seen_offsets:?}");
 }

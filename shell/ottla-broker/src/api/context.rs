@@ -13,6 +13,8 @@ use crate::telemetry::TelemetryClient;
 
 /// The client id of the calls that a node makes for its HTTP callers.
 pub(crate) const HTTP_CLIENT_ID: &str = "ottla-http";
+/// The client id with which a node fills the views of compacted topics.
+pub(crate) const VIEW_CLIENT_ID: &str = "ottla-view";
 
 /// Everything that a handler learns about a request besides its body. Each connection has one and updates it with each
 /// request.

@@ -7,13 +7,14 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use ottla_config::SecurityProtocol;
 use ottla_env::{Env, contained};
+use ottla_metadata::authorizer::NODE_PRINCIPAL;
 use ottla_protocol::messages::{EnvelopeRequest, EnvelopeResponse, RequestHeader};
 use ottla_protocol::{ApiKey, Decoder, ErrorCode, Message};
 
 use super::access::RequestAccess;
 use super::answer::{self, EncodedResponse, RequestError};
 use super::body;
-use super::context::RequestContext;
+use super::context::{RequestContext, VIEW_CLIENT_ID};
 use super::handlers::envelope;
 use super::principal::Principal;
 use crate::node::Node;
@@ -74,6 +75,22 @@ pub(crate) fn serve<E: Env>(
     }
     let error_code = allowed.err().unwrap_or(ErrorCode::None).code();
     answer::encode(KEY, context, &EnvelopeResponse { error_code, ..Default::default() })
+}
+
+/// Whether the sender is a node that fills a view. Only a sender that could also act for any HTTP caller is believed.
+pub(crate) fn is_view_reader<E: Env>(node: &Node<E>, context: &RequestContext) -> bool {
+    if context.client_id() != VIEW_CLIENT_ID || context.principal.token_authenticated {
+        return false;
+    }
+    let config = node.config.get();
+    let is_for_brokers =
+        config.inter_broker_listener().is_some_and(|own| own.name == *context.listener);
+    let is_broker = || match &node.security.authorizer {
+        Some(_) => RequestAccess::of(node, context, KEY)
+            .is_none_or(|access| access.check_cluster().is_ok()),
+        None => context.principal.kind == NODE_PRINCIPAL.0 || is_like_this_node(node, context),
+    };
+    is_for_brokers && is_broker()
 }
 
 /// Whether the sender has logged in as this node does. Without an authorizer, that is the only way to recognize a broker.

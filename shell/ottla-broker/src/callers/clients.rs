@@ -12,7 +12,7 @@ use ottla_config::SecurityProtocol;
 use ottla_env::Env;
 use ottla_protocol::messages::EnvelopeRequest;
 
-use super::{CLIENT_ID, CallerGateway, HttpCaller};
+use super::{CallerGateway, HttpCaller};
 use crate::api::context::RequestContext;
 use crate::api::principal::Principal;
 use crate::net::listener::{ListenerContext, serve_inner};
@@ -30,27 +30,35 @@ impl<E: Env> CallerGateway<E> {
     pub fn client(&self, caller: &HttpCaller, pair: StreamPair<E>) -> Client<E> {
         let listening = Arc::clone(&self.listening);
         let context = self.context(caller);
-        let is_node = *caller == HttpCaller::node();
+        let is_node = caller.principal() == HttpCaller::node().principal();
+        let options = options(caller.client_id);
+        let dial_options = options.clone();
         let dial = move |broker: Option<(i32, String)>| {
             let listening = Arc::clone(&listening);
             let context = RequestContext { traits: Default::default(), ..context.clone() };
+            let options = dial_options.clone();
             Box::pin(async move {
                 match broker.filter(|(id, _)| *id != listening.node.identity.node_id) {
-                    None => to_this_node(&listening, context, pair).await,
+                    None => to_this_node(&listening, context, pair, &options).await,
                     Some((_, address)) => {
-                        to_other_node(&listening.node, &address, (!is_node).then_some(&context))
-                            .await
+                        to_other_node(
+                            &listening.node,
+                            &address,
+                            (!is_node).then_some(&context),
+                            &options,
+                        )
+                        .await
                     }
                 }
             }) as _
         };
-        Client::with_dialer(self.node().env.clone(), options(), Box::new(dial))
+        Client::with_dialer(self.node().env.clone(), options, Box::new(dial))
     }
 }
 
-fn options() -> ClientOptions {
+fn options(client_id: &str) -> ClientOptions {
     ClientOptions {
-        client_id: CLIENT_ID.to_owned(),
+        client_id: client_id.to_owned(),
         api_timeout: CALL_MAX,
         ..ClientOptions::default()
     }
@@ -60,12 +68,13 @@ async fn to_this_node<E: Env>(
     listening: &Arc<ListenerContext<E>>,
     context: RequestContext,
     pair: StreamPair<E>,
+    options: &ClientOptions,
 ) -> Result<Connection<E>, Error> {
     let failed = |reason: String| Error::Disconnected { address: "this node".to_owned(), reason };
     let (near, far) = pair().map_err(|error| failed(error.to_string()))?;
     serve_inner(listening, far, context)
         .map_err(|_| failed("the caller or the node has too many connections".to_owned()))?;
-    Connection::open_on(&listening.node.env, near, &options()).await
+    Connection::open_on(&listening.node.env, near, options).await
 }
 
 /// Logs in as this node, and then names the caller: see `api/delegate.rs`.
@@ -73,9 +82,10 @@ async fn to_other_node<E: Env>(
     node: &Node<E>,
     address: &str,
     caller: Option<&RequestContext>,
+    options: &ClientOptions,
 ) -> Result<Connection<E>, Error> {
     let connection =
-        node.config.keyring().connect(&node.env, PeerRole::Broker, address, &options()).await?;
+        node.config.keyring().connect(&node.env, PeerRole::Broker, address, options).await?;
     let Some(caller) = caller.filter(|caller| needs_naming(node, caller)) else {
         return Ok(connection);
     };

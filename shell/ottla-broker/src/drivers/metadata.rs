@@ -201,7 +201,8 @@ impl<E: Env> MetadataDriver<E> {
         // Until a leader has reported a high watermark, it equals the log start offset. Publish no image before that, because the
         // snapshot alone may be far older than the log that follows it.
         let offsets = log.offsets();
-        let is_current = high_watermark > offsets.log_start || high_watermark >= offsets.log_end;
+        let is_current = high_watermark > offsets.local_log_start_offset.get()
+            || high_watermark >= offsets.log_end;
         if high_watermark > 0 && is_current && !loader.is_loaded {
             let image = Arc::new(loader.machine.image().clone());
             self.replica.apply_broker_config(&image).await;

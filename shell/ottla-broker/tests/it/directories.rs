@@ -248,7 +248,9 @@ fn an_interrupted_move_continues_or_is_cancelled() {
 
 #[test]
 fn a_copy_that_lacks_the_first_records_begins_again() {
-    move_with_changed_copy(|copy| assert_eq!(copy.delete_records_before(1).unwrap().log_start, 1));
+    move_with_changed_copy(|copy| {
+        assert_eq!(copy.delete_records_before(1).unwrap().log_start_offset, 1)
+    });
 }
 
 /// A crash can remove a record from the current replica but not from its future replica. Another record then gets that offset

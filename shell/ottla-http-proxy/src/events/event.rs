@@ -24,6 +24,8 @@ pub(crate) struct EventFormat {
     /// `None` takes the first that fits: a schema, JSON, text.
     pub(crate) wanted: Option<PayloadFormat>,
     pub(crate) is_filtered: bool,
+    /// Without a wanted format, a key is never taken for JSON. As numbers, `1.1` and `1.10` would be one key in the client's map.
+    pub(crate) has_exact_keys: bool,
 }
 
 impl EventFormat {
@@ -135,7 +137,10 @@ impl RecordEvent {
     /// A key or value whose JSON is too large for an event comes without its schema.
     async fn of(
         (work, schemas): (&HttpWork, &RecordSchemas),
-        (EventFormat { wanted: format, is_filtered }, bytes_max): (EventFormat, usize),
+        (EventFormat { wanted: format, is_filtered, has_exact_keys }, bytes_max): (
+            EventFormat,
+            usize,
+        ),
         record: &ConsumedRecord,
     ) -> HttpResult<RecordEvent> {
         let &ConsumedRecord { ref topic, partition, offset, timestamp, .. } = record;
@@ -172,7 +177,8 @@ impl RecordEvent {
                 unfit => {
                     drop(unfit);
                     let _room = work.workers.room(payload::plain_room(bytes)).await;
-                    write_first(&mut text, format, bytes)
+                    let may_be_json = !has_exact_keys || part == RecordPart::Value;
+                    write_first(&mut text, format, may_be_json, bytes)
                 }
             };
             let _memory_takes_all = write!(text, r#","{}_format":"{}""#, part.name(), used.name());
@@ -205,7 +211,7 @@ fn write_headers(text: &mut String, record: &ConsumedRecord) {
         payload::write_text(text, name);
         text.push_str(",\"value\":");
         match value {
-            Some(value) => drop(write_first(text, Some(PayloadFormat::Binary), value)),
+            Some(value) => drop(write_first(text, Some(PayloadFormat::Binary), false, value)),
             None => text.push_str("null"),
         }
         text.push('}');
@@ -213,13 +219,19 @@ fn write_headers(text: &mut String, record: &ConsumedRecord) {
 }
 
 /// Writes the bytes in the first format that fits, and returns it.
-fn write_first(text: &mut String, wanted: Option<PayloadFormat>, bytes: &[u8]) -> PayloadFormat {
+fn write_first(
+    text: &mut String,
+    wanted: Option<PayloadFormat>,
+    may_be_json: bool,
+    bytes: &[u8],
+) -> PayloadFormat {
     // Numbers in big-endian are often valid UTF-8.
     let is_text =
         || !bytes.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace());
     let formats = match wanted {
         Some(format) => [format; 2],
-        None if is_text() => [PayloadFormat::Json, PayloadFormat::String],
+        None if may_be_json && is_text() => [PayloadFormat::Json, PayloadFormat::String],
+        None if !may_be_json && is_text() => [PayloadFormat::String; 2],
         None => [PayloadFormat::Binary; 2],
     };
     let mut formats = formats.into_iter().chain([PayloadFormat::Binary]);

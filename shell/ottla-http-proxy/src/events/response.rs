@@ -105,9 +105,11 @@ async fn serve(
     let call = Arc::new(call);
     let node = Arc::clone(call.node()?);
     let filter = filtering::of_query(&call, 400)?;
-    let format = EventFormat { wanted: start::format(&call)?, is_filtered: filter.is_some() };
+    let wanted = start::format(&call)?;
     let is_alone = !call.parameter("topic").is_empty();
     let open = async |(index, (topic, is_state)): (usize, (FoundTopic, bool))| {
+        let format =
+            EventFormat { wanted, is_filtered: filter.is_some(), has_exact_keys: is_state };
         let named_topic = (!is_alone).then(|| topic.name.clone());
         let filter = filter.clone().map(|filter| StreamFilter::new(filter, named_topic));
         HttpResult::Ok(if is_state {

@@ -76,7 +76,7 @@ impl StateStream<'_> {
         let topic = self.source.view.topic.name.clone();
         let mut changed = self.source.view.subscribe();
         let (mut cursor, generation) =
-            self.source.view.read(|keys, generation| (keys.cursor(), generation))?;
+            self.source.view.read(|keys, generation| (ChangeCursor::new(keys), generation))?;
         let mut opening = format!("event: reset\ndata: {{\"topic\":\"{topic}\"}}\n\n");
         let mut is_ready = false;
         loop {
@@ -94,7 +94,7 @@ impl StateStream<'_> {
             if let Some(news) = self.source.filter.as_mut().and_then(StreamFilter::news) {
                 writer.push(&news);
             }
-            if batch.is_at_end && !std::mem::replace(&mut is_ready, true) {
+            if cursor.has_first_state() && !std::mem::replace(&mut is_ready, true) {
                 writer.push(&format!("event: ready\ndata: {{\"topic\":\"{topic}\"}}\n\n"));
             }
             writer.flush().await;
@@ -126,18 +126,16 @@ impl StateStream<'_> {
         let StateSource { view, query, .. } = &self.source;
         let mut changes = Vec::new();
         let mut bytes = 0;
-        let mut visited = 0;
         let read = view.read(|keys, current| {
             if current != generation {
                 return Err(CursorExpired);
             }
-            keys.read_changes(cursor, |entry| {
+            cursor.read(keys, |entry| {
                 if query.matches(entry) {
                     bytes += entry.size() + EVENT_OVERHEAD_BYTES;
                     changes.push((entry.change, views::record_of(&view.topic.name, entry)));
                 }
-                visited += 1;
-                bytes < PIECE_BYTES && visited < VISITED_MAX
+                bytes < PIECE_BYTES
             })
         });
         let is_at_end = read.ok()?.ok()?;
@@ -199,5 +197,3 @@ impl StateStream<'_> {
 const GONE: &str = "event: gone\n";
 /// The text of an event beside key, value and headers, roughly.
 const EVENT_OVERHEAD_BYTES: usize = 128;
-/// A stream that wants few keys must not hold the view's lock while it passes all others.
-const VISITED_MAX: usize = 10_000;

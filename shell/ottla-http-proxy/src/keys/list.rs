@@ -25,7 +25,11 @@ pub(super) async fn serve(call: HttpCall) -> HttpResult<HttpResponse> {
         return Err(HttpError::new(400, format!("limit must be from 1 to {LIMIT_MAX}")));
     }
     let filter = filtering::of_query(&call, 400)?.map(|filter| StreamFilter::new(filter, None));
-    let format = EventFormat { wanted: events::format(&call)?, is_filtered: filter.is_some() };
+    let format = EventFormat {
+        wanted: events::format(&call)?,
+        is_filtered: filter.is_some(),
+        has_exact_keys: true,
+    };
     let mut page = Page {
         call: &call,
         maker: EventMaker::new(call.node()?, format)?,

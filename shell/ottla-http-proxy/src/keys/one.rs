@@ -19,7 +19,8 @@ pub(super) async fn serve(call: HttpCall) -> HttpResult<HttpResponse> {
     let topic = topics::of_path(&call)?;
     let query = KeyQuery::of(&call, &topic)?;
     let key = query.decode(call.parameter("key").to_owned())?;
-    let format = EventFormat { wanted: events::format(&call)?, is_filtered: false };
+    let format =
+        EventFormat { wanted: events::format(&call)?, is_filtered: false, has_exact_keys: true };
     let view = views::open(call.node()?, &topic, query.freshness).await?;
     let records = view.read(|keys, _| {
         let entries = keys.get(&key).filter(|entry| query.has_partition(entry.partition));

@@ -43,7 +43,7 @@ async fn load_repeatedly(
     view: &TopicView,
 ) -> HttpError {
     loop {
-        let client = node.client(&HttpCaller::node());
+        let client = node.client(&HttpCaller::view_reader());
         client.forget(&view.topic.name);
         let leaders = LeaderWatch { node, registry, view, admin: Admin::new(client.clone()) };
         let mut loader = Loader {

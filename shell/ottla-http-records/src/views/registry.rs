@@ -26,10 +26,16 @@ pub(super) struct ViewRegistry {
 
 #[derive(Default)]
 struct RegisteredViews {
-    /// Each view with its memory, by the id of its topic.
-    views: BTreeMap<Uuid, (Arc<TopicView>, usize)>,
+    /// By the id of the topic.
+    views: BTreeMap<Uuid, RegisteredView>,
     /// The topics that did not fit, with the time of their next chance. Otherwise each request would read the topic again.
     refused: BTreeMap<Uuid, (HttpError, MonoTime)>,
+}
+
+struct RegisteredView {
+    view: Arc<TopicView>,
+    bytes: usize,
+    is_loaded: bool,
 }
 
 impl ViewRegistry {
@@ -53,7 +59,7 @@ impl ViewRegistry {
         topic: &FoundTopic,
     ) -> HttpResult<(ViewHandle, bool)> {
         let mut inner = self.inner.lock();
-        if let Some((view, _)) = inner.views.get(&topic.id) {
+        if let Some(RegisteredView { view, .. }) = inner.views.get(&topic.id) {
             return Ok((ViewHandle::new(view), false));
         }
         let now = node.env.now();
@@ -70,7 +76,10 @@ impl ViewRegistry {
         };
         let joined = node.memory.hold(FETCH_BYTES).map(|memory| {
             let view = Arc::new(TopicView::new(&node.env, topic.clone(), memory));
-            inner.views.insert(topic.id, (Arc::clone(&view), FETCH_BYTES));
+            inner.views.insert(
+                topic.id,
+                RegisteredView { view: Arc::clone(&view), bytes: FETCH_BYTES, is_loaded: false },
+            );
             (ViewHandle::new(&view), true)
         });
         drop(inner);
@@ -78,22 +87,37 @@ impl ViewRegistry {
         joined
     }
 
-    /// Notes the memory of a view. If all views then need too much, unused ones are evicted.
+    /// Notes the memory of a view. If all views then need too much, unused ones are evicted. If that is not enough, the largest view
+    /// that is still loading is refused with status 507: one request for a large topic must not end the views that work. Without such
+    /// a view, this one is refused.
     ///
     /// # Errors
-    /// Status 507 if that is not enough.
+    /// If this view has ended.
     pub(super) fn reserve(&self, view: &TopicView, bytes: usize, now: MonoTime) -> HttpResult<()> {
+        let is_loaded = view.state.read().progress.is_loaded();
         loop {
             let mut inner = self.inner.lock();
-            let Some((_, own)) = inner.find(view) else { return Err(evicted_error()) };
-            *own = bytes;
-            let total: usize = inner.views.values().map(|(_, bytes)| bytes).sum();
+            let own = inner.find(view).ok_or_else(evicted_error)?;
+            own.bytes = bytes;
+            own.is_loaded = is_loaded;
+            let total: usize = inner.views.values().map(|one| one.bytes).sum();
             if total <= self.limit_bytes {
                 return Ok(());
             }
-            let unused = if bytes > self.limit_bytes { None } else { inner.remove_unused(now) };
+            if bytes <= self.limit_bytes
+                && let Some(unused) = inner.remove_unused(now)
+            {
+                drop(inner);
+                unused.end(evicted_error());
+                continue;
+            }
+            let loading = inner.views.iter().filter(|(_, one)| !one.is_loaded);
+            let id = loading.max_by_key(|(_, one)| one.bytes).map_or(view.topic.id, |(id, _)| *id);
+            let refused = inner.views.remove(&id).ok_or_else(evicted_error)?;
+            let error = self.too_large(&refused.view, total - refused.bytes);
+            inner.refused.insert(id, (error.clone(), now + REFUSAL_TIME));
             drop(inner);
-            unused.ok_or_else(|| self.too_large(view, total - bytes))?.end(evicted_error());
+            refused.view.end(error);
         }
     }
 
@@ -112,11 +136,8 @@ impl ViewRegistry {
         let mut inner = self.inner.lock();
         if inner.find(view).is_some() {
             inner.views.remove(&view.topic.id);
-            // A topic or a batch that is too large would end the next load in the same way.
-            if matches!(
-                error.status,
-                StatusCode::INSUFFICIENT_STORAGE | StatusCode::UNPROCESSABLE_ENTITY
-            ) {
+            // A batch that is too large would end the next load in the same way.
+            if error.status == StatusCode::UNPROCESSABLE_ENTITY {
                 inner.refused.insert(view.topic.id, (error.clone(), now + REFUSAL_TIME));
             }
         }
@@ -144,17 +165,17 @@ impl ViewRegistry {
 
 impl RegisteredViews {
     /// The topic may have a newer view already, so the id alone does not tell.
-    fn find(&mut self, view: &TopicView) -> Option<&mut (Arc<TopicView>, usize)> {
-        self.views.get_mut(&view.topic.id).filter(|(own, _)| std::ptr::eq(&**own, view))
+    fn find(&mut self, view: &TopicView) -> Option<&mut RegisteredView> {
+        self.views.get_mut(&view.topic.id).filter(|own| std::ptr::eq(&*own.view, view))
     }
 
     /// Removes the view that was used least recently. One that was used in the last seconds stays: two topics that do not fit
     /// together would otherwise evict each other at every request.
     fn remove_unused(&mut self, now: MonoTime) -> Option<Arc<TopicView>> {
         let unused =
-            self.views.iter().filter_map(|(id, (view, _))| Some((view.unused_since()?, *id)));
+            self.views.iter().filter_map(|(id, one)| Some((one.view.unused_since()?, *id)));
         let (_, id) = unused.min().filter(|(since, _)| now.since(*since) >= UNUSED_MIN)?;
-        self.views.remove(&id).map(|(view, _)| view)
+        self.views.remove(&id).map(|one| one.view)
     }
 }
 

@@ -348,8 +348,9 @@ fn observe<E: Env>(
     random: &mut Random,
 ) {
     let offsets = partition.offsets();
-    let span = offsets.high_watermark - offsets.log_start;
-    let from = offsets.log_start + random.below(span.max(0).cast_unsigned()) as i64;
+    let span = offsets.high_watermark - offsets.local_log_start_offset.get();
+    let from =
+        offsets.local_log_start_offset.get() + random.below(span.max(0).cast_unsigned()) as i64;
     let options =
         ReadOptions { max_bytes: 20_000, min_one_batch: true, upper: offsets.high_watermark };
     let read = partition.read_blocking(from, &options);
@@ -391,11 +392,11 @@ fn read_back<E: Env>(
 fn read_all<E: Env>(partition: &Arc<PartitionLog<E>>) -> Result<PartitionEnd, String> {
     let offsets = partition.offsets();
     let mut end = PartitionEnd {
-        log_start: offsets.log_start,
+        log_start: offsets.local_log_start_offset.get(),
         high_watermark: offsets.high_watermark,
         ..PartitionEnd::default()
     };
-    let mut from = offsets.log_start;
+    let mut from = offsets.local_log_start_offset.get();
     while from < offsets.high_watermark {
         let upper = offsets.high_watermark;
         let options = ReadOptions { max_bytes: 50_000, min_one_batch: true, upper };

@@ -88,6 +88,11 @@ impl RecordDecoder {
         }
     }
 
+    /// Asks the registry again for the ids that it did not know.
+    pub(super) fn forget_unknown(&mut self) {
+        self.schemas.retain(|_, schema| schema.is_some());
+    }
+
     /// The key and the value of a record, each if it is `wanted`.
     pub(super) async fn decode(
         &mut self,

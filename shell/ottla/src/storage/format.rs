@@ -10,7 +10,7 @@ use ottla_env::os::OsEnv;
 use ottla_env::{Disk, Env};
 use ottla_log::data_dir::{random_id, read_identity, write_identity};
 use ottla_log::kafka_dir::meta_properties::MetaProperties;
-use ottla_log::kafka_dir::{MANIFEST, ROSTER};
+use ottla_log::kafka_dir::{MANIFEST, OLD_DIR_LIST};
 use ottla_protocol::Uuid;
 use ottla_tools::output;
 
@@ -113,7 +113,7 @@ fn has_lost_metadata(env: &OsEnv, config: &BrokerConfig, empty: &[&Path]) -> Res
                 .try_exists(&path.join(file))
                 .map_err(|error| format!("cannot read {name}: {error}"))
         };
-        if has(MANIFEST)? || has(ROSTER)? {
+        if has(MANIFEST)? || has(OLD_DIR_LIST)? {
             output::complain(&format!(
                 "This node has run, as {name} shows. Its metadata directory gets no first voters and no first \
                  records: the node copies them from the other controllers."

@@ -128,7 +128,7 @@ async fn delete<E: Env>(
     let deleted = deleted.map_err(|error| error.kafka_code())?;
     mark.raise(partition.log.dir_index(), deleted.lsn);
     partition.watchers().wake_all();
-    Ok((deleted.log_start, partition))
+    Ok((deleted.log_start_offset, partition))
 }
 
 fn answered(partition_index: i32, outcome: Result<i64, ErrorCode>) -> DeleteRecordsPartitionResult {

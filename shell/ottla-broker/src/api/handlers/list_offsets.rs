@@ -224,7 +224,7 @@ async fn find<E: Env>(
     Ok(OffsetAnswer::Known(match asked.timestamp {
         LATEST => TimestampedOffset { offset: upper, timestamp: NONE, leader_epoch },
         EARLIEST => position(&partition, partition.log_start_offset()?),
-        EARLIEST_LOCAL => position(&partition, offsets.log_start),
+        EARLIEST_LOCAL => position(&partition, offsets.local_log_start_offset.get()),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => NOT_FOUND,
         timestamp => look_up(&node.env, &partition, timestamp, upper).await?,
     }))

@@ -91,10 +91,10 @@ pub(super) async fn load<E: Env, M: CoordinatorMachine>(
     }
     let mut offsets = log.offsets();
     if planted(Plant::LoadedToHighWatermark) {
-        offsets.log_end = offsets.high_watermark.max(offsets.log_start);
+        offsets.log_end = offsets.high_watermark.max(offsets.local_log_start_offset.get());
     }
     let mut gaps = VecDeque::from(log.gap_starts());
-    let mut next = offsets.log_start;
+    let mut next = offsets.local_log_start_offset.get();
     while next < offsets.log_end {
         let options =
             ReadOptions { max_bytes: CHUNK_BYTES, min_one_batch: true, upper: offsets.log_end };

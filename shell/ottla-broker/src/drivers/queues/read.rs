@@ -248,7 +248,9 @@ impl<E: Env> QueueReads<E> {
             let view = log.begin_read();
             let options = ReadOptions { max_bytes, min_one_batch: true, upper: *upper };
             let mut start = start;
-            if (view.offsets.log_start_offset..view.offsets.log_start).contains(&start) {
+            if (view.offsets.log_start_offset..view.offsets.local_log_start_offset.get())
+                .contains(&start)
+            {
                 match partition.read_tiered(start, &options) {
                     Ok(TierRead::Records(slices, mut aborted)) => {
                         aborted.retain(|_| *hides_aborted);
@@ -273,7 +275,9 @@ impl<E: Env> QueueReads<E> {
             let (slices, aborted) = match confirmed {
                 Ok(Some(read)) => read,
                 Ok(None) => return Ok(ReadsEnd::LogChanged),
-                Err(ReadError::OffsetOutOfRange { log_start, .. }) if start < log_start => {
+                Err(ReadError::OffsetOutOfRange { local_log_start, .. })
+                    if start < local_log_start =>
+                {
                     return Ok(ReadsEnd::LogChanged);
                 }
                 Err(error) => return Err(error.kafka_code()),

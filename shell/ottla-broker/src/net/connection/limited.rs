@@ -10,6 +10,7 @@ use ottla_metadata::quota::QuotaKind;
 use ottla_protocol::{ApiKey, Str};
 
 use super::{ClientConnection, ConnectionEnd};
+use crate::api::delegate;
 use crate::api::dispatch::ParsedRequest;
 use crate::api::throttle::RequestThrottle;
 use crate::security::quotas::{Allowance, throttle_time};
@@ -91,6 +92,9 @@ impl<E: Env> ClientConnection<E> {
             known.metadata_offset == image.next_offset && known.client_id == context.client_id
         });
         let of = |kind| {
+            if delegate::is_view_reader(node, context) {
+                return None;
+            }
             node.security.quotas.of_client(
                 &image.quotas,
                 kind,

@@ -237,7 +237,8 @@ fn unpack(bytes: &Bytes, from: i64) -> Result<Vec<(i64, i64, RecordNumber)>, Str
 
 fn read_all<E: Env>(job: &LogLifeJob, log: &Arc<PartitionLog<E>>) -> Result<ReadLog, ReadFault> {
     let offsets = log.offsets();
-    let (log_start, high_watermark) = (offsets.log_start, offsets.high_watermark);
+    let (log_start, high_watermark) =
+        (offsets.local_log_start_offset.get(), offsets.high_watermark);
     // The log may have a gap only if a bit was flipped, and then only one.
     let gap = log.gaps().into_iter().find(|_| job.is_flipped.load(Ordering::Relaxed));
     let lost = gap.map_or(0..0, |gap| gap.offsets);
@@ -470,17 +471,18 @@ impl<E: Env> Worker<E> {
             }
         }
         let offsets = partition.offsets();
-        let span = (offsets.high_watermark - offsets.log_start).unsigned_abs();
-        let to = offsets.log_start + self.random(|random| random.below(span + 1)) as i64;
+        let span = (offsets.high_watermark - offsets.local_log_start_offset.get()).unsigned_abs();
+        let to = offsets.local_log_start_offset.get()
+            + self.random(|random| random.below(span + 1)) as i64;
         let start_tried = {
             let mut life = self.job.lives[index].lock();
-            life.start_tried = life.start_tried.max(to).max(offsets.log_start);
+            life.start_tried = life.start_tried.max(to).max(offsets.local_log_start_offset.get());
             life.start_tried
         };
         let Ok(deleted) = partition.delete_records_before(to) else { return Err(Over) };
         self.data_dir.wait_durable(deleted.lsn).await.map_err(|_| Over)?;
         let mut life = self.job.lives[index].lock();
-        life.start_acked = life.start_acked.max(deleted.log_start.min(start_tried));
+        life.start_acked = life.start_acked.max(deleted.log_start_offset.min(start_tried));
         Ok(())
     }
 
@@ -505,7 +507,7 @@ impl<E: Env> Worker<E> {
         self.data_dir.wait_durable(staged).await.map_err(|_| Over)?;
         self.job.lives[index].lock().created = true;
         let found = made.offsets();
-        if (found.log_start, found.log_end) != (0, 0) {
+        if (found.local_log_start_offset.get(), found.log_end) != (0, 0) {
             self.job.surprise(format!("a new topic is not empty: {found:?}"));
         }
         Ok(made)
@@ -514,7 +516,7 @@ impl<E: Env> Worker<E> {
     /// Reads a few records from a random offset, with random limits.
     async fn read_some(&self, index: usize, partition: &Arc<PartitionLog<E>>) {
         let offsets = partition.offsets();
-        let span = (offsets.high_watermark - offsets.log_start).unsigned_abs();
+        let span = (offsets.high_watermark - offsets.local_log_start_offset.get()).unsigned_abs();
         if span == 0 {
             return;
         }
@@ -540,7 +542,7 @@ impl<E: Env> Worker<E> {
         let offsets = partition.offsets();
         let options =
             ReadOptions { max_bytes: 1 << 20, min_one_batch: true, upper: offsets.high_watermark };
-        let (mut times, mut from) = (Vec::new(), offsets.log_start);
+        let (mut times, mut from) = (Vec::new(), offsets.local_log_start_offset.get());
         while from < offsets.high_watermark {
             let Ok(slices) = partition.read_blocking(from, &options) else { return };
             let Ok(found) = unpack(&slices.into_bytes(), from) else { return };

@@ -175,7 +175,12 @@ pub(super) async fn set_dead_letters(
     match admin.create_topic(&NewTopic { configs, ..NewTopic::new(&topic) }, false).await {
         Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {
             let change = set(pair(TAKES_LETTERS_KEY, "true"));
-            admin.alter_configs(&Resource::Topic(topic.clone()), &[change], false).await?;
+            let resource = Resource::Topic(topic.clone());
+            // Another group's worker may have made the topic, and this one may lack the right to alter it.
+            let entries = admin.describe_configs(&resource).await.unwrap_or_default();
+            if value_in(&entries, TAKES_LETTERS_KEY).is_none_or(|value| *value != "true") {
+                admin.alter_configs(&resource, &[change], false).await?;
+            }
         }
         created => drop(created?),
     }

@@ -304,7 +304,7 @@ impl<J: JobKind> Worker<'_, J> {
         } else if outage.take_report(now) {
             let since = if seconds == 0 { String::new() } else { format!(" for {seconds} s") };
             output::complain(&format!(
-                "warning: paused{since}: {}; the records wait, and lose no delivery",
+                "warning: paused{since}: {}; while this worker runs, the records wait and lose no delivery",
                 outage.cause
             ));
         }

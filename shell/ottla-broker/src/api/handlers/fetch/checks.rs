@@ -44,7 +44,7 @@ pub(super) fn check_partition<E: Env>(
     let mut offsets = view.offsets;
     if params.is_repair {
         // A repair compares only the records on the replicas' disks, so hide the tier.
-        offsets.log_start_offset = offsets.log_start;
+        offsets.log_start_offset = offsets.local_log_start_offset.get();
     }
     note_offsets(fetched, offsets);
     if params.reads_committed {
@@ -54,8 +54,8 @@ pub(super) fn check_partition<E: Env>(
     if fetched.diverging.is_some() {
         return Ok(None);
     }
-    let is_outside =
-        cached.fetch_offset < offsets.log_start || cached.fetch_offset > offsets.log_end;
+    let is_outside = cached.fetch_offset < offsets.local_log_start_offset.get()
+        || cached.fetch_offset > offsets.log_end;
     if is_outside && let Some(error) = outside_log(&partition, params, cached, &offsets) {
         return Err(error);
     }
@@ -124,7 +124,9 @@ fn outside_log<E: Env>(
     cached: &CachedPartition,
     offsets: &Offsets,
 ) -> Option<ErrorCode> {
-    if !(offsets.log_start_offset..offsets.log_start).contains(&cached.fetch_offset) {
+    if !(offsets.log_start_offset..offsets.local_log_start_offset.get())
+        .contains(&cached.fetch_offset)
+    {
         return Some(out_of_range(partition, params, cached));
     }
     (params.isolation() == FetchIsolation::LogEnd).then_some(ErrorCode::OffsetMovedToTieredStorage)

@@ -148,7 +148,7 @@ async fn read_one<E: Env>(
             let own = usize::try_from(cached.max_bytes).unwrap_or(0);
             let options = ReadOptions { max_bytes: own.min(left), min_one_batch, upper };
             let from = match cached.fetch_offset {
-                from if from < view.offsets.log_start => {
+                from if from < view.offsets.local_log_start_offset.get() => {
                     tier.read(&partition, from, &options, &mut fetched)
                 }
                 from => Ok(Some(from)),
@@ -223,7 +223,8 @@ async fn read_local<E: Env>(
         fill(fetched, params, partition, view, from, run)
     });
     // The records have moved to the tier during the read. The client must not reset its offset.
-    let is_tiered = |now: Offsets| (now.log_start_offset..now.log_start).contains(&from);
+    let is_tiered =
+        |now: Offsets| (now.log_start_offset..now.local_log_start_offset.get()).contains(&from);
     if filled == Err(ErrorCode::OffsetOutOfRange)
         && !params.is_repair
         && is_tiered(partition.log.offsets())

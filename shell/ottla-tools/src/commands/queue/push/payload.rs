@@ -1,9 +1,12 @@
 //! Makes the body of a request from a record: decodes it by its schema, and applies the filter.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use clap::ValueEnum;
 use ottla_client::{Client, ConsumedRecord};
 use ottla_env::os::OsEnv;
+use ottla_env::{Env as _, MonoTime};
 use ottla_table::filter::{FilterVerdict, RecordFilter};
 use parking_lot::Mutex;
 use serde::de::IgnoredAny;
@@ -37,6 +40,8 @@ pub(super) struct PayloadBuilder {
     decoded_parts: [bool; 2],
     /// A decoder forgets its registry at some failures, so the next job makes a new one. Until then this is `None`.
     decoder: tokio::sync::Mutex<Option<RecordDecoder>>,
+    /// A worker runs for months, and a schema may be registered after a record has named its id.
+    forgets_unknown_at: Mutex<MonoTime>,
     client: Client<OsEnv>,
     registry: RegistryFlags,
     connection: ClusterFlags,
@@ -60,6 +65,7 @@ impl PayloadBuilder {
             filter: flags.filter.clone(),
             decoded_parts: [needs_key && !flags.raw, !flags.raw],
             decoder: tokio::sync::Mutex::default(),
+            forgets_unknown_at: Mutex::default(),
             client,
             registry: flags.registry.clone(),
             connection: flags.connection.clone(),
@@ -132,6 +138,11 @@ impl PayloadBuilder {
             Some(decoder) => decoder,
             None => self.new_decoder()?,
         };
+        let now = self.client.env().now();
+        if now >= *self.forgets_unknown_at.lock() {
+            *self.forgets_unknown_at.lock() = now + Duration::from_secs(1);
+            decoder.forget_unknown();
+        }
         let parts = decoder.decode(record, self.decoded_parts).await?;
         *slot = Some(decoder);
         Ok(parts)

@@ -18,7 +18,13 @@ impl<J: JobKind> Worker<'_, J> {
                 J::NAME
             ));
         }
-        let exit = if signal == Signal::Interrupt { Exit::Interrupted } else { Exit::Done };
+        // A run that was to finish the queue, and has only waited, must not look like a success.
+        let is_unfinished = self.flags.exit && self.outage.is_some();
+        let exit = if signal == Signal::Interrupt || is_unfinished {
+            Exit::Interrupted
+        } else {
+            Exit::Done
+        };
         self.ending.get_or_insert(Ok(exit));
     }
 

@@ -1,0 +1,144 @@
+//! A reader that first gets all current records of a view, and then each change.
+//!
+//! The changelog has only the newest entry of each key. So a slow reader skips the values in between, and costs no memory. But each
+//! write moves its key to the end of the changelog, and a reader that never gets there would never see the busiest keys. So the first
+//! state comes in a scan in key order, and a reader that keeps lagging makes further scans. Each scan ends, and sends each key once.
+
+use crate::entry::{Entry, EntryState};
+use crate::view::KeyView;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChangeCursor {
+    /// The last change when the reader began. The reader has never seen a key that was deleted before.
+    began_at: u64,
+    /// The reader has all values up to this change, or newer ones of the same keys.
+    values_through: u64,
+    /// The same for deletions. It is ahead only during a scan.
+    deletions_through: u64,
+    scan: Option<KeyScan>,
+    has_scanned: bool,
+    /// The entries that the reader has taken since it last reached the end of the changelog or of a scan.
+    taken_while_lagging: usize,
+}
+
+/// Delivers the changes up to `through`: first the deletions, then the current values in key order.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct KeyScan {
+    through: u64,
+    /// The key and the partition of the last entry that the scan has passed.
+    after: Option<(Vec<u8>, i32)>,
+}
+
+/// The view has forgotten a deletion that the reader needs. The reader must drop its keys, and begin with a new cursor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CursorExpired;
+
+impl ChangeCursor {
+    pub fn new(view: &KeyView) -> ChangeCursor {
+        let began_at = view.last_change();
+        ChangeCursor {
+            began_at,
+            values_through: 0,
+            deletions_through: began_at,
+            scan: Some(KeyScan { through: began_at, after: None }),
+            has_scanned: false,
+            taken_while_lagging: 0,
+        }
+    }
+
+    /// Whether the reader has got every key that the view had at its beginning, unless that was deleted since.
+    pub fn has_first_state(&self) -> bool {
+        self.has_scanned
+    }
+
+    /// Whether the reader may have got an earlier value of the key that this change concerns.
+    pub fn may_know_key_of(&self, change: u64) -> bool {
+        change > self.began_at
+    }
+
+    /// Hands the next changes to `take`, until it returns false or the call has done a bounded amount of work. Returns whether the
+    /// reader has the current state.
+    ///
+    /// # Errors
+    /// If the reader was too slow.
+    pub fn read(
+        &mut self,
+        view: &KeyView,
+        mut take: impl FnMut(&Entry) -> bool,
+    ) -> Result<bool, CursorExpired> {
+        if view.forgotten_through > self.deletions_through {
+            return Err(CursorExpired);
+        }
+        // A scan visits all keys. It begins only after so many entries that this cost is a small multiple of sending them.
+        if self.scan.is_none() && self.taken_while_lagging > (view.len() / 64).max(LAG_MIN) {
+            self.scan = Some(KeyScan { through: view.last_change(), after: None });
+        }
+        match self.scan.take() {
+            None => self.read_changelog(view, None, &mut take),
+            Some(scan) if self.deletions_through < scan.through => {
+                self.read_changelog(view, Some(scan.through), &mut take);
+                self.scan = Some(scan);
+            }
+            Some(scan) => self.continue_scan(view, scan, &mut take),
+        }
+        let is_current = self.scan.is_none() && self.values_through == view.last_change();
+        if is_current {
+            self.taken_while_lagging = 0;
+        }
+        Ok(is_current)
+    }
+
+    /// With `scan_end`, it reads only the deletions up to that change.
+    fn read_changelog(
+        &mut self,
+        view: &KeyView,
+        scan_end: Option<u64>,
+        take: &mut impl FnMut(&Entry) -> bool,
+    ) {
+        let end = scan_end.unwrap_or(view.last_change());
+        let positions =
+            view.log.position_after(self.deletions_through)..view.log.position_after(end);
+        let mut reached = end;
+        for (visited, position) in positions.enumerate() {
+            let entry = &view.log[position];
+            let is_wanted = match entry.state {
+                EntryState::Current => scan_end.is_none(),
+                EntryState::Deletion => true,
+                EntryState::Obsolete => false,
+            };
+            self.taken_while_lagging += usize::from(is_wanted);
+            if is_wanted && !take(entry) || visited == VISITED_MAX {
+                reached = entry.change;
+                break;
+            }
+        }
+        self.deletions_through = reached;
+        if scan_end.is_none() {
+            self.values_through = reached;
+        }
+    }
+
+    fn continue_scan(
+        &mut self,
+        view: &KeyView,
+        scan: KeyScan,
+        take: &mut impl FnMut(&Entry) -> bool,
+    ) {
+        let after = scan.after.as_ref().map(|(key, partition)| (&key[..], *partition));
+        let is_passed = |entry: &Entry| Some((entry.key(), entry.partition)) <= after;
+        for (visited, entry) in view.index.entries_from(&view.log, &is_passed).enumerate() {
+            if entry.change > self.values_through && !take(entry) || visited == VISITED_MAX {
+                let after = Some((entry.key().to_vec(), entry.partition));
+                self.scan = Some(KeyScan { through: scan.through, after });
+                return;
+            }
+        }
+        self.values_through = scan.through;
+        self.has_scanned = true;
+        self.taken_while_lagging = 0;
+    }
+}
+
+/// A reader that wants few keys must not hold the view while it passes all others.
+const VISITED_MAX: usize = 10_000;
+const LAG_MIN: usize = 256;
