@@ -15,7 +15,7 @@ fn main() {
     let given = std::env::var("BUILD_COMMIT").ok().filter(|commit| !commit.is_empty());
     let commit: String = given.or_else(head).unwrap_or_default().chars().take(DIGITS).collect();
     let suffix = if commit.is_empty() { String::new() } else { format!(" ({commit})") };
-    // Cargo passes these on to tests, where a node would take a name with `OTTLA_` for a setting.
+    // Cargo passes these variables on to tests. They must not begin with `OTTLA_`, or a node would read them as settings.
     println!("cargo::rustc-env=OWN_COMMIT={commit}");
     println!("cargo::rustc-env=OWN_VERSION={}{suffix}", env!("CARGO_PKG_VERSION"));
 }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use churn::Churn;
 pub(crate) use options::{ChaosOptions, MIXED_ACTS, MIXED_LAYOUTS};
 use ottla_random::SplitMix;
-use plan::{Act, ActTarget, ChaosRound};
+use plan::{ChaosRound, Disturbance, DisturbanceTarget};
 
 use crate::cluster::admin::{self, PlannedTopic};
 use crate::cluster::disks::NodeDisk;
@@ -57,8 +57,8 @@ pub(crate) fn run(task: &str, mut options: ChaosOptions) -> Result<(), String> {
 fn all(task: &str, options: &ChaosOptions) -> Result<(), String> {
     let mut laid = None;
     for layout in &options.layouts {
-        let seats = options.seats(layout)?;
-        let nodes = seats.len() as u16;
+        let node_specs = options.node_specs(layout)?;
+        let nodes = node_specs.len() as u16;
         let network = match laid.take() {
             Some(network) => network,
             None if network::is_inside() => TestNetwork::namespaces(nodes)?,
@@ -68,10 +68,11 @@ fn all(task: &str, options: &ChaosOptions) -> Result<(), String> {
         // Process ids are small and repeat in a namespace, so the name has the time instead.
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
         let folder = files::scratch(&format!("{task}-{}-{now}", options.run.seed))?;
-        let own_disks = options.run.control || options.acts.iter().any(|act| act.is_of_power());
+        let own_disks =
+            options.run.control || options.acts.iter().any(|disturbance| disturbance.is_of_power());
         let own_disks = own_disks && options.measure.is_none();
         let mut cluster =
-            TestCluster::prepare(&seats, network, &folder, &options.settings(), own_disks)?;
+            TestCluster::prepare(&node_specs, network, &folder, &options.settings(), own_disks)?;
         if let Some(released) = &options.upgrade_from {
             upgrade::install(&mut cluster, released);
         }
@@ -117,14 +118,16 @@ fn disturb(
     let churn = options.churns().then(|| Churn::start(cluster.addresses(), options.run.seed));
     let (can_cut, has_power) = (cluster.network.can_be_cut(), !cluster.disks.is_empty());
     let mut acts = options.acts.clone();
-    acts.retain(|act| (can_cut || !act.is_of_network()) && (has_power || !act.is_of_power()));
+    acts.retain(|disturbance| {
+        (can_cut || !disturbance.is_of_network()) && (has_power || !disturbance.is_of_power())
+    });
     let mut random = SplitMix::new(options.run.seed);
     for (number, control) in options.run.numbered_rounds(start) {
         if control {
             destroy(cluster, &mut report)?;
         }
         let round = ChaosRound::draw(&mut random, &acts);
-        report.did(&round.act.name());
+        report.count_disturbance(&round.disturbance.name());
         let text = one_round(cluster, &round, &mut drivers)?;
         drivers.check()?;
         if number % IN_SYNC_EVERY == 0 {
@@ -132,9 +135,9 @@ fn disturb(
         }
         report.round(number, options.run.rounds, &text, drivers.counts());
     }
-    if options.acts.contains(&Act::Shift) {
-        report.figure("replicas sent to another directory", cluster.shifted);
-        if cluster.shifted == 0 {
+    if options.acts.contains(&Disturbance::Shift) {
+        report.figure("replicas sent to another directory", cluster.moved_between_dirs);
+        if cluster.moved_between_dirs == 0 {
             report.wrong.push("no replica was moved to another log directory".to_string());
         }
     }
@@ -162,27 +165,30 @@ fn one_round(
     std::thread::sleep(round.alive);
     cluster.check()?;
     let target = target(cluster, round.target);
-    act(cluster, round, target)?;
+    disturb_node(cluster, round, target)?;
     let healed = Instant::now();
     cluster.spawn_missing()?;
     if let Err(silent) = drivers.await_acks(|| cluster.check()) {
         let states = cluster.partitions();
-        return Err(format!("after {:?} of node {target}: {silent}\n{states:?}", round.act));
+        return Err(format!(
+            "after {:?} of node {target}: {silent}\n{states:?}",
+            round.disturbance
+        ));
     }
     let (alive, held) = (round.alive.as_millis(), round.held.as_millis());
     let flowed = healed.elapsed().as_millis();
-    let name = round.act.name();
+    let name = round.disturbance.name();
     Ok(format!(
         "ran {alive:>4} ms   {name:<8} of {target} for {held:>4} ms   acknowledged {flowed:>5} ms after"
     ))
 }
 
 /// The id of the target node; 1 if it cannot be determined.
-fn target(cluster: &TestCluster, target: ActTarget) -> u16 {
+fn target(cluster: &TestCluster, target: DisturbanceTarget) -> u16 {
     let found = match target {
-        ActTarget::Node(number) => Ok(number % cluster.len() + 1),
-        ActTarget::Controller => cluster.ask(admin::quorum_leader),
-        ActTarget::Leader(partition) => {
+        DisturbanceTarget::Node(number) => Ok(number % cluster.len() + 1),
+        DisturbanceTarget::Controller => cluster.ask(admin::quorum_leader),
+        DisturbanceTarget::Leader(partition) => {
             cluster.describe(TOPICS[0].0).and_then(|t| t.leader(partition))
         }
     };
@@ -190,24 +196,24 @@ fn target(cluster: &TestCluster, target: ActTarget) -> u16 {
 }
 
 /// Disturbs a node for the length of the round, then ends the disturbance. The caller restarts killed nodes.
-fn act(cluster: &mut TestCluster, round: &ChaosRound, target: u16) -> Result<(), String> {
+fn disturb_node(cluster: &mut TestCluster, round: &ChaosRound, target: u16) -> Result<(), String> {
     let count = cluster.len();
     let next = target % count + 1;
     let others: Vec<u16> = (1..=count).filter(|id| *id != target).collect();
-    match round.act {
-        Act::Kill => cluster.node(target).kill(),
-        Act::KillTwo => [target, next].into_iter().for_each(|id| cluster.node(id).kill()),
-        Act::KillAll => cluster.kill_all(),
-        Act::Power => cluster.lose_power(target)?,
-        Act::PowerAll => {
+    match round.disturbance {
+        Disturbance::Kill => cluster.node(target).kill(),
+        Disturbance::KillTwo => [target, next].into_iter().for_each(|id| cluster.node(id).kill()),
+        Disturbance::KillAll => cluster.kill_all(),
+        Disturbance::Power => cluster.lose_power(target)?,
+        Disturbance::PowerAll => {
             cluster.kill_all();
             (1..=count).try_for_each(|id| cluster.lose_power(id))?;
         }
-        Act::Restart => {
+        Disturbance::Restart => {
             cluster.node(target).stop()?;
         }
-        Act::Pause => cluster.node(target).pause(),
-        Act::Move => {
+        Disturbance::Pause => cluster.node(target).pause(),
+        Disturbance::Move => {
             // Reassign to the next two brokers, whatever their state. A request that is rejected now is repeated later.
             let mut replicas = cluster.broker_ids();
             let count = replicas.len();
@@ -216,25 +222,25 @@ fn act(cluster: &mut TestCluster, round: &ChaosRound, target: u16) -> Result<(),
             let partition = i32::from(next % 2);
             let _ = cluster.ask(|address| admin::reassign(address, MOVED, partition, &replicas));
         }
-        Act::Shift => cluster.shift(target, TOPICS[0].0, TOPICS[0].1),
-        Act::Unplug => cluster.network.unplug(target)?,
-        Act::Split => {
+        Disturbance::Shift => cluster.move_between_dirs(target, TOPICS[0].0, TOPICS[0].1),
+        Disturbance::Unplug => cluster.network.unplug(target)?,
+        Disturbance::Split => {
             for other in &others {
                 cluster.network.mute(target, *other)?;
                 cluster.network.mute(*other, target)?;
             }
         }
-        Act::Mute => {
+        Disturbance::Mute => {
             for other in &others {
                 cluster.network.mute(target, *other)?;
             }
         }
-        Act::Ring => {
+        Disturbance::Ring => {
             for id in 1..=count {
                 cluster.network.mute(id, id % count + 1)?;
             }
         }
-        Act::Flap => {
+        Disturbance::Flap => {
             for _ in 0..2 {
                 cluster.network.unplug(target)?;
                 std::thread::sleep(round.held / 3);
@@ -258,11 +264,11 @@ fn destroy(cluster: &mut TestCluster, report: &mut TortureReport) -> Result<(), 
     std::thread::sleep(CONTROL_LIFE);
     cluster.kill_all();
     if !cluster.disks.is_empty() {
-        report.did("power cut on all nodes");
+        report.count_disturbance("power cut on all nodes");
         (1..=cluster.len()).try_for_each(|id| cluster.lose_power(id))?;
         return cluster.spawn_missing();
     }
-    report.did("all nodes killed, bytes cut off");
+    report.count_disturbance("all nodes killed, bytes cut off");
     for (id, data) in cluster.data() {
         let cut = damage::cut_last_groups(&data)?;
         println!("  node {id}: {cut} groups of the write-ahead log wiped out");

@@ -10,17 +10,17 @@ pub(crate) mod wire;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use admin::{AskedTopic, ListedPartition, ListedTopic, PlannedTopic};
+use admin::{ListedPartition, ListedTopic, PlannedTopic, TopicRef};
 use disks::NodeDisk;
 use network::TestNetwork;
-use node::{ClusterNode, NodeSeat};
+use node::{ClusterNode, NodeSpec};
 use wire::{RequestFailure, WireResult};
 
 /// Limit for a cluster to answer after a start.
 const START_LIMIT: Duration = Duration::from_secs(90);
 /// Limit for the creation of a topic, also one with thousands of partitions.
 const CREATE_LIMIT: Duration = Duration::from_secs(35);
-/// Pause between two questions about the state of the cluster.
+/// Pause between two checks of the cluster's state.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The nodes, numbered from 1, and their network.
@@ -30,25 +30,26 @@ pub(crate) struct TestCluster {
     /// One disk for each node, or none at all.
     pub(crate) disks: Vec<NodeDisk>,
     /// Number of replicas that were moved to another log directory.
-    pub(crate) shifted: usize,
+    pub(crate) moved_between_dirs: usize,
 }
 
 impl TestCluster {
     /// Writes the settings of all nodes. `more` override the usual ones. With `own_disks`, nodes get disks that can
     /// lose unsynced data, if the machine allows it.
     pub(crate) fn prepare(
-        seats: &[NodeSeat],
+        node_specs: &[NodeSpec],
         network: TestNetwork,
         folder: &Path,
         more: &[String],
         own_disks: bool,
     ) -> Result<TestCluster, String> {
-        let node =
-            |(seat, id): (&NodeSeat, u16)| ClusterNode::new(id, seat.clone(), &network, folder);
-        let nodes: Vec<ClusterNode> = seats.iter().zip(1..).map(node).collect();
+        let node = |(node_spec, id): (&NodeSpec, u16)| {
+            ClusterNode::new(id, node_spec.clone(), &network, folder)
+        };
+        let nodes: Vec<ClusterNode> = node_specs.iter().zip(1..).map(node).collect();
         let places: Vec<PathBuf> = nodes.iter().map(ClusterNode::disk).collect();
         let disks = if own_disks { disks::make(&places) } else { Vec::new() };
-        let cluster = TestCluster { nodes, network, disks, shifted: 0 };
+        let cluster = TestCluster { nodes, network, disks, moved_between_dirs: 0 };
         for node in &cluster.nodes {
             node.prepare(&cluster.properties(node, more))?;
         }
@@ -56,13 +57,13 @@ impl TestCluster {
     }
 
     fn properties(&self, node: &ClusterNode, more: &[String]) -> String {
-        let controllers = self.nodes.iter().filter(|node| node.seat.is_controller);
+        let controllers = self.nodes.iter().filter(|node| node.node_spec.is_controller);
         let voter =
             |node: &ClusterNode| format!("{}@{}", node.id, self.network.controller(node.id));
         let voters: Vec<String> = controllers.map(voter).collect();
         let (client, controller) =
             (self.network.address(node.id), self.network.controller(node.id));
-        let (roles, listeners) = match (node.seat.is_broker, node.seat.is_controller) {
+        let (roles, listeners) = match (node.node_spec.is_broker, node.node_spec.is_controller) {
             (true, true) => {
                 ("broker,controller", format!("PLAINTEXT://{client},CONTROLLER://{controller}"))
             }
@@ -110,7 +111,7 @@ impl TestCluster {
     }
 
     pub(crate) fn brokers(&self) -> impl Iterator<Item = &ClusterNode> {
-        self.nodes.iter().filter(|node| node.seat.is_broker)
+        self.nodes.iter().filter(|node| node.node_spec.is_broker)
     }
 
     /// host:port of the brokers, in the order of their ids.
@@ -226,7 +227,7 @@ impl TestCluster {
     }
 
     pub(crate) fn describe(&self, topic: &str) -> Result<ListedTopic, String> {
-        self.ask(|address| admin::describe(address, AskedTopic::Name(topic)))
+        self.ask(|address| admin::describe(address, TopicRef::Name(topic)))
     }
 
     /// Creates a topic with at most one replica a broker, and retries until the cluster has it.
@@ -241,7 +242,7 @@ impl TestCluster {
     }
 
     /// Moves a node's replicas of a topic to its other log directory. Requests that the node rejects are not repeated.
-    pub(crate) fn shift(&mut self, id: u16, topic: &str, partitions: i32) {
+    pub(crate) fn move_between_dirs(&mut self, id: u16, topic: &str, partitions: i32) {
         let Some(node) = self.nodes.iter().find(|node| node.id == id) else { return };
         let directories = node.data();
         let moved = (0..partitions).filter(|partition| {
@@ -253,7 +254,7 @@ impl TestCluster {
                 admin::alter_log_dir(&node.address, topic, *partition, &path).is_ok()
             })
         });
-        self.shifted += moved.count();
+        self.moved_between_dirs += moved.count();
     }
 
     /// Log directories of all nodes.

@@ -12,7 +12,7 @@ use harness::kafka;
 
 use crate::cluster::TestCluster;
 use crate::cluster::network::TestNetwork;
-use crate::cluster::node::{NodeSeat, Software};
+use crate::cluster::node::{NodeSpec, Software};
 use crate::{files, source};
 
 /// Limit for a cluster to recover, also one of Kafka.
@@ -77,16 +77,16 @@ fn several(brokers: u16, mut args: Vec<String>) -> Result<(), String> {
 /// Starts a cluster of brokers and one separate controller, so that any broker may be stopped. It must be running
 /// before the next cluster looks for free ports.
 fn start(name: &str, software: &Software, brokers: u16) -> Result<(TestCluster, PathBuf), String> {
-    let seat = |is_broker| NodeSeat::new(software.clone(), is_broker, !is_broker);
-    let mut seats = vec![seat(true); usize::from(brokers)];
-    seats.push(seat(false));
+    let node_spec = |is_broker| NodeSpec::new(software.clone(), is_broker, !is_broker);
+    let mut node_specs = vec![node_spec(true); usize::from(brokers)];
+    node_specs.push(node_spec(false));
     let folder = files::scratch(&format!("diff-{name}"))?;
     let network = TestNetwork::loopback(brokers + 1)?;
     let mut more = SETTINGS.map(str::to_string).to_vec();
     if let Software::Ottla { .. } = software {
         more.push("ottla.metadata.version=4.3-IV0".to_string());
     }
-    let mut cluster = TestCluster::prepare(&seats, network, &folder, &more, false)?;
+    let mut cluster = TestCluster::prepare(&node_specs, network, &folder, &more, false)?;
     println!("{name}: all serving after {} ms", cluster.start()?.as_millis());
     Ok((cluster, folder))
 }
@@ -96,7 +96,7 @@ fn serve(cluster: &mut TestCluster, control: &TcpListener) {
     for stream in control.incoming().filter_map(Result::ok) {
         let mut line = String::new();
         let _ = BufReader::new(&stream).read_line(&mut line);
-        let done = carry_out(cluster, line.trim());
+        let done = execute(cluster, line.trim());
         let answer = done.err().unwrap_or_else(|| "done".to_string()).replace('\n', " ");
         let _ = writeln!(&stream, "{answer}");
         if line.trim() == "end" {
@@ -105,7 +105,7 @@ fn serve(cluster: &mut TestCluster, control: &TcpListener) {
     }
 }
 
-fn carry_out(cluster: &mut TestCluster, line: &str) -> Result<(), String> {
+fn execute(cluster: &mut TestCluster, line: &str) -> Result<(), String> {
     let (order, id) = line.split_once(' ').unwrap_or((line, ""));
     let known = id.parse().ok().filter(|id| (1..=cluster.len()).contains(id));
     let id = known.ok_or_else(|| format!("there is no node {id:?}"));

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use inject::{CallFault, CallKind, InjectedError};
-use life::{FaultRound, FaultWorld, LifeOutcome, NodeLife};
+use life::{FaultRound, FaultWorld, NodeRun, RunOutcome};
 
 use crate::files;
 
@@ -20,7 +20,7 @@ CALL is one of open, stat, list, read, write, sync, writeback, truncate, allocat
 Without --only and --at, the first sixteen of equal calls fail in turn, then ever fewer: filling a file with zeroes
 takes thousands.";
 
-/// This many calls of one kind fail in turn. After that, only every call whose number is a power of two.
+/// Each of the first so many calls of one kind is made to fail once. After that, only calls whose number is a power of two are.
 const ALIKE_MAX: usize = 16;
 
 /// Distance between one failing call and the next within a pass over all calls.
@@ -31,7 +31,7 @@ const STEP: usize = 17;
 pub(crate) struct FaultOptions {
     /// The run in which the call fails; both by default
     #[arg(long)]
-    life: Option<NodeLife>,
+    life: Option<NodeRun>,
     /// Only these calls, such as write:/wal/ or *:meta.properties; numbers in paths are written N
     #[arg(long, value_name = "CALL:PART")]
     only: Option<String>,
@@ -71,7 +71,7 @@ pub(crate) struct FaultOptions {
 /// Results for one kind of call and error.
 #[derive(Default)]
 struct FaultTally {
-    outcomes: BTreeMap<LifeOutcome, usize>,
+    outcomes: BTreeMap<RunOutcome, usize>,
     missed: usize,
     broken: usize,
 }
@@ -107,9 +107,9 @@ fn campaign(options: &FaultOptions, world: &FaultWorld) -> Result<usize, String>
     let mut tallies: BTreeMap<String, FaultTally> = BTreeMap::new();
     let (mut rounds, mut broken) = (0, 0);
     let mut plans = Vec::new();
-    for life in options.life.map_or(vec![NodeLife::First, NodeLife::Second], |life| vec![life]) {
-        let (name, clean) = (life.name(), world.play(life, None)?);
-        if !clean.broken.is_empty() || clean.outcome != LifeOutcome::Served {
+    for life in options.life.map_or(vec![NodeRun::First, NodeRun::Second], |life| vec![life]) {
+        let (name, clean) = (life.name(), world.run_round(life, None)?);
+        if !clean.broken.is_empty() || clean.outcome != RunOutcome::Served {
             let broken = clean.broken;
             return Err(format!("the {name} life fails without an injected error: {broken:?}"));
         }
@@ -122,14 +122,14 @@ fn campaign(options: &FaultOptions, world: &FaultWorld) -> Result<usize, String>
         println!("{name} life: {calls} calls on its data, {chosen} of them will fail in turn");
         plans.push(faults.into_iter().map(move |fault| (life, fault)));
     }
-    // Alternate between the node's runs ("lives"), so that a campaign that is cut short has covered both.
+    // Alternate between the node's two runs, so that a campaign that is cut short has covered both.
     while let Some(at) = (0..plans.len()).max_by_key(|at| plans[*at].len()) {
         let Some((life, fault)) = plans[at].next() else { break };
         // Run at least one round, so that a slow machine does not pass without testing anything.
         if rounds > 0 && options.seconds.is_some_and(|limit| start.elapsed().as_secs() >= limit) {
             break;
         }
-        let round = world.play(life, Some(fault.clone()))?;
+        let round = world.run_round(life, Some(fault.clone()))?;
         rounds += 1;
         broken += usize::from(!round.broken.is_empty());
         report(life, &fault, &round);
@@ -145,7 +145,7 @@ fn campaign(options: &FaultOptions, world: &FaultWorld) -> Result<usize, String>
 }
 
 /// Prints the kinds of calls, and how often each occurs.
-fn list(life: NodeLife, calls: &[CallKind]) {
+fn list(life: NodeRun, calls: &[CallKind]) {
     let mut counts: BTreeMap<&CallKind, usize> = BTreeMap::new();
     calls.iter().for_each(|call| *counts.entry(call).or_default() += 1);
     println!("{} life:", life.name());
@@ -191,7 +191,7 @@ fn likely(call: &str) -> &'static [&'static str] {
 }
 
 /// Prints the violated guarantees of a round, and the options that repeat it.
-fn report(life: NodeLife, fault: &CallFault, round: &FaultRound) {
+fn report(life: NodeRun, fault: &CallFault, round: &FaultRound) {
     if round.broken.is_empty() {
         return;
     }
@@ -214,9 +214,9 @@ fn table(tallies: &BTreeMap<String, FaultTally>, rounds: usize, broken: usize, t
         let count = |outcome| tally.outcomes.get(&outcome).copied().unwrap_or(0);
         println!(
             "{name:<24} {:>8} {:>8} {:>8} {:>8} {:>8}",
-            count(LifeOutcome::Served),
-            count(LifeOutcome::Ended),
-            count(LifeOutcome::Refused),
+            count(RunOutcome::Served),
+            count(RunOutcome::Ended),
+            count(RunOutcome::Refused),
             tally.missed,
             tally.broken
         );

@@ -42,7 +42,7 @@ enum RepositoryTask {
     /// Compare our messages with those of Apache Kafka's own serializers
     Oracle(oracle::OracleOptions),
     /// Check that programs written for the releases still compile
-    Compatible(PassedOn),
+    Compatible(ForwardedArguments),
     /// Build the binary of a release, and print its path
     Released {
         /// A version from the file RELEASES
@@ -57,7 +57,7 @@ enum RepositoryTask {
     /// Run real clients against the real binary, or another broker
     Conformance(conformance::ConformanceOptions),
     /// Measure Ottla and Apache Kafka side by side; see docs/benchmarks
-    Bench(PassedOn),
+    Bench(ForwardedArguments),
     /// Kill the real binary under load; no acknowledged record may be lost
     Torture(torture::TortureOptions),
     /// Kill, pause and disconnect nodes of a real cluster under load, then check all records
@@ -67,7 +67,7 @@ enum RepositoryTask {
     #[command(mut_arg("acts", |acts| acts.default_values(chaos::MIXED_ACTS)))]
     Mixed(chaos::ChaosOptions),
     /// Run a real cluster with all features, one fault at a time; compare it with its restores and its mirror
-    AllFeatures(PassedOn),
+    AllFeatures(ForwardedArguments),
     /// Replace nodes of Apache Kafka by Ottla on their own data, and back
     Migration(migration::MigrationOptions),
     /// Make each system call of the real binary on its data fail in turn, then check all records
@@ -77,17 +77,17 @@ enum RepositoryTask {
     /// Run the fuzz targets, each for a number of executions
     Fuzz(fuzz::FuzzOptions),
     /// Count the instructions of the hot paths, and compare them with the recorded figures
-    Instructions(PassedOn),
+    Instructions(ForwardedArguments),
     /// Run test suites of other projects; conformance/suites/NAME.allow lists accepted failures
     Suites(suites::SuiteOptions),
     /// Send raw requests, and compare each response with Apache Kafka's
-    Differential(PassedOn),
+    Differential(ForwardedArguments),
 }
 
 /// Arguments that the task or its program parses, `--help` among them.
 #[derive(Args)]
 #[command(disable_help_flag = true)]
-struct PassedOn {
+struct ForwardedArguments {
     #[arg(allow_hyphen_values = true)]
     args: Vec<String>,
 }

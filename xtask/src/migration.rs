@@ -10,7 +10,7 @@ use harness::{OwnedChild, error_at, kafka};
 
 use crate::cluster::TestCluster;
 use crate::cluster::network::TestNetwork;
-use crate::cluster::node::{CLUSTER_ID, NodeSeat, Software};
+use crate::cluster::node::{CLUSTER_ID, NodeSpec, Software};
 use crate::{files, source};
 
 const CLIENT_VERSION: &str = "4.4.0";
@@ -57,7 +57,7 @@ pub(crate) struct MigrationOptions {
 
 /// How a node ends before the other software takes its place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum NodeEnding {
+enum StopMode {
     Stopped,
     Killed,
 }
@@ -72,7 +72,7 @@ struct Migration {
 }
 
 pub(crate) fn run(options: MigrationOptions) -> Result<(), String> {
-    use NodeEnding::{Killed, Stopped};
+    use StopMode::{Killed, Stopped};
     let (nodes, mut steps) = match options.nodes.as_str() {
         "1" => (1, vec![(1, Killed), (1, Stopped), (1, Stopped), (1, Killed)]),
         _ => (3, [(1, Stopped), (2, Killed), (3, Stopped)].repeat(2)),
@@ -80,14 +80,19 @@ pub(crate) fn run(options: MigrationOptions) -> Result<(), String> {
     steps.truncate(options.steps.unwrap_or(usize::MAX));
     let binary = harness::ottla_binary(options.binary)?;
     let folder = files::scratch("migration")?;
-    let seat = NodeSeat::new(Software::Ottla { binary: binary.clone() }, true, true);
-    let seats = vec![NodeSeat { has_two_directories: true, ..seat }; usize::from(nodes)];
+    let node_spec = NodeSpec::new(Software::Ottla { binary: binary.clone() }, true, true);
+    let node_specs = vec![NodeSpec { has_two_directories: true, ..node_spec }; usize::from(nodes)];
     let mut settings = SETTINGS.map(str::to_string).to_vec();
     if nodes == 1 {
         settings.push(format!("metadata.log.dir={}/node-1/disk/metadata", folder.display()));
     }
-    let cluster =
-        TestCluster::prepare(&seats, TestNetwork::loopback(nodes)?, &folder, &settings, false)?;
+    let cluster = TestCluster::prepare(
+        &node_specs,
+        TestNetwork::loopback(nodes)?,
+        &folder,
+        &settings,
+        false,
+    )?;
     let libs = kafka::jars(&options.kafka)?;
     let (is_adopted, save) = (options.first == "kafka", options.save);
     let outcome = Migration { cluster, binary, libs, is_adopted, save }.play(&folder, &steps);
@@ -98,11 +103,11 @@ pub(crate) fn run(options: MigrationOptions) -> Result<(), String> {
 }
 
 impl Migration {
-    fn play(mut self, folder: &Path, steps: &[(u16, NodeEnding)]) -> Result<(), String> {
+    fn play(mut self, folder: &Path, steps: &[(u16, StopMode)]) -> Result<(), String> {
         for node in self.cluster.nodes.iter_mut().filter(|_| self.is_adopted) {
             // With Kafka's default features, as users have them.
             kafka::format(&self.libs, &node.properties(), &["-t", CLUSTER_ID])?;
-            node.seat.software = Software::Kafka { libs: self.libs.clone() };
+            node.node_spec.software = Software::Kafka { libs: self.libs.clone() };
         }
         self.cluster.start()?;
         let mut client = MigrationClient::start(&self.cluster, folder)?;
@@ -123,7 +128,7 @@ impl Migration {
         self.cluster.check()
     }
 
-    fn hand_to_ottla(&mut self, id: u16, ending: NodeEnding) -> Result<(), String> {
+    fn hand_to_ottla(&mut self, id: u16, ending: StopMode) -> Result<(), String> {
         let export = self.export(id)?;
         expect("an export beside a running Kafka", &export, false, "in use by another process")?;
         await_log_starts(&self.cluster.node(id).data())?;
@@ -134,25 +139,25 @@ impl Migration {
             tar.args(["--sparse", "--numeric-owner", "-czf"]).arg(archive).arg("-C");
             harness::output(tar.arg(self.cluster.node(id).disk()).arg("."))?;
         }
-        self.cluster.node(id).seat.software = Software::Ottla { binary: self.binary.clone() };
+        self.cluster.node(id).node_spec.software = Software::Ottla { binary: self.binary.clone() };
         Ok(())
     }
 
-    fn hand_to_kafka(&mut self, id: u16, ending: NodeEnding) -> Result<(), String> {
+    fn hand_to_kafka(&mut self, id: u16, ending: StopMode) -> Result<(), String> {
         self.end(id, ending)?;
-        if ending == NodeEnding::Killed || !self.is_adopted {
+        if ending == StopMode::Killed || !self.is_adopted {
             let server = kafka::server(&self.libs, &self.cluster.node(id).properties());
             let ended =
                 output(Command::new("timeout").args(["-s", "KILL", "120", "java"]).args(server))?;
             expect("Kafka's start without an export", &ended, false, "run-ottla-storage-export")?;
             expect("the export", &self.export(id)?, true, "Exported")?;
         }
-        self.cluster.node(id).seat.software = Software::Kafka { libs: self.libs.clone() };
+        self.cluster.node(id).node_spec.software = Software::Kafka { libs: self.libs.clone() };
         Ok(())
     }
 
-    fn end(&mut self, id: u16, ending: NodeEnding) -> Result<(), String> {
-        if ending == NodeEnding::Stopped {
+    fn end(&mut self, id: u16, ending: StopMode) -> Result<(), String> {
+        if ending == StopMode::Stopped {
             self.cluster.node(id).stop()?;
         }
         self.cluster.node(id).kill();

@@ -154,7 +154,7 @@ fn listen(
         match rows.recv_timeout(Duration::from_millis(200)) {
             Ok(row) => {
                 last_row = Instant::now();
-                *next = 1 + tally.take_in(&row)?;
+                *next = 1 + tally.add_row(&row)?;
             }
             Err(RecvTimeoutError::Timeout) if last_row.elapsed() > SEED_LIMIT => {
                 return Some(format!("hangs: no result after {} s", SEED_LIMIT.as_secs()));
@@ -180,7 +180,7 @@ fn listen(
 
 impl ScenarioTally {
     /// Reads a row of `ottla-sim run --each`, and returns its seed.
-    fn take_in(&mut self, row: &str) -> Option<u64> {
+    fn add_row(&mut self, row: &str) -> Option<u64> {
         let mut fields = row.split('\t');
         let mut number = || fields.next()?.parse::<u64>().ok();
         let (seed, sim_ms, steps) = (number()?, number()?, number()?);

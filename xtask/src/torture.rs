@@ -99,7 +99,10 @@ pub(crate) fn run(options: &TortureOptions) -> Result<(), String> {
     Err(if options.control {
         "torture: acknowledged bytes were cut off, but the judge did not notice".to_string()
     } else {
-        format!("torture: promises were broken; to repeat: cargo xtask torture {}", again(options))
+        format!(
+            "torture: promises were broken; to repeat: cargo xtask torture {}",
+            repeat_arguments(options)
+        )
     })
 }
 
@@ -145,7 +148,7 @@ fn one_round(
     std::thread::sleep(if control { CONTROL_LIFE } else { round.alive });
     node.process.check()?;
     node.process.kill();
-    report.did("killed under load");
+    report.count_disturbance("killed under load");
     if control {
         let cut = damage::cut_last_groups(&node.data)?;
         println!("  {cut} groups of the write-ahead log erased");
@@ -155,7 +158,7 @@ fn one_round(
         node.spawn()?;
         std::thread::sleep(after);
         node.process.kill();
-        report.did("killed while starting");
+        report.count_disturbance("killed while starting");
     }
     let mut started = node.start()?;
     report.served(started);
@@ -163,7 +166,7 @@ fn one_round(
         std::thread::sleep(after);
         node.process.check()?;
         node.process.kill();
-        report.did("killed soon after a start");
+        report.count_disturbance("killed soon after a start");
         started = node.start()?;
         report.served(started);
     }
@@ -198,7 +201,7 @@ fn description(round: &TortureRound, started: Duration) -> String {
 }
 
 /// Arguments that repeat the run.
-fn again(options: &TortureOptions) -> String {
+fn repeat_arguments(options: &TortureOptions) -> String {
     let mut words = format!("--seed {} --rounds {}", options.seed, options.rounds);
     for setting in &options.settings {
         words.push_str(&format!(" --set {setting}"));

@@ -22,7 +22,7 @@ use presence::BrokerPresence;
 /// Waiting times, as multiples of the balancer's interval: after a broker has started, and (next constant) for which bytes or
 /// traffic must stay uneven before anything moves.
 const SETTLE_INTERVALS: i64 = 5;
-const PATIENCE_INTERVALS: i64 = 10;
+const WAIT_INTERVALS: i64 = 10;
 /// Once moves have begun, they continue until each broker is within this percentage of the mean bytes. It is tighter than the
 /// normal tolerance, so that a small change does not start them again.
 const BUSY_TOLERANCE_PERCENT: i64 = 8;
@@ -154,8 +154,7 @@ impl Balancer {
         let mut lasts = |since: &mut Option<i64>, goal: &str, is_begun: bool| {
             let is_uneven = plan.moves.iter().any(|one| one.reason.goal() == goal);
             *since = is_uneven.then(|| since.unwrap_or(now_ms));
-            let waited =
-                since.is_none_or(|since| now_ms - since >= pace.intervals(PATIENCE_INTERVALS));
+            let waited = since.is_none_or(|since| now_ms - since >= pace.intervals(WAIT_INTERVALS));
             if pace.acts && !waited && !is_begun {
                 waits.push(format!(
                     "Moves for {goal} wait until the difference has lasted for ten intervals."

@@ -50,7 +50,7 @@ impl ShellCommand {
         self
     }
 
-    /// The option once for each value, so not at all for `None`.
+    /// Adds the option once for each value, and not at all for `None`.
     pub fn options(
         self,
         name: &'static str,
@@ -79,7 +79,7 @@ impl ShellCommand {
 /// does not recognise comments and would run it.
 impl Display for ShellCommand {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        // A shell would end the word at the zero byte, and the command would hit another name.
+        // A shell would cut the argument at the zero byte, so the command would act on a different name.
         if self.has_zero_byte {
             return write!(out, "# ottla {} cannot take a zero byte from a shell", self.words);
         }

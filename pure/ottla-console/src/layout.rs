@@ -43,7 +43,7 @@ const NAVIGATION: [(ConsoleSection, &str, &str, &str); 8] = [
 
 /// The node and the user, as every page names them.
 #[derive(Debug, Default)]
-pub struct ConsoleVisit {
+pub struct PageContext {
     pub node_id: Option<i32>,
     /// The version and the commit of the node.
     pub version: String,
@@ -55,7 +55,7 @@ pub struct ConsoleVisit {
 #[derive(Template)]
 #[template(path = "layout.html")]
 struct ConsoleLayout<'a> {
-    visit: &'a ConsoleVisit,
+    visit: &'a PageContext,
     section: Option<ConsoleSection>,
     title: &'a str,
     script: Option<&'a str>,
@@ -70,7 +70,7 @@ struct FailurePage<'a> {
     message: &'a str,
 }
 
-impl ConsoleVisit {
+impl PageContext {
     /// The whole document of a page.
     pub fn document<P: ConsolePage>(&self, page: &P) -> askama::Result<String> {
         let (section, title, content) = (Some(P::SECTION), &page.title(), page.render()?);

@@ -6,16 +6,16 @@ use serde::Serialize;
 
 use crate::link;
 
-/// Characters of a name that a page shows. Its links, JSON and CSV have the whole name.
+/// The most characters of a name that a page shows. Links, JSON and CSV have the whole name.
 const SHOWN_MAX: usize = 300;
 
-/// Its text can be seen and typed: characters without a shape are escapes.
+/// A name that a client has chosen, prepared for display. Invisible characters are written as escapes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub struct ShownName(pub String);
+pub struct DisplayName(pub String);
 
-impl ShownName {
-    pub fn of(name: &str) -> ShownName {
-        ShownName(name.to_owned())
+impl DisplayName {
+    pub fn of(name: &str) -> DisplayName {
+        DisplayName(name.to_owned())
     }
 
     /// The value for a hidden field. HTML would change line ends and zero bytes.
@@ -23,13 +23,13 @@ impl ShownName {
         link::escaped(&self.0)
     }
 
-    /// The reverse of [`ShownName::field`].
-    pub fn from_field(field: &str) -> ShownName {
-        ShownName(percent_encoding::percent_decode_str(field).decode_utf8_lossy().into_owned())
+    /// The reverse of [`DisplayName::field`].
+    pub fn from_field(field: &str) -> DisplayName {
+        DisplayName(percent_encoding::percent_decode_str(field).decode_utf8_lossy().into_owned())
     }
 }
 
-impl Display for ShownName {
+impl Display for DisplayName {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         if self.0.is_empty() {
             return out.write_str("(empty)");
@@ -58,10 +58,10 @@ mod tests {
 
     #[test]
     fn a_name_is_visible_and_its_field_is_exact() {
-        let name = ShownName::of(" a  b\r\n\0\u{202e}%41ü ");
+        let name = DisplayName::of(" a  b\r\n\0\u{202e}%41ü ");
         assert_eq!(name.to_string(), r"\u0020a \u0020b\r\n\u0000\u202e%41ü\u0020");
-        assert_eq!(ShownName::from_field(&name.field()), name);
-        assert_eq!(ShownName::of("").to_string(), "(empty)");
-        assert_eq!(ShownName::of(&"ü".repeat(999)).to_string().chars().count(), SHOWN_MAX + 1);
+        assert_eq!(DisplayName::from_field(&name.field()), name);
+        assert_eq!(DisplayName::of("").to_string(), "(empty)");
+        assert_eq!(DisplayName::of(&"ü".repeat(999)).to_string().chars().count(), SHOWN_MAX + 1);
     }
 }

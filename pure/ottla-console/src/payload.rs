@@ -7,7 +7,7 @@ use std::ops::Range;
 use askama::filters::{Escaper as _, Html, HtmlSafe};
 use serde::Serialize;
 
-use crate::shown::ShownBytes;
+use crate::shown::DisplayBytes;
 
 /// Limits of the text in a row of the list, and on a record's own page.
 const LINE_BYTES_MAX: usize = 280;
@@ -33,7 +33,7 @@ pub enum PayloadView {
 
 /// Bytes that a schema has turned into JSON.
 #[derive(Debug, Clone)]
-pub struct SchemaReading {
+pub struct DecodedPayload {
     pub kind: &'static str,
     /// `None` if a header names the schema.
     pub id: Option<i32>,
@@ -41,10 +41,10 @@ pub struct SchemaReading {
 }
 
 #[derive(Debug, Clone, Default, Serialize)]
-pub struct ShownPayload {
+pub struct DisplayPayload {
     /// `null`, `empty`, `JSON`, `text`, `hex`, `number`, or the format of a schema.
     pub kind: &'static str,
-    pub bytes: ShownBytes,
+    pub bytes: DisplayBytes,
     pub text: String,
     pub is_cut: bool,
     pub schema_id: Option<i32>,
@@ -72,20 +72,20 @@ impl PayloadView {
     }
 }
 
-impl ShownPayload {
+impl DisplayPayload {
     /// For a row of the list. It shows the first hit of a search, wherever that is.
     pub fn line(
         bytes: Option<&[u8]>,
-        reading: Option<&SchemaReading>,
+        reading: Option<&DecodedPayload>,
         view: PayloadView,
         find: HitFinder<'_>,
-    ) -> ShownPayload {
-        let (mut shown, text) = ShownPayload::classified(bytes, reading, view);
+    ) -> DisplayPayload {
+        let (mut shown, text) = DisplayPayload::classified(bytes, reading, view);
         shown.is_line = true;
         let Some(text) = text else {
             let bytes = bytes.unwrap_or_default();
             shown.is_cut = bytes.len() > LINE_BYTES_MAX / 3;
-            return ShownPayload {
+            return DisplayPayload {
                 text: hex(&bytes[..bytes.len().min(LINE_BYTES_MAX / 3)]),
                 ..shown
             };
@@ -97,7 +97,7 @@ impl ShownPayload {
             (text.floor_char_boundary(start + LINE_BYTES_MAX), if start > 0 { "…" } else { "" });
         shown.hit =
             hit.map(|hit| hit.start - start + dots.len()..hit.end.min(end) - start + dots.len());
-        ShownPayload {
+        DisplayPayload {
             text: format!("{dots}{}", &text[start..end]),
             is_cut: end < text.len(),
             ..shown
@@ -107,18 +107,18 @@ impl ShownPayload {
     /// For the page of a record: JSON in lines, or a dump of bytes.
     pub fn whole(
         bytes: Option<&[u8]>,
-        reading: Option<&SchemaReading>,
+        reading: Option<&DecodedPayload>,
         view: PayloadView,
-    ) -> ShownPayload {
-        let (shown, text) = ShownPayload::classified(bytes, reading, view);
+    ) -> DisplayPayload {
+        let (shown, text) = DisplayPayload::classified(bytes, reading, view);
         let Some(text) = text else {
             let bytes = bytes.unwrap_or_default();
             let text = dump(&bytes[..bytes.len().min(DUMP_BYTES_MAX)]);
-            return ShownPayload { text, is_cut: bytes.len() > DUMP_BYTES_MAX, ..shown };
+            return DisplayPayload { text, is_cut: bytes.len() > DUMP_BYTES_MAX, ..shown };
         };
         let part = &text[..text.floor_char_boundary(WHOLE_BYTES_MAX)];
         let is_cut = part.len() < text.len();
-        ShownPayload {
+        DisplayPayload {
             text: if shown.is_json { indented(part) } else { part.to_owned() },
             is_cut,
             ..shown
@@ -126,40 +126,44 @@ impl ShownPayload {
     }
 
     /// The name or the value of a header, in one line.
-    pub fn header(bytes: Option<&[u8]>) -> ShownPayload {
+    pub fn header(bytes: Option<&[u8]>) -> DisplayPayload {
         match bytes.and_then(readable).filter(|text| (1..=HEADER_BYTES_MAX).contains(&text.len())) {
-            Some(text) => ShownPayload {
+            Some(text) => DisplayPayload {
                 kind: "text",
                 bytes: (text.len() as u64).into(),
                 text: text.to_owned(),
                 is_line: true,
                 ..Self::default()
             },
-            None => ShownPayload::line(bytes, None, PayloadView::Auto, &|_| None),
+            None => DisplayPayload::line(bytes, None, PayloadView::Auto, &|_| None),
         }
     }
 
     /// For a key. A long of Kafka's serializers begins with a zero byte, so it may also decode with some schema.
-    pub fn with_integer(self, bytes: Option<&[u8]>) -> ShownPayload {
+    pub fn with_integer(self, bytes: Option<&[u8]>) -> DisplayPayload {
         let bytes = bytes.filter(|bytes| self.kind != "number" && readable(bytes).is_none());
         let number = bytes.and_then(integer).map(|number| number.to_string());
-        ShownPayload { number, ..self }
+        DisplayPayload { number, ..self }
     }
 
     /// The text is `None` for bytes that are shown as hex.
     fn classified<'a>(
         bytes: Option<&'a [u8]>,
-        reading: Option<&'a SchemaReading>,
+        reading: Option<&'a DecodedPayload>,
         view: PayloadView,
-    ) -> (ShownPayload, Option<std::borrow::Cow<'a, str>>) {
+    ) -> (DisplayPayload, Option<std::borrow::Cow<'a, str>>) {
         let size = bytes.map(|bytes| bytes.len() as u64).into();
-        let of =
-            |kind, is_json| ShownPayload { kind, is_json, bytes: size, ..ShownPayload::default() };
+        let of = |kind, is_json| DisplayPayload {
+            kind,
+            is_json,
+            bytes: size,
+            ..DisplayPayload::default()
+        };
         let Some(bytes) = bytes else { return (of("null", false), Some("".into())) };
         match (view, reading, integer(bytes)) {
             _ if bytes.is_empty() => (of("empty", false), Some("".into())),
             (PayloadView::Auto, Some(reading), _) => (
-                ShownPayload { schema_id: reading.id, ..of(reading.kind, true) },
+                DisplayPayload { schema_id: reading.id, ..of(reading.kind, true) },
                 Some((&reading.json).into()),
             ),
             (PayloadView::Text, ..) => (of("text", false), Some(String::from_utf8_lossy(bytes))),
@@ -170,14 +174,17 @@ impl ShownPayload {
                 Some(text) if is_json(text) => (of("JSON", true), Some(text.into())),
                 Some(text) => (of("text", false), Some(text.into())),
                 None => (
-                    ShownPayload { number: number.map(|one| one.to_string()), ..of("hex", false) },
+                    DisplayPayload {
+                        number: number.map(|one| one.to_string()),
+                        ..of("hex", false)
+                    },
                     None,
                 ),
             },
         }
     }
 
-    /// Whether a row names the kind. Text and JSON speak for themselves.
+    /// Whether a row shows a badge with the kind of the payload. Text and JSON are recognizable without one.
     pub fn needs_badge(&self) -> bool {
         !matches!(self.kind, "text" | "JSON")
     }
@@ -217,7 +224,7 @@ impl ShownPayload {
 }
 
 /// HTML in which all text is escaped.
-impl Display for ShownPayload {
+impl Display for DisplayPayload {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match &self.hit {
             Some(hit) => {
@@ -234,7 +241,7 @@ impl Display for ShownPayload {
     }
 }
 
-impl HtmlSafe for ShownPayload {}
+impl HtmlSafe for DisplayPayload {}
 
 /// The bytes as text, unless they have control characters that text does not have.
 pub fn readable(bytes: &[u8]) -> Option<&str> {
@@ -264,7 +271,7 @@ pub fn hex(bytes: &[u8]) -> String {
     text
 }
 
-/// Takes spaces anywhere.
+/// Parses hex digits, and ignores spaces between them.
 pub fn from_hex(text: &str) -> Option<Vec<u8>> {
     let digits = text.chars().filter(|one| !one.is_whitespace()).map(|one| one.to_digit(16));
     let digits: Vec<u8> = digits.map(|digit| u8::try_from(digit?).ok()).collect::<Option<_>>()?;
@@ -336,9 +343,9 @@ pub fn indented(json: &str) -> String {
 mod tests {
     use super::*;
 
-    fn line(bytes: &[u8], sought: &str) -> ShownPayload {
-        let find = |text: &str| text.find(sought).map(|at| at..at + sought.len());
-        ShownPayload::line(Some(bytes), None, PayloadView::Auto, &find)
+    fn line(bytes: &[u8], search_text: &str) -> DisplayPayload {
+        let find = |text: &str| text.find(search_text).map(|at| at..at + search_text.len());
+        DisplayPayload::line(Some(bytes), None, PayloadView::Auto, &find)
     }
 
     #[test]
@@ -371,8 +378,8 @@ mod tests {
     #[test]
     fn a_key_that_decodes_with_a_schema_keeps_its_number() {
         let key = (1_i64 << 24 | 0x04_6869).to_be_bytes();
-        let reading = SchemaReading { kind: "Avro", id: Some(1), json: "\"hi\"".to_owned() };
-        let shown = ShownPayload::whole(Some(&key), Some(&reading), PayloadView::Auto);
+        let reading = DecodedPayload { kind: "Avro", id: Some(1), json: "\"hi\"".to_owned() };
+        let shown = DisplayPayload::whole(Some(&key), Some(&reading), PayloadView::Auto);
         assert_eq!(shown.with_integer(Some(&key)).number.as_deref(), Some("17066089"));
     }
 

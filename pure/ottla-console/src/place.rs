@@ -7,12 +7,12 @@ const LINKS: [&str; 3] = [" href=", " src=", " action="];
 
 /// The relative path from a page to the console's root. The default leaves all links as they are.
 #[derive(Debug, Default)]
-pub struct PagePlace(Option<String>);
+pub struct RootPath(Option<String>);
 
-impl PagePlace {
+impl RootPath {
     /// `path` is that of the request, and begins with `/console`.
-    pub fn of(path: &str) -> PagePlace {
-        PagePlace(Some(match path.strip_prefix(ROOT).map(|rest| rest.matches('/').count()) {
+    pub fn of(path: &str) -> RootPath {
+        RootPath(Some(match path.strip_prefix(ROOT).map(|rest| rest.matches('/').count()) {
             None => "console/".to_owned(),
             Some(0) => "./".to_owned(),
             Some(depth) => "../".repeat(depth),
@@ -20,7 +20,7 @@ impl PagePlace {
     }
 
     /// Changes only attributes. Users' text stays: outside a tag its `<` is escaped, and inside one its quotes are.
-    pub fn relate(&self, html: String) -> String {
+    pub fn make_relative(&self, html: String) -> String {
         let Some(way) = &self.0 else { return html };
         let (mut related, mut copied) = (String::with_capacity(html.len()), 0);
         for (quote, _) in html.match_indices("\"/console/") {
@@ -53,7 +53,7 @@ mod tests {
             ("/console/groups/", "../topics"),
             ("/console/topics/t/records/0/7", "../../../../topics"),
         ] {
-            let html = PagePlace::of(path).relate(r#"<a href="/console/topics">"#.to_owned());
+            let html = RootPath::of(path).make_relative(r#"<a href="/console/topics">"#.to_owned());
             assert_eq!(html, format!(r#"<a href="{expected}">"#));
         }
     }
@@ -61,7 +61,7 @@ mod tests {
     #[test]
     fn text_and_other_attributes_stay() {
         let html = r#"<p title="/console/" data-action="/console/a"> href="/console/b"</p><i src="@" action="@c"> src="/console/"</i>"#;
-        let related = PagePlace::of("/console/").relate(html.replace('@', "/console/"));
+        let related = RootPath::of("/console/").make_relative(html.replace('@', "/console/"));
         assert_eq!(related, html.replace('@', "./"));
     }
 }

@@ -41,37 +41,37 @@ macro_rules! shown {
 
 shown!(
     /// Every digit: `1,234,567`.
-    ShownCount, i64, grouped
+    DisplayCount, i64, grouped
 );
-shown!(ShownBytes, u64, |count| bytes(count as f64));
+shown!(DisplayBytes, u64, |count| bytes(count as f64));
 shown!(
-    /// Things in a second.
-    ShownRate, f64, |rate| format!("{}/s", short(rate))
+    /// A rate per second.
+    DisplayRate, f64, |rate| format!("{}/s", short(rate))
 );
-shown!(ShownByteRate, f64, |rate| format!("{}/s", bytes(rate)));
+shown!(DisplayByteRate, f64, |rate| format!("{}/s", bytes(rate)));
 shown!(
     /// A length of time in milliseconds.
-    ShownSpan, i64, |millis| span(millis as f64)
+    DisplayDuration, i64, |millis| span(millis as f64)
 );
 shown!(
     /// Milliseconds since 1970, as an element that the page's script puts into the chosen zone.
-    ShownTime, i64, |millis| match utc(millis) {
+    DisplayTime, i64, |millis| match utc(millis) {
         Some(text) => format!(r#"<time data-ms="{millis}">{text} UTC</time>"#),
         None => format!("{millis} ms"),
     }
 );
 
-impl HtmlSafe for ShownTime {}
+impl HtmlSafe for DisplayTime {}
 
-impl ShownCount {
-    pub fn of(count: usize) -> ShownCount {
-        ShownCount(i64::try_from(count).ok())
+impl DisplayCount {
+    pub fn of(count: usize) -> DisplayCount {
+        DisplayCount(i64::try_from(count).ok())
     }
 }
 
 /// `1 topic`, `1,200 topics`.
 pub fn counted(count: usize, thing: &str) -> String {
-    format!("{} {thing}{}", ShownCount::of(count), if count == 1 { "" } else { "s" })
+    format!("{} {thing}{}", DisplayCount::of(count), if count == 1 { "" } else { "s" })
 }
 
 /// `2026-01-31 12:00:00.000`; `None` before 1970 and after 9999.
@@ -133,8 +133,8 @@ mod tests {
 
     #[test]
     fn numbers_get_their_units() {
-        assert_eq!(ShownCount::from(i64::MIN).to_string(), "-9,223,372,036,854,775,808");
-        assert_eq!(ShownCount(None).to_string(), "–");
+        assert_eq!(DisplayCount::from(i64::MIN).to_string(), "-9,223,372,036,854,775,808");
+        assert_eq!(DisplayCount(None).to_string(), "–");
         assert_eq!(
             [0.0, 999.0, 999_999.0, 1.25e10].map(bytes),
             ["0 B", "999 B", "1 MB", "12.5 GB"]
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn a_time_is_a_date_only_if_it_can_be_one() {
-        let shown = |millis: i64| ShownTime::from(millis).to_string();
+        let shown = |millis: i64| DisplayTime::from(millis).to_string();
         assert_eq!(shown(900_007), r#"<time data-ms="900007">1970-01-01 00:15:00.007 UTC</time>"#);
         assert_eq!([-1, i64::MAX].map(shown), ["-1 ms", "9223372036854775807 ms"]);
     }

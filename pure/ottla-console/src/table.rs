@@ -7,7 +7,7 @@ use askama::filters::Safe;
 use serde::Serialize;
 
 use crate::link;
-use crate::shown::ShownCount;
+use crate::shown::DisplayCount;
 
 const PAGE_ROWS: usize = 50;
 
@@ -101,7 +101,7 @@ impl TableQuery {
             self.link(&self.sort, ("page", &page.to_string()))
         });
         let pager = TablePager {
-            range: [before + 1, before + shown, total].map(ShownCount::of),
+            range: [before + 1, before + shown, total].map(DisplayCount::of),
             previous: (self.page > 0).then(|| to(self.page)),
             next: (before + shown < total).then(|| to(self.page + 2)),
             csv: self.link(&self.sort, ("format", "csv")),
@@ -161,7 +161,7 @@ struct TableSearch<'a> {
 #[template(path = "parts/pager.html")]
 struct TablePager {
     /// The first row, the last one, and all.
-    range: [ShownCount; 3],
+    range: [DisplayCount; 3],
     previous: Option<String>,
     next: Option<String>,
     csv: String,

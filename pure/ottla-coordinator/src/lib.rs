@@ -51,7 +51,7 @@ pub use record::{CoordinatorRecord, GroupRecordError};
 pub use settings::{
     ConsumerGroupTimes, GroupSettings, ShareGroupSettings, StreamsSettings, TransactionSettings,
 };
-pub use share_state::operation::{StateAnswer, StateOperation, StateQuestion};
+pub use share_state::operation::{StateAnswer, StateOperation, StateRequest};
 pub use share_state::progress::{RECORD_RANGES_MAX, STATE_RANGES_MAX, ShareProgress, StateRange};
 pub use share_state::records::ShareStateKey;
 pub use share_state::shard::{ShareStateCommand, ShareStateSettings, ShareStateShard};

@@ -98,8 +98,8 @@ impl CatchUp {
             self.fetch_interval_ms = std::mem::take(&mut self.idle_ms).max(1);
             self.measure(check);
         }
-        let patience_ms = (2 * self.fetch_interval_ms).max(check.delay_max_ms);
-        if self.idle_ms >= patience_ms.min(FETCH_INTERVAL_MAX_MS) {
+        let time_limit_ms = (2 * self.fetch_interval_ms).max(check.delay_max_ms);
+        if self.idle_ms >= time_limit_ms.min(FETCH_INTERVAL_MAX_MS) {
             self.limit = None;
         }
         let Some(limit) = &mut self.limit else { return };

@@ -1,5 +1,5 @@
 //! Records as CSV, with a column for each field. The header comes first, so a caller passes the records twice: once to
-//! [`ExportColumns::learn`], and once to [`ExportColumns::row`].
+//! [`ExportColumns::add_columns`], and once to [`ExportColumns::row`].
 //!
 //! Loading such a file must give the same records again. A cell cannot tell null from a missing field, or a list from a text that
 //! looks like one. So the last column has the JSON of each cell that the loader would misread, if there are any.
@@ -25,7 +25,7 @@ pub const BYTE_ORDER_MARK: &str = "\u{feff}";
 /// The column with the JSON of the cells that do not show their value exactly. It is an object whose names are those of
 /// columns. `key_text` and `value_text` have the text of a whole part, or null for a tombstone.
 pub(crate) const EXACT_COLUMN: &str = "exact_json";
-/// The columns of Excel and LibreOffice.
+/// The most columns that Excel and LibreOffice support.
 const COLUMNS_MAX: usize = 16_384;
 const NAMES_BYTES_MAX: usize = 4 << 20;
 /// A deeper object stays JSON in one cell.
@@ -38,7 +38,7 @@ pub struct ExportColumns {
     positions: BTreeMap<String, usize>,
     names_bytes: usize,
     /// The chosen fields that no record has had so far.
-    unmet: Vec<String>,
+    unseen_fields: Vec<String>,
     /// Whether a record has more than ASCII, so that the file needs its [`BYTE_ORDER_MARK`].
     pub needs_mark: bool,
     /// Whether a row needs the [`EXACT_COLUMN`].
@@ -60,7 +60,7 @@ enum ColumnScope {
 enum CellSource<'a> {
     Json(&'a str),
     Text(&'a str),
-    /// No cell, but an entry of the [`EXACT_COLUMN`].
+    /// Exact JSON that gets no cell of its own, but goes into the [`EXACT_COLUMN`].
     Exact(&'a str),
 }
 
@@ -91,10 +91,11 @@ impl ExportColumns {
                 "{name:?} is no column; write one such as offset, key, value.{name} or headers.{name}"
             ));
         }
-        let unmet = names.iter().filter(|name| name.contains(['.', '['])).cloned().collect();
+        let unseen_fields =
+            names.iter().filter(|name| name.contains(['.', '['])).cloned().collect();
         let columns = ExportColumns {
             needs_mark: true,
-            unmet,
+            unseen_fields,
             ..ExportColumns::named(ColumnScope::Chosen, names)
         };
         (columns.positions.len() == names.len())
@@ -111,7 +112,7 @@ impl ExportColumns {
     ///
     /// # Errors
     /// They are more than a spreadsheet has.
-    pub fn learn(&mut self, record: &RecordView<'_>) -> Result<(), String> {
+    pub fn add_columns(&mut self, record: &RecordView<'_>) -> Result<(), String> {
         let (scope, mut is_full) = (self.scope, false);
         visit(record, false, &mut |name, source| {
             let (CellSource::Json(text) | CellSource::Text(text) | CellSource::Exact(text)) =
@@ -137,15 +138,17 @@ impl ExportColumns {
     }
 
     /// Notes which of the chosen fields a record has.
-    pub fn meet(&mut self, record: &RecordView<'_>) {
-        if !self.unmet.is_empty() {
-            visit(record, true, &mut |name, _| self.unmet.retain(|unmet| unmet != name));
+    pub fn note_fields(&mut self, record: &RecordView<'_>) {
+        if !self.unseen_fields.is_empty() {
+            visit(record, true, &mut |name, _| {
+                self.unseen_fields.retain(|unseen_fields| unseen_fields != name)
+            });
         }
     }
 
     /// The chosen fields that no record has had. Their names may be misspelt.
-    pub fn unmet(&self) -> &[String] {
-        &self.unmet
+    pub fn unseen_fields(&self) -> &[String] {
+        &self.unseen_fields
     }
 
     /// Ends the first pass. The key comes before the value and the headers, each with its fields in the order of the records.

@@ -17,12 +17,12 @@ mod typed;
 mod fields;
 mod functions;
 
-mod mistake;
+mod syntax_error;
 
 mod compile;
 
 use fields::{FieldPlan, FieldValues};
-pub use mistake::FilterMistake;
+pub use syntax_error::FilterSyntaxError;
 
 #[derive(Clone)]
 pub struct RecordFilter(Arc<CompiledFilter>);
@@ -40,22 +40,22 @@ pub enum FilterVerdict {
     Match,
     NoMatch,
     /// The record does not match, and lacks a field that the filter names.
-    Lacking,
+    MissingField,
     /// The filter fails on the record for this reason, such as a text in the place of a number.
-    Unfit(String),
+    EvalError(String),
 }
 
 /// Counts the records on which the filter could not be evaluated. The user must be told of them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
-pub struct FilterMisses {
+pub struct FilterFailures {
     pub lacking: u64,
     pub unfit: u64,
 }
 
 impl FromStr for RecordFilter {
-    type Err = FilterMistake;
+    type Err = FilterSyntaxError;
 
-    fn from_str(text: &str) -> Result<RecordFilter, FilterMistake> {
+    fn from_str(text: &str) -> Result<RecordFilter, FilterSyntaxError> {
         compile::compile(text).map(|compiled| RecordFilter(Arc::new(compiled)))
     }
 }
@@ -100,14 +100,14 @@ impl RecordFilter {
         }
         Ok(match (outcome, values.unreadable) {
             (Ok(Value::Bool(true)), _) => FilterVerdict::Match,
-            (_, Some(reason)) => FilterVerdict::Unfit(reason.to_owned()),
-            // A filter that asks `has` expects records without the field.
+            (_, Some(reason)) => FilterVerdict::EvalError(reason.to_owned()),
+            // A filter that calls `has` expects some records to lack the field.
             (Ok(Value::Bool(_)), _) if values.lacks_field && !plan.asks_presence => {
-                FilterVerdict::Lacking
+                FilterVerdict::MissingField
             }
             (Ok(Value::Bool(_)), _) => FilterVerdict::NoMatch,
             (Ok(_), _) => {
-                FilterVerdict::Unfit("the filter gives neither true nor false".to_owned())
+                FilterVerdict::EvalError("the filter gives neither true nor false".to_owned())
             }
             (
                 Err(
@@ -116,31 +116,31 @@ impl RecordFilter {
                     | ExecutionError::IndexOutOfBounds(_),
                 ),
                 _,
-            ) => FilterVerdict::Lacking,
+            ) => FilterVerdict::MissingField,
             (Err(ExecutionError::FunctionError { function, message }), _)
-                if function == functions::UNFIT =>
+                if function == functions::EVAL_ERROR =>
             {
-                FilterVerdict::Unfit(message)
+                FilterVerdict::EvalError(message)
             }
             (Err(ExecutionError::FunctionError { function, .. }), _)
                 if function == functions::NULL =>
             {
-                FilterVerdict::Lacking
+                FilterVerdict::MissingField
             }
-            (Err(_), _) if values.has_null => FilterVerdict::Lacking,
-            (Err(error), _) => FilterVerdict::Unfit(mistake::reason(&error)),
+            (Err(_), _) if values.has_null => FilterVerdict::MissingField,
+            (Err(error), _) => FilterVerdict::EvalError(syntax_error::reason(&error)),
         })
     }
 }
 
-impl FilterMisses {
+impl FilterFailures {
     pub fn count(&mut self, verdict: &FilterVerdict) {
-        self.lacking += u64::from(*verdict == FilterVerdict::Lacking);
-        self.unfit += u64::from(matches!(verdict, FilterVerdict::Unfit(_)));
+        self.lacking += u64::from(*verdict == FilterVerdict::MissingField);
+        self.unfit += u64::from(matches!(verdict, FilterVerdict::EvalError(_)));
     }
 }
 
-impl Add for FilterMisses {
+impl Add for FilterFailures {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
@@ -148,7 +148,7 @@ impl Add for FilterMisses {
     }
 }
 
-impl Sub for FilterMisses {
+impl Sub for FilterFailures {
     type Output = Self;
 
     fn sub(self, other: Self) -> Self {

@@ -125,7 +125,7 @@ pub(crate) fn split_literal(json: &str) -> (&str, &str) {
     json[start..].split_at(end.min(json.len()) - start)
 }
 
-/// Follows the bytes of JSON into its strings and out of them.
+/// Tracks, byte by byte, whether a position in a JSON text is inside a string.
 #[derive(Debug, Default)]
 pub(crate) struct StringTracker {
     pub(crate) is_inside: bool,

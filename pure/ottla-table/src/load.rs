@@ -74,7 +74,7 @@ struct PendingText {
     fault: Option<String>,
 }
 
-/// Far above the largest record of a usual broker. A missing quote must not fill the memory.
+/// Limits a row, so that a missing closing quote cannot fill the memory. It is far above the usual limit for a record.
 const ROW_BYTES_MAX: usize = 100 << 20;
 
 impl TableLoader {
@@ -100,7 +100,7 @@ impl TableLoader {
         input.has_ended = piece.is_empty() && input.fault.is_none();
     }
 
-    /// The next row of the pieces so far. A refusal names its row, and nothing follows it.
+    /// The next complete row of the input so far. An error names its row, and ends the load.
     pub fn next_row(&mut self, schemas: LoadSchemas<'_>) -> Option<Result<LoadedRow, String>> {
         if self.has_failed {
             return None;
@@ -114,9 +114,9 @@ impl TableLoader {
     }
 
     /// Tells the loader that the input arrives slowly. It then plans with only the rows that decide the delimiter and the header.
-    pub fn hurry(&mut self) {
+    pub fn stop_sampling(&mut self) {
         if let RowSource::Csv(sheet) = &mut self.source {
-            sheet.is_hurried = true;
+            sheet.is_sampling_stopped = true;
         }
     }
 
@@ -173,7 +173,7 @@ impl PendingText {
     }
 }
 
-/// A text of the input in a message.
+/// Quotes a part of the input for an error message.
 fn quoted(text: &str) -> String {
     const SHOWN_MAX: usize = 60;
     let part = &text[..text.floor_char_boundary(SHOWN_MAX)];

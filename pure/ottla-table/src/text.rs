@@ -26,13 +26,13 @@ impl std::str::FromStr for TextEncoding {
 pub struct TextDecoder {
     named: Option<TextEncoding>,
     decoder: Option<Decoder>,
-    /// Bytes that wait for the decision.
+    /// Bytes that are buffered until the encoding is detected.
     pending: Vec<u8>,
     has_begun: bool,
     is_guessed: bool,
 }
 
-/// The bytes that show a signature, or a whole character of UTF-8.
+/// Enough bytes to recognize a byte order mark, or one whole UTF-8 character.
 const LOOK_AHEAD: usize = 4;
 
 const SIGNATURES: [(&[u8], &str); 6] = [

@@ -9,7 +9,7 @@ pub(crate) type Position = u32;
 
 #[derive(Debug, Default)]
 pub(crate) struct Changelog {
-    /// All but the last are full.
+    /// All chunks but the last are full.
     chunks: Vec<Vec<Entry>>,
     len: Position,
     obsolete: Position,

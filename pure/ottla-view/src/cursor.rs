@@ -1,8 +1,9 @@
 //! A reader that first gets all current records of a view, and then each change.
 //!
 //! The changelog has only the newest entry of each key. So a slow reader skips the values in between, and costs no memory. But each
-//! write moves its key to the end of the changelog, and a reader that never gets there would never see the busiest keys. So the first
-//! state comes in a scan in key order, and a reader that keeps lagging makes further scans. Each scan ends, and sends each key once.
+//! write moves its key to the end of the changelog, and a reader that never gets there would never see the busiest keys. So the
+//! first state comes in a scan in key order, and a reader that keeps lagging makes further scans. Each scan ends, and sends each
+//! key once.
 
 use crate::entry::{Entry, EntryState};
 use crate::view::KeyView;
@@ -139,6 +140,6 @@ impl ChangeCursor {
     }
 }
 
-/// A reader that wants few keys must not hold the view while it passes all others.
+/// The most entries that one read visits, so that a reader of few keys does not lock the view while it skips all others.
 const VISITED_MAX: usize = 10_000;
 const LAG_MIN: usize = 256;

@@ -1,6 +1,8 @@
-//! One record of a view. It is a copy in one allocation, because a slice of the fetched bytes would keep the whole batch in memory.
+//! One entry of a view. A view is an in-memory table with the latest record of each key of a compacted topic, like a KTable.
+//!
+//! An entry copies its record into one allocation, because a slice of the fetched bytes would keep the whole batch in memory.
 
-/// A record as the view takes it.
+/// A fetched record that is about to be applied to the view.
 #[derive(Debug, Clone, Copy)]
 pub struct NewRecord<'a> {
     pub partition: i32,
@@ -12,10 +14,10 @@ pub struct NewRecord<'a> {
     pub headers: &'a [(&'a [u8], Option<&'a [u8]>)],
 }
 
-/// The last record of a key in one partition, or the note that the key was deleted.
+/// The last record of a key in one partition, or a marker that the key was deleted.
 #[derive(Debug)]
 pub struct Entry {
-    /// Each change of the view has a higher number than all earlier ones.
+    /// The sequence number of the change that created this entry. It grows with each change of the view.
     pub change: u64,
     pub partition: i32,
     /// In a deletion, offset and timestamp are those of the tombstone, or of the record that retention has removed.
@@ -24,7 +26,7 @@ pub struct Entry {
     pub(crate) state: EntryState,
     key_bytes: u32,
     value_bytes: u32,
-    /// The key, the value, and then the name and the value of each header after their lengths.
+    /// The key, the value, and then the headers. Each header name and header value is prefixed with its length.
     bytes: Box<[u8]>,
 }
 
@@ -32,7 +34,7 @@ pub struct Entry {
 pub(crate) enum EntryState {
     Current,
     Deletion,
-    /// The entry was replaced or forgotten. It has no bytes, and only keeps its position in the changelog.
+    /// The entry was replaced or removed. Its bytes are freed, and it only keeps its position in the view's list of changes.
     Obsolete,
 }
 
@@ -90,7 +92,8 @@ impl Entry {
         self.bytes.len()
     }
 
-    /// The size of the allocation. The allocator rounds up to one of four sizes between two powers of two, and at least to 16 bytes.
+    /// The size of the allocation. The allocator rounds up to one of four sizes between two powers of two, and at least to 16
+    /// bytes.
     pub(crate) fn heap_bytes(&self) -> usize {
         let step = (self.bytes.len().next_power_of_two() / 8).max(16);
         self.bytes.len().next_multiple_of(step)

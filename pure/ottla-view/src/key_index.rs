@@ -1,14 +1,14 @@
 //! The positions of the current entries, sorted by key and then by partition.
 //!
-//! A `BTreeMap` would need a second copy of each key. This list compares the keys in the changelog instead, and costs about six bytes
-//! for each. It is cut into chunks, so that an insertion moves few positions.
+//! A `BTreeMap` would need a second copy of each key. This list compares the keys in the changelog instead, and costs about six
+//! bytes for each. It is cut into chunks, so that an insertion moves few positions.
 
 use crate::changelog::{Changelog, Position};
 use crate::entry::Entry;
 
 #[derive(Debug, Default)]
 pub(crate) struct KeyIndex {
-    /// None is empty.
+    /// No chunk is empty.
     chunks: Vec<Vec<Position>>,
     len: usize,
 }
@@ -80,7 +80,7 @@ impl KeyIndex {
         self.chunks[number..].iter().flatten().skip(at).map(|position| &log[*position])
     }
 
-    /// Follows a compaction of the changelog.
+    /// Updates the positions after a compaction of the changelog.
     pub(crate) fn relocate(&mut self, new_positions: &[Position]) {
         for position in self.chunks.iter_mut().flatten() {
             *position = new_positions[*position as usize];

@@ -155,7 +155,7 @@ impl<E: Env> Broker<E> {
         tasks.drivers.extend(start_cluster_drivers(&node));
         if node.config.get().is_broker() {
             let patience = match claim {
-                Claim::Own => node.lifecycle.patience(),
+                Claim::Own => node.lifecycle.time_limit(),
                 Claim::FirstCome => Duration::ZERO,
             };
             match node.lifecycle.join(patience).await {

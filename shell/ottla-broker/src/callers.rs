@@ -185,7 +185,7 @@ impl<E: Env> CallerGateway<E> {
         let operation = operation.to_string();
         let details = [("api", api), ("operation", &operation), ("resource", &resource)];
         node.security.audit.record(AuditEvent::Denied, &context.audit_source(&node.env), &details);
-        if node.security.audit.may_complain(node.env.now()) {
+        if node.security.audit.may_warn(node.env.now()) {
             tracing::info!(
                 principal = context.principal.text().as_str(),
                 host = %caller.host,

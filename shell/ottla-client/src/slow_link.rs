@@ -25,19 +25,19 @@ impl<E: Env> Client<E> {
         let request = request(version);
         let mut call = pin!(connection.call_in_turn(&request, version, ANSWER_MAX, None));
         let limit = self.options().request_timeout;
-        let (mut arrived, mut silent_looks) = (connection.arrived_bytes(), 0);
-        while silent_looks < LOOKS {
-            if let Ok(answer) = self.env().timeout(limit / LOOKS, &mut call).await {
+        let (mut arrived, mut silent_checks) = (connection.arrived_bytes(), 0);
+        while silent_checks < CHECKS {
+            if let Ok(answer) = self.env().timeout(limit / CHECKS, &mut call).await {
                 return answer;
             }
             let before = std::mem::replace(&mut arrived, connection.arrived_bytes());
-            silent_looks = if arrived == before { silent_looks + 1 } else { 0 };
+            silent_checks = if arrived == before { silent_checks + 1 } else { 0 };
         }
         Err(connection.timed_out(R::NAME, limit))
     }
 }
 
 /// How often the connection is checked for progress within one request timeout.
-const LOOKS: u32 = 6;
+const CHECKS: u32 = 6;
 /// Enough for 20 MB at 50 kbit/s.
 const ANSWER_MAX: Duration = Duration::from_secs(3600);

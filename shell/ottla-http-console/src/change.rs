@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::str::FromStr;
 
 use ottla_console::command::ShellCommand;
-use ottla_console::name::ShownName;
+use ottla_console::name::DisplayName;
 use ottla_http::error::{HttpError, HttpResult};
 use serde::{Deserialize, Serialize};
 
@@ -38,9 +38,9 @@ impl ActionForm {
         (!text.is_empty()).then(|| text.parse().map_err(wrong)).transpose()
     }
 
-    /// A name from [`ShownName::field`].
-    pub(super) fn name(&self, name: &str) -> ShownName {
-        ShownName::from_field(self.text(name))
+    /// A name from [`DisplayName::field`].
+    pub(super) fn name(&self, name: &str) -> DisplayName {
+        DisplayName::from_field(self.text(name))
     }
 
     pub(super) fn is_checked(&self, name: &str) -> bool {
@@ -48,7 +48,7 @@ impl ActionForm {
     }
 }
 
-/// A change that has not been made.
+/// A planned change. It can be previewed, and is applied when the user submits the form.
 pub(super) struct ConsoleChange {
     command: ShellCommand,
     preview: Option<String>,
@@ -82,7 +82,7 @@ impl ConsoleChange {
 
     /// A template that the dialog shows while the user types.
     pub(super) fn with_preview(self, preview: &impl askama::Template) -> HttpResult<ConsoleChange> {
-        Ok(ConsoleChange { preview: Some(preview.render().map_err(unwritten)?), ..self })
+        Ok(ConsoleChange { preview: Some(preview.render().map_err(render_error)?), ..self })
     }
 
     /// The user must type this name into the field `confirm`.
@@ -119,6 +119,6 @@ impl ChangeDone {
     }
 }
 
-pub(super) fn unwritten(error: askama::Error) -> HttpError {
+pub(super) fn render_error(error: askama::Error) -> HttpError {
     HttpError::new(500, format!("cannot write the page: {error}"))
 }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use ottla_client::Admin;
 use ottla_client::admin::{ClusterStatus, Election, NodeStatus};
 use ottla_console::command::ShellCommand;
-use ottla_console::name::ShownName;
+use ottla_console::name::DisplayName;
 use ottla_console::pages::cluster::{
-    AilingLine, ClusterNodeLine, ClusterPage, DiskLine, MoveLine, OpenTransactionLine, QuorumFacts,
+    ClusterNodeLine, ClusterPage, DiskLine, MoveLine, OpenTransactionLine, QuorumSummary,
+    UnhealthyPartitionLine,
 };
-use ottla_console::shown::{ShownCount, counted};
+use ottla_console::shown::{DisplayCount, counted};
 use ottla_console::table::TablePage;
 use ottla_env::Env;
 use ottla_http::call::HttpCall;
@@ -79,7 +80,7 @@ async fn page(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<C
             .filter(|one| call.may(Describe, TransactionalId, &one.transactional_id))
     };
     page.transactions.extend(open().take(ROWS_MAX).map(|one| OpenTransactionLine {
-        id: ShownName::of(&one.transactional_id),
+        id: DisplayName::of(&one.transactional_id),
         state: one.state.to_string(),
         open_ms: (one.start_ms >= 0).then(|| now_ms.saturating_sub(one.start_ms).max(0)).into(),
         timeout_ms: i64::from(one.timeout_ms).into(),
@@ -94,7 +95,7 @@ async fn page(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<C
         not_preferred: status.partitions.not_preferred,
         nodes: status.nodes.iter().map(node_line).collect(),
         disks: disks(status),
-        quorum: status.quorum.as_ref().map(|quorum| QuorumFacts {
+        quorum: status.quorum.as_ref().map(|quorum| QuorumSummary {
             leader: quorum.leader_id,
             epoch: quorum.leader_epoch,
             high_watermark: quorum.high_watermark.into(),
@@ -110,7 +111,7 @@ async fn page(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<C
 fn problems(status: &ClusterStatus) -> Vec<String> {
     let sentences = status.problems().into_iter().map(|one| match one.places.len() {
         count if count > PLACES_MAX || one.problem.starts_with("partitions") => {
-            format!("{} ({})", one.problem, ShownCount::of(count))
+            format!("{} ({})", one.problem, DisplayCount::of(count))
         }
         _ => format!("{}: {}", one.problem, one.places.join(", ")),
     });
@@ -127,8 +128,8 @@ fn node_line(node: &NodeStatus) -> ClusterNodeLine {
         is_voter: node.is_voter,
         is_quorum_leader: node.is_quorum_leader,
         state: node.state(),
-        leaders: ShownCount::of(node.leaders),
-        replicas: ShownCount::of(node.replicas),
+        leaders: DisplayCount::of(node.leaders),
+        replicas: DisplayCount::of(node.replicas),
         metadata_lag: node.metadata_lag.into(),
         metadata_age_ms: node.metadata_age_ms.into(),
     }
@@ -152,11 +153,11 @@ fn disks(status: &ClusterStatus) -> Vec<DiskLine> {
 }
 
 /// The partitions with a problem. Those without a leader come first.
-fn ailing(call: &HttpCall, status: &ClusterStatus) -> TablePage<AilingLine> {
+fn ailing(call: &HttpCall, status: &ClusterStatus) -> TablePage<UnhealthyPartitionLine> {
     let mut rows: Vec<_> =
         status.ailing.iter().filter(|(topic, _)| call.may(Describe, Topic, topic)).collect();
     rows.sort_by_key(|(_, partition)| (partition.leader >= 0, partition.isr.len()));
-    frame::table_query(call, "").page_of(rows, |(topic, partition)| AilingLine {
+    frame::table_query(call, "").page_of(rows, |(topic, partition)| UnhealthyPartitionLine {
         topic: topic.to_string(),
         partition: partition.index,
         leader: Some(partition.leader).filter(|id| *id >= 0),
@@ -173,7 +174,7 @@ async fn elect(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<
     let admin = Admin::new(call.client()?);
     Ok(ConsoleChange::new(ShellCommand::ottla("cluster elect"), async move {
         let fates = admin.elect_leaders(Election::Preferred, None).await?;
-        watches.cluster.outdate();
+        watches.cluster.invalidate();
         let elected = fates.values().filter(|fate| fate.is_ok()).count();
         let mut message = format!("Elected {}.", counted(elected, "leader"));
         if elected < fates.len() {
@@ -199,7 +200,7 @@ async fn abort(
         // Check that the id exists, because the abort request would create it.
         admin.describe_transaction(&id).await?;
         admin.abort_transaction(&id).await?;
-        watches.cluster.outdate();
+        watches.cluster.invalidate();
         Ok(ChangeDone::new(format!("Aborted the transaction of {name}.")))
     });
     Ok(change.confirmed_by(&shown))

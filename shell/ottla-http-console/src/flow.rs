@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_client::admin::WriteRate;
-use ottla_console::name::ShownName;
+use ottla_console::name::DisplayName;
 use ottla_console::pages::flow::{FlowGraph, FlowLink, FlowPage};
 use ottla_console::table::TableQuery;
 use ottla_http::call::HttpCall;
@@ -16,7 +16,7 @@ use ottla_protocol::acl::CLUSTER_NAME;
 
 use super::frame;
 use super::groups::VisibleGroup;
-use super::watched::{ConsoleWatches, GroupsMeasure, TrafficMeasure, gaps};
+use super::watched::{ConsoleWatches, GroupsMeasurement, TrafficMeasurement, gaps};
 use crate::stats::lag_of;
 
 /// A broker reads its counters one after the other, so they do not add up exactly. A remainder below this share of a topic's rate
@@ -61,7 +61,7 @@ fn is_internal(topic: &str) -> bool {
 }
 
 /// The producers of each topic. This checks the same permissions that a broker requires for its traffic counters.
-fn writes(call: &HttpCall, traffic: &TrafficMeasure) -> Vec<FlowLink> {
+fn writes(call: &HttpCall, traffic: &TrafficMeasurement) -> Vec<FlowLink> {
     let mut links = Vec::new();
     let sees_all = call.may(Describe, Cluster, CLUSTER_NAME);
     let topics = traffic
@@ -78,8 +78,8 @@ fn writes(call: &HttpCall, traffic: &TrafficMeasure) -> Vec<FlowLink> {
         let mut rest = topic.written;
         let sees_writers = sees_all || call.may(Read, Topic, name);
         for ((user, client_id), rate) in topic.writers.iter().filter(|_| sees_writers) {
-            let user = (user != "ANONYMOUS").then(|| ShownName::of(user));
-            links.push(FlowLink { name: Some(ShownName::of(client_id)), user, ..link(*rate) });
+            let user = (user != "ANONYMOUS").then(|| DisplayName::of(user));
+            links.push(FlowLink { name: Some(DisplayName::of(client_id)), user, ..link(*rate) });
             rest = WriteRate {
                 records: rest.records - rate.records,
                 bytes: (rest.bytes - rate.bytes).max(0.0),
@@ -92,7 +92,7 @@ fn writes(call: &HttpCall, traffic: &TrafficMeasure) -> Vec<FlowLink> {
     links
 }
 
-fn reads(call: &HttpCall, measure: &GroupsMeasure) -> Vec<FlowLink> {
+fn reads(call: &HttpCall, measure: &GroupsMeasurement) -> Vec<FlowLink> {
     let mut links = Vec::new();
     for visible in measure
         .survey
@@ -105,7 +105,7 @@ fn reads(call: &HttpCall, measure: &GroupsMeasure) -> Vec<FlowLink> {
             let (lag, lag_ms) = lag_of(rows);
             FlowLink {
                 is_group: true,
-                name: Some(ShownName::of(&visible.group.listing.group)),
+                name: Some(DisplayName::of(&visible.group.listing.group)),
                 topic: topic.to_string(),
                 records: rates.next().flatten().into(),
                 lag: lag.into(),

@@ -6,8 +6,8 @@ use hyper::Method;
 use hyper::header::{ACCEPT, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
 use ottla_client::NodeBuild;
-use ottla_console::layout::{ConsolePage, ConsoleVisit};
-use ottla_console::place::PagePlace;
+use ottla_console::layout::{ConsolePage, PageContext};
+use ottla_console::place::RootPath;
 use ottla_console::table::TableQuery;
 use ottla_console::{assets, link};
 use ottla_http::answer::{self, HTML, HttpResponse, JSON};
@@ -19,7 +19,7 @@ use ottla_protocol::acl::{AclOperation, AclResourceType};
 use ottla_table::export;
 use percent_encoding::percent_decode_str;
 
-use super::change::{ActionForm, ConsoleChange, unwritten};
+use super::change::{ActionForm, ConsoleChange, render_error};
 use crate::stats;
 
 pub(super) const CSV: &str = "text/csv; charset=utf-8";
@@ -92,20 +92,20 @@ pub(super) fn as_file(name: &str, mut response: HttpResponse) -> HttpResponse {
 }
 
 fn document(call: &HttpCall, page: &impl ConsolePage) -> HttpResult<String> {
-    Ok(place_of(&call.head).relate(visit(call)?.document(page).map_err(unwritten)?))
+    Ok(place_of(&call.head).make_relative(visit(call)?.document(page).map_err(render_error)?))
 }
 
 /// The base for a page's relative links. A script may insert the HTML into another page, so it resolves the links itself.
-pub(crate) fn place_of(head: &Parts) -> PagePlace {
+pub(crate) fn place_of(head: &Parts) -> RootPath {
     match sites::is_from_script(&head.headers) {
-        true => PagePlace::default(),
-        false => PagePlace::of(head.uri.path()),
+        true => RootPath::default(),
+        false => RootPath::of(head.uri.path()),
     }
 }
 
-fn visit(call: &HttpCall) -> HttpResult<ConsoleVisit> {
+fn visit(call: &HttpCall) -> HttpResult<PageContext> {
     let config = call.node()?.gateway.config();
-    Ok(ConsoleVisit {
+    Ok(PageContext {
         node_id: Some(config.node_id),
         version: NodeBuild::own().to_string(),
         user: call.login.as_ref().map(|login| login.caller.name().to_owned()),
@@ -113,7 +113,7 @@ fn visit(call: &HttpCall) -> HttpResult<ConsoleVisit> {
     })
 }
 
-/// A change. With `?preview=true` it is only planned.
+/// Creates the route for a change. With `?preview=true` the change is only planned.
 pub(super) fn action<F>(
     pattern: &'static str,
     right: RouteRight,
@@ -129,7 +129,7 @@ where
             .map(|form| (form.text("confirm").to_owned(), handler(Arc::clone(&call), form)));
         async move {
             let (typed, planning) = planning?;
-            conclude(&call, planning.await?, &typed).await
+            preview_or_apply(&call, planning.await?, &typed).await
         }
     };
     HttpRoute::new((Method::POST, pattern), right, summary, serve)
@@ -146,7 +146,11 @@ pub(super) fn form_of(call: &HttpCall) -> HttpResult<ActionForm> {
     call.json()
 }
 
-async fn conclude(call: &HttpCall, change: ConsoleChange, typed: &str) -> HttpResult<HttpResponse> {
+async fn preview_or_apply(
+    call: &HttpCall,
+    change: ConsoleChange,
+    typed: &str,
+) -> HttpResult<HttpResponse> {
     if call.query("preview")? == Some(true) {
         return answer::json(JSON, &change.show());
     }
@@ -154,7 +158,7 @@ async fn conclude(call: &HttpCall, change: ConsoleChange, typed: &str) -> HttpRe
         return Err(HttpError::new(403, "this console is read-only (ottla.console.read.only)"));
     }
     let made = change.make(typed).await;
-    stats::outdate(call.node()?);
+    stats::invalidate(call.node()?);
     answer::json(JSON, &made?)
 }
 

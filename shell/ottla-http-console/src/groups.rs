@@ -8,7 +8,7 @@ use std::time::Duration;
 use ottla_broker::callers::HttpCaller;
 use ottla_client::Admin;
 use ottla_client::admin::{GroupCourse, GroupOverview, GroupTrends};
-use ottla_console::name::ShownName;
+use ottla_console::name::DisplayName;
 use ottla_console::pages::groups::{
     GroupEventLine, GroupLine, GroupPage, GroupPartitionLine, GroupTopicLine, GroupTotals,
     GroupsPage, MemberLine,
@@ -31,7 +31,7 @@ use crate::stats::lag_of;
 mod changes;
 mod queue;
 
-/// Topics that a row of the list names.
+/// The most topics that a row of the list names.
 const NAMED_TOPICS_MAX: usize = 3;
 /// The most rows in those tables of a group that have no pagination.
 const ROWS_MAX: usize = 200;
@@ -122,7 +122,7 @@ impl<'a> VisibleGroup<'a> {
         let group = &self.group;
         let listing = &self.group.listing;
         GroupLine {
-            group: ShownName::of(&listing.group),
+            group: DisplayName::of(&listing.group),
             kind: if group.is("classic") {
                 "classic".to_owned()
             } else {
@@ -157,7 +157,7 @@ async fn list(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<G
     let mut faults =
         groups.iter().filter_map(|one| Some((&one.group.listing.group, one.group.error.as_ref()?)));
     if let Some((id, error)) = faults.next().filter(|_| frame::is_export(&call)) {
-        let id = ShownName::of(id);
+        let id = DisplayName::of(id);
         return Err(HttpError::new(
             503,
             format!("the file would lack the offsets of {id}: {error}"),
@@ -207,7 +207,7 @@ async fn one(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<Gr
     let Some(visible) =
         survey.groups.first().and_then(|group| VisibleGroup::of(&call, group, trends))
     else {
-        let missing = format!("there is no group {}", ShownName::of(&id));
+        let missing = format!("there is no group {}", DisplayName::of(&id));
         return Err(gaps
             .pop()
             .map_or(HttpError::new(404, missing), |gap| HttpError::new(503, gap)));
@@ -243,7 +243,7 @@ async fn one(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<Gr
         events,
         line: visible.line(),
         coordinator: group.listing.coordinator,
-        assignor: ShownName::of(&group.assignor),
+        assignor: DisplayName::of(&group.assignor),
         gaps,
         queue,
         by_topic: topics(group),
@@ -264,10 +264,10 @@ async fn events(
     let now_ms = call.env.wall_ms();
     let lines = events.into_iter().rev().map(|event| GroupEventLine {
         age_ms: Some(now_ms.saturating_sub(event.time_ms).max(0)).into(),
-        reason: ShownName::of(&event.reason),
-        member_id: ShownName::of(&event.member_id),
-        client_id: ShownName::of(&event.client_id),
-        host: ShownName::of(&event.host),
+        reason: DisplayName::of(&event.reason),
+        member_id: DisplayName::of(&event.member_id),
+        client_id: DisplayName::of(&event.client_id),
+        host: DisplayName::of(&event.host),
         fix: (!event.fix.is_empty()).then_some(event.fix),
     });
     Some(lines.collect())
@@ -300,10 +300,10 @@ fn members(group: &GroupOverview) -> Vec<MemberLine> {
         members.sort_by_key(|(_, lag)| Reverse(*lag));
     }
     let lines = members.into_iter().take(ROWS_MAX).map(|(member, lag)| MemberLine {
-        member_id: ShownName::of(&member.member_id),
-        instance_id: member.instance_id.as_deref().map(ShownName::of),
-        client_id: ShownName::of(&member.client_id),
-        host: ShownName::of(member.host.trim_start_matches('/')),
+        member_id: DisplayName::of(&member.member_id),
+        instance_id: member.instance_id.as_deref().map(DisplayName::of),
+        client_id: DisplayName::of(&member.client_id),
+        host: DisplayName::of(member.host.trim_start_matches('/')),
         partitions: member.assignment.len(),
         lag: lag.into(),
     });
@@ -327,6 +327,6 @@ fn partitions(query: TableQuery, group: &GroupOverview) -> TablePage<GroupPartit
         client_id: row
             .member
             .filter(|_| !group.is("share"))
-            .map(|at| ShownName::of(&group.members[at].client_id)),
+            .map(|at| DisplayName::of(&group.members[at].client_id)),
     })
 }

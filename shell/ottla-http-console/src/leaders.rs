@@ -40,7 +40,7 @@ pub(super) struct TopicLeaders {
 }
 
 /// The limits of a fetch from one leader.
-pub(super) struct FetchOrder {
+pub(super) struct FetchLimits {
     pub(super) leader: i32,
     /// Partition, offset and most bytes.
     pub(super) wanted: Vec<(i32, i64, usize)>,
@@ -48,7 +48,7 @@ pub(super) struct FetchOrder {
     pub(super) wait: Duration,
 }
 
-/// The topic of the path. The route must have checked a right on it: the answer tells whether it exists.
+/// The topic named in the URL. The route must have checked a permission on it, because the response reveals whether it exists.
 pub(super) fn topic_of(call: &HttpCall) -> HttpResult<Arc<TopicImage>> {
     let name = call.parameter("topic");
     let topic = call.node()?.gateway.image().topics.get(name).cloned();
@@ -56,7 +56,7 @@ pub(super) fn topic_of(call: &HttpCall) -> HttpResult<Arc<TopicImage>> {
 }
 
 impl TopicLeaders {
-    /// Acts as the caller, on the topic of the path.
+    /// Sends requests with the caller's identity, for the topic named in the URL.
     pub(super) fn of(call: &HttpCall, reads_uncommitted: bool) -> HttpResult<TopicLeaders> {
         let memory = Arc::clone(&call.node()?.memory);
         Ok(TopicLeaders {
@@ -153,7 +153,7 @@ impl TopicLeaders {
     /// names them only to a reader of committed records, so the later records take a second request.
     pub(super) async fn fetch_with_outcomes(
         &self,
-        mut order: FetchOrder,
+        mut order: FetchLimits,
     ) -> HttpResult<Option<Vec<PartitionData>>> {
         let committed = TopicLeaders { reads_uncommitted: false, ..self.clone() };
         let Some(mut answers) = committed.fetch(&order).await? else { return Ok(None) };
@@ -182,7 +182,10 @@ impl TopicLeaders {
     }
 
     /// `None` if the leader does not answer. Under a quota this waits as long as the leader says.
-    pub(super) async fn fetch(&self, order: &FetchOrder) -> HttpResult<Option<Vec<PartitionData>>> {
+    pub(super) async fn fetch(
+        &self,
+        order: &FetchLimits,
+    ) -> HttpResult<Option<Vec<PartitionData>>> {
         let limit = |bytes: usize| i32::try_from(bytes).unwrap_or(i32::MAX);
         let partitions =
             order.wanted.iter().map(|&(partition, fetch_offset, bytes)| FetchPartition {

@@ -7,7 +7,7 @@ use hyper::HeaderMap;
 use hyper::header::{self, HeaderValue};
 use hyper::http::request::Parts;
 use ottla_client::NodeBuild;
-use ottla_console::layout::ConsoleVisit;
+use ottla_console::layout::PageContext;
 use ottla_http::{BrowserPages, FailureWriter, RouteTable};
 
 mod stats;
@@ -76,7 +76,7 @@ fn failure(head: &Parts) -> FailureWriter {
     let place = frame::place_of(head);
     Box::new(move |error| {
         let version = NodeBuild::own().to_string();
-        let visit = ConsoleVisit { version, ..ConsoleVisit::default() };
-        place.relate(visit.failure(error.status.as_u16(), &error.message))
+        let visit = PageContext { version, ..PageContext::default() };
+        place.make_relative(visit.failure(error.status.as_u16(), &error.message))
     })
 }

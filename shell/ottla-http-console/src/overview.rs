@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use ottla_broker::activity::ActivitySample;
 use ottla_config::{Advertised, HostPort, SecurityProtocol};
-use ottla_console::name::ShownName;
+use ottla_console::name::DisplayName;
 use ottla_console::pages::overview::{BusyTopic, FirstSteps, OverviewPage, SlowGroup};
 use ottla_console::plot::{PlotUnit, ShareBar, TimePlot};
-use ottla_console::shown::ShownCount;
+use ottla_console::shown::DisplayCount;
 use ottla_http::call::HttpCall;
 use ottla_http::error::HttpResult;
 use ottla_http::route::{HttpRoute, RouteRight};
@@ -54,8 +54,8 @@ async fn overview(call: Arc<HttpCall>) -> HttpResult<OverviewPage> {
         health: sees_cluster
             .then(|| health::verdict(&image, &node.gateway.config().layers, &stats)),
         plots: if sees_cluster { plots(&stats) } else { Vec::new() },
-        topics: ShownCount::of(topics.len()),
-        partitions: ShownCount::of(topics.iter().map(|topic| topic.partitions.len()).sum()),
+        topics: DisplayCount::of(topics.len()),
+        partitions: DisplayCount::of(topics.iter().map(|topic| topic.partitions.len()).sum()),
         groups: group_count.into(),
         records: stats.is_measured().then_some(records).into(),
         bytes: stats.is_measured().then_some(bytes).into(),
@@ -103,8 +103,8 @@ fn groups(call: &HttpCall, stats: &ClusterStats) -> Vec<SlowGroup> {
         let topics: Vec<_> =
             group.topics.iter().filter(|read| call.may(Describe, Topic, &read.topic)).collect();
         SlowGroup {
-            id: ShownName::of(id),
-            members: ShownCount::of(group.members),
+            id: DisplayName::of(id),
+            members: DisplayCount::of(group.members),
             lag: topics.iter().filter_map(|read| read.records).reduce(i64::saturating_add).into(),
             lag_ms: topics.iter().filter_map(|read| read.millis).max().into(),
         }

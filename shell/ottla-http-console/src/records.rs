@@ -9,7 +9,7 @@ use super::frame;
 
 mod stored;
 
-mod sought;
+mod search_text;
 
 mod search;
 

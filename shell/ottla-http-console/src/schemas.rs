@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_console::name::ShownName;
+use ottla_console::name::DisplayName;
 use ottla_console::pages::schemas::{SchemaPage, SchemasPage, SubjectLine, VersionComparison};
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
@@ -70,7 +70,7 @@ async fn list(call: Arc<HttpCall>) -> HttpResult<SchemasPage> {
 fn line(registry: &Registry, subject: &Subject, versions: &[SubjectVersion]) -> SubjectLine {
     let latest = versions.last();
     SubjectLine {
-        subject: ShownName::of(subject.as_str()),
+        subject: DisplayName::of(subject.as_str()),
         format: latest.map(|one| one.schema.schema_type.to_string()).unwrap_or_default(),
         versions: versions.len(),
         latest: latest.map_or(0, |one| one.version),
@@ -131,8 +131,8 @@ async fn one(call: Arc<HttpCall>) -> HttpResult<SchemaPage> {
             references: references
                 .map(|one| {
                     (
-                        ShownName::of(&one.name),
-                        ShownName::of(subject.beside(&one.subject).as_str()),
+                        DisplayName::of(&one.name),
+                        DisplayName::of(subject.beside(&one.subject).as_str()),
                         one.version,
                     )
                 })

@@ -94,7 +94,7 @@ pub(crate) async fn of(node: &StartedNode) -> Arc<ClusterStats> {
 }
 
 /// Makes the next [`of`] measure again, because the cluster has changed.
-pub(crate) fn outdate(node: &StartedNode) {
+pub(crate) fn invalidate(node: &StartedNode) {
     if let Some(keeper) = node.parts.get::<StatsHandle>() {
         keeper.is_outdated.store(true, Relaxed);
     }
@@ -228,7 +228,7 @@ impl StatsCollector {
         stats
     }
 
-    /// Runs a survey of groups. Later samples of the history have the worst lag that it finds.
+    /// Measures the lag of all groups. The worst lag goes into the following samples of the history.
     async fn survey(
         &self,
         surveying: impl Future<Output = ottla_client::Result<GroupSurvey>> + Send,

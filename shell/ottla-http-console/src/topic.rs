@@ -6,13 +6,13 @@ use ottla_broker::callers::HttpCaller;
 use ottla_client::Admin;
 use ottla_client::admin::{ConfigChange, ConfigSource, Resource};
 use ottla_console::command::ShellCommand;
-use ottla_console::name::ShownName;
+use ottla_console::name::DisplayName;
 use ottla_console::pages::topic::{
     PartitionLine, ReaderLine, SettingLine, TopicGroupsPage, TopicHead, TopicPartitionsPage,
     TopicSettingsPage,
 };
 use ottla_console::plot::ShareBar;
-use ottla_console::shown::{ShownCount, counted};
+use ottla_console::shown::{DisplayCount, counted};
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http::route::{HttpRoute, RouteRight};
@@ -73,7 +73,7 @@ pub(super) async fn head(call: &HttpCall, tab: &'static str) -> HttpResult<Topic
     Ok(TopicHead {
         name: topic.name.to_string(),
         id: topic.id.to_string(),
-        partitions: ShownCount::of(topic.partitions.len()),
+        partitions: DisplayCount::of(topic.partitions.len()),
         replicas: topic.replication_factor(),
         records: activity.map(|one| one.records).into(),
         bytes: activity.map(|one| one.bytes).into(),
@@ -160,8 +160,8 @@ async fn groups(call: Arc<HttpCall>) -> HttpResult<TopicGroupsPage> {
         _ => one.0.cmp(other.0),
     });
     let table = query.page_of(rows, |(id, members, read)| ReaderLine {
-        group: ShownName::of(id),
-        members: ShownCount::of(members),
+        group: DisplayName::of(id),
+        members: DisplayCount::of(members),
         lag: read.records.into(),
         lag_ms: read.millis.into(),
     });

@@ -8,8 +8,8 @@ use ottla_client::{Admin, NewTopic};
 use ottla_config::units;
 use ottla_console::command::ShellCommand;
 use ottla_console::link;
-use ottla_console::pages::topics::{TopicLine, TopicMarks, TopicsPage};
-use ottla_console::shown::{ShownCount, counted};
+use ottla_console::pages::topics::{TopicBadges, TopicLine, TopicsPage};
+use ottla_console::shown::{DisplayCount, counted};
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http::route::{HttpRoute, RouteRight};
@@ -79,14 +79,14 @@ async fn list(call: Arc<HttpCall>) -> HttpResult<TopicsPage> {
     }
     let table = query.page_of(rows, |SortedTopic { topic, activity, readers }| TopicLine {
         name: topic.name.to_string(),
-        partitions: ShownCount::of(topic.partitions.len()),
+        partitions: DisplayCount::of(topic.partitions.len()),
         replicas: topic.replication_factor(),
         records: activity.map(|one| one.records).into(),
         bytes: activity.map(|one| one.bytes).into(),
         records_in: activity.map(|one| f64::from(one.records_in)).into(),
         bytes_in: activity.map(|one| f64::from(one.bytes_in)).into(),
         bytes_out: activity.map(|one| f64::from(one.bytes_out)).into(),
-        groups: if stats.has_groups { ShownCount::of(readers.0) } else { ShownCount(None) },
+        groups: if stats.has_groups { DisplayCount::of(readers.0) } else { DisplayCount(None) },
         lag_ms: readers.1.into(),
         marks: marks(&call, &image, topic),
     });
@@ -127,13 +127,13 @@ pub(super) fn is_internal(topic: &TopicImage) -> bool {
     topic.is_internal() || &*topic.name == "_schemas"
 }
 
-pub(super) fn marks(call: &HttpCall, image: &MetadataImage, topic: &TopicImage) -> TopicMarks {
+pub(super) fn marks(call: &HttpCall, image: &MetadataImage, topic: &TopicImage) -> TopicBadges {
     let node = call.started.as_ref().filter(|_| call.may(DescribeConfigs, Topic, &topic.name));
     let policy = node.map(|node| {
         health::topic_setting(image, &node.gateway.config().layers, topic, "cleanup.policy")
     });
     let led = || topic.partitions.values().filter(|partition| partition.has_leader());
-    TopicMarks {
+    TopicBadges {
         is_internal: is_internal(topic),
         is_compacted: policy.is_some_and(|policy| policy.contains("compact")),
         offline: topic.partitions.len() - led().count(),

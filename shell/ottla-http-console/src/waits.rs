@@ -14,21 +14,21 @@ use ottla_http::route::{HttpRoute, RouteRight};
 use ottla_protocol::acl::AclOperation::Describe;
 
 use super::frame;
-use super::watched::{MeasureLoop, WatchedMeasure, gaps};
+use super::watched::{MeasureLoop, WatchedMeasurement, gaps};
 
 /// The page covers the time from the first of this many readings to the last.
 const READINGS_MAX: usize = 6;
 
-struct WaitsMeasure(VecDeque<Arc<ClusterWaits>>);
+struct WaitsMeasurement(VecDeque<Arc<ClusterWaits>>);
 
-impl WatchedMeasure for WaitsMeasure {
+impl WatchedMeasurement for WaitsMeasurement {
     const PAUSE: Duration = Duration::from_secs(2);
 
     async fn take(admin: &Admin<OsEnv>, last: Option<&Self>) -> ottla_client::Result<Self> {
         let mut readings = last.map(|last| last.0.clone()).unwrap_or_default();
         readings.push_back(Arc::new(admin.waits().await?));
         readings.drain(..readings.len().saturating_sub(READINGS_MAX));
-        Ok(WaitsMeasure(readings))
+        Ok(WaitsMeasurement(readings))
     }
 }
 
@@ -40,7 +40,10 @@ pub(super) fn route() -> HttpRoute {
     })
 }
 
-async fn page(watch: Arc<MeasureLoop<WaitsMeasure>>, call: Arc<HttpCall>) -> HttpResult<WaitsPage> {
+async fn page(
+    watch: Arc<MeasureLoop<WaitsMeasurement>>,
+    call: Arc<HttpCall>,
+) -> HttpResult<WaitsPage> {
     let measure = watch.get(&call).await?.filter(|measure| measure.0.len() > 1);
     let split = measure.and_then(|measure| Some(measure.0.back()?.since(measure.0.front()?)));
     Ok(split.map_or_else(WaitsPage::default, |split| WaitsPage {

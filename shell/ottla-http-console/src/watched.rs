@@ -35,12 +35,12 @@ const READINGS_MAX: usize = 3;
 /// The measurements that the routes share.
 #[derive(Default)]
 pub(super) struct ConsoleWatches {
-    pub(super) groups: Arc<MeasureLoop<GroupsMeasure>>,
-    pub(super) traffic: Arc<MeasureLoop<TrafficMeasure>>,
-    pub(super) cluster: Arc<MeasureLoop<ClusterMeasure>>,
+    pub(super) groups: Arc<MeasureLoop<GroupsMeasurement>>,
+    pub(super) traffic: Arc<MeasureLoop<TrafficMeasurement>>,
+    pub(super) cluster: Arc<MeasureLoop<ClusterMeasurement>>,
 }
 
-pub(super) trait WatchedMeasure: Sized + Send + Sync + 'static {
+pub(super) trait WatchedMeasurement: Sized + Send + Sync + 'static {
     const PAUSE: Duration;
 
     fn take(
@@ -66,7 +66,7 @@ impl<T> Default for MeasureLoop<T> {
     }
 }
 
-impl<T: WatchedMeasure> MeasureLoop<T> {
+impl<T: WatchedMeasurement> MeasureLoop<T> {
     /// `None` if the first measurement takes a while.
     pub(super) async fn get(self: &Arc<Self>, call: &HttpCall) -> HttpResult<Option<Arc<T>>> {
         let node = call.node()?;
@@ -79,7 +79,7 @@ impl<T: WatchedMeasure> MeasureLoop<T> {
         let mut changes = latest.clone();
         let fresh = async {
             for _ in 0..2 {
-                self.outdate();
+                self.invalidate();
                 let _sender_lives = changes.changed().await;
             }
         };
@@ -95,7 +95,7 @@ impl<T: WatchedMeasure> MeasureLoop<T> {
     }
 
     /// Ends the pause, because the console has changed the cluster.
-    pub(super) fn outdate(&self) {
+    pub(super) fn invalidate(&self) {
         self.changed.notify_one();
     }
 
@@ -119,36 +119,36 @@ impl<T: WatchedMeasure> MeasureLoop<T> {
     }
 }
 
-pub(super) struct GroupsMeasure {
+pub(super) struct GroupsMeasurement {
     pub(super) survey: GroupSurvey,
     pub(super) trends: GroupTrends,
 }
 
-impl WatchedMeasure for GroupsMeasure {
+impl WatchedMeasurement for GroupsMeasurement {
     const PAUSE: Duration = Duration::from_secs(2);
 
     async fn take(admin: &Admin<OsEnv>, last: Option<&Self>) -> ottla_client::Result<Self> {
         let survey = admin.survey_groups(&|_| true).await?;
         let mut trends = last.map(|last| last.trends.clone()).unwrap_or_default();
         trends.add(&survey, (admin.client().env().now() - MonoTime::default()).as_millis() as i64);
-        Ok(GroupsMeasure { survey, trends })
+        Ok(GroupsMeasurement { survey, trends })
     }
 }
 
-pub(super) struct TrafficMeasure {
+pub(super) struct TrafficMeasurement {
     readings: VecDeque<Arc<ClusterTraffic>>,
     pub(super) rates: TrafficRates,
     pub(super) failed: FailedBrokers,
 }
 
-impl TrafficMeasure {
+impl TrafficMeasurement {
     /// False after the first reading, whose rates are all zero.
     pub(super) fn has_rates(&self) -> bool {
         self.readings.len() > 1
     }
 }
 
-impl WatchedMeasure for TrafficMeasure {
+impl WatchedMeasurement for TrafficMeasurement {
     const PAUSE: Duration = Duration::from_secs(2);
 
     async fn take(admin: &Admin<OsEnv>, last: Option<&Self>) -> ottla_client::Result<Self> {
@@ -158,24 +158,24 @@ impl WatchedMeasure for TrafficMeasure {
         let failed = traffic.failed.clone();
         readings.push_back(traffic);
         readings.drain(..readings.len().saturating_sub(READINGS_MAX));
-        Ok(TrafficMeasure { readings, rates, failed })
+        Ok(TrafficMeasurement { readings, rates, failed })
     }
 }
 
-pub(super) struct ClusterMeasure {
+pub(super) struct ClusterMeasurement {
     pub(super) status: ClusterStatus,
     pub(super) transactions: Vec<TransactionDescription>,
     pub(super) failed: FailedBrokers,
 }
 
-impl WatchedMeasure for ClusterMeasure {
+impl WatchedMeasurement for ClusterMeasurement {
     /// Long, because each measurement logs in at every node.
     const PAUSE: Duration = Duration::from_secs(4);
 
     async fn take(admin: &Admin<OsEnv>, _: Option<&Self>) -> ottla_client::Result<Self> {
         let (status, open) = tokio::join!(admin.cluster_status(), admin.open_transactions());
         let (transactions, failed) = open?;
-        Ok(ClusterMeasure { status: status?, transactions, failed })
+        Ok(ClusterMeasurement { status: status?, transactions, failed })
     }
 }
 

@@ -1,6 +1,8 @@
-//! Server-sent events: the committed records of a topic, for browsers. All streams of a topic share one reader of its
-//! newest records (`tail`). A stream that is behind them reads for itself until it has caught up (`backlog`).
-//! A stream of state reads the view of a compacted topic instead (`state`).
+//! Server-sent events: the committed records of a topic, for browsers. All streams of a topic share one consumer of its
+//! newest records (`tail`). A stream that lags uses a consumer of its own until it has caught up (`backlog`).
+//!
+//! For a compacted topic, a client can ask for its state instead: first the latest record of each key, then every change (`state`).
+//! Such a stream is served from the topic's view, a table in the node's memory with the latest record of each key.
 
 use std::sync::Arc;
 
@@ -36,7 +38,7 @@ mod state;
 
 mod response;
 
-pub(crate) use event::{EventFormat, EventMaker, RecordEvent};
+pub(crate) use event::{EventBuilder, EventFormat, RecordEvent};
 pub(crate) use filter::StreamFilter;
 pub(crate) use key_query::{KeyQuery, base64url};
 use response::{MEDIA_TYPE, SharedReaders};
@@ -69,7 +71,8 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
     routes.map(as_stream).into()
 }
 
-/// A passing fault, such as a node that starts. After any status but 200, a browser would never connect again.
+/// The response to a temporary error, for example while the node starts. It has status 200, because a browser never reconnects
+/// after any other status.
 fn try_again(error: &HttpError) -> HttpResponse {
     answer::whole(MEDIA_TYPE, format!("{}{}", response::RETRY, response::failure(error)))
 }

@@ -33,6 +33,6 @@ pub(crate) fn routes(state: &Arc<ProxyState>) -> Vec<HttpRoute> {
 
 /// Whether an unknown field beside a list of records is meant for all of them.
 fn is_of_record(name: &str) -> bool {
-    let name = spelling::letters(name);
+    let name = spelling::normalized(name);
     ["key", "value", "partition", "partitionid", "header", "timestamp"].contains(&name.as_str())
 }

@@ -5,7 +5,7 @@ use ottla_http::error::{HttpError, HttpResult};
 use ottla_http::work;
 use ottla_table::filter::RecordFilter;
 
-/// `status` is that of a filter with a mistake.
+/// Parses the filter in the query. An invalid filter is rejected with `status`.
 pub fn of_query(call: &HttpCall, status: u32) -> HttpResult<Option<RecordFilter>> {
     let mut given = call.queries("where").filter(|text| !text.trim().is_empty());
     let Some(text) = given.next() else { return Ok(None) };

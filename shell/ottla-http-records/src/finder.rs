@@ -32,10 +32,10 @@ pub struct SchemaFinder {
     image: Arc<MetadataImage>,
     config: Arc<BrokerConfig>,
     pub reader: SchemaAudience,
-    recent: Mutex<Vec<(RecordMark, OwnedSchema)>>,
+    recent: Mutex<Vec<(SchemaAndTopic, OwnedSchema)>>,
     /// Many numbers look like the id of a schema, and each unknown one costs a request. A schema is older than its
     /// records, so an id stays unknown for all records of a read.
-    unknown: Mutex<BTreeMap<RecordMark, HttpError>>,
+    unknown: Mutex<BTreeMap<SchemaAndTopic, HttpError>>,
     used: Mutex<Vec<SchemaOwners>>,
 }
 
@@ -61,7 +61,7 @@ pub enum SchemaName {
 }
 
 /// The name of a schema, and the topic of the record.
-type RecordMark = (SchemaName, String);
+type SchemaAndTopic = (SchemaName, String);
 /// The owners are known only if a reader has to be checked against them.
 type OwnedSchema = (Arc<ParsedSchema>, Option<SchemaOwners>);
 
@@ -79,7 +79,7 @@ impl SchemaFinder {
     }
 
     pub async fn find(&self, name: SchemaName, topic: &str) -> HttpResult<Arc<ParsedSchema>> {
-        let is_wanted = |(own, of): &RecordMark| *own == name && of == topic;
+        let is_wanted = |(own, of): &SchemaAndTopic| *own == name && of == topic;
         let known = self
             .recent
             .lock()
@@ -101,7 +101,7 @@ impl SchemaFinder {
         std::mem::take(&mut self.used.lock())
     }
 
-    async fn ask(&self, mark: RecordMark) -> HttpResult<OwnedSchema> {
+    async fn ask(&self, mark: SchemaAndTopic) -> HttpResult<OwnedSchema> {
         if let Some(error) = self.unknown.lock().get(&mark) {
             return Err(error.clone());
         }
@@ -119,7 +119,7 @@ impl SchemaFinder {
     fn choose(
         &self,
         registry: &Registry,
-        (name, topic): &RecordMark,
+        (name, topic): &SchemaAndTopic,
     ) -> Result<(SubjectVersion, Option<SchemaOwners>), RegistryError> {
         let (versions, shown): (Box<dyn Iterator<Item = SubjectVersion>>, _) = match *name {
             SchemaName::Guid(guid) => {

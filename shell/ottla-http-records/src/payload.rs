@@ -178,7 +178,7 @@ pub fn is_long_work<'a>(
 }
 
 /// The memory to write bytes in a format without schemas. A control character takes six bytes in a string of JSON.
-pub fn plain_room(bytes: &[u8]) -> usize {
+pub fn plain_memory_bytes(bytes: &[u8]) -> usize {
     bytes.len().saturating_mul(6)
 }
 

@@ -25,7 +25,7 @@ const INLINE_BYTES_MAX: usize = 1 << 20;
 const HEADER_BYTES: usize = size_of::<(Str, Option<Bytes>)>();
 
 /// How long acquired records wait for memory. It is long, because releasing them would use up a delivery attempt.
-const JOBS_PATIENCE: Duration = Duration::from_secs(5);
+const JOBS_TIME_LIMIT: Duration = Duration::from_secs(5);
 const JOBS_PAUSE: Duration = Duration::from_millis(100);
 
 pub enum PollFault {
@@ -82,7 +82,7 @@ pub async fn unpack_jobs(
     batches: &LeasedBatches,
     (node, owner): (&StartedNode, &WorkOwner),
 ) -> (LeasedRecords, Option<HttpError>) {
-    let deadline = node.env.now() + JOBS_PATIENCE;
+    let deadline = node.env.now() + JOBS_TIME_LIMIT;
     let mut is_long = false;
     loop {
         let mut opener = CountingOpener::new(&node.memory, is_long);

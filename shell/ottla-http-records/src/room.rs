@@ -33,15 +33,15 @@ pub(super) fn to_encode(
 }
 
 /// Reserves the memory for decoding the records of one read.
-pub(super) struct DecodeRooms {
+pub(super) struct DecodeBudget {
     workers: Arc<HttpWorkers>,
     /// The last schemas that were used, each with the bytes of its longest name.
     measured: Mutex<Vec<(Weak<ParsedSchema>, usize)>>,
 }
 
-impl DecodeRooms {
-    pub(super) fn new(workers: &Arc<HttpWorkers>) -> DecodeRooms {
-        DecodeRooms { workers: Arc::clone(workers), measured: Mutex::default() }
+impl DecodeBudget {
+    pub(super) fn new(workers: &Arc<HttpWorkers>) -> DecodeBudget {
+        DecodeBudget { workers: Arc::clone(workers), measured: Mutex::default() }
     }
 
     /// Waits for the memory to make JSON from a payload, in which each value repeats its name.

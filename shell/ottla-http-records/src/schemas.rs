@@ -15,7 +15,7 @@ use ottla_schema::{ParsedSchema, SchemaFormat};
 use serde_json::json;
 
 use super::finder::{SchemaAudience, SchemaFinder};
-use super::room::DecodeRooms;
+use super::room::DecodeBudget;
 use crate::context::topic_context;
 
 mod ids;
@@ -23,7 +23,7 @@ mod ids;
 /// Finds the schemas that the records of one read name.
 pub struct RecordSchemas {
     pub finder: SchemaFinder,
-    pub(super) rooms: DecodeRooms,
+    pub(super) rooms: DecodeBudget,
 }
 
 impl RecordSchemas {
@@ -31,7 +31,7 @@ impl RecordSchemas {
     pub fn of(node: &StartedNode) -> HttpResult<RecordSchemas> {
         Ok(RecordSchemas {
             finder: SchemaFinder::new(node)?,
-            rooms: DecodeRooms::new(&node.workers),
+            rooms: DecodeBudget::new(&node.workers),
         })
     }
 

@@ -30,7 +30,7 @@ pub fn current(node: &StartedNode, topic: &FoundTopic) -> HttpResult<FoundTopic>
     found.ok_or_else(|| HttpError::new(40401, format!("topic \"{}\" was deleted", topic.name)))
 }
 
-/// The topic of the path.
+/// The topic named in the URL.
 pub fn of_path(call: &HttpCall) -> HttpResult<FoundTopic> {
     find(call.node()?, call.parameter("topic"))
 }
@@ -43,7 +43,7 @@ impl FoundTopic {
         Err(self.lacks(&index.to_string()))
     }
 
-    /// The partition of the path.
+    /// The partition named in the URL.
     pub fn partition_of_path(&self, call: &HttpCall) -> HttpResult<TopicPartition> {
         let text = call.parameter("partition");
         self.partition(text.parse().map_err(|_| self.lacks(text))?)

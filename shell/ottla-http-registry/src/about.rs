@@ -5,7 +5,7 @@ use ottla_http::error::HttpResult;
 use serde_json::json;
 
 use super::request::SchemaCall;
-use super::shown::show;
+use super::schema_response::show;
 
 pub(super) async fn formats(_: SchemaCall) -> HttpResult<HttpResponse> {
     show(&["JSON", "PROTOBUF", "AVRO"])

@@ -23,7 +23,7 @@ pub(super) type BodyMembers<'a> = BTreeMap<String, &'a RawValue>;
 pub(super) fn check_body(members: &BodyMembers<'_>, known: &[&str]) -> HttpResult<Vec<String>> {
     let given = members.iter().map(|(name, value)| (name.as_str(), value.get()));
     let given: Vec<_> = given.filter(|(name, _)| !ECHOED.contains(name)).collect();
-    let ignored = judge(&given, known, (422, "field"))?;
+    let ignored = validate(&given, known, (422, "field"))?;
     match ignored.first() {
         Some(name) if !members.keys().any(|name| known.contains(&name.as_str())) => {
             Err(HttpError::new(
@@ -41,7 +41,7 @@ pub(super) fn check_query(call: &HttpCall, rows: &[(&str, &str, &str)]) -> HttpR
         call.head.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
     let given: Vec<_> = pairs
         .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
-        .map(|(name, value)| (usual_name(name), value))
+        .map(|(name, value)| (canonical_name(name), value))
         .collect();
     for (name, value) in &given {
         let is_flag = rows.iter().any(|(own, kind, _)| own == name && *kind == "boolean");
@@ -50,11 +50,11 @@ pub(super) fn check_query(call: &HttpCall, rows: &[(&str, &str, &str)]) -> HttpR
             return Err(HttpError::new(400, format!("the parameter {name} takes true or false")));
         }
     }
-    judge(&given, &rows.iter().map(|(name, ..)| *name).collect::<Vec<_>>(), (400, "parameter"))
+    validate(&given, &rows.iter().map(|(name, ..)| *name).collect::<Vec<_>>(), (400, "parameter"))
 }
 
 /// Confluent's client for Python spells two parameters in its own way.
-fn usual_name(name: &str) -> &str {
+fn canonical_name(name: &str) -> &str {
     match name {
         "deleted_only" => "deletedOnly",
         "reference_format" => "referenceFormat",
@@ -62,21 +62,21 @@ fn usual_name(name: &str) -> &str {
     }
 }
 
-fn judge(
+fn validate(
     given: &[(&str, &str)],
     known: &[&str],
     (code, kind): (u32, &str),
 ) -> HttpResult<Vec<String>> {
     let mut ignored = Vec::new();
     for (name, value) in given.iter().filter(|(name, _)| !known.contains(name)) {
-        // Such a value asks for nothing, and clients send it for every option that they have.
+        // Empty values have no effect, and clients send them for every option that they know.
         if matches!(*value, "" | "null" | "[]" | "{}") || value.eq_ignore_ascii_case("false") {
             continue;
         }
         let name: String = name.chars().take(NAME_CHARS_MAX).collect();
-        let spelled = letters(&name);
+        let spelled = normalize(&name);
         let is_absent = |own: &&&str| given.iter().all(|(name, _)| name != *own);
-        let meant = known.iter().find(|own| letters(own) == spelled).filter(is_absent);
+        let meant = known.iter().find(|own| normalize(own) == spelled).filter(is_absent);
         // Avro is the type of a schema without one.
         let meant = meant.filter(|_| *value != "\"AVRO\"");
         let advice = match meant {
@@ -102,7 +102,7 @@ fn judge(
 }
 
 /// Normalizes a name: lower case, without punctuation and without a plural ending.
-fn letters(name: &str) -> String {
-    let letters: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
-    letters.to_ascii_lowercase().trim_end_matches('s').to_owned()
+fn normalize(name: &str) -> String {
+    let normalize: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
+    normalize.to_ascii_lowercase().trim_end_matches('s').to_owned()
 }

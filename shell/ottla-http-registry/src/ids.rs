@@ -11,7 +11,7 @@ use ottla_schema::registry::{
 use serde_json::json;
 
 use super::request::SchemaCall;
-use super::shown::{ShownSchema, ShownScope, show};
+use super::schema_response::{ResponseScope, SchemaResponse, show};
 
 /// Limit for the text of the schemas in one answer.
 const LISTED_BYTES_MAX: usize = 32 << 20;
@@ -21,7 +21,7 @@ pub(super) async fn schema(call: SchemaCall) -> HttpResult<HttpResponse> {
 }
 
 pub(super) async fn text(call: SchemaCall) -> HttpResult<HttpResponse> {
-    Ok(first(&call).await?.text_alone())
+    Ok(first(&call).await?.text_only())
 }
 
 pub(super) async fn subjects(call: SchemaCall) -> HttpResult<HttpResponse> {
@@ -70,7 +70,7 @@ pub(super) async fn all(call: SchemaCall) -> HttpResult<HttpResponse> {
             let versions = registry.versions(subject, deleted).unwrap_or_default();
             let skipped = if is_latest { versions.len().saturating_sub(1) } else { 0 };
             for version in versions.into_iter().skip(skipped).filter(has_rule) {
-                let mut one = ShownSchema::new(version);
+                let mut one = SchemaResponse::new(version);
                 one.aliases.clone_from(aliases);
                 shown.push(one);
             }
@@ -87,20 +87,23 @@ pub(super) async fn all(call: SchemaCall) -> HttpResult<HttpResponse> {
     show(&page)
 }
 
-async fn first(call: &SchemaCall) -> HttpResult<ShownSchema> {
-    let question = |registry: &Registry| {
-        visible(call, registry, 1)?.pop().map(|version| call.shown(registry, version)).transpose()
+async fn first(call: &SchemaCall) -> HttpResult<SchemaResponse> {
+    let read_fn = |registry: &Registry| {
+        visible(call, registry, 1)?
+            .pop()
+            .map(|version| call.schema_response(registry, version))
+            .transpose()
     };
     let found = match call.format() {
-        None => call.registry.read_known(question).await?,
+        None => call.registry.read_known(read_fn).await?,
         Some(_) => {
             call.registry.read_known(|registry| visible(call, registry, 1)).await?;
-            call.registry.work(question)?
+            call.registry.work(read_fn)?
         }
     };
     let mut shown = found.ok_or_else(|| denied(call))?;
     shown.scope =
-        if call.http.parameter("id").is_empty() { ShownScope::Guid } else { ShownScope::Id };
+        if call.http.parameter("id").is_empty() { ResponseScope::Guid } else { ResponseScope::Id };
     if call.flag("fetchMaxId") {
         shown.max_id =
             Some(call.registry.read(|registry| Ok(registry.highest_id(&shown.of.subject))).await?);

@@ -17,13 +17,13 @@ use ottla_schema::registry::{
 use parking_lot::Mutex;
 
 use super::extras::{self, BodyMembers};
-use super::shown::{MEDIA_TYPE, ShownSchema};
+use super::schema_response::{MEDIA_TYPE, SchemaResponse};
 
 pub(super) struct SchemaCall {
     pub(super) http: HttpCall,
     pub(super) registry: Arc<SchemaRegistry>,
     /// The process is only a registry, and has no ACLs.
-    is_lone: bool,
+    is_standalone: bool,
     /// The fields and parameters that have no effect.
     ignored: Arc<Mutex<Vec<String>>>,
 }
@@ -32,12 +32,20 @@ const DRAFT_FIELDS: [&str; 7] =
     ["schema", "schemaType", "references", "metadata", "ruleSet", "id", "version"];
 
 impl SchemaCall {
-    pub(super) fn new(http: HttpCall, lone: Option<&Arc<SchemaRegistry>>) -> HttpResult<Self> {
-        let registry = match lone {
+    pub(super) fn new(
+        http: HttpCall,
+        standalone: Option<&Arc<SchemaRegistry>>,
+    ) -> HttpResult<Self> {
+        let registry = match standalone {
             Some(registry) => Arc::clone(registry),
             None => Arc::clone(http.node()?.schemas()?),
         };
-        Ok(SchemaCall { http, registry, is_lone: lone.is_some(), ignored: Arc::default() })
+        Ok(SchemaCall {
+            http,
+            registry,
+            is_standalone: standalone.is_some(),
+            ignored: Arc::default(),
+        })
     }
 
     /// Checks the query against the route's `rows`, runs the handler, and completes its answer.
@@ -89,7 +97,7 @@ impl SchemaCall {
         self.http.queries("format").next().filter(|name| !matches!(name.trim(), "" | "default"))
     }
 
-    /// The subject of the path. Without one, the context of the path.
+    /// The subject named in the URL, or else the context named there.
     pub(super) fn subject(&self) -> Subject {
         self.in_context(self.http.parameter("subject"))
     }
@@ -139,20 +147,20 @@ impl SchemaCall {
         Ok(all.into_iter().skip(offset).take(limit.unwrap_or(usize::MAX)).collect())
     }
 
-    pub(super) fn shown(
+    pub(super) fn schema_response(
         &self,
         registry: &Registry,
         version: SubjectVersion,
-    ) -> Result<ShownSchema, RegistryError> {
-        self.shown_by(version, |version| registry.parsed(version))
+    ) -> Result<SchemaResponse, RegistryError> {
+        self.response_in_format(version, |version| registry.parsed(version))
     }
 
     /// A format for another type of schema gives the stored text, as clients ask before they know the type.
-    pub(super) fn shown_by(
+    pub(super) fn response_in_format(
         &self,
         version: SubjectVersion,
         parse: impl FnOnce(&SubjectVersion) -> Result<Arc<ParsedSchema>, RegistryError>,
-    ) -> Result<ShownSchema, RegistryError> {
+    ) -> Result<SchemaResponse, RegistryError> {
         let text = match (self.format().as_deref(), &*version.schema.schema_type) {
             (Some("serialized"), "PROTOBUF") => parse(&version)?.serialized(),
             (Some("resolved"), "AVRO") => parse(&version)?.resolved(),
@@ -168,10 +176,10 @@ impl SchemaCall {
         let asked = self.http.queries("referenceFormat");
         let is_qualified =
             asked.chain(self.http.queries("reference_format")).any(|name| name == "qualified");
-        Ok(ShownSchema::new(version).in_form(text, is_qualified))
+        Ok(SchemaResponse::new(version).in_form(text, is_qualified))
     }
 
-    /// The schema of the body. Its references need a right, because messages about it may quote them.
+    /// The schema in the request body. The caller must be allowed to read its references, because error messages may quote them.
     pub(super) fn draft(&self, subject: &Subject) -> HttpResult<SchemaDraft> {
         self.members(&DRAFT_FIELDS)?;
         let draft: SchemaDraft = self.http.json()?;
@@ -182,7 +190,7 @@ impl SchemaCall {
     }
 
     pub(super) fn may(&self, operation: AclOperation, subject: &Subject) -> bool {
-        self.is_lone || self.http.may(operation, AclResourceType::Topic, subject.topic())
+        self.is_standalone || self.http.may(operation, AclResourceType::Topic, subject.topic())
     }
 
     pub(super) fn may_see(&self, subject: &Subject) -> bool {
@@ -190,7 +198,7 @@ impl SchemaCall {
     }
 
     pub(super) fn require(&self, operation: AclOperation, subject: &Subject) -> HttpResult<()> {
-        if self.is_lone {
+        if self.is_standalone {
             return Ok(());
         }
         self.http.require(operation, AclResourceType::Topic, subject.topic())
@@ -198,26 +206,26 @@ impl SchemaCall {
 
     /// The right to change a whole context.
     pub(super) fn require_administrator(&self) -> HttpResult<()> {
-        if self.is_lone {
+        if self.is_standalone {
             return Ok(());
         }
         self.http.require(AclOperation::AlterConfigs, AclResourceType::Cluster, CLUSTER_NAME)
     }
 
-    /// Asks about the subject of the path, or the one that it is an alias of.
+    /// Runs a read on the subject named in the URL, or on the subject that it is an alias of.
     pub(super) async fn read<T>(
         &self,
-        question: impl Fn(&Registry, &Subject) -> Result<T, RegistryError>,
+        read_fn: impl Fn(&Registry, &Subject) -> Result<T, RegistryError>,
     ) -> HttpResult<T> {
         let named = self.subject();
         self.require(AclOperation::Describe, &named)?;
         let asking = self.registry.read(|registry| {
-            question(registry, &self.resolved(registry, AclOperation::Describe, &named)?)
+            read_fn(registry, &self.resolved(registry, AclOperation::Describe, &named)?)
         });
         Ok(asking.await?)
     }
 
-    /// An alias gives no rights.
+    /// Resolves an alias. The caller needs the permission on the target too, so that an alias grants no access.
     pub(super) fn resolved(
         &self,
         registry: &Registry,

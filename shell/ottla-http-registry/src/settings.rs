@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::request::SchemaCall;
-use super::shown::show;
+use super::schema_response::show;
 
 const SETTING_FIELDS: [&str; 14] = [
     "compatibility",

@@ -8,48 +8,48 @@ use serde::{Serialize, Serializer};
 pub(super) const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
 /// A version, with its text in the form that the request asks for.
-pub(super) struct ShownSchema {
+pub(super) struct SchemaResponse {
     pub(super) of: SubjectVersion,
     text: Option<String>,
     /// The references name their context.
     is_qualified: bool,
-    pub(super) scope: ShownScope,
+    pub(super) scope: ResponseScope,
     pub(super) max_id: Option<i32>,
     pub(super) aliases: Vec<String>,
 }
 
 /// What the request asked for, which decides the fields of the response.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum ShownScope {
+pub(super) enum ResponseScope {
     Version,
     /// A schema id. The response names one of the versions that have it.
     Id,
     Guid,
 }
 
-impl ShownSchema {
+impl SchemaResponse {
     pub(super) fn new(of: SubjectVersion) -> Self {
-        let scope = ShownScope::Version;
+        let scope = ResponseScope::Version;
         let aliases = Vec::new();
-        ShownSchema { of, text: None, is_qualified: false, scope, max_id: None, aliases }
+        SchemaResponse { of, text: None, is_qualified: false, scope, max_id: None, aliases }
     }
 
     pub(super) fn in_form(self, text: Option<String>, is_qualified: bool) -> Self {
-        ShownSchema { text, is_qualified, ..self }
+        SchemaResponse { text, is_qualified, ..self }
     }
 
     pub(super) fn text(&self) -> &str {
         self.text.as_deref().unwrap_or(&self.of.schema.text)
     }
 
-    pub(super) fn text_alone(&self) -> HttpResponse {
+    pub(super) fn text_only(&self) -> HttpResponse {
         answer::whole(MEDIA_TYPE, self.text().to_owned())
     }
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct ShownFields<'a> {
+struct ResponseFields<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     subject: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -75,18 +75,18 @@ struct ShownFields<'a> {
     deleted: Option<bool>,
 }
 
-impl Serialize for ShownSchema {
+impl Serialize for SchemaResponse {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let version = (self.scope != ShownScope::Guid).then_some(&self.of);
+        let version = (self.scope != ResponseScope::Guid).then_some(&self.of);
         let schema = &self.of.schema;
         let mut references = schema.references.clone();
         for reference in references.iter_mut().filter(|_| self.is_qualified) {
             reference.subject = self.of.subject.beside(&reference.subject).to_string();
         }
-        let fields = ShownFields {
+        let fields = ResponseFields {
             subject: version.map(|one| one.subject.as_str()),
             version: version.map(|one| one.version),
-            id: (self.scope == ShownScope::Version).then_some(self.of.id),
+            id: (self.scope == ResponseScope::Version).then_some(self.of.id),
             guid: schema.guid.to_string(),
             schema_type: &schema.schema_type,
             references,

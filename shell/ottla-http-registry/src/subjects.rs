@@ -12,7 +12,7 @@ use ottla_schema::registry::{
 use serde_json::json;
 
 use super::request::SchemaCall;
-use super::shown::{ShownSchema, show};
+use super::schema_response::{SchemaResponse, show};
 
 pub(super) async fn names(call: SchemaCall) -> HttpResult<HttpResponse> {
     let prefix = call.prefix(":*:");
@@ -32,7 +32,7 @@ pub(super) async fn version(call: SchemaCall) -> HttpResult<HttpResponse> {
 }
 
 pub(super) async fn text(call: SchemaCall) -> HttpResult<HttpResponse> {
-    Ok(named_version(&call).await?.text_alone())
+    Ok(named_version(&call).await?.text_only())
 }
 
 pub(super) async fn referrers(call: SchemaCall) -> HttpResult<HttpResponse> {
@@ -52,7 +52,7 @@ pub(super) async fn with_metadata(call: SchemaCall) -> HttpResult<HttpResponse> 
             .versions(subject, call.deleted())?
             .into_iter()
             .rfind(|one| wanted.iter().all(|(key, value)| one.schema.property(key) == Some(value)));
-        call.shown(
+        call.schema_response(
             registry,
             found.ok_or_else(|| RegistryCode::NoSchema.because("Schema not found"))?,
         )
@@ -64,7 +64,7 @@ pub(super) async fn look_up(call: SchemaCall) -> HttpResult<HttpResponse> {
     call.require(AclOperation::Describe, &call.subject())?;
     let draft = call.draft(&call.subject())?;
     let found = call.read(|registry, subject| {
-        call.shown(
+        call.schema_response(
             registry,
             registry.look_up(
                 &registry.in_any_context(subject),
@@ -107,8 +107,10 @@ pub(super) async fn register(call: SchemaCall) -> HttpResult<HttpResponse> {
         let RegistryChange { records, reply } =
             registry.register(&subject, &draft, call.flag("normalize"))?;
         let reply = match records.is_empty() {
-            true => call.shown(registry, reply)?,
-            false => call.shown_by(reply, |new| registry.parsed_anew(new).map(Arc::new))?,
+            true => call.schema_response(registry, reply)?,
+            false => {
+                call.response_in_format(reply, |new| registry.parsed_anew(new).map(Arc::new))?
+            }
         };
         Ok(RegistryChange { records, reply })
     });
@@ -129,10 +131,10 @@ pub(super) async fn delete_version(call: SchemaCall) -> HttpResult<HttpResponse>
     show(&call.write(|registry| registry.delete_version(&subject, choice, is_permanent)).await?)
 }
 
-async fn named_version(call: &SchemaCall) -> HttpResult<ShownSchema> {
+async fn named_version(call: &SchemaCall) -> HttpResult<SchemaResponse> {
     let choice = choice(call)?;
     call.read(|registry, subject| {
-        call.shown(
+        call.schema_response(
             registry,
             registry.version(&registry.in_any_context(subject), choice, call.deleted())?,
         )

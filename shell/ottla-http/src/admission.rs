@@ -14,7 +14,7 @@ use crate::route::RouteRight;
 use crate::sites::{self, SiteRules};
 use crate::started::StartedNode;
 
-/// The settings that decide who gets in. None of them changes while the node runs.
+/// The settings for authentication and authorization. None of them changes while the node runs.
 pub(crate) struct AdmissionRules {
     pub(crate) sites: SiteRules,
     /// The node has neither authentication nor ACLs.
@@ -70,7 +70,7 @@ impl AdmissionRules {
             return Err(HttpError::new(404, "this node is only a controller; ask a broker"));
         }
         check_right(right, call)?;
-        if right == RouteRight::Metrics { Ok(()) } else { call.peer.place.settle(&node) }
+        if right == RouteRight::Metrics { Ok(()) } else { call.peer.place.promote(&node) }
     }
 
     fn needs_login(&self, right: RouteRight) -> HttpError {

@@ -32,9 +32,9 @@ pub enum HttpBody {
 type StreamWriter = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 
 /// Sends the chunks of a streamed response.
-pub struct PieceSender(mpsc::Sender<Bytes>);
+pub struct ChunkSender(mpsc::Sender<Bytes>);
 
-impl PieceSender {
+impl ChunkSender {
     /// Waits while the client has not taken the earlier pieces.
     pub async fn send(&self, piece: impl Into<Bytes>) {
         let _dropped_together = self.0.send(piece.into()).await;
@@ -69,12 +69,12 @@ pub fn with_status(status: StatusCode, mut response: HttpResponse) -> HttpRespon
 
 /// Status 200 with the pieces that `write` sends. After an error the connection is aborted, so that the client sees that the
 /// response is incomplete.
-pub fn stream<F>(media_type: &'static str, write: impl FnOnce(PieceSender) -> F) -> HttpResponse
+pub fn stream<F>(media_type: &'static str, write: impl FnOnce(ChunkSender) -> F) -> HttpResponse
 where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {
     let (sender, pieces) = mpsc::channel(1);
-    let writer: StreamWriter = Box::pin(write(PieceSender(sender)));
+    let writer: StreamWriter = Box::pin(write(ChunkSender(sender)));
     typed(media_type, HttpBody::Stream { writer: Some(writer), pieces, end: None })
 }
 

@@ -22,7 +22,7 @@ use tokio::io::{
 
 use crate::dispatch::HttpDispatcher;
 use crate::peer::HttpPeer;
-use crate::places::ConnectionPlace;
+use crate::slots::ConnectionSlot;
 
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// Time limit for the next request. Longer than that of most proxies, so that they close first.
@@ -45,7 +45,7 @@ pub(crate) struct AcceptedPeer {
     pub(crate) address: SocketAddr,
     pub(crate) is_private: bool,
     pub(crate) tls: Option<Arc<ServerTls>>,
-    pub(crate) place: ConnectionPlace,
+    pub(crate) place: ConnectionSlot,
 }
 
 trait PeerStream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -61,7 +61,7 @@ pub(crate) async fn serve(dispatcher: Arc<HttpDispatcher>, accepted: AcceptedPee
         None => Some((Box::new(&mut stream), None)),
         Some(tls) => tokio::select! {
             biased;
-            () = place.displaced() => return,
+            () = place.evicted() => return,
             () = env.sleep(HANDSHAKE_MAX) => return,
             secured = Box::pin(handshake(&dispatcher, tls, &mut stream, address)) => secured,
         },
@@ -82,7 +82,7 @@ pub(crate) async fn serve(dispatcher: Arc<HttpDispatcher>, accepted: AcceptedPee
     });
     tokio::select! {
         biased;
-        () = peer.place.displaced() => return,
+        () = peer.place.evicted() => return,
         () = exchange(&dispatcher, &peer, secured) => {}
     }
     // Closing a socket with unread bytes resets it, and the client could lose the last response.
@@ -92,7 +92,7 @@ pub(crate) async fn serve(dispatcher: Arc<HttpDispatcher>, accepted: AcceptedPee
     };
     tokio::select! {
         biased;
-        () = peer.place.displaced() => {}
+        () = peer.place.evicted() => {}
         _either = env.timeout(LINGER_MAX, Box::pin(linger)) => {}
     }
 }
@@ -138,7 +138,7 @@ async fn exchange(
         async move { Ok::<_, Infallible>(dispatcher.answer(peer, request).await) }
     });
     let stream = BufReader::with_capacity(1, stream);
-    let stream = ImpatientStream { stream, env: &dispatcher.env, peer, stalled: None };
+    let stream = WriteTimeoutStream { stream, env: &dispatcher.env, peer, stalled: None };
     // With `half_close` a handler runs to its end even if its client leaves, and a probe may close its side at once.
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -153,7 +153,7 @@ async fn exchange(
 }
 
 /// Fails a write while the connection makes no progress, and notices a client that leaves.
-struct ImpatientStream<'a> {
+struct WriteTimeoutStream<'a> {
     /// Buffered, because the check for end of stream may read a byte that must not be lost.
     stream: BufReader<Box<dyn PeerStream + 'a>>,
     env: &'a OsEnv,
@@ -161,7 +161,7 @@ struct ImpatientStream<'a> {
     stalled: Option<OsSleep>,
 }
 
-impl ImpatientStream<'_> {
+impl WriteTimeoutStream<'_> {
     fn look_for_end(&mut self, cx: &mut Context<'_>) {
         if self.peer.is_watched.load(Relaxed)
             && let Poll::Ready(Ok([]) | Err(_)) = Pin::new(&mut self.stream).poll_fill_buf(cx)
@@ -188,7 +188,7 @@ impl ImpatientStream<'_> {
     }
 }
 
-impl AsyncRead for ImpatientStream<'_> {
+impl AsyncRead for WriteTimeoutStream<'_> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -204,7 +204,7 @@ impl AsyncRead for ImpatientStream<'_> {
     }
 }
 
-impl AsyncWrite for ImpatientStream<'_> {
+impl AsyncWrite for WriteTimeoutStream<'_> {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,

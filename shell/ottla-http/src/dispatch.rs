@@ -257,12 +257,12 @@ fn warning(text: &str) -> HeaderValue {
 }
 
 /// A compressed body. It holds on to the uncompressed one, whose memory stays accounted for until the response is sent.
-struct PackedBody {
+struct CompressedBody {
     packed: Vec<u8>,
     _counted: Bytes,
 }
 
-impl AsRef<[u8]> for PackedBody {
+impl AsRef<[u8]> for CompressedBody {
     fn as_ref(&self) -> &[u8] {
         &self.packed
     }
@@ -276,7 +276,7 @@ fn pack(response: &mut HttpResponse) {
     let mut packer = GzEncoder::new(Vec::new(), Compression::fast());
     let packing = || packer.write_all(bytes).and_then(|()| packer.finish());
     if let Ok(packed) = work::aside(bytes.len() > SHORT_BYTES_MAX / 4, packing) {
-        let packed = PackedBody { packed, _counted: bytes.clone() };
+        let packed = CompressedBody { packed, _counted: bytes.clone() };
         *response.body_mut() = HttpBody::Whole(Bytes::from_owner(packed));
         response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }

@@ -142,7 +142,7 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for KnownFields<A> {
             let value: &RawValue = self.map.next_value()?;
             self.note(&name, value.get()).map_err(A::Error::custom)?;
         }
-        self.judge().map(|()| None).map_err(A::Error::custom)
+        self.validate().map(|()| None).map_err(A::Error::custom)
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, A::Error> {
@@ -154,7 +154,7 @@ impl<A> KnownFields<A> {
     fn note(&mut self, name: &str, value: &str) -> Result<(), String> {
         let (name, known): (String, _) =
             (name.chars().take(NAME_CHARS_MAX).collect(), self.rules.known);
-        let is_trial = || matches!(spelling::letters(&name).as_str(), "dryrun" | "validateonly");
+        let is_trial = || matches!(spelling::normalized(&name).as_str(), "dryrun" | "validateonly");
         let advice = (self.rules.refusal)(&name).or_else(|| {
             (value.trim_matches('"') == "true" && is_trial()).then_some("the change would be made")
         });
@@ -175,7 +175,7 @@ impl<A> KnownFields<A> {
         Ok(())
     }
 
-    fn judge(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), String> {
         let FieldRules { known, decisive, .. } = self.rules;
         let Some(first) = self.unknown.keys().next() else { return Ok(()) };
         // Kafka's clients have many such tuning settings with similar names, so a resemblance does not suggest a typo.

@@ -26,7 +26,7 @@ pub mod started;
 #[cfg(feature = "schemas")]
 mod registry;
 
-mod places;
+mod slots;
 
 pub mod peer;
 

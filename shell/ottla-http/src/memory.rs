@@ -56,7 +56,7 @@ impl HttpMemory {
     }
 
     /// Reserves memory for work that can wait. Leaves an eighth of the memory free for requests and for chunks of streams.
-    pub fn hold_unhurried(self: &Arc<Self>, bytes: usize) -> Option<HeldMemory> {
+    pub fn hold_low_priority(self: &Arc<Self>, bytes: usize) -> Option<HeldMemory> {
         let mut held = self.hold(bytes.saturating_add(self.limit_bytes / 8)).ok()?;
         held.resize(bytes).ok().map(|()| held)
     }

@@ -8,7 +8,7 @@ use crate::route::HttpRoute;
 use crate::spelling;
 
 /// Parameters that are never ignored, because on any route they would select other records or another change. They are normalized
-/// as by [`spelling::letters`].
+/// as by [`spelling::normalized`].
 const DECISIVE: [&str; 12] = [
     "partition",
     "partitionid",
@@ -37,7 +37,7 @@ pub(crate) fn check(route: &HttpRoute, call: &HttpCall) -> HttpResult<()> {
             |own: &&str| call.queries(own).next().is_none() && spelling::resembles(&name, own);
         // The parameters of a DELETE are filters, so ignoring one would delete more than the caller intended.
         let is_filter = route.method == Method::DELETE && !route.query.is_empty();
-        let is_decisive = is_filter || DECISIVE.contains(&spelling::letters(&name).as_str());
+        let is_decisive = is_filter || DECISIVE.contains(&spelling::normalized(&name).as_str());
         let advice = match known().find(is_meant) {
             Some(meant) => format!("write {meant}, or leave it out"),
             None if !is_decisive && count < UNKNOWN_MAX => {

@@ -8,7 +8,7 @@ use ottla_broker::callers::CallerLogin;
 use ottla_env::MonoTime;
 use parking_lot::Mutex;
 
-use crate::places::ConnectionPlace;
+use crate::slots::ConnectionSlot;
 
 pub struct HttpPeer {
     pub(crate) address: SocketAddr,
@@ -30,7 +30,7 @@ pub struct HttpPeer {
     pub has_left: AtomicBool,
     /// The warnings for the response to the current request.
     pub(crate) warnings: Mutex<Vec<String>>,
-    pub(crate) place: ConnectionPlace,
+    pub(crate) place: ConnectionSlot,
 }
 
 impl HttpPeer {

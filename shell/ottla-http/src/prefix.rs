@@ -70,8 +70,8 @@ pub(crate) fn guess<'a>(routes: &[HttpRoute], head: &'a Parts) -> Option<&'a str
     if begins_as_route(routes, path) {
         return None;
     }
-    let mut places = path.match_indices('/').skip(1).take(GUESSED_SEGMENTS_MAX).map(|(at, _)| at);
-    let found = places.find(|at| routes.iter().any(|route| route.fits(&path[*at..])));
+    let mut slots = path.match_indices('/').skip(1).take(GUESSED_SEGMENTS_MAX).map(|(at, _)| at);
+    let found = slots.find(|at| routes.iter().any(|route| route.fits(&path[*at..])));
     let is_visit = sites::is_from_browser(&head.headers) && answer::is_html_wanted(&head.headers);
     found.map(|at| &path[..at]).or((is_visit && head.uri.path().ends_with('/')).then_some(path))
 }

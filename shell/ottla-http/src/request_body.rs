@@ -73,7 +73,7 @@ pub async fn read(
 }
 
 /// The next piece of a body; `None` at its end.
-pub async fn next_piece(body: &mut Incoming) -> HttpResult<Option<Bytes>> {
+pub async fn next_chunk(body: &mut Incoming) -> HttpResult<Option<Bytes>> {
     let frame = body.frame().await.transpose();
     let frame =
         frame.map_err(|error| HttpError::new(400, format!("the body broke off: {error}")))?;
@@ -85,7 +85,7 @@ async fn receive(mut body: Incoming, limit: usize, held: &mut HeldMemory) -> Htt
     let reserved = announced.ok_or_else(|| too_large(limit))?.min(RESERVED_BYTES_MAX);
     held.resize(reserved)?;
     let mut bytes = Vec::with_capacity(reserved);
-    while let Some(piece) = next_piece(&mut body).await? {
+    while let Some(piece) = next_chunk(&mut body).await? {
         if bytes.len() + piece.len() > limit {
             return Err(too_large(limit));
         }

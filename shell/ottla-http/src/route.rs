@@ -39,16 +39,16 @@ pub struct HttpRoute {
 }
 
 pub type BodySchema = fn() -> Value;
-type RouteHandler = Box<dyn Fn(HttpCall) -> Answering + Send + Sync>;
-type Answering = Pin<Box<dyn Future<Output = HttpResult<HttpResponse>> + Send>>;
+type RouteHandler = Box<dyn Fn(HttpCall) -> ResponseFuture + Send + Sync>;
+type ResponseFuture = Pin<Box<dyn Future<Output = HttpResult<HttpResponse>> + Send>>;
 
 /// The permission that a route requires. `admission` enforces it before the handler runs. All but the first two variants need a
 /// running broker, and a login unless the node has no users.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RouteRight {
-    /// Nothing: the answer tells nothing about the cluster.
+    /// No permission is needed, because the response reveals nothing about the cluster.
     Open,
-    /// Nothing, or with `ottla.http.metrics.login.enable` a login that may describe the cluster.
+    /// No permission is needed. With `ottla.http.metrics.login.enable`, a user who may describe the cluster is.
     Metrics,
     /// The resources are not in the path, so the brokers or the handler check them. The text names the rights.
     Each(&'static str),

@@ -26,14 +26,14 @@ pub(crate) enum PageKind {
 pub type MirrorPage = Arc<dyn Fn(bool) -> String + Send + Sync>;
 
 /// A queued scrape. The `bool` asks for gzip.
-type ScrapeOrder = (PageKind, PageOptions, bool, mpsc::Sender<Vec<u8>>);
+type ScrapeRequest = (PageKind, PageOptions, bool, mpsc::Sender<Vec<u8>>);
 
 /// The threads end when this is dropped.
 pub(crate) struct Scrapes {
     pub(crate) monitor: Arc<Monitor<OsEnv>>,
-    own: mpsc::Sender<ScrapeOrder>,
+    own: mpsc::Sender<ScrapeRequest>,
     /// The queue for the cluster-wide metrics. That page may wait for other brokers, so it must not delay the node's own page.
-    cluster: mpsc::Sender<ScrapeOrder>,
+    cluster: mpsc::Sender<ScrapeRequest>,
 }
 
 impl Scrapes {
@@ -63,7 +63,7 @@ impl Scrapes {
 async fn work(
     monitor: Arc<Monitor<OsEnv>>,
     mirror: Option<MirrorPage>,
-    mut queue: mpsc::Receiver<ScrapeOrder>,
+    mut queue: mpsc::Receiver<ScrapeRequest>,
 ) {
     while let Some((kind, options, gzip, pieces)) = queue.recv().await {
         let send = |piece: Vec<u8>| {

@@ -18,10 +18,10 @@ use crate::base_url;
 use crate::connection::{self, AcceptedPeer};
 use crate::dispatch::HttpDispatcher;
 use crate::memory::HttpMemory;
-use crate::places::PendingConnections;
 use crate::prefix::PathPrefixes;
 use crate::scrapes::MirrorPage;
 use crate::sites::SiteRules;
+use crate::slots::PendingConnections;
 use crate::started::StartedNode;
 use crate::table::RouteTable;
 use crate::tls::HttpsKeys;
@@ -29,7 +29,7 @@ use crate::tls::HttpsKeys;
 const KEY: &str = "ottla.http.listen";
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 /// The interval at which the keystore is checked for changes and the idle state of callers is dropped.
-const UPKEEP_EVERY: Duration = Duration::from_secs(2);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
 /// Memory for connections and bodies in a process without a node.
 const OWN_MEMORY_BYTES: usize = 128 << 20;
 
@@ -118,7 +118,10 @@ impl HttpServer {
         });
         let pending = Arc::new(PendingConnections::default());
         let mut tasks =
-            vec![env.spawn_lasting("http upkeep", upkeep(Arc::clone(&dispatcher), keys.clone()))];
+            vec![env.spawn_lasting(
+                "http upkeep",
+                run_maintenance(Arc::clone(&dispatcher), keys.clone()),
+            )];
         for (one, (address, listener)) in listeners {
             let scheme = if one.has_tls { "https" } else { "http" };
             tracing::info!("metrics and health checks are at {scheme}://{address}");
@@ -230,7 +233,7 @@ async fn accept(
         match listener.accept().await {
             Ok((stream, address)) => {
                 let place = pending.enter(dispatcher.started.get().map(|node| &**node));
-                dispatcher.own_memory.iter().for_each(|memory| place.settle_alone(memory));
+                dispatcher.own_memory.iter().for_each(|memory| place.promote_standalone(memory));
                 let tls = keys.as_deref().map(HttpsKeys::get);
                 let accepted = AcceptedPeer { stream, address, is_private, tls, place };
                 drop(env.spawn(
@@ -249,10 +252,10 @@ async fn accept(
     }
 }
 
-async fn upkeep(dispatcher: Arc<HttpDispatcher>, keys: Option<Arc<HttpsKeys>>) {
+async fn run_maintenance(dispatcher: Arc<HttpDispatcher>, keys: Option<Arc<HttpsKeys>>) {
     let HttpDispatcher { env, table, started, .. } = &*dispatcher;
     loop {
-        env.sleep(UPKEEP_EVERY).await;
+        env.sleep(MAINTENANCE_INTERVAL).await;
         let Some(node) = started.get() else { continue };
         table.sweeps.iter().for_each(|sweep| sweep(env.now()));
         node.sweep();

@@ -7,9 +7,9 @@ const FILLERS: [&str; 5] = ["id", "name", "count", "only", "ms"];
 pub(crate) fn resembles(unknown: &str, known: &str) -> bool {
     let theirs = words(unknown);
     let ours = words(known);
-    let their_letters = theirs.concat();
-    let our_letters = ours.concat();
-    let slips_max = match our_letters.len() {
+    let their_normalized = theirs.concat();
+    let our_normalized = ours.concat();
+    let slips_max = match our_normalized.len() {
         0..4 => 0,
         4..8 => 1,
         _ => 2,
@@ -20,11 +20,11 @@ pub(crate) fn resembles(unknown: &str, known: &str) -> bool {
     };
     is_within(&theirs, &ours)
         || is_within(&ours, &theirs)
-        || is_within_edits(&their_letters, &our_letters, slips_max)
+        || is_within_edits(&their_normalized, &our_normalized, slips_max)
 }
 
 /// A name in lower case, without its separators and plurals: `dryRun` and `dry_run` are the same.
-pub fn letters(name: &str) -> String {
+pub fn normalized(name: &str) -> String {
     words(name).concat()
 }
 

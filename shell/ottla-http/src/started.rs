@@ -62,7 +62,7 @@ impl StartedNode {
         &self.scrapes.monitor
     }
 
-    /// Whether a warning for a caller should also go to the log. A busy caller must not fill that.
+    /// Whether a warning for a caller should also be logged. This is rate-limited, so that a busy caller cannot flood the log.
     pub(crate) fn logs_warning(&self) -> bool {
         let now = self.env.now();
         let mut next = self.next_warning.lock();

@@ -14,7 +14,7 @@ use crate::started::StartedNode;
 
 #[derive(Default)]
 pub struct RouteTable {
-    /// The first row that fits a request serves it.
+    /// A request is served by the first route that matches it.
     pub routes: Vec<HttpRoute>,
     /// Each runs once, when the node has started and before a route gets it.
     pub starts: Vec<fn(&mut StartedNode)>,

@@ -111,7 +111,7 @@ impl HttpWork {
     }
 
     /// Yields the worker slot to waiting work if its time slice is used up. Call it between records, inside [`Self::run`].
-    pub async fn give_way(&self) {
+    pub async fn yield_if_due(&self) {
         let began = self.progress.lock().turn.as_ref().map(|(_, began)| *began);
         if began.is_some_and(|began| self.workers.env.now().since(began) >= TURN_TIME) {
             self.end_turn();
@@ -198,7 +198,7 @@ mod tests {
             let [first, second, short] = [(); 3].map(|()| workers.work(&topic(1), true));
             let long = async |work: &HttpWork| {
                 while !*is_over.lock() {
-                    work.give_way().await;
+                    work.yield_if_due().await;
                     tokio::task::yield_now().await;
                 }
             };

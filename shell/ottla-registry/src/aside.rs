@@ -10,7 +10,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
 
 /// Time limit for waiting for a worker slot.
-const TURN_PATIENCE: Duration = Duration::from_secs(5);
+const TURN_TIME_LIMIT: Duration = Duration::from_secs(5);
 /// The minimum number of worker slots, so that one long piece of work does not block all others.
 const TURNS_MIN: usize = 4;
 /// The requests of one caller that may parse or compare schemas at a time.
@@ -56,7 +56,8 @@ impl WorkTurns {
     pub(crate) fn run_for<T>(&self, owner: Option<&str>, work: impl FnOnce() -> T) -> Option<T> {
         let most = workers().unwrap_or(0).max(TURNS_MIN) + self.extra;
         aside(|| {
-            self.take(most, owner, TURN_PATIENCE).and_then(|_turn| ottla_env::contained(work).ok())
+            self.take(most, owner, TURN_TIME_LIMIT)
+                .and_then(|_turn| ottla_env::contained(work).ok())
         })
     }
 
@@ -64,14 +65,14 @@ impl WorkTurns {
         &'a self,
         most: usize,
         owner: Option<&'a str>,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Option<WorkTurn<'a>> {
         let is_full = |running: &mut Vec<Option<String>>| {
             let own = running.iter().filter(|one| owner.is_some() && one.as_deref() == owner);
             running.len() >= most || own.count() >= most - 1
         };
         let mut running = self.running.lock();
-        self.ended.wait_while_for(&mut running, is_full, patience);
+        self.ended.wait_while_for(&mut running, is_full, time_limit);
         (!is_full(&mut running)).then(|| {
             running.push(owner.map(str::to_owned));
             WorkTurn(self, owner)

@@ -12,7 +12,7 @@ use parking_lot::{Condvar, Mutex};
 const SMALL_BYTES: usize = 2 << 20;
 const CACHE_BYTES_MIN: usize = 16 << 20;
 /// Time limit for the wait for memory.
-const MEMORY_PATIENCE: Duration = Duration::from_secs(10);
+const MEMORY_TIME_LIMIT: Duration = Duration::from_secs(10);
 
 pub(crate) struct ParseBudget {
     pub(crate) cache_bytes: usize,
@@ -33,7 +33,7 @@ type HeldBytes = Mutex<[usize; 2]>;
 struct WorkGate {
     budget: Arc<ParseBudget>,
     held: Arc<HeldBytes>,
-    patience: Duration,
+    time_limit: Duration,
     has_waited_in_vain: AtomicBool,
 }
 
@@ -56,14 +56,14 @@ impl ParseBudget {
         registry: Registry,
         work: impl FnOnce(&Registry) -> T,
     ) -> Option<T> {
-        let gate = Arc::new(self.gate(MEMORY_PATIENCE));
+        let gate = Arc::new(self.gate(MEMORY_TIME_LIMIT));
         let result = work(&registry.with_gate(gate.clone()));
         (!gate.has_waited_in_vain.load(Relaxed)).then_some(result)
     }
 
-    fn gate(self: &Arc<Self>, patience: Duration) -> WorkGate {
+    fn gate(self: &Arc<Self>, time_limit: Duration) -> WorkGate {
         let (held, has_waited_in_vain) = Default::default();
-        WorkGate { budget: Arc::clone(self), held, patience, has_waited_in_vain }
+        WorkGate { budget: Arc::clone(self), held, time_limit, has_waited_in_vain }
     }
 }
 
@@ -88,7 +88,7 @@ impl ParseGate for WorkGate {
         };
         let mut holders = budget.holders.lock();
         if !self.has_waited_in_vain.load(Relaxed) {
-            budget.freed.wait_while_for(&mut holders, is_full, self.patience);
+            budget.freed.wait_while_for(&mut holders, is_full, self.time_limit);
         }
         if is_full(&mut holders) {
             self.has_waited_in_vain.store(true, Relaxed);

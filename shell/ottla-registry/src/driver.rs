@@ -59,7 +59,7 @@ struct Replayed {
 }
 
 /// Clients of the registry wait for 30 s or more.
-const PLACE_PATIENCE: Duration = Duration::from_secs(25);
+const SLOT_TIME_LIMIT: Duration = Duration::from_secs(25);
 /// Pause before a failed request is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -97,17 +97,17 @@ impl SchemaRegistry {
         self.topic.cluster_id()
     }
 
-    /// Runs a query (`question`) on a state that includes every change that any node has acknowledged before the call. While the
+    /// Runs a query (`read_fn`) on a state that includes every change that any node has acknowledged before the call. While the
     /// topic cannot be read, it answers with the known state, but never says that something does not exist.
     ///
     /// # Errors
     /// The query's own error, or the reason why the topic cannot be read.
     pub async fn read<T>(
         &self,
-        question: impl Fn(&Registry) -> Result<T, RegistryError>,
+        read_fn: impl Fn(&Registry) -> Result<T, RegistryError>,
     ) -> Result<T, RegistryError> {
         let caught_up = self.catch_up().await;
-        match self.questions.run(|| self.parsing(question)).flatten().ok_or_else(busy)? {
+        match self.questions.run(|| self.parsing(read_fn)).flatten().ok_or_else(busy)? {
             Some(Ok(answer)) => Ok(answer),
             Some(Err(error)) => Err(caught_up.err().unwrap_or(error)),
             None => Err(caught_up.err().unwrap_or_else(|| unavailable(&Error::Closed))),
@@ -127,15 +127,15 @@ impl SchemaRegistry {
     /// See [`Self::read`].
     pub async fn read_known<T>(
         &self,
-        question: impl Fn(&Registry) -> Result<T, RegistryError>,
+        read_fn: impl Fn(&Registry) -> Result<T, RegistryError>,
     ) -> Result<T, RegistryError> {
         if self.is_due() {
             Box::pin(self.refresh()).await;
         }
-        if let Ok(Some(Ok(answer))) = ottla_env::contained(|| self.peek(&question)) {
+        if let Ok(Some(Ok(answer))) = ottla_env::contained(|| self.peek(&read_fn)) {
             return Ok(answer);
         }
-        Box::pin(self.read(question)).await
+        Box::pin(self.read(read_fn)).await
     }
 
     /// Runs a possibly slow query on the current state, without reading the topic. Call it after a read.
@@ -144,9 +144,9 @@ impl SchemaRegistry {
     /// The query's own error, or if no worker slot becomes free in time.
     pub fn work<T>(
         &self,
-        question: impl FnOnce(&Registry) -> Result<T, RegistryError>,
+        read_fn: impl FnOnce(&Registry) -> Result<T, RegistryError>,
     ) -> Result<T, RegistryError> {
-        let answer = self.questions.run(|| self.parsing(question)).flatten().ok_or_else(busy)?;
+        let answer = self.questions.run(|| self.parsing(read_fn)).flatten().ok_or_else(busy)?;
         answer.unwrap_or_else(|| Err(unavailable(&Error::Closed)))
     }
 
@@ -160,19 +160,19 @@ impl SchemaRegistry {
         tokio::select! {
             biased;
             place = places.acquire_owned() => place.map_err(|_| busy()),
-            () = self.topic.sleep(PLACE_PATIENCE) => Err(busy()),
+            () = self.topic.sleep(SLOT_TIME_LIMIT) => Err(busy()),
         }
     }
 
     /// Runs a query on the current state, without reading the topic. `None` before the state is loaded.
-    pub(crate) fn peek<T>(&self, question: impl FnOnce(&Registry) -> T) -> Option<T> {
-        self.state().as_ref().map(|replayed| question(&replayed.registry))
+    pub(crate) fn peek<T>(&self, read_fn: impl FnOnce(&Registry) -> T) -> Option<T> {
+        self.state().as_ref().map(|replayed| read_fn(&replayed.registry))
     }
 
     /// Like [`Self::peek`], for a query that may parse schemas. Call it in a worker slot. `None` if no memory came in time.
-    pub(crate) fn parsing<T>(&self, question: impl FnOnce(&Registry) -> T) -> Option<Option<T>> {
+    pub(crate) fn parsing<T>(&self, read_fn: impl FnOnce(&Registry) -> T) -> Option<Option<T>> {
         match self.state() {
-            Some(replayed) => self.budget.run(replayed.registry, question).map(Some),
+            Some(replayed) => self.budget.run(replayed.registry, read_fn).map(Some),
             None => Some(None),
         }
     }

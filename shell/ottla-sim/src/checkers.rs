@@ -7,7 +7,7 @@ mod contiguous;
 mod doubled;
 mod observed;
 mod order;
-mod surprises;
+mod unexpected;
 
 #[cfg(test)]
 mod tests;
@@ -19,14 +19,14 @@ use crate::history::{ClientHistory, FinalState};
 type HistoryCheck = fn(&ClientHistory, &FinalState) -> Vec<String>;
 
 /// Every invariant and its checker.
-const PROMISES: &[(&str, HistoryCheck)] = &[
+const INVARIANTS: &[(&str, HistoryCheck)] = &[
     ("acknowledged", acknowledged::check),
     ("observed", observed::check),
     ("order", order::check),
     ("doubled", doubled::check),
     ("contiguous", contiguous::check),
     ("committed", committed::check),
-    ("surprises", surprises::check),
+    ("surprises", unexpected::check),
 ];
 
 /// Runs all checkers. The result is empty if every invariant held.
@@ -35,5 +35,5 @@ pub fn check(history: &ClientHistory, ending: &FinalState) -> Vec<Violation> {
         let promise = *promise;
         check(history, ending).into_iter().map(move |text| Violation { promise, text })
     };
-    PROMISES.iter().flat_map(violations).collect()
+    INVARIANTS.iter().flat_map(violations).collect()
 }

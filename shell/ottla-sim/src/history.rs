@@ -62,7 +62,7 @@ pub struct ClientHistory {
     /// Events by partition.
     pub partitions: BTreeMap<PartitionIndex, PartitionHistory>,
     /// Responses that a correct broker never sends.
-    pub surprises: Vec<String>,
+    pub unexpected: Vec<String>,
     /// Power cuts so far.
     pub cuts: u32,
     /// Killed processes so far.

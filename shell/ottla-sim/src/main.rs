@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use ottla_sim::log;
 use ottla_sim::node::Flush;
-use ottla_sim::runner::{Height, RunPlan, replay, run};
+use ottla_sim::runner::{RunPlan, Scenario, replay, run};
 
 /// The same allocator as in the broker's binary. Simulations make many small, short-lived allocations.
 #[global_allocator]
@@ -37,7 +37,7 @@ const USAGE: &str =
   -v          print each seed's figures";
 
 /// Maximum number of violations to print for a failed seed.
-const SHOWN: usize = 20;
+const PRINTED_MAX: usize = 20;
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -60,15 +60,15 @@ fn main() -> ExitCode {
         "{} seeds, {} records acknowledged, {} read back, {} power cuts, {} kills",
         summary.seeds, summary.acknowledged, summary.read_back, summary.cuts, summary.kills
     );
-    if matches!(plan.height, Height::Tier(_)) {
+    if matches!(plan.scenario, Scenario::Tier(_)) {
         println!("{}", summary.tiered);
     }
     let Some((seed, report)) = summary.failed else { return ExitCode::SUCCESS };
-    for violation in report.violations.iter().take(SHOWN) {
+    for violation in report.violations.iter().take(PRINTED_MAX) {
         println!("  {violation}");
     }
-    if report.violations.len() > SHOWN {
-        println!("  and {} more", report.violations.len() - SHOWN);
+    if report.violations.len() > PRINTED_MAX {
+        println!("  and {} more", report.violations.len() - PRINTED_MAX);
     }
     println!("seed {seed} failed; repeat it with: {}", replay(seed, &plan));
     ExitCode::FAILURE
@@ -101,7 +101,7 @@ fn plants(args: &[String]) -> ExitCode {
             }
         }
     }
-    if ottla_sim::plants::hunt(&hunt) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if ottla_sim::plants::search_all(&hunt) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn parse(args: &[String]) -> Result<RunPlan, String> {
@@ -109,7 +109,7 @@ fn parse(args: &[String]) -> Result<RunPlan, String> {
         start: 0,
         seeds: 100,
         flush: Flush::Wal,
-        height: Height::Broker,
+        scenario: Scenario::Broker,
         verbose: false,
         each: false,
     };
@@ -135,17 +135,17 @@ fn parse(args: &[String]) -> Result<RunPlan, String> {
             "--log" => log_down_to(value(flag, args.next())?)?,
             "--flush" => plan.flush = flush(value(flag, args.next())?)?,
             "--plant" => plant(value(flag, args.next())?)?,
-            "--height" => plan.height = height(value(flag, args.next())?)?,
+            "--height" => plan.scenario = scenario(value(flag, args.next())?)?,
             _ => return Err(format!("unknown flag {flag}")),
         }
     }
-    if let Height::Swarm(of)
-    | Height::Transactions(of)
-    | Height::Consumers(of)
-    | Height::Queues(of)
-    | Height::Operator(of)
-    | Height::Tier(of)
-    | Height::Compaction(of) = &mut plan.height
+    if let Scenario::Swarm(of)
+    | Scenario::Transactions(of)
+    | Scenario::Consumers(of)
+    | Scenario::Queues(of)
+    | Scenario::Operator(of)
+    | Scenario::Tier(of)
+    | Scenario::Compaction(of) = &mut plan.scenario
     {
         *of = nodes.max(1);
     }
@@ -190,24 +190,24 @@ fn flush(word: &str) -> Result<Flush, String> {
     }
 }
 
-fn height(word: &str) -> Result<Height, String> {
+fn scenario(word: &str) -> Result<Scenario, String> {
     match word {
-        "broker" => Ok(Height::Broker),
-        "log" => Ok(Height::Log),
-        "log-life" => Ok(Height::LogLife),
-        "group-life" => Ok(Height::GroupLife),
-        "quorum" => Ok(Height::Quorum),
-        "partition" => Ok(Height::Partition),
-        "controller" => Ok(Height::Controller),
-        "balance" => Ok(Height::Balance),
-        "unequal" => Ok(Height::Unequal),
-        "swarm" => Ok(Height::Swarm(1)),
-        "transactions" => Ok(Height::Transactions(1)),
-        "consumers" => Ok(Height::Consumers(1)),
-        "compaction" => Ok(Height::Compaction(1)),
-        "queues" => Ok(Height::Queues(1)),
-        "operator" => Ok(Height::Operator(1)),
-        "tier" => Ok(Height::Tier(1)),
+        "broker" => Ok(Scenario::Broker),
+        "log" => Ok(Scenario::Log),
+        "log-life" => Ok(Scenario::LogLife),
+        "group-life" => Ok(Scenario::GroupLife),
+        "quorum" => Ok(Scenario::Quorum),
+        "partition" => Ok(Scenario::Partition),
+        "controller" => Ok(Scenario::Controller),
+        "balance" => Ok(Scenario::Balance),
+        "unequal" => Ok(Scenario::Unequal),
+        "swarm" => Ok(Scenario::Swarm(1)),
+        "transactions" => Ok(Scenario::Transactions(1)),
+        "consumers" => Ok(Scenario::Consumers(1)),
+        "compaction" => Ok(Scenario::Compaction(1)),
+        "queues" => Ok(Scenario::Queues(1)),
+        "operator" => Ok(Scenario::Operator(1)),
+        "tier" => Ok(Scenario::Tier(1)),
         _ => Err(format!(
             "--height is swarm, transactions, consumers, compaction, queues, operator, tier, balance, unequal, \
              quorum, partition, controller, broker, log, log-life or group-life, not {word}"

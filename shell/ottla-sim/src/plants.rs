@@ -24,7 +24,7 @@ const WINDOW: u64 = 40;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PlantScenario {
     LogLife,
-    /// The log with temporary faults. All other scenarios run without them, so that their known seeds stay valid.
+    /// The log scenario with temporary faults. All other scenarios run without them, so that their known seeds stay valid.
     LivingOn,
     GroupLife,
     PowerCut,
@@ -107,7 +107,8 @@ impl PlantScenario {
         first.map(|found| (found.promise.to_owned(), found.text))
     }
 
-    /// The scenario in which a planted bug of transactions, consumer groups, compaction, queues or an operator's work has an effect.
+    /// The scenario in which a planted bug of transactions, consumer groups, compaction, queues or an operator's work has an
+    /// effect.
     fn focused_on(plant: Plant) -> Option<PlantScenario> {
         match plant {
             Plant::GroupAnsweredEarly
@@ -273,25 +274,25 @@ impl std::fmt::Display for SearchedPlant {
 
 /// Searches for every planted bug that has no test, and prints a table. Returns whether all were detected, and whether
 /// the same seeds without a bug are free of violations.
-pub fn hunt(hunt: &PlantSearch) -> bool {
+pub fn search_all(options: &PlantSearch) -> bool {
     std::panic::set_hook(Box::new(|_| {}));
     println!(
         "{:<28} {:<10} {:>5} {:>6} {:>7}  {:<13} lesson",
         "plant", "scenario", "seed", "seeds", "ms", "checker"
     );
-    let is_wanted = |plant: &Plant| match &hunt.only {
+    let is_wanted = |plant: &Plant| match &options.only {
         Some(only) => only == plant.name(),
         None => match known_entry(*plant) {
-            "long" => !hunt.short,
+            "long" => !options.short,
             known_entry => !known_entry.starts_with("test "),
         },
     };
     let plants: Vec<Plant> = Plant::ALL.iter().copied().filter(is_wanted).collect();
     // A planted bug is switched on per thread, so the searches can run in parallel.
     let searched = on_all_processors(&plants, |plant| {
-        let searched = search(hunt, *plant);
+        let searched = search(options, *plant);
         println!("{searched}");
-        if hunt.only.is_some()
+        if options.only.is_some()
             && let Some(finding) = &searched.finding
         {
             println!("  {}", finding.text);
@@ -322,17 +323,17 @@ fn known_entry(plant: Plant) -> &'static str {
     rows.find(|(name, _)| *name == plant.name()).map_or("", |(_, known_entry)| known_entry.trim())
 }
 
-fn range(hunt: &PlantSearch, plant: Plant) -> (u64, u64) {
+fn range(options: &PlantSearch, plant: Plant) -> (u64, u64) {
     let seed = known_entry(plant).parse::<u64>().ok();
-    match (hunt.short, seed) {
+    match (options.short, seed) {
         (true, Some(seed)) => (seed, WINDOW),
-        _ => (0, hunt.seeds),
+        _ => (0, options.seeds),
     }
 }
 
-fn search(hunt: &PlantSearch, plant: Plant) -> SearchedPlant {
+fn search(options: &PlantSearch, plant: Plant) -> SearchedPlant {
     let scenario = PlantScenario::of(plant);
-    let (start, seeds) = range(hunt, plant);
+    let (start, seeds) = range(options, plant);
     let begun = Instant::now();
     let finding = (start..start + seeds).find_map(|seed| {
         let (promise, text) = judge(Some(plant), scenario, seed)?;

@@ -13,7 +13,7 @@ use crate::scenarios::{
 
 /// The scenario, or part of the system, that is simulated. This is the value of `--height`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Height {
+pub enum Scenario {
     /// The whole broker, with clients on the network.
     Broker,
     /// The log alone.
@@ -48,25 +48,25 @@ pub enum Height {
     Unequal,
 }
 
-impl Height {
+impl Scenario {
     fn arguments(self) -> String {
         match self {
-            Height::Broker => "broker".to_owned(),
-            Height::Log => "log".to_owned(),
-            Height::LogLife => "log-life".to_owned(),
-            Height::GroupLife => "group-life".to_owned(),
-            Height::Quorum => "quorum".to_owned(),
-            Height::Partition => "partition".to_owned(),
-            Height::Controller => "controller".to_owned(),
-            Height::Balance => "balance".to_owned(),
-            Height::Unequal => "unequal".to_owned(),
-            Height::Swarm(nodes) => format!("swarm --nodes {nodes}"),
-            Height::Transactions(nodes) => format!("transactions --nodes {nodes}"),
-            Height::Compaction(nodes) => format!("compaction --nodes {nodes}"),
-            Height::Queues(nodes) => format!("queues --nodes {nodes}"),
-            Height::Operator(nodes) => format!("operator --nodes {nodes}"),
-            Height::Tier(nodes) => format!("tier --nodes {nodes}"),
-            Height::Consumers(nodes) => format!("consumers --nodes {nodes}"),
+            Scenario::Broker => "broker".to_owned(),
+            Scenario::Log => "log".to_owned(),
+            Scenario::LogLife => "log-life".to_owned(),
+            Scenario::GroupLife => "group-life".to_owned(),
+            Scenario::Quorum => "quorum".to_owned(),
+            Scenario::Partition => "partition".to_owned(),
+            Scenario::Controller => "controller".to_owned(),
+            Scenario::Balance => "balance".to_owned(),
+            Scenario::Unequal => "unequal".to_owned(),
+            Scenario::Swarm(nodes) => format!("swarm --nodes {nodes}"),
+            Scenario::Transactions(nodes) => format!("transactions --nodes {nodes}"),
+            Scenario::Compaction(nodes) => format!("compaction --nodes {nodes}"),
+            Scenario::Queues(nodes) => format!("queues --nodes {nodes}"),
+            Scenario::Operator(nodes) => format!("operator --nodes {nodes}"),
+            Scenario::Tier(nodes) => format!("tier --nodes {nodes}"),
+            Scenario::Consumers(nodes) => format!("consumers --nodes {nodes}"),
         }
     }
 }
@@ -77,7 +77,7 @@ pub struct RunPlan {
     pub start: u64,
     pub seeds: u64,
     pub flush: Flush,
-    pub height: Height,
+    pub scenario: Scenario,
     /// Print each seed's figures.
     pub verbose: bool,
     /// Print one line per seed to standard output, for programs, and continue after a failure.
@@ -134,23 +134,23 @@ pub fn run(plan: &RunPlan) -> SeedSummary {
 fn run_one(seed: u64, plan: &RunPlan) -> ScenarioReport {
     let swarm =
         |nodes: u8, focus| from_swarm(swarm::run_with(seed, usize::from(nodes), plan.flush, focus));
-    let run_scenario = || match plan.height {
-        Height::Broker => power_cut::run(seed, plan.flush),
-        Height::Log => log_power_cut::run(seed, plan.flush),
-        Height::LogLife => from_life(log_life::run(seed)),
-        Height::GroupLife => from_group(group_life::run(seed)),
-        Height::Quorum => from_quorum(quorum::run(seed)),
-        Height::Partition => from_partition(partition::run(seed)),
-        Height::Controller => from_controller(controller::run(seed)),
-        Height::Balance => balance::run(seed, plan.flush),
-        Height::Unequal => balance::run_unequal(seed, plan.flush),
-        Height::Swarm(nodes) => swarm(nodes, Focus::Records),
-        Height::Transactions(nodes) => swarm(nodes, Focus::Transactions),
-        Height::Consumers(nodes) => swarm(nodes, Focus::Consumers),
-        Height::Compaction(nodes) => swarm(nodes, Focus::Compaction),
-        Height::Queues(nodes) => swarm(nodes, Focus::Queues),
-        Height::Operator(nodes) => swarm(nodes, Focus::Operator),
-        Height::Tier(nodes) => swarm(nodes, Focus::Tier),
+    let run_scenario = || match plan.scenario {
+        Scenario::Broker => power_cut::run(seed, plan.flush),
+        Scenario::Log => log_power_cut::run(seed, plan.flush),
+        Scenario::LogLife => from_life(log_life::run(seed)),
+        Scenario::GroupLife => from_group(group_life::run(seed)),
+        Scenario::Quorum => from_quorum(quorum::run(seed)),
+        Scenario::Partition => from_partition(partition::run(seed)),
+        Scenario::Controller => from_controller(controller::run(seed)),
+        Scenario::Balance => balance::run(seed, plan.flush),
+        Scenario::Unequal => balance::run_unequal(seed, plan.flush),
+        Scenario::Swarm(nodes) => swarm(nodes, Focus::Records),
+        Scenario::Transactions(nodes) => swarm(nodes, Focus::Transactions),
+        Scenario::Consumers(nodes) => swarm(nodes, Focus::Consumers),
+        Scenario::Compaction(nodes) => swarm(nodes, Focus::Compaction),
+        Scenario::Queues(nodes) => swarm(nodes, Focus::Queues),
+        Scenario::Operator(nodes) => swarm(nodes, Focus::Operator),
+        Scenario::Tier(nodes) => swarm(nodes, Focus::Tier),
     };
     catch_unwind(AssertUnwindSafe(run_scenario)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
@@ -245,8 +245,8 @@ fn from_life(life: log_life::LogLifeOutcome) -> ScenarioReport {
 
 /// The command that repeats one seed.
 pub fn replay(seed: u64, plan: &RunPlan) -> String {
-    let (height, flush) = (plan.height.arguments(), plan.flush.name());
-    format!("cargo run -p ottla-sim -- run --height {height} --flush {flush} --seed {seed}")
+    let (scenario, flush) = (plan.scenario.arguments(), plan.flush.name());
+    format!("cargo run -p ottla-sim -- run --height {scenario} --flush {flush} --seed {seed}")
 }
 
 /// Figures of one seed for programs, separated by tabs, with the first violated invariant at the end.

@@ -44,8 +44,8 @@ impl WorkloadSetup {
         self.stopping.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn surprise(&self, text: String) {
-        self.history.lock().surprises.push(text);
+    pub(crate) fn note_unexpected(&self, text: String) {
+        self.history.lock().unexpected.push(text);
     }
 }
 

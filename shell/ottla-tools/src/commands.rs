@@ -24,7 +24,7 @@ pub mod table;
 #[cfg(feature = "commands")]
 mod stall;
 #[cfg(feature = "commands")]
-mod census;
+mod full_status;
 
 #[cfg(feature = "commands")]
 pub mod acl;

@@ -1,7 +1,7 @@
 //! Output for people and scripts. It is not an error if the reader closes early (`| head`).
 //!
-//! Clients choose the names of groups, users and more. [`shown`] keeps such a name from faking a line of output or sending control
-//! sequences to a terminal.
+//! Clients choose the names of groups, users and more. [`escape_control`] keeps such a name from faking a line of output or sending
+//! control sequences to a terminal.
 //!
 //! Commands wait for their reader, for example `less`. A node never does: see [`LogOutput`].
 
@@ -22,13 +22,13 @@ pub(crate) static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| std::io::stdout
 
 /// Writes to standard output. A pipe gets the exact text, and a terminal no control characters but tabs and line ends.
 pub fn print(text: &str) {
-    let text = if *IS_TERMINAL { shown_lines(text) } else { text.into() };
+    let text = if *IS_TERMINAL { escape_control_multiline(text) } else { text.into() };
     let mut out = std::io::stdout().lock();
     if let Err(error) = out.write_all(text.as_bytes()).and_then(|()| out.flush())
         && error.kind() != std::io::ErrorKind::BrokenPipe
         && !HAS_FAILED.swap(true, Relaxed)
     {
-        complain(&format!("error: cannot write to standard output: {error}"));
+        eprint_line(&format!("error: cannot write to standard output: {error}"));
     }
 }
 
@@ -38,9 +38,9 @@ pub(crate) fn has_failed() -> bool {
 }
 
 /// Writes a line to standard error, apart from the results that scripts read.
-pub fn complain(text: &str) {
+pub fn eprint_line(text: &str) {
     let mut out = std::io::stderr().lock();
-    let _gone = writeln!(out, "{}", shown_lines(text));
+    let _gone = writeln!(out, "{}", escape_control_multiline(text));
 }
 
 /// Writes lines of a node to standard output.
@@ -67,12 +67,12 @@ pub fn size(bytes: u64) -> String {
 
 /// Escapes control characters, Unicode's line breaks and its changes of direction. The escapes are those of JSON, so a
 /// line of JSON keeps its meaning.
-pub fn shown(text: &str) -> Cow<'_, str> {
+pub fn escape_control(text: &str) -> Cow<'_, str> {
     escaped(text, &[])
 }
 
-/// Like [`shown`], for a text with its own tabs and line ends.
-pub(crate) fn shown_lines(text: &str) -> Cow<'_, str> {
+/// Like [`escape_control`], for a text with its own tabs and line ends.
+pub(crate) fn escape_control_multiline(text: &str) -> Cow<'_, str> {
     escaped(text, &['\t', '\n'])
 }
 
@@ -102,8 +102,11 @@ mod tests {
     #[test]
     fn a_name_steers_nothing_and_json_keeps_its_meaning() {
         let name = "Zürich 🚋\u{1b}[31m\n\t\u{9b}\u{202e}";
-        assert_eq!(shown(name), r"Zürich 🚋\u001b[31m\n\t\u009b\u202e");
+        assert_eq!(escape_control(name), r"Zürich 🚋\u001b[31m\n\t\u009b\u202e");
         let json = serde_json::json!({ "group": name });
-        assert_eq!(shown_lines(&format!("{json:#}")).parse::<serde_json::Value>().unwrap(), json);
+        assert_eq!(
+            escape_control_multiline(&format!("{json:#}")).parse::<serde_json::Value>().unwrap(),
+            json
+        );
     }
 }

@@ -40,7 +40,9 @@ pub fn resolve_client(settings: &mut BTreeMap<String, String>) -> Result<(), Str
     let guards =
         settings.iter().filter(|(key, value)| review::missing_protection(key, value).is_some());
     for (key, _) in guards.filter(|(key, _)| key.starts_with("sasl.") || key.starts_with("ssl.")) {
-        output::complain(&format!("warning: {key} has no effect: Ottla cannot load Java classes"));
+        output::eprint_line(&format!(
+            "warning: {key} has no effect: Ottla cannot load Java classes"
+        ));
     }
     let pairs = settings.iter().map(|(key, value)| (key.as_str(), value.as_str()));
     Providers::new(&AT_START, pairs).resolve_client(settings)
@@ -57,7 +59,7 @@ pub(crate) fn check_client_key(source: &str, key: &str, is_strict: bool) {
     };
     let line = format!("warning: {source}: unknown configuration {key}{advice}");
     if NAMED.lock().insert(line.clone()) {
-        output::complain(&output::shown(&line));
+        output::eprint_line(&output::escape_control(&line));
     }
 }
 

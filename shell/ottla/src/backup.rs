@@ -50,7 +50,7 @@ pub(crate) fn run(command: &BackupCommand) -> Exit {
         Ok(Err(failure)) => failure,
         Err(error) => (Exit::Failed, format!("cannot start threads: {error}")),
     };
-    output::complain(&format!("error: {reason}"));
+    output::eprint_line(&format!("error: {reason}"));
     exit
 }
 
@@ -75,15 +75,18 @@ async fn create(env: &OsEnv, flags: &CreateBackup) -> BackupOutcome {
     let progress = writer.progress().clone();
     let mut schedule = BackupSchedule::new(writer);
     let Some(every) = flags.every else {
-        let created = shown(env, &progress, schedule.once()).await?;
-        tell(&created);
+        let created = with_progress(env, &progress, schedule.once()).await?;
+        report_created(&created);
         warn_of_retention(keep, &created.head);
         return created.fault.map_or(Ok(()), |fault| Err((Exit::Failed, fault)));
     };
-    shown(env, &progress, schedule.delegate_full_point()).await?.iter().for_each(tell);
+    with_progress(env, &progress, schedule.delegate_full_point())
+        .await?
+        .iter()
+        .for_each(report_created);
     let first = Once::new();
-    let tell = |created: &CreatedPoint| {
-        tell(created);
+    let report_created = |created: &CreatedPoint| {
+        report_created(created);
         first.call_once(|| warn_of_retention(keep, &created.head));
     };
     let mut signals = os::shutdown_signal()
@@ -93,14 +96,14 @@ async fn create(env: &OsEnv, flags: &CreateBackup) -> BackupOutcome {
     tokio::select! {
         biased;
         _ = signals.next() => {}
-        never = schedule.run(every, name, &tell) => match never {},
+        never = schedule.run(every, name, &report_created) => match never {},
         never = show(env, &progress) => match never {},
     }
     schedule.stop().await;
     Ok(())
 }
 
-fn tell(created: &CreatedPoint) {
+fn report_created(created: &CreatedPoint) {
     let CreatedPoint { head, pause, .. } = created;
     let (all, added) = (size(head.bytes), size(head.added_bytes));
     let mut line = format!(
@@ -121,7 +124,7 @@ fn warn_of_retention(wish: RetentionWish, head: &PointHead) {
         return;
     };
     if let Some(keep_ms) = head.keep_ms.filter(|keep_ms| *keep_ms != wished_ms) {
-        output::complain(&format!(
+        output::eprint_line(&format!(
             "warning: the backup keeps its points for {} s, and not for the time of --keep. A shorter time needs \
              --shorten, and the regular writer that makes a full point uses its own",
             keep_ms / 1000
@@ -195,7 +198,7 @@ async fn list(vault: &BackupVault<OsEnv>, format: Format) -> BackupOutcome {
 
 async fn verify(env: &OsEnv, vault: &BackupVault<OsEnv>) -> BackupOutcome {
     let progress = BackupProgress::default();
-    let report = shown(env, &progress, ottla_backup::verify(vault, &progress)).await?;
+    let report = with_progress(env, &progress, ottla_backup::verify(vault, &progress)).await?;
     report.faults.iter().for_each(|fault| output::print(&format!("{fault}\n")));
     let whole = counted(report.whole.len() as u64, "point");
     output::print(&format!("read {}: {whole} can be restored\n", size(progress.bytes())));
@@ -209,19 +212,19 @@ async fn verify(env: &OsEnv, vault: &BackupVault<OsEnv>) -> BackupOutcome {
 
 fn warn_of_limits(head: &PointHead) {
     if !head.has_whole_transactions {
-        output::complain(
+        output::eprint_line(
             "warning: the source could not pause its commits, so this point may have a part of a transaction",
         );
     }
     if !head.has_all_settings {
-        output::complain(
+        output::eprint_line(
             "note: the source keeps its users, tokens and settings of groups to itself, so this point lacks them",
         );
     }
 }
 
 /// Shows the progress of `work` until it ends.
-async fn shown<T>(
+async fn with_progress<T>(
     env: &OsEnv,
     progress: &BackupProgress,
     work: impl Future<Output = Result<T, BackupError>>,

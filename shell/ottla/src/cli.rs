@@ -198,7 +198,7 @@ pub(crate) enum MirrorCommand {
     },
 }
 
-/// The two clusters, and the things that go from one to the other.
+/// The source and target clusters, and what is mirrored between them.
 #[cfg(feature = "schemas")]
 #[derive(Debug, Args)]
 pub(crate) struct MirrorScope {

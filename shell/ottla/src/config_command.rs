@@ -7,7 +7,7 @@ use ottla_config::{BrokerConfig, KeyDef, Layers, Remark, Scope, UpdateMode, rema
 
 use ottla_tools::commands::Format;
 use ottla_tools::exit::Exit;
-use ottla_tools::output::{complain, print};
+use ottla_tools::output::{eprint_line, print};
 use serde_json::{Value, json};
 
 use crate::cli::{ConfigCommand, ServerFlags};
@@ -39,7 +39,7 @@ fn with(sources: &ServerFlags, then: impl FnOnce(&Loaded) -> Exit) -> Exit {
     match loading::load(sources) {
         Ok(loaded) => then(&loaded),
         Err(errors) => {
-            errors.iter().for_each(|error| complain(error));
+            errors.iter().for_each(|error| eprint_line(error));
             Exit::Failed
         }
     }
@@ -81,7 +81,7 @@ fn explain_key(key: &str, loaded: &Loaded, sources: &ServerFlags) -> Exit {
             Exit::Done
         }
         Err(message) => {
-            complain(&message);
+            eprint_line(&message);
             Exit::NotFound
         }
     }
@@ -149,7 +149,7 @@ fn check(loaded: &Loaded) -> Exit {
     let lines = lines.chain(loaded.warnings.iter().map(|line| format!("warning: {line}")));
     let text: String = lines.map(|line| format!("{line}\n")).collect();
     print(&text);
-    loaded.mistakes.iter().for_each(|mistake| complain(mistake));
+    loaded.mistakes.iter().for_each(|mistake| eprint_line(mistake));
     let checked = ottla_env::os::run(Some(1), async |env| {
         let texts = |errors: Vec<_>| errors.iter().map(ToString::to_string).collect::<Vec<_>>();
         let config = BrokerConfig::build(loaded.layers.clone()).map_err(texts)?;
@@ -161,11 +161,11 @@ fn check(loaded: &Loaded) -> Exit {
     });
     match checked {
         Err(error) => {
-            complain(&format!("cannot start threads: {error}"));
+            eprint_line(&format!("cannot start threads: {error}"));
             Exit::Failed
         }
         Ok(Ok(())) if !loaded.mistakes.is_empty() => {
-            complain(&format!(
+            eprint_line(&format!(
                 "a node would start, but not as meant (mistakes: {})",
                 loaded.mistakes.len()
             ));
@@ -176,8 +176,8 @@ fn check(loaded: &Loaded) -> Exit {
             Exit::Done
         }
         Ok(Err(errors)) => {
-            errors.iter().for_each(|error| complain(error));
-            complain(&format!("a node would not start (errors: {})", errors.len()));
+            errors.iter().for_each(|error| eprint_line(error));
+            eprint_line(&format!("a node would not start (errors: {})", errors.len()));
             Exit::Failed
         }
     }

@@ -21,7 +21,7 @@ pub(crate) fn run_schema_registry() -> Option<Exit> {
     let is_script = |word| Path::new(word).file_name() == Some(REGISTRY_SCRIPT.as_ref());
     let at = words.iter().take(2).position(is_script)?;
     let Err(message) = serve_schemas(&words[at + 1..]) else { return Some(Exit::Done) };
-    output::complain(&format!("error: {message}"));
+    output::eprint_line(&format!("error: {message}"));
     Some(Exit::Failed)
 }
 

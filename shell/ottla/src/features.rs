@@ -100,7 +100,7 @@ pub(crate) fn refuse_line(error: &clap::Error) -> ! {
     let Some(note) = note.filter(|_| error.kind() == ErrorKind::InvalidSubcommand) else {
         error.exit()
     };
-    output::complain(&format!("{}\nnote: {note}", error.to_string().trim_end()));
+    output::eprint_line(&format!("{}\nnote: {note}", error.to_string().trim_end()));
     std::process::exit(Exit::Usage as i32)
 }
 

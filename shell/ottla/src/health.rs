@@ -17,7 +17,7 @@ pub(crate) fn run(flags: &HealthFlags) -> Exit {
             Exit::Done
         }
         Err((exit, reason)) => {
-            output::complain(&format!("error: {reason}"));
+            output::eprint_line(&format!("error: {reason}"));
             exit
         }
     }

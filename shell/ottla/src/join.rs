@@ -38,7 +38,7 @@ const PORTS: std::ops::Range<u16> = 9092..9192;
 
 /// Progress of joining.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Joining {
+pub(crate) enum JoinState {
     /// The node has joined, or was started without `--join`.
     Done,
     /// This process has just got its id from the cluster.
@@ -51,7 +51,7 @@ pub(crate) enum Joining {
 pub(crate) fn settings(
     address: Option<&str>,
     given: &Layers,
-) -> Result<(Vec<Setting>, Joining), Vec<String>> {
+) -> Result<(Vec<Setting>, JoinState), Vec<String>> {
     let folder = data_dir(given);
     let folder = Path::new(&folder);
     let (path, tentative) = (folder.join(FILE), folder.join(TENTATIVE));
@@ -61,18 +61,18 @@ pub(crate) fn settings(
         found.map_err(|lines| [lines, vec![origin(given)]].concat())
     };
     if there(&path)? {
-        return Ok((read(&path)?, Joining::Done));
+        return Ok((read(&path)?, JoinState::Done));
     }
     if there(&tentative)? {
-        return Ok((read(&tentative)?, Joining::Before));
+        return Ok((read(&tentative)?, JoinState::Before));
     }
-    let Some(address) = address else { return Ok((Vec::new(), Joining::Done)) };
+    let Some(address) = address else { return Ok((Vec::new(), JoinState::Done)) };
     let owner = owner(given).map_err(|error| vec![error, origin(given)])?;
     let text = os::run(Some(1), |env| ask(env, address, given, owner.as_ref()))
         .unwrap_or_else(|error| Err(error.to_string()))
         .map_err(|error| vec![format!("cannot join the cluster at {address}: {error}")])?;
     let (path, joining) =
-        if owner.is_some() { (path, Joining::Done) } else { (tentative, Joining::Now) };
+        if owner.is_some() { (path, JoinState::Done) } else { (tentative, JoinState::Now) };
     disk.create_dir_all(folder)
         .and_then(|()| disk.replace_file(&path, text.as_bytes()))
         .map_err(|error| failed("write", &path, error))?;
@@ -85,7 +85,7 @@ fn owner(given: &Layers) -> Result<Option<MetaProperties>, String> {
     let main = data_dir(given);
     for folder in std::iter::once(&*main).chain(list::elements(listed.unwrap_or_default())) {
         let found = read_identity(&os::OsDisk, Path::new(folder));
-        let found = found.map_err(|error| error.advised(&os::OsDisk).to_string())?;
+        let found = found.map_err(|error| error.explain_start_error(&os::OsDisk).to_string())?;
         let Some(found) = found else { continue };
         let MetaProperties { node_id, cluster_id, .. } = &found;
         if given.set_value("node.id").and_then(|id| id.trim().parse().ok()) == Some(*node_id) {
@@ -109,7 +109,7 @@ pub(crate) fn origin(given: &Layers) -> String {
 /// Names the failed call and the file, and gives advice.
 fn failed(doing: &'static str, path: &Path, error: io::Error) -> Vec<String> {
     let error = OpenError::from(DiskError::at(doing, path)(error));
-    vec![error.advised(&os::OsDisk).to_string()]
+    vec![error.explain_start_error(&os::OsDisk).to_string()]
 }
 
 fn read(path: &Path) -> Result<Vec<Setting>, Vec<String>> {

@@ -16,7 +16,7 @@ use ottla_tools::outside;
 use crate::cli::ServerFlags;
 use crate::drop_in::container;
 use crate::drop_in::logins;
-use crate::join::{self, Joining};
+use crate::join::{self, JoinState};
 
 /// Settings, and remarks about them.
 pub(crate) struct Loaded {
@@ -28,7 +28,7 @@ pub(crate) struct Loaded {
     pub(crate) warnings: Vec<String>,
     /// Settings that are almost certainly wrong. A node warns about them, and `config check` fails.
     pub(crate) mistakes: Vec<String>,
-    pub(crate) joining: Joining,
+    pub(crate) joining: JoinState,
     /// The node replaces a process of Apache Kafka: in the image, or as `kafka-server-start`.
     pub(crate) as_kafka: bool,
     /// `zookeeper.connect`, if such a node has no other way to find its cluster.
@@ -60,7 +60,7 @@ fn collect(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
     }
     let provided = resolve(&mut settings, &mut environment.security)?;
     let written = Layers::new(settings.clone()).with_provided(provided);
-    let mistakes = mistakes(&written)?;
+    let mistakes = check_paths(&written)?;
     let of_image = container::complete(&mut settings).map_err(|error| vec![error])?;
     let secured = logins::add_settings(&OsDisk, &environment.security, &mut settings);
     notes.extend(secured.map_err(|error| vec![error])?);
@@ -86,7 +86,7 @@ fn collect(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
     warnings.extend(keys_without_listener(&written, &layers));
     let layers = find_metadata(&OsDisk, layers);
     let as_kafka = flags.as_kafka || image.is_some();
-    let zookeeper = meeting_place(&layers, environment.zookeeper).filter(|_| as_kafka);
+    let zookeeper = zookeeper_connect(&layers, environment.zookeeper).filter(|_| as_kafka);
     // With ZooKeeper discovery, drop the notes about the environment: they all say that ZooKeeper is not needed.
     if zookeeper.is_none() {
         notes.extend(environment.notes);
@@ -119,8 +119,9 @@ fn keys_without_listener(written: &Layers, complete: &Layers) -> Vec<String> {
     review::keys_without_listener(&keys, complete)
 }
 
-/// Fails if the node would create a file or directory under a mistaken name. One that exists may have data.
-fn mistakes(layers: &Layers) -> Result<Vec<String>, Vec<String>> {
+/// Returns the settings that look like mistakes. Fails if one would make the node create a file or directory under a wrong name. An
+/// existing one is accepted, because it may have data.
+fn check_paths(layers: &Layers) -> Result<Vec<String>, Vec<String>> {
     let found = review::mistakes(layers);
     let mut paths = found.iter().filter_map(|mistake| mistake.path.as_deref());
     let creates = paths.any(|path| matches!(OsDisk.try_exists(Path::new(path)), Ok(false)));
@@ -129,7 +130,7 @@ fn mistakes(layers: &Layers) -> Result<Vec<String>, Vec<String>> {
 }
 
 /// `zookeeper.connect`, unless the settings are those of a KRaft node.
-fn meeting_place(layers: &Layers, variable: Option<Setting>) -> Option<Setting> {
+fn zookeeper_connect(layers: &Layers, variable: Option<Setting>) -> Option<Setting> {
     let kraft =
         ["process.roles", "controller.quorum.voters", "controller.quorum.bootstrap.servers"];
     let given = variable.into_iter().chain(layers.fixed("zookeeper.connect").cloned());

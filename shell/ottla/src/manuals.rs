@@ -51,7 +51,7 @@ pub(crate) fn man(folder: &Path) -> Exit {
     {
         Ok(()) => Exit::Done,
         Err(error) => {
-            output::complain(&format!("error: cannot write to {}: {error}", folder.display()));
+            output::eprint_line(&format!("error: cannot write to {}: {error}", folder.display()));
             Exit::Failed
         }
     }

@@ -171,18 +171,18 @@ impl MirrorScope {
         let usage = |reason| (Exit::Usage, reason);
         let source = client(&self.from, &self.from_config).map_err(usage)?;
         let target = client(&self.to, &self.to_config).map_err(usage)?;
-        let (from, to) = tokio::join!(knock(&source), knock(&target));
+        let (from, to) = tokio::join!(check_login(&source), check_login(&target));
         from.map_err(MirrorError::Source).and(to.map_err(MirrorError::Target)).map_err(ending)?;
         Ok((source, target))
     }
 }
 
 /// Finds a missing or wrong login at once. A cluster that does not answer is no error: the mirror waits for it.
-async fn knock(client: &Client<OsEnv>) -> ottla_client::Result<()> {
+async fn check_login(client: &Client<OsEnv>) -> ottla_client::Result<()> {
     let env = client.env();
     let options = client.options().clone();
     let connecting = Client::connect_with(env.clone(), options, client.security().clone());
-    match env.timeout(KNOCK_MAX, connecting).await {
+    match env.timeout(LOGIN_CHECK_MAX, connecting).await {
         Ok(Err(error)) if !error.is_retriable() => Err(error),
         Ok(Err(error)) => {
             tracing::warn!("the mirror waits: {error}");
@@ -202,7 +202,7 @@ fn ending(error: MirrorError) -> (Exit, String) {
 }
 
 fn fail(exit: Exit, reason: &str) -> Exit {
-    output::complain(&format!("error: {reason}"));
+    output::eprint_line(&format!("error: {reason}"));
     exit
 }
 
@@ -244,4 +244,4 @@ fn line(all: &MirrorSummary, bytes_per_second: u64) -> String {
 const NAME_WIDTH_MAX: usize = 40;
 const WORKERS: usize = 2;
 const HTTP_KEY: &str = "ottla.http.listen";
-const KNOCK_MAX: Duration = Duration::from_secs(2);
+const LOGIN_CHECK_MAX: Duration = Duration::from_secs(2);

@@ -57,10 +57,10 @@ impl NodeBackup {
         let options = BackupOptions { keep, memory_bytes, ..usual };
         let mut schedule = BackupSchedule::new(BackupWriter::new(client, vault, options));
         RunningBackup(env.spawn_dedicated("ottla-backup", async move {
-            let tell = |created: &ottla_backup::CreatedPoint| {
+            let report_created = |created: &ottla_backup::CreatedPoint| {
                 tracing::debug!(point = created.head.number, pause = ?created.pause, "the backup has a new point");
             };
-            match schedule.run(every, i64::from(node_id) + 1, &tell).await {}
+            match schedule.run(every, i64::from(node_id) + 1, &report_created).await {}
         }))
     }
 }

@@ -17,8 +17,8 @@ use ottla_tools::output::announce;
 
 use crate::cli::ServerFlags;
 use crate::drop_in::container;
-use crate::drop_in::zookeeper::meeting::{self, Meeting};
-use crate::join::{self, Joining};
+use crate::drop_in::zookeeper::discovery::{self, Discovery};
+use crate::join::{self, JoinState};
 use crate::loading::{self, Loaded};
 use crate::logging::{self, report as log};
 use crate::node_backup::NodeBackup;
@@ -58,10 +58,10 @@ pub(crate) fn run(flags: &ServerFlags) -> Exit {
         report(&loaded);
         let workers = config.layers.is_set("num.io.threads").then_some(config.node.num_io_threads);
         let workers = workers.and_then(|workers| usize::try_from(workers).ok());
-        let served = os::run(workers, |env| meet_and_serve(env, config, &loaded));
+        let served = os::run(workers, |env| discover_and_serve(env, config, &loaded));
         match served {
-            Ok(Served::Ended(exit)) => return exit,
-            Ok(Served::TakenByOther) => {}
+            Ok(ServeOutcome::Ended(exit)) => return exit,
+            Ok(ServeOutcome::TakenByOther) => {}
             Err(error) => return refuse(&[format!("cannot start threads: {error}")]),
         }
     }
@@ -69,7 +69,7 @@ pub(crate) fn run(flags: &ServerFlags) -> Exit {
 }
 
 /// Result of running a node.
-enum Served {
+enum ServeOutcome {
     Ended(Exit),
     /// Another node has the id or the port that this node got when it joined. Its settings have been deleted.
     TakenByOther,
@@ -86,7 +86,7 @@ fn refuse(errors: &[String]) -> Exit {
 }
 
 /// The reason why a node does not start, with the setting that caused it.
-fn advised(error: &StartError, config: &BrokerConfig) -> Vec<String> {
+fn explain_start_error(error: &StartError, config: &BrokerConfig) -> Vec<String> {
     let mut lines = vec![error.to_string()];
     if matches!(error, StartError::DataDir(_)) {
         lines.push(join::origin(&config.layers));
@@ -109,36 +109,36 @@ fn report(loaded: &Loaded) {
 }
 
 /// Runs the node. If it knows its cluster only by ZooKeeper's address, it first discovers the other brokers there.
-async fn meet_and_serve(env: OsEnv, config: BrokerConfig, loaded: &Loaded) -> Served {
+async fn discover_and_serve(env: OsEnv, config: BrokerConfig, loaded: &Loaded) -> ServeOutcome {
     // From here on, signals stop the node gracefully, even while it starts.
     let mut signals = match os::shutdown_signal() {
         Ok(signals) => signals,
         Err(error) => {
-            return Served::Ended(refuse(&[format!("cannot listen for signals: {error}")]));
+            return ServeOutcome::Ended(refuse(&[format!("cannot listen for signals: {error}")]));
         }
     };
-    let Some(connect) = loaded.zookeeper.as_ref().filter(|_| !meeting::has_old_data(&config))
+    let Some(connect) = loaded.zookeeper.as_ref().filter(|_| !discovery::has_old_data(&config))
     else {
-        return match meeting::check_alone(&config) {
+        return match discovery::check_alone(&config) {
             Ok(()) => Box::pin(serve(env, config, loaded, signals)).await,
-            Err(error) => Served::Ended(refuse(&[error])),
+            Err(error) => ServeOutcome::Ended(refuse(&[error])),
         };
     };
     let met = tokio::select! {
         biased;
-        met = Meeting::attend(&env, &config, connect) => met,
-        _ = signals.next() => return Served::Ended(Exit::Done),
+        met = Discovery::discover(&env, &config, connect) => met,
+        _ = signals.next() => return ServeOutcome::Ended(Exit::Done),
     };
-    let (mut meeting, config) = match met {
+    let (mut discovery, config) = match met {
         Ok(met) => met,
-        Err(error) => return Served::Ended(refuse(&[error])),
+        Err(error) => return ServeOutcome::Ended(refuse(&[error])),
     };
     let served = tokio::select! {
         biased;
         served = Box::pin(serve(env, config, loaded, signals)) => served,
-        never = meeting.stay() => match never {},
+        never = discovery.keep_registered() => match never {},
     };
-    meeting.leave().await;
+    discovery.leave().await;
     served
 }
 
@@ -147,19 +147,19 @@ async fn serve(
     config: BrokerConfig,
     loaded: &Loaded,
     mut signals: ShutdownSignals,
-) -> Served {
+) -> ServeOutcome {
     let started = env.now();
     let joining = loaded.joining;
     let disk_limit = u64::try_from(config.ottla.disk_timeout_ms).unwrap_or(0);
     let watched = env.start_watchdog(Duration::from_millis(disk_limit), Exit::Failed as i32, log);
     if let Err(error) = watched {
-        return Served::Ended(refuse(&[format!("cannot start a thread: {error}")]));
+        return ServeOutcome::Ended(refuse(&[format!("cannot start a thread: {error}")]));
     }
     let (http, mirror, backup, tier) = match prepare(&env, &config).await {
         Ok(prepared) => prepared,
-        Err(error) => return Served::Ended(refuse(&[error])),
+        Err(error) => return ServeOutcome::Ended(refuse(&[error])),
     };
-    let claim = if joining == Joining::Now { Claim::FirstCome } else { Claim::Own };
+    let claim = if joining == JoinState::Now { Claim::FirstCome } else { Claim::Own };
     let starting = ottla_on_os::start_as(claim, env.clone(), config.layers.clone());
     let broker = tokio::select! {
         biased;
@@ -167,7 +167,7 @@ async fn serve(
         started = starting => started,
         (_, signal) = signals.next_named() => {
             tracing::info!(signal, "stopped while starting");
-            return Served::Ended(Exit::Done);
+            return ServeOutcome::Ended(Exit::Done);
         }
     };
     let mut broker = match broker {
@@ -182,7 +182,7 @@ async fn serve(
     if let Some(http) = &http {
         http.attach(&broker, mirror.page(&env), parts);
     }
-    if joining != Joining::Done
+    if joining != JoinState::Done
         && let Err(error) = join::keep(&config)
     {
         // The node runs. The next start finds the settings under the old name and continues with them.
@@ -210,7 +210,7 @@ async fn serve(
     drop(backup);
     stop(broker, (!failed).then_some(mirror), signals).await;
     tracing::info!("stopped");
-    Served::Ended(if failed { Exit::Failed } else { Exit::Done })
+    ServeOutcome::Ended(if failed { Exit::Failed } else { Exit::Done })
 }
 
 /// These lines follow the banner, where people read them.
@@ -243,15 +243,15 @@ async fn prepare(
 }
 
 /// A joining node whose id or port was taken forgets them. Any other node logs why it does not start.
-fn not_started(error: &StartError, config: &BrokerConfig, joining: Joining) -> Served {
-    let is_taken = joining != Joining::Done && is_taken(error, config);
+fn not_started(error: &StartError, config: &BrokerConfig, joining: JoinState) -> ServeOutcome {
+    let is_taken = joining != JoinState::Done && is_taken(error, config);
     if !is_taken {
-        return Served::Ended(refuse(&advised(error, config)));
+        return ServeOutcome::Ended(refuse(&explain_start_error(error, config)));
     }
     tracing::info!(%error, "another node took this id or port first; asking the cluster again");
     match join::forget(config) {
-        Ok(()) => Served::TakenByOther,
-        Err(error) => Served::Ended(refuse(&[format!(
+        Ok(()) => ServeOutcome::TakenByOther,
+        Err(error) => ServeOutcome::Ended(refuse(&[format!(
             "cannot remove the settings of node {}: {error}",
             config.node_id
         )])),

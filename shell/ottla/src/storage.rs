@@ -81,7 +81,7 @@ struct StorageSources {
 /// Runs the command with the words after its name. Every failure exits with 1, as in Kafka's tool: wrong flags too.
 pub(crate) fn run(words: &[OsString]) -> Exit {
     let outcome = match StorageCommand::try_parse_from(words) {
-        Ok(command) => os::run(Some(1), |env| carry_out(env, command))
+        Ok(command) => os::run(Some(1), |env| execute(env, command))
             .unwrap_or_else(|error| Err(format!("cannot start threads: {error}"))),
         Err(error) if error.use_stderr() => Err(error.to_string()),
         Err(help) => {
@@ -90,12 +90,12 @@ pub(crate) fn run(words: &[OsString]) -> Exit {
         }
     };
     outcome.unwrap_or_else(|message| {
-        output::complain(message.trim_end());
+        output::eprint_line(message.trim_end());
         Exit::Failed
     })
 }
 
-async fn carry_out(env: OsEnv, command: StorageCommand) -> Result<Exit, String> {
+async fn execute(env: OsEnv, command: StorageCommand) -> Result<Exit, String> {
     match command {
         StorageCommand::Format(flags) => format::run(&env, &flags).await?,
         StorageCommand::Info(sources) => return Ok(info::run(&sources.load()?)),

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use ottla_random::SplitMix;
 
-use crate::cluster::admin::{self, AskedTopic, PlannedTopic, TopicId};
+use crate::cluster::admin::{self, PlannedTopic, TopicId, TopicRef};
 use crate::cluster::wire::{RequestFailure::Refused, WireResult};
 
 /// The topic names, which are reused after each deletion.
@@ -46,7 +46,7 @@ impl ChurnTopic {
         asked: &str,
         brokers: &'a [String],
     ) -> WireResult<&'a str> {
-        let id = admin::describe(asked, AskedTopic::Id(self.id))?.leader(partition)?;
+        let id = admin::describe(asked, TopicRef::Id(self.id))?.leader(partition)?;
         Ok(brokers.get(usize::from(id) - 1).ok_or("the leader is unknown")?)
     }
 }
@@ -92,7 +92,7 @@ impl ChurnOutcome {
     pub(crate) fn check(&mut self, brokers: &[String]) {
         for (name, topic) in &self.kept {
             for address in brokers {
-                if let Err(failure) = retry(|| admin::describe(address, AskedTopic::Id(topic.id))) {
+                if let Err(failure) = retry(|| admin::describe(address, TopicRef::Id(topic.id))) {
                     let text =
                         format!("{name} was created, but is unknown to {address}: {failure:?}");
                     self.wrong.push(text);
@@ -102,7 +102,7 @@ impl ChurnOutcome {
         }
         for ChurnTopic { name, id, .. } in &self.gone {
             for address in brokers {
-                let gone = retry(|| match admin::describe(address, AskedTopic::Id(*id)) {
+                let gone = retry(|| match admin::describe(address, TopicRef::Id(*id)) {
                     Err(Refused(admin::UNKNOWN_TOPIC_ID, _)) => Ok(()),
                     _ => Err(format!("{name} was deleted, but is still known to {address}")),
                 });
@@ -211,7 +211,7 @@ impl ChurnWork {
                 Err(Refused(admin::TOPIC_EXISTS, _)) => {
                     self.outcome.there_already += u64::from(attempts == 1);
                     // An earlier attempt may have created it, and its response was lost.
-                    let id = admin::describe(address, AskedTopic::Name(name))?.id;
+                    let id = admin::describe(address, TopicRef::Name(name))?.id;
                     let is_former = self.outcome.gone.iter().any(|topic| topic.id == id);
                     if is_former { Err("a deleted topic has the name".into()) } else { Ok(id) }
                 }
@@ -229,7 +229,7 @@ impl ChurnWork {
             let written = retry(|| {
                 let asked = self.random.pick(&self.brokers);
                 let leader = topic.leader(partition, asked, &self.brokers)?;
-                let place = (AskedTopic::Id(topic.id), partition);
+                let place = (TopicRef::Id(topic.id), partition);
                 admin::produce(leader, place, &format!("<{mark}>"), admin::LIMIT)
             });
             written.map_err(|failure| format!("{mark} cannot be written: {failure:?}"))?;

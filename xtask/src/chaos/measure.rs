@@ -10,7 +10,7 @@ use harness::{poll, retry};
 
 use super::options::{ChaosOptions, Measure};
 use crate::cluster::TestCluster;
-use crate::cluster::admin::{self, AskedTopic, ListedPartition, PlannedTopic};
+use crate::cluster::admin::{self, ListedPartition, PlannedTopic, TopicRef};
 use crate::cluster::wire::WireResult;
 use crate::torture::drivers::Drivers;
 
@@ -19,7 +19,7 @@ const LOADED: (&str, i32) = ("load", 6);
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(5);
 /// Limit for one response.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIME_LIMIT: Duration = Duration::from_millis(500);
 const LIMIT: Duration = Duration::from_secs(60);
 /// How long all nodes run before a kill, so that the previous restart does not influence the measurement.
 const SETTLED: Duration = Duration::from_secs(2);
@@ -109,7 +109,7 @@ fn one_kill(
 fn all_led(other: &str, dead: u16) -> Result<(), String> {
     let led = |state: &ListedPartition| state.leader >= 0 && state.leader != i32::from(dead);
     let look = || {
-        let states = admin::describe(other, AskedTopic::Name(TOPIC)).ok()?.partitions;
+        let states = admin::describe(other, TopicRef::Name(TOPIC)).ok()?.partitions;
         (!states.is_empty() && states.iter().all(led)).then_some(())
     };
     let found = poll(LIMIT, PAUSE, look);
@@ -118,8 +118,8 @@ fn all_led(other: &str, dead: u16) -> Result<(), String> {
 
 /// Sends a record to the leader that the other node names.
 fn attempt(cluster: &TestCluster, other: &str, partition: i32) -> WireResult<()> {
-    let topic = AskedTopic::Name(TOPIC);
+    let topic = TopicRef::Name(TOPIC);
     let id = admin::describe(other, topic)?.leader(partition)?;
     let leader = cluster.brokers().find(|node| node.id == id && node.is_running());
-    admin::produce(&leader.ok_or("no leader")?.address, (topic, partition), "probe", PATIENCE)
+    admin::produce(&leader.ok_or("no leader")?.address, (topic, partition), "probe", TIME_LIMIT)
 }

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use harness::kafka;
 
-use super::plan::Act;
-use crate::cluster::node::{NodeSeat, Software};
+use super::plan::Disturbance;
+use crate::cluster::node::{NodeSpec, Software};
 use crate::released;
 use crate::torture::{TortureOptions, drivers};
 
@@ -53,8 +53,8 @@ pub(crate) struct ChaosOptions {
     #[command(flatten)]
     pub(crate) run: TortureOptions,
     /// Use only these disturbances, separated by commas
-    #[arg(long, value_delimiter = ',', value_enum, default_values_t = Act::usual())]
-    pub(crate) acts: Vec<Act>,
+    #[arg(long, value_delimiter = ',', value_enum, default_values_t = Disturbance::usual())]
+    pub(crate) acts: Vec<Disturbance>,
     /// One word per node: ottla or kafka, then :b for a broker or :c for a controller; both roles by default
     #[arg(long = "layout", action = clap::ArgAction::Set, default_value = "ottla,ottla,ottla")]
     pub(crate) layouts: Vec<String>,
@@ -88,11 +88,11 @@ impl ChaosOptions {
     }
 
     /// The nodes of a layout. Downloads Kafka if a node needs it.
-    pub(crate) fn seats(&self, layout: &str) -> Result<Vec<NodeSeat>, String> {
-        layout.split(',').map(|word| self.seat(word)).collect()
+    pub(crate) fn node_specs(&self, layout: &str) -> Result<Vec<NodeSpec>, String> {
+        layout.split(',').map(|word| self.node_spec(word)).collect()
     }
 
-    fn seat(&self, word: &str) -> Result<NodeSeat, String> {
+    fn node_spec(&self, word: &str) -> Result<NodeSpec, String> {
         let (name, roles) = word.split_once(':').unwrap_or((word, "bc"));
         let software = match name {
             "ottla" => {
@@ -106,11 +106,11 @@ impl ChaosOptions {
         if !(is_broker || is_controller) || roles.len() > 2 {
             return Err(format!("{word}: roles are b, c or both"));
         }
-        let has_two_directories = self.acts.contains(&Act::Shift);
+        let has_two_directories = self.acts.contains(&Disturbance::Shift);
         if has_two_directories && name != "ottla" {
             return Err("shift is for clusters of Ottla alone".to_string());
         }
-        Ok(NodeSeat { software, is_broker, is_controller, has_two_directories })
+        Ok(NodeSpec { software, is_broker, is_controller, has_two_directories })
     }
 
     /// Builds and downloads programs while the task still has access to a network. Afterwards `binary` and
@@ -125,7 +125,7 @@ impl ChaosOptions {
             self.upgrade_from = Some(released::binary(&released.display().to_string())?);
         }
         for layout in &self.layouts {
-            self.seats(layout)?;
+            self.node_specs(layout)?;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use ottla_random::SplitMix;
 
 /// The node that is disturbed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ActTarget {
+pub(crate) enum DisturbanceTarget {
     /// The leader of this partition of the first topic.
     Leader(i32),
     /// The leader of the metadata quorum.
@@ -18,7 +18,7 @@ pub(crate) enum ActTarget {
 
 /// A disturbance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Act {
+pub(crate) enum Disturbance {
     /// SIGKILL, then a restart after the pause.
     Kill,
     /// Kill this node and the next one.
@@ -49,10 +49,14 @@ pub(crate) enum Act {
     Shift,
 }
 
-impl Act {
-    /// The acts of a run that does not choose any.
-    pub(crate) fn usual() -> Vec<Act> {
-        Act::value_variants().iter().copied().filter(|act| *act != Act::Shift).collect()
+impl Disturbance {
+    /// The default disturbances, for a run that does not choose any.
+    pub(crate) fn usual() -> Vec<Disturbance> {
+        Disturbance::value_variants()
+            .iter()
+            .copied()
+            .filter(|disturbance| *disturbance != Disturbance::Shift)
+            .collect()
     }
 
     pub(crate) fn name(self) -> String {
@@ -60,11 +64,18 @@ impl Act {
     }
 
     pub(crate) fn is_of_power(self) -> bool {
-        matches!(self, Act::Power | Act::PowerAll)
+        matches!(self, Disturbance::Power | Disturbance::PowerAll)
     }
 
     pub(crate) fn is_of_network(self) -> bool {
-        matches!(self, Act::Unplug | Act::Split | Act::Mute | Act::Ring | Act::Flap)
+        matches!(
+            self,
+            Disturbance::Unplug
+                | Disturbance::Split
+                | Disturbance::Mute
+                | Disturbance::Ring
+                | Disturbance::Flap
+        )
     }
 }
 
@@ -73,34 +84,40 @@ impl Act {
 pub(crate) struct ChaosRound {
     /// Time without a disturbance.
     pub(crate) alive: Duration,
-    pub(crate) act: Act,
-    pub(crate) target: ActTarget,
+    pub(crate) disturbance: Disturbance,
+    pub(crate) target: DisturbanceTarget,
     /// Length of the disturbance.
     pub(crate) held: Duration,
 }
 
 impl ChaosRound {
     /// Chooses among `acts`. If `Kill` is among them, a third of the rounds are kills.
-    pub(crate) fn draw(random: &mut SplitMix, acts: &[Act]) -> ChaosRound {
+    pub(crate) fn draw(random: &mut SplitMix, acts: &[Disturbance]) -> ChaosRound {
         let alive = 50.0 * 40f64.powf(random.below_u64(1_000) as f64 / 1_000.0);
-        let kills = acts.contains(&Act::Kill) && random.below_u64(3) == 0;
-        let act = if kills { Act::Kill } else { *random.pick(acts) };
+        let kills = acts.contains(&Disturbance::Kill) && random.below_u64(3) == 0;
+        let disturbance = if kills { Disturbance::Kill } else { *random.pick(acts) };
         let target = match random.below_u64(4) {
-            0 => ActTarget::Controller,
-            1 => ActTarget::Node(random.below_u64(100) as u16),
-            _ => ActTarget::Leader(random.below_u64(4) as i32),
+            0 => DisturbanceTarget::Controller,
+            1 => DisturbanceTarget::Node(random.below_u64(100) as u16),
+            _ => DisturbanceTarget::Leader(random.below_u64(4) as i32),
         };
-        // A third of them end before a failure is detected, and a third last long enough for that.
-        let held = match (act, random.below_u64(3)) {
-            (Act::Kill | Act::KillTwo | Act::KillAll | Act::Restart, 0) => 0,
-            (Act::Power | Act::PowerAll, 0) => 0,
+        // A third of the disturbances end before a failure is detected, and a third last long enough for that.
+        let held = match (disturbance, random.below_u64(3)) {
+            (
+                Disturbance::Kill
+                | Disturbance::KillTwo
+                | Disturbance::KillAll
+                | Disturbance::Restart,
+                0,
+            ) => 0,
+            (Disturbance::Power | Disturbance::PowerAll, 0) => 0,
             (_, 0) => 50 + random.below_u64(400),
             (_, 1) => 400 + random.below_u64(2_000),
             _ => 2_000 + random.below_u64(4_000),
         };
         ChaosRound {
             alive: Duration::from_secs_f64(alive / 1_000.0),
-            act,
+            disturbance,
             target,
             held: Duration::from_millis(held),
         }
@@ -109,19 +126,24 @@ impl ChaosRound {
 
 #[cfg(test)]
 mod tests {
-    use super::{Act, ChaosRound, SplitMix};
+    use super::{ChaosRound, Disturbance, SplitMix};
 
     #[test]
     fn a_seed_is_one_plan_with_every_act_in_it() {
         let rounds = |seed: u64| {
             let mut random = SplitMix::new(seed);
-            (0..300).map(|_| ChaosRound::draw(&mut random, &Act::usual())).collect::<Vec<_>>()
+            (0..300)
+                .map(|_| ChaosRound::draw(&mut random, &Disturbance::usual()))
+                .collect::<Vec<_>>()
         };
         assert_eq!(rounds(7), rounds(7));
         assert_ne!(rounds(7), rounds(8));
         let of_seven = rounds(7);
-        for act in Act::usual() {
-            assert!(of_seven.iter().any(|round| round.act == act), "{act:?}");
+        for disturbance in Disturbance::usual() {
+            assert!(
+                of_seven.iter().any(|round| round.disturbance == disturbance),
+                "{disturbance:?}"
+            );
         }
     }
 }

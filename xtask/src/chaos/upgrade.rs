@@ -10,7 +10,7 @@ use crate::torture::report::TortureReport;
 /// Makes every Ottla node run this binary from its next start on.
 pub(super) fn install(cluster: &mut TestCluster, binary: &Path) {
     for node in cluster.nodes.iter_mut().filter(|node| node.is_ottla()) {
-        node.seat.software = Software::Ottla { binary: binary.to_path_buf() };
+        node.node_spec.software = Software::Ottla { binary: binary.to_path_buf() };
     }
 }
 
@@ -29,7 +29,7 @@ pub(super) fn node_by_node(
         cluster.await_brokers(PROGRESS_LIMIT)?;
         drivers.await_acks(|| cluster.check())?;
         drivers.check()?;
-        report.did("upgrade");
+        report.count_disturbance("upgrade");
         println!("node {id} was upgraded, and writes are acknowledged");
     }
     cluster.await_in_sync(PROGRESS_LIMIT)?;

@@ -28,7 +28,7 @@ pub(crate) type TopicId = [u8; 16];
 
 /// A topic in a request. With its id, it is never confused with an earlier one of the same name.
 #[derive(Clone, Copy)]
-pub(crate) enum AskedTopic<'a> {
+pub(crate) enum TopicRef<'a> {
     Name(&'a str),
     Id(TopicId),
 }
@@ -80,14 +80,14 @@ pub(crate) fn brokers(address: &str) -> WireResult<Vec<i32>> {
     Ok(ids)
 }
 
-pub(crate) fn describe(address: &str, topic: AskedTopic) -> WireResult<ListedTopic> {
+pub(crate) fn describe(address: &str, topic: TopicRef) -> WireResult<ListedTopic> {
     let found = metadata(address, Some(&[topic]))?.1.pop().ok_or("the response has no topic")?;
     refusal(found.code, String::new()).map(|()| found)
 }
 
 fn metadata(
     address: &str,
-    topics: Option<&[AskedTopic]>,
+    topics: Option<&[TopicRef]>,
 ) -> WireResult<(Vec<i32>, Vec<ListedTopic>)> {
     let mut request = WireRequest::new(METADATA);
     match topics {
@@ -96,8 +96,8 @@ fn metadata(
     };
     for topic in topics.unwrap_or_default() {
         match topic {
-            AskedTopic::Id(id) => request.raw(id).null().end(),
-            AskedTopic::Name(name) => request.raw(&TopicId::default()).string(name).end(),
+            TopicRef::Id(id) => request.raw(id).null().end(),
+            TopicRef::Name(name) => request.raw(&TopicId::default()).string(name).end(),
         };
     }
     let (creates_topics, lists_operations) = (0, 0);
@@ -188,25 +188,25 @@ pub(crate) fn quorum_leader(address: &str) -> WireResult<u16> {
 /// Writes one record with acks=all.
 pub(crate) fn produce(
     address: &str,
-    (topic, partition): (AskedTopic, i32),
+    (topic, partition): (TopicRef, i32),
     value: &str,
     limit: Duration,
 ) -> WireResult<()> {
     let records = batch(value.as_bytes(), UNIX_EPOCH.elapsed()?.as_millis() as i64);
     let mut request = WireRequest::new(match topic {
-        AskedTopic::Name(_) => PRODUCE_BY_NAME,
-        AskedTopic::Id(_) => PRODUCE_BY_ID,
+        TopicRef::Name(_) => PRODUCE_BY_NAME,
+        TopicRef::Id(_) => PRODUCE_BY_ID,
     });
     request.null().i16(-1).i32(ANSWER_MS).count(1);
     match topic {
-        AskedTopic::Name(name) => request.string(name),
-        AskedTopic::Id(id) => request.raw(&id),
+        TopicRef::Name(name) => request.string(name),
+        TopicRef::Id(id) => request.raw(&id),
     };
     request.count(1).i32(partition).count(records.len()).raw(&records).end().end();
     let mut answer = request.send(address, limit)?;
     match topic {
-        AskedTopic::Name(_) => drop(answer.first()?.string()?),
-        AskedTopic::Id(_) => drop(answer.first()?.raw::<16>()?),
+        TopicRef::Name(_) => drop(answer.first()?.string()?),
+        TopicRef::Id(_) => drop(answer.first()?.raw::<16>()?),
     }
     let _partition = answer.first()?.i32()?;
     answer.check_code()

@@ -24,24 +24,24 @@ pub(crate) enum Software {
 
 /// Software and roles of a node.
 #[derive(Debug, Clone)]
-pub(crate) struct NodeSeat {
+pub(crate) struct NodeSpec {
     pub(crate) software: Software,
     pub(crate) is_broker: bool,
     pub(crate) is_controller: bool,
     pub(crate) has_two_directories: bool,
 }
 
-impl NodeSeat {
+impl NodeSpec {
     /// A node with one log directory.
-    pub(crate) fn new(software: Software, is_broker: bool, is_controller: bool) -> NodeSeat {
-        NodeSeat { software, is_broker, is_controller, has_two_directories: false }
+    pub(crate) fn new(software: Software, is_broker: bool, is_controller: bool) -> NodeSpec {
+        NodeSpec { software, is_broker, is_controller, has_two_directories: false }
     }
 }
 
 /// A node that can be killed, paused and restarted.
 pub(crate) struct ClusterNode {
     pub(crate) id: u16,
-    pub(crate) seat: NodeSeat,
+    pub(crate) node_spec: NodeSpec,
     /// host:port for clients, or the controller listener of a node that is only a controller.
     pub(crate) address: String,
     folder: PathBuf,
@@ -49,16 +49,23 @@ pub(crate) struct ClusterNode {
 }
 
 impl ClusterNode {
-    pub(crate) fn new(id: u16, seat: NodeSeat, network: &TestNetwork, base: &Path) -> ClusterNode {
-        let address = if seat.is_broker { network.address(id) } else { network.controller(id) };
+    pub(crate) fn new(
+        id: u16,
+        node_spec: NodeSpec,
+        network: &TestNetwork,
+        base: &Path,
+    ) -> ClusterNode {
+        let address =
+            if node_spec.is_broker { network.address(id) } else { network.controller(id) };
         let folder = base.join(format!("node-{id}"));
         let process = NodeProcess::new(folder.join("node.log"));
-        ClusterNode { id, seat, address, folder, process }
+        ClusterNode { id, node_spec, address, folder, process }
     }
 
     /// Log directories.
     pub(crate) fn data(&self) -> Vec<PathBuf> {
-        let names = if self.seat.has_two_directories { &["data", "data-2"][..] } else { &["data"] };
+        let names =
+            if self.node_spec.has_two_directories { &["data", "data-2"][..] } else { &["data"] };
         names.iter().map(|name| self.disk().join(name)).collect()
     }
 
@@ -75,7 +82,7 @@ impl ClusterNode {
     pub(crate) fn prepare(&self, properties: &str) -> Result<(), String> {
         std::fs::create_dir_all(&self.folder).map_err(error_at(&self.folder))?;
         std::fs::write(self.properties(), properties).map_err(error_at(self.properties()))?;
-        let Software::Kafka { libs } = &self.seat.software else { return Ok(()) };
+        let Software::Kafka { libs } = &self.node_spec.software else { return Ok(()) };
         let mut flags = vec!["-t", CLUSTER_ID, "--release-version", RELEASE];
         flags.extend(TURNED_OFF.iter().flat_map(|feature| ["--feature", feature]));
         kafka::format(libs, &self.properties(), &flags)
@@ -83,7 +90,7 @@ impl ClusterNode {
 
     /// Starts the node without waiting for it to serve.
     pub(crate) fn spawn(&mut self, network: &TestNetwork) -> Result<(), String> {
-        let mut command = match &self.seat.software {
+        let mut command = match &self.node_spec.software {
             Software::Ottla { binary } => {
                 let mut command = network.command(self.id, binary);
                 command.args(["server", "--config"]).arg(self.properties());
@@ -101,7 +108,7 @@ impl ClusterNode {
     }
 
     pub(crate) fn is_ottla(&self) -> bool {
-        matches!(self.seat.software, Software::Ottla { .. })
+        matches!(self.node_spec.software, Software::Ottla { .. })
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::{ClientResult, ConformanceClient, ConformanceOptions, ConformanceTarget};
 use crate::cluster::TestCluster;
 use crate::cluster::network::TestNetwork;
-use crate::cluster::node::{NodeSeat, Software};
+use crate::cluster::node::{NodeSpec, Software};
 use crate::files;
 
 const START_LIMIT: Duration = Duration::from_secs(60);
@@ -34,8 +34,8 @@ fn on_new_cluster(
     clients: &[&'static ConformanceClient],
     level: Option<&str>,
 ) -> Result<Vec<ClientResult>, String> {
-    let seat = NodeSeat::new(software(options)?, true, true);
-    let seats = vec![seat; usize::from(options.nodes)];
+    let node_spec = NodeSpec::new(software(options)?, true, true);
+    let node_specs = vec![node_spec; usize::from(options.nodes)];
     let folder = files::scratch("conformance")?;
     let network = TestNetwork::loopback(options.nodes)?;
     let mut more = vec!["auto.create.topics.enable=true".to_string()];
@@ -43,7 +43,7 @@ fn on_new_cluster(
     // On a busy machine a follower would leave the ISR at times, and the checks compare it.
     more.push("ottla.replica.delay.max.ms=10000".to_owned());
     more.extend(level.map(|level| format!("ottla.metadata.version={level}")));
-    let mut cluster = TestCluster::prepare(&seats, network, &folder, &more, false)?;
+    let mut cluster = TestCluster::prepare(&node_specs, network, &folder, &more, false)?;
     println!("{} nodes answer after {} ms", options.nodes, cluster.start()?.as_millis());
     let target = ConformanceTarget {
         bootstrap: cluster.bootstrap(),

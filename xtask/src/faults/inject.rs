@@ -242,7 +242,7 @@ fn inject(listener: &Arc<CallListener>, waiting: PausedCall, error: &InjectedErr
     match error {
         InjectedError::Fails(_, number) => listener.fail(&waiting, *number),
         InjectedError::FailsLate(_, number) => {
-            let _ = waiting.carry_out(|len| len);
+            let _ = waiting.execute(|len| len);
             listener.fail(&waiting, *number);
         }
         InjectedError::Short => {
@@ -252,7 +252,7 @@ fn inject(listener: &Arc<CallListener>, waiting: PausedCall, error: &InjectedErr
                 _ if len.is_multiple_of(SECTOR) => len,
                 half => half.max(1),
             };
-            match waiting.carry_out(half).map(i64::try_from) {
+            match waiting.execute(half).map(i64::try_from) {
                 Ok(Ok(written)) if waiting.name == "write" => listener.succeed(&waiting, written),
                 _ => listener.proceed(&waiting),
             }

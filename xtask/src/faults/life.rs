@@ -21,24 +21,24 @@ const END_MAX: Duration = Duration::from_secs(10);
 const STOP_MAX: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(5);
 /// Name of the final run without errors.
-const LOOK_BACK: &str = "after";
+const VERIFY_RUN: &str = "after";
 /// Most violated guarantees to report per round.
 const REPORTED_MAX: usize = 4;
 
 /// The run in which the call fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
-pub(super) enum NodeLife {
+pub(super) enum NodeRun {
     /// Starts with an empty directory, and is killed.
     First,
     /// Starts with the directory of a killed node, and is stopped in good order.
     Second,
 }
 
-impl NodeLife {
+impl NodeRun {
     pub(super) fn name(self) -> &'static str {
         match self {
-            NodeLife::First => "first",
-            NodeLife::Second => "second",
+            NodeRun::First => "first",
+            NodeRun::Second => "second",
         }
     }
 }
@@ -54,7 +54,7 @@ pub(super) struct FaultWorld {
 
 /// How a node reacted to the error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum LifeOutcome {
+pub(super) enum RunOutcome {
     /// The node continued, and accepted records at the end.
     Served,
     /// The node ended with an error message.
@@ -65,7 +65,7 @@ pub(super) enum LifeOutcome {
 
 /// Result of a round.
 pub(super) struct FaultRound {
-    pub(super) outcome: LifeOutcome,
+    pub(super) outcome: RunOutcome,
     /// Descriptions of violated guarantees.
     pub(super) broken: Vec<String>,
     pub(super) seen: SeenCalls,
@@ -78,30 +78,30 @@ struct FaultedNode {
 
 impl FaultWorld {
     /// Runs the fixed load with this fault, then checks what a start without errors finds.
-    pub(super) fn play(
+    pub(super) fn run_round(
         &self,
-        life: NodeLife,
+        life: NodeRun,
         fault: Option<CallFault>,
     ) -> Result<FaultRound, String> {
         let place = self.folder.join("round");
         let _ = std::fs::remove_dir_all(&place);
         match life {
-            NodeLife::First => drop(files::folder(place.join("data"))?),
-            NodeLife::Second => {
+            NodeRun::First => drop(files::folder(place.join("data"))?),
+            NodeRun::Second => {
                 let mut copy = Command::new("cp");
                 harness::run(copy.args(["-a", "--reflink=auto"]).arg(self.template()?).arg(&place))?
             }
         }
         let mut broken = Vec::new();
         let mut node = self.start(&place, "failed", Some(fault))?;
-        let outcome = self.live(&place, life, &mut node, &mut broken)?;
+        let outcome = self.run_node(&place, life, &mut node, &mut broken)?;
         node.process.kill();
         let seen = node.watch.take().map(CallWatch::end).unwrap_or_default();
-        if outcome != LifeOutcome::Served && !names(&node.process.log, seen.failed.as_deref()) {
+        if outcome != RunOutcome::Served && !names(&node.process.log, seen.failed.as_deref()) {
             let error = first_error(&node.process.log);
             broken.push(format!("the log does not name the file whose call failed: {error}"));
         }
-        self.look_back(&place, &mut broken)?;
+        self.restart_and_verify(&place, &mut broken)?;
         Ok(FaultRound { outcome, broken, seen })
     }
 
@@ -113,9 +113,9 @@ impl FaultWorld {
         }
         files::folder(place.join("data"))?;
         let (mut node, mut broken) = (self.start(&place, "first", None)?, Vec::new());
-        let outcome = self.live(&place, NodeLife::First, &mut node, &mut broken)?;
+        let outcome = self.run_node(&place, NodeRun::First, &mut node, &mut broken)?;
         node.process.kill();
-        if outcome != LifeOutcome::Served || !broken.is_empty() {
+        if outcome != RunOutcome::Served || !broken.is_empty() {
             let error = first_error(&node.process.log);
             return Err(format!("a life without an injected error fails: {broken:?} {error}"));
         }
@@ -130,7 +130,7 @@ impl FaultWorld {
         fault: Option<Option<CallFault>>,
     ) -> Result<FaultedNode, String> {
         // Delete nothing while the records are read back.
-        let retention_ms = if name == LOOK_BACK { 3_600_000 } else { 200 };
+        let retention_ms = if name == VERIFY_RUN { 3_600_000 } else { 200 };
         let mut settings = vec![
             format!("log.retention.check.interval.ms={retention_ms}"),
             "offsets.topic.num.partitions=1".to_owned(),
@@ -152,27 +152,27 @@ impl FaultWorld {
     }
 
     /// Starts the node, applies the load and, in the second run, stops the node.
-    fn live(
+    fn run_node(
         &self,
         place: &Path,
-        life: NodeLife,
+        life: NodeRun,
         node: &mut FaultedNode,
         broken: &mut Vec<String>,
-    ) -> Result<LifeOutcome, String> {
+    ) -> Result<RunOutcome, String> {
         let address = match node.ready() {
             Some(Ok(address)) => address,
             Some(Err(status)) => {
                 if status.success() {
                     broken.push("the node does not start, but exits with 0".to_owned());
                 }
-                return Ok(LifeOutcome::Refused);
+                return Ok(RunOutcome::Refused);
             }
             None => {
                 broken.push(format!("the start neither succeeds nor fails within {START_MAX:?}"));
-                return Ok(LifeOutcome::Refused);
+                return Ok(RunOutcome::Refused);
             }
         };
-        let number = if life == NodeLife::First { "1" } else { "2" };
+        let number = if life == NodeRun::First { "1" } else { "2" };
         let mut load = self.client(place, "load", number, &address)?;
         let served = loop {
             if let Some(status) = load.try_wait().map_err(|error| error.to_string())? {
@@ -195,18 +195,18 @@ impl FaultWorld {
                 }
                 Some(_) => {}
             }
-            return Ok(LifeOutcome::Ended);
+            return Ok(RunOutcome::Ended);
         }
-        if life == NodeLife::First {
-            return Ok(LifeOutcome::Served);
+        if life == NodeRun::First {
+            return Ok(RunOutcome::Served);
         }
         node.process.ask_to_stop();
         match node.process.ended_within(STOP_MAX) {
-            Some(status) if status.success() => return Ok(LifeOutcome::Served),
+            Some(status) if status.success() => return Ok(RunOutcome::Served),
             Some(_) => {}
             None => broken.push(format!("the node did not stop within {STOP_MAX:?} of SIGTERM")),
         }
-        Ok(LifeOutcome::Ended)
+        Ok(RunOutcome::Ended)
     }
 
     fn client(&self, place: &Path, role: &str, life: &str, at: &str) -> Result<OwnedChild, String> {
@@ -219,8 +219,8 @@ impl FaultWorld {
     }
 
     /// Starts the node without errors, reads all records, and compares them with the answers that clients got.
-    fn look_back(&self, place: &Path, broken: &mut Vec<String>) -> Result<(), String> {
-        let mut node = self.start(place, LOOK_BACK, None)?;
+    fn restart_and_verify(&self, place: &Path, broken: &mut Vec<String>) -> Result<(), String> {
+        let mut node = self.start(place, VERIFY_RUN, None)?;
         let Some(Ok(address)) = node.ready() else {
             broken.push(format!("THE NEXT START FAILS: {}", first_error(&node.process.log)));
             return Ok(());

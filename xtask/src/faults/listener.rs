@@ -99,7 +99,7 @@ struct Program {
 /// `struct seccomp_notif`.
 #[repr(C)]
 #[derive(Debug, Clone, Copy, Default)]
-struct Notice {
+struct SeccompNotification {
     id: u64,
     thread: u32,
     flags: u32,
@@ -143,7 +143,7 @@ pub(super) struct CallListener(OwnedFd);
 /// A call that waits for an answer.
 #[derive(Debug)]
 pub(super) struct PausedCall {
-    notice: Notice,
+    notice: SeccompNotification,
     /// Name in [`CALLS`].
     pub(super) name: &'static str,
     /// File that the call is about.
@@ -191,7 +191,7 @@ impl CallListener {
     /// The next call, if one arrives within 100 ms. Fails once no process has the filter.
     pub(super) fn next(&self) -> io::Result<Option<PausedCall>> {
         let mut file = PollFile { fd: self.0.as_raw_fd(), events: READABLE, found: 0 };
-        let mut notice = Notice::default();
+        let mut notice = SeccompNotification::default();
         // SAFETY: one structure each in the kernel's layout, alive throughout the calls.
         let received = unsafe {
             poll(&raw mut file, 1, 100);
@@ -229,7 +229,7 @@ impl CallListener {
 }
 
 impl PausedCall {
-    fn of(notice: Notice) -> Option<PausedCall> {
+    fn of(notice: SeccompNotification) -> Option<PausedCall> {
         let call = CALLS.iter().find(|call| call.numbers[ARCHITECTURE] == notice.number)?;
         let mut waiting = PausedCall { notice, name: call.name, path: PathBuf::new() };
         let [first, second, ..] = notice.arguments;
@@ -277,7 +277,7 @@ impl PausedCall {
 
     /// Carries out a call on an open file in place of the kernel: a sync, a truncation, or the first `share` bytes of a
     /// write. Returns the number of written bytes.
-    pub(super) fn carry_out(&self, share: impl Fn(usize) -> usize) -> io::Result<usize> {
+    pub(super) fn execute(&self, share: impl Fn(usize) -> usize) -> io::Result<usize> {
         let [fd, buffer, length, position, ..] = self.notice.arguments;
         // Directories are synced too, and cannot be opened for writing.
         let file = File::options().read(true).write(self.name != "sync").open(self.link(fd))?;

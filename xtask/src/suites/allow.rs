@@ -16,11 +16,11 @@ pub(super) struct AllowedFailure {
 impl AllowedFailure {
     /// Whether the test may also fail with Apache Kafka.
     pub(super) fn holds_for_kafka(&self) -> bool {
-        self.group == KAFKA_TOO || self.is_unsteady()
+        self.group == KAFKA_TOO || self.is_flaky()
     }
 
     /// Whether the test may also pass.
-    pub(super) fn is_unsteady(&self) -> bool {
+    pub(super) fn is_flaky(&self) -> bool {
         self.group == UNSTEADY
     }
 }

@@ -43,7 +43,7 @@ pub(super) fn judge(
             (TestOutcome::Skipped(_), _) => verdict.skipped += 1,
             (TestOutcome::Passed, line) => {
                 verdict.passed += 1;
-                if let Some(line) = line.filter(|line| !line.is_unsteady()) {
+                if let Some(line) = line.filter(|line| !line.is_flaky()) {
                     verdict.stale.push(format!("{test} passes ({}: {})", line.group, line.reason));
                 }
             }

@@ -58,7 +58,7 @@ impl TortureReport {
     }
 
     /// Counts a disturbance.
-    pub(crate) fn did(&mut self, what: &str) {
+    pub(crate) fn count_disturbance(&mut self, what: &str) {
         *self.disturbed.entry(what.to_string()).or_default() += 1;
     }
 

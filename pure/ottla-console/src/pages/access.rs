@@ -4,8 +4,8 @@ use askama::Template;
 use serde::Serialize;
 
 use crate::layout::{ConsolePage, ConsoleSection};
-use crate::name::ShownName;
-use crate::shown::ShownByteRate;
+use crate::name::DisplayName;
+use crate::shown::DisplayByteRate;
 use crate::table::TablePage;
 
 #[derive(Template, Serialize)]
@@ -13,7 +13,7 @@ use crate::table::TablePage;
 pub struct AclsPage {
     /// False if this node has no authorizer.
     pub is_enforced: bool,
-    pub super_users: Vec<ShownName>,
+    pub super_users: Vec<DisplayName>,
     pub table: TablePage<AclLine>,
     #[serde(skip)]
     pub may_change: bool,
@@ -22,13 +22,13 @@ pub struct AclsPage {
 /// With the words of `ottla acl`, in lower case.
 #[derive(Serialize)]
 pub struct AclLine {
-    pub principal: ShownName,
+    pub principal: DisplayName,
     pub allows: bool,
     pub operation: String,
     pub resource_type: String,
-    pub name: ShownName,
+    pub name: DisplayName,
     pub is_prefix: bool,
-    pub host: ShownName,
+    pub host: DisplayName,
 }
 
 #[derive(Template, Serialize)]
@@ -41,7 +41,7 @@ pub struct UsersPage {
 
 #[derive(Serialize)]
 pub struct UserLine {
-    pub name: ShownName,
+    pub name: DisplayName,
     pub mechanisms: String,
     pub is_super_user: bool,
     pub acls: usize,
@@ -61,7 +61,7 @@ pub struct QuotaLine {
     pub holder: String,
     pub key: String,
     pub limit: f64,
-    /// The holder as the form to delete it carries it.
+    /// The user and client id of the quota, encoded for the hidden field of the form that deletes it.
     #[serde(skip)]
     pub field: String,
 }
@@ -74,7 +74,7 @@ pub struct RightsPage {
     pub resource_type: String,
     pub name: String,
     pub host: String,
-    /// `Err` says what the question lacks.
+    /// `Err` says which input is missing for the permission check.
     #[serde(serialize_with = "flat")]
     pub answer: Result<RightsAnswer, String>,
 }
@@ -118,7 +118,7 @@ impl QuotaLine {
     fn shown_limit(&self) -> String {
         match self.key.as_str() {
             "producer_byte_rate" | "consumer_byte_rate" => {
-                ShownByteRate::from(self.limit).to_string()
+                DisplayByteRate::from(self.limit).to_string()
             }
             "request_percentage" => format!("{} %", self.limit),
             _ => format!("{}/s", self.limit),

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::layout::{ConsolePage, ConsoleSection};
 use crate::link;
-use crate::shown::{ShownBytes, ShownCount};
+use crate::shown::{DisplayBytes, DisplayCount};
 
 #[derive(Template, Serialize, Default)]
 #[template(path = "balance.html")]
@@ -31,7 +31,7 @@ pub struct BalanceMoveLine {
     pub to: Vec<i32>,
     /// Each as `BROKER:PATH`.
     pub directories: Vec<String>,
-    pub bytes: ShownBytes,
+    pub bytes: DisplayBytes,
     pub reason: String,
 }
 

@@ -5,9 +5,9 @@ use serde::Serialize;
 
 use crate::layout::{ConsolePage, ConsoleSection};
 use crate::link;
-use crate::name::ShownName;
+use crate::name::DisplayName;
 use crate::plot::ShareBar;
-use crate::shown::{ShownBytes, ShownCount, ShownSpan, counted};
+use crate::shown::{DisplayBytes, DisplayCount, DisplayDuration, counted};
 use crate::table::TablePage;
 
 #[derive(Template, Serialize, Default)]
@@ -22,9 +22,9 @@ pub struct ClusterPage {
     pub not_preferred: usize,
     pub nodes: Vec<ClusterNodeLine>,
     pub disks: Vec<DiskLine>,
-    pub quorum: Option<QuorumFacts>,
+    pub quorum: Option<QuorumSummary>,
     /// The partitions that lack a leader or a replica in sync.
-    pub table: Option<TablePage<AilingLine>>,
+    pub table: Option<TablePage<UnhealthyPartitionLine>>,
     /// The first few hundred reassignments. The transactions are limited in the same way.
     pub moves: Vec<MoveLine>,
     pub moves_total: usize,
@@ -48,10 +48,10 @@ pub struct ClusterNodeLine {
     pub is_quorum_leader: bool,
     /// As in `ottla cluster status`.
     pub state: &'static str,
-    pub leaders: ShownCount,
-    pub replicas: ShownCount,
-    pub metadata_lag: ShownCount,
-    pub metadata_age_ms: ShownSpan,
+    pub leaders: DisplayCount,
+    pub replicas: DisplayCount,
+    pub metadata_lag: DisplayCount,
+    pub metadata_age_ms: DisplayDuration,
 }
 
 #[derive(Serialize)]
@@ -59,23 +59,23 @@ pub struct DiskLine {
     pub node: i32,
     pub path: String,
     pub is_offline: bool,
-    pub free: ShownBytes,
-    pub total: ShownBytes,
+    pub free: DisplayBytes,
+    pub total: DisplayBytes,
     /// Ranges of offsets that are damaged, and those that the node has repaired since its start.
     pub damaged: u64,
     pub repairs: u64,
-    pub scrub_age_ms: ShownSpan,
+    pub scrub_age_ms: DisplayDuration,
 }
 
 #[derive(Serialize)]
-pub struct QuorumFacts {
+pub struct QuorumSummary {
     pub leader: i32,
     pub epoch: i32,
-    pub high_watermark: ShownCount,
+    pub high_watermark: DisplayCount,
 }
 
 #[derive(Serialize)]
-pub struct AilingLine {
+pub struct UnhealthyPartitionLine {
     pub topic: String,
     pub partition: i32,
     pub leader: Option<i32>,
@@ -94,17 +94,17 @@ pub struct MoveLine {
 
 #[derive(Serialize)]
 pub struct OpenTransactionLine {
-    pub id: ShownName,
+    pub id: DisplayName,
     pub state: String,
-    pub open_ms: ShownSpan,
-    pub timeout_ms: ShownSpan,
+    pub open_ms: DisplayDuration,
+    pub timeout_ms: DisplayDuration,
     pub partitions: usize,
     #[serde(skip)]
     pub may_abort: bool,
 }
 
 impl ClusterNodeLine {
-    /// A live node fetches twice a second.
+    /// Describes when the node last caught up with the metadata log. A running node fetches twice a second.
     fn caught_up(&self) -> String {
         match self.metadata_age_ms.0 {
             Some(..2000) => "now".to_owned(),

@@ -7,8 +7,8 @@ use serde::Serialize;
 
 use crate::layout::{ConsolePage, ConsoleSection};
 use crate::link;
-use crate::name::ShownName;
-use crate::shown::{ShownByteRate, ShownCount, ShownRate, ShownSpan};
+use crate::name::DisplayName;
+use crate::shown::{DisplayByteRate, DisplayCount, DisplayDuration, DisplayRate};
 use crate::table::TablePage;
 
 /// Most boxes in a column.
@@ -31,13 +31,13 @@ pub struct FlowPage {
 pub struct FlowLink {
     pub is_group: bool,
     /// The client id, or the group. `None` for the writers that the user may not see, or that no broker has named.
-    pub name: Option<ShownName>,
-    pub user: Option<ShownName>,
+    pub name: Option<DisplayName>,
+    pub user: Option<DisplayName>,
     pub topic: String,
-    pub records: ShownRate,
-    pub bytes: ShownByteRate,
-    pub lag: ShownCount,
-    pub lag_ms: ShownSpan,
+    pub records: DisplayRate,
+    pub bytes: DisplayByteRate,
+    pub lag: DisplayCount,
+    pub lag_ms: DisplayDuration,
     #[serde(skip)]
     pub is_falling_behind: bool,
 }
@@ -58,21 +58,21 @@ struct FlowColumn {
     left_out: usize,
 }
 
-/// The sum of some links, with the names of the first.
+/// A box of the graph. It adds up several links, and takes its names from the first of them.
 #[derive(Debug)]
 struct FlowBox {
     sum: FlowLink,
-    /// Places in the list of links.
+    /// Indexes into the list of links.
     links: Vec<usize>,
 }
 
 #[derive(Debug)]
 struct FlowCurve {
-    /// The places of its boxes in their columns.
+    /// The indexes of the two boxes that the curve connects, each within its column.
     ends: (usize, usize),
     path: String,
     width: String,
-    records: ShownRate,
+    records: DisplayRate,
     is_falling_behind: bool,
 }
 
@@ -199,7 +199,7 @@ impl FlowLink {
         self.name.as_ref().map_or("Unnamed clients".to_owned(), ToString::to_string)
     }
 
-    /// A group has a page. A producer has only its part of the graph.
+    /// The link target of a box: a group's own page, or for a producer the graph filtered to that producer.
     fn address(&self) -> String {
         match &self.name {
             Some(name) if self.is_group => link::group(&name.0),
@@ -229,7 +229,7 @@ mod tests {
         let links = (0..100).flat_map(|at| {
             [false, true].map(|is_group| FlowLink {
                 is_group,
-                name: Some(ShownName(if is_group { format!("g{at}") } else { "p".to_owned() })),
+                name: Some(DisplayName(if is_group { format!("g{at}") } else { "p".to_owned() })),
                 topic: format!("t{at:02}"),
                 records: f64::from(at).into(),
                 ..FlowLink::default()

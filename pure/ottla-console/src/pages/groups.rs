@@ -5,9 +5,9 @@ use serde::Serialize;
 
 use crate::layout::{ConsolePage, ConsoleSection};
 use crate::link;
-use crate::name::ShownName;
+use crate::name::DisplayName;
 use crate::plot::Sparkline;
-use crate::shown::{ShownCount, ShownRate, ShownSpan, counted};
+use crate::shown::{DisplayCount, DisplayDuration, DisplayRate, counted};
 use crate::table::TablePage;
 
 #[derive(Template, Serialize)]
@@ -27,13 +27,13 @@ pub struct GroupTotals {
     pub with_members: usize,
     /// Their lag grows, or they commit nothing although they have members.
     pub falling_behind: usize,
-    pub lag: ShownCount,
-    pub worst_lag_ms: ShownSpan,
+    pub lag: DisplayCount,
+    pub worst_lag_ms: DisplayDuration,
 }
 
 #[derive(Default, Serialize)]
 pub struct GroupLine {
-    pub group: ShownName,
+    pub group: DisplayName,
     /// classic, consumer, share or streams.
     pub kind: String,
     pub state: String,
@@ -41,9 +41,9 @@ pub struct GroupLine {
     /// The first few.
     pub topics: Vec<String>,
     pub more_topics: usize,
-    pub read_rate: ShownRate,
-    pub lag: ShownCount,
-    pub lag_ms: ShownSpan,
+    pub read_rate: DisplayRate,
+    pub lag: DisplayCount,
+    pub lag_ms: DisplayDuration,
     pub trend: Option<&'static str>,
     #[serde(skip)]
     pub course: Sparkline,
@@ -55,7 +55,7 @@ pub struct GroupPage {
     #[serde(flatten)]
     pub line: GroupLine,
     pub coordinator: i32,
-    pub assignor: ShownName,
+    pub assignor: DisplayName,
     pub gaps: Vec<String>,
     /// Only for a share group.
     pub queue: Option<ShareGroupTotals>,
@@ -72,8 +72,8 @@ pub struct GroupPage {
 }
 
 impl GroupPage {
-    /// The newest event that has a fix.
-    fn trouble(&self) -> Option<&GroupEventLine> {
+    /// The newest event for which the page can suggest a fix.
+    fn last_problem(&self) -> Option<&GroupEventLine> {
         self.events.iter().find(|event| event.fix.is_some())
     }
 }
@@ -81,50 +81,50 @@ impl GroupPage {
 #[derive(Serialize)]
 pub struct GroupEventLine {
     /// The time since the event.
-    pub age_ms: ShownSpan,
-    pub reason: ShownName,
-    pub member_id: ShownName,
-    pub client_id: ShownName,
-    pub host: ShownName,
+    pub age_ms: DisplayDuration,
+    pub reason: DisplayName,
+    pub member_id: DisplayName,
+    pub client_id: DisplayName,
+    pub host: DisplayName,
     pub fix: Option<String>,
 }
 
 /// The records of a share group by their state, as far as the leaders report them.
 #[derive(Default, Serialize)]
 pub struct ShareGroupTotals {
-    pub waiting: ShownCount,
-    pub held: ShownCount,
-    pub retried: ShownCount,
-    pub dead: ShownCount,
+    pub waiting: DisplayCount,
+    pub held: DisplayCount,
+    pub retried: DisplayCount,
+    pub dead: DisplayCount,
 }
 
 #[derive(Serialize)]
 pub struct GroupTopicLine {
     pub topic: String,
     pub partitions: usize,
-    pub lag: ShownCount,
-    pub lag_ms: ShownSpan,
+    pub lag: DisplayCount,
+    pub lag_ms: DisplayDuration,
 }
 
 #[derive(Serialize)]
 pub struct MemberLine {
-    pub member_id: ShownName,
-    pub instance_id: Option<ShownName>,
-    pub client_id: ShownName,
-    pub host: ShownName,
+    pub member_id: DisplayName,
+    pub instance_id: Option<DisplayName>,
+    pub client_id: DisplayName,
+    pub host: DisplayName,
     pub partitions: usize,
-    pub lag: ShownCount,
+    pub lag: DisplayCount,
 }
 
 #[derive(Serialize)]
 pub struct GroupPartitionLine {
     pub topic: String,
     pub partition: i32,
-    pub committed: ShownCount,
-    pub end: ShownCount,
-    pub lag: ShownCount,
-    pub lag_ms: ShownSpan,
-    pub client_id: Option<ShownName>,
+    pub committed: DisplayCount,
+    pub end: DisplayCount,
+    pub lag: DisplayCount,
+    pub lag_ms: DisplayDuration,
+    pub client_id: Option<DisplayName>,
 }
 
 #[derive(Template)]
@@ -142,8 +142,8 @@ pub struct ResetPreview {
 pub struct ResetLine {
     pub topic: String,
     pub partition: i32,
-    pub before: ShownCount,
-    pub after: ShownCount,
+    pub before: DisplayCount,
+    pub after: DisplayCount,
 }
 
 impl GroupPartitionLine {

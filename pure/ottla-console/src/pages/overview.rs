@@ -5,9 +5,9 @@ use serde::Serialize;
 
 use crate::layout::{ConsolePage, ConsoleSection};
 use crate::link;
-use crate::name::ShownName;
+use crate::name::DisplayName;
 use crate::plot::{ShareBar, TimePlot};
-use crate::shown::{ShownByteRate, ShownBytes, ShownCount, ShownRate, ShownSpan};
+use crate::shown::{DisplayByteRate, DisplayBytes, DisplayCount, DisplayDuration, DisplayRate};
 
 #[derive(Template, Serialize)]
 #[template(path = "overview.html")]
@@ -17,11 +17,11 @@ pub struct OverviewPage {
     pub health: Option<HealthVerdict>,
     pub plots: Vec<TimePlot>,
     /// These count only the topics and groups that the user may describe.
-    pub topics: ShownCount,
-    pub partitions: ShownCount,
-    pub groups: ShownCount,
-    pub records: ShownCount,
-    pub bytes: ShownBytes,
+    pub topics: DisplayCount,
+    pub partitions: DisplayCount,
+    pub groups: DisplayCount,
+    pub records: DisplayCount,
+    pub bytes: DisplayBytes,
     pub busiest: Vec<BusyTopic>,
     pub slowest: Vec<SlowGroup>,
     /// The address for clients, while the cluster has no records of users.
@@ -40,18 +40,18 @@ pub struct HealthVerdict {
 #[derive(Serialize)]
 pub struct BusyTopic {
     pub name: String,
-    pub records_in: ShownRate,
-    pub bytes_in: ShownByteRate,
+    pub records_in: DisplayRate,
+    pub bytes_in: DisplayByteRate,
     /// The topic's byte rate, as a share of the busiest topic's.
     pub share: ShareBar,
 }
 
 #[derive(Serialize)]
 pub struct SlowGroup {
-    pub id: ShownName,
-    pub members: ShownCount,
-    pub lag: ShownCount,
-    pub lag_ms: ShownSpan,
+    pub id: DisplayName,
+    pub members: DisplayCount,
+    pub lag: DisplayCount,
+    pub lag_ms: DisplayDuration,
 }
 
 #[derive(Serialize)]

@@ -8,8 +8,8 @@ use serde::Serialize;
 use super::topic::TopicHead;
 use crate::layout::{ConsolePage, ConsoleSection};
 use crate::link;
-use crate::payload::ShownPayload;
-use crate::shown::{ShownBytes, ShownCount, ShownTime, counted};
+use crate::payload::DisplayPayload;
+use crate::shown::{DisplayBytes, DisplayCount, DisplayTime, counted};
 
 #[derive(Template, Serialize)]
 #[template(path = "topic_records.html")]
@@ -19,7 +19,7 @@ pub struct TopicRecordsPage {
     /// The reason why the list is missing or incomplete.
     pub notice: String,
     /// The positions from which the page's script continues the list. `None` if the records cannot be read.
-    pub places: Option<ListPlaces>,
+    pub places: Option<ListPositions>,
     /// The parameters of the URL.
     #[serde(skip)]
     pub query: BTreeMap<String, String>,
@@ -36,7 +36,7 @@ pub struct TopicKeysPage {
     #[serde(skip)]
     pub prefix: String,
     /// The number of keys in the topic. `None` if they cannot be read.
-    pub total: Option<ShownCount>,
+    pub total: Option<DisplayCount>,
     pub records: RecordLines,
     /// The link to the next page.
     pub later: Option<String>,
@@ -45,7 +45,7 @@ pub struct TopicKeysPage {
 
 /// A position has an offset for each partition: `0:12,1:7`.
 #[derive(Serialize)]
-pub struct ListPlaces {
+pub struct ListPositions {
     /// The position after the last record of the list.
     pub next: String,
     /// The ends of the partitions, if the list begins with the newest record.
@@ -67,15 +67,15 @@ pub struct RecordLine {
     pub link: String,
     pub partition: i32,
     pub offset: i64,
-    pub timestamp: ShownTime,
+    pub timestamp: DisplayTime,
     pub transaction: Option<TransactionMark>,
-    pub key: ShownPayload,
-    pub value: ShownPayload,
+    pub key: DisplayPayload,
+    pub value: DisplayPayload,
     /// The chosen columns by their names, in place of the value. A cell is `None` if the record lacks the field.
-    pub fields: Vec<(String, Option<ShownPayload>)>,
+    pub fields: Vec<(String, Option<DisplayPayload>)>,
     pub headers: usize,
     /// The header in which a search has a hit.
-    pub found_header: Option<ShownPayload>,
+    pub found_header: Option<DisplayPayload>,
 }
 
 /// The first records of a file that is not sent yet.
@@ -83,7 +83,7 @@ pub struct RecordLine {
 #[template(path = "parts/load_preview.html")]
 pub struct LoadPreview {
     /// Keys and values.
-    pub first: Vec<(ShownPayload, ShownPayload)>,
+    pub first: Vec<(DisplayPayload, DisplayPayload)>,
     pub count: usize,
     /// The lines of the plan for the file.
     pub plan: Vec<String>,
@@ -166,13 +166,13 @@ pub struct RecordPage {
     pub topic: String,
     pub partition: i32,
     pub offset: i64,
-    pub timestamp: ShownTime,
+    pub timestamp: DisplayTime,
     pub is_append_time: bool,
     pub transaction: Option<TransactionMark>,
-    pub bytes: ShownBytes,
-    pub key: ShownPayload,
-    pub value: ShownPayload,
-    pub headers: Vec<(ShownPayload, ShownPayload)>,
+    pub bytes: DisplayBytes,
+    pub key: DisplayPayload,
+    pub value: DisplayPayload,
+    pub headers: Vec<(DisplayPayload, DisplayPayload)>,
     /// The headers beyond those that are shown.
     pub further_headers: usize,
     /// The fields of the form that sends this record again. `None` if it is too large, or the user may not send.
@@ -195,7 +195,7 @@ impl RecordPage {
     }
 
     /// Label, name and content of key and value.
-    fn parts(&self) -> [(&'static str, &'static str, &ShownPayload); 2] {
+    fn parts(&self) -> [(&'static str, &'static str, &DisplayPayload); 2] {
         [("Key", "key", &self.key), ("Value", "value", &self.value)]
     }
 

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::layout::{ConsolePage, ConsoleSection};
 use crate::link;
-use crate::name::ShownName;
+use crate::name::DisplayName;
 use crate::shown::counted;
 use crate::table::TablePage;
 
@@ -20,7 +20,7 @@ pub struct SchemasPage {
 /// A subject with its latest version.
 #[derive(Serialize)]
 pub struct SubjectLine {
-    pub subject: ShownName,
+    pub subject: DisplayName,
     pub format: String,
     pub versions: usize,
     pub latest: i32,
@@ -40,9 +40,9 @@ pub struct SchemaPage {
     pub version: i32,
     pub text: String,
     /// The name, the subject and the version of each.
-    pub references: Vec<(ShownName, ShownName, i32)>,
+    pub references: Vec<(DisplayName, DisplayName, i32)>,
     pub comparison: Option<VersionComparison>,
-    /// The text of the latest version, as the beginning of a new one.
+    /// The text of the latest version, which prefills the form for a new version.
     #[serde(skip)]
     pub draft: String,
     #[serde(skip)]

@@ -3,12 +3,12 @@
 use askama::Template;
 use serde::Serialize;
 
-use super::topics::TopicMarks;
+use super::topics::TopicBadges;
 use crate::layout::{ConsolePage, ConsoleSection};
 use crate::link;
-use crate::name::ShownName;
+use crate::name::DisplayName;
 use crate::plot::ShareBar;
-use crate::shown::{ShownByteRate, ShownBytes, ShownCount, ShownRate, ShownSpan};
+use crate::shown::{DisplayByteRate, DisplayBytes, DisplayCount, DisplayDuration, DisplayRate};
 use crate::table::TablePage;
 
 #[derive(Template, Serialize)]
@@ -16,15 +16,15 @@ use crate::table::TablePage;
 pub struct TopicHead {
     pub name: String,
     pub id: String,
-    pub partitions: ShownCount,
+    pub partitions: DisplayCount,
     pub replicas: usize,
-    pub records: ShownCount,
-    pub bytes: ShownBytes,
-    pub records_in: ShownRate,
-    pub bytes_in: ShownByteRate,
-    pub bytes_out: ShownByteRate,
+    pub records: DisplayCount,
+    pub bytes: DisplayBytes,
+    pub records_in: DisplayRate,
+    pub bytes_in: DisplayByteRate,
+    pub bytes_out: DisplayByteRate,
     #[serde(flatten)]
-    pub marks: TopicMarks,
+    pub marks: TopicBadges,
     /// The end of the current tab's path.
     #[serde(skip)]
     pub tab: &'static str,
@@ -69,11 +69,11 @@ pub struct PartitionLine {
     pub leader: Option<i32>,
     pub replicas: Vec<i32>,
     pub in_sync: Vec<i32>,
-    pub start: ShownCount,
+    pub start: DisplayCount,
     /// The high watermark.
-    pub end: ShownCount,
-    pub records: ShownCount,
-    pub bytes: ShownBytes,
+    pub end: DisplayCount,
+    pub records: DisplayCount,
+    pub bytes: DisplayBytes,
     /// The partition's number of records, as a share of the largest on the page.
     #[serde(skip)]
     pub share: ShareBar,
@@ -113,8 +113,8 @@ impl SettingLine {
             i64::MAX => Some("no limit".to_owned()),
             -1 if self.name.starts_with("retention.") => Some("no limit".to_owned()),
             ..1000 => None,
-            millis if is_time => Some(ShownSpan::from(millis).to_string()),
-            bytes => Some(ShownBytes::from(bytes.unsigned_abs()).to_string()),
+            millis if is_time => Some(DisplayDuration::from(millis).to_string()),
+            bytes => Some(DisplayBytes::from(bytes.unsigned_abs()).to_string()),
         }
     }
 }
@@ -138,10 +138,10 @@ pub struct TopicGroupsPage {
 
 #[derive(Serialize)]
 pub struct ReaderLine {
-    pub group: ShownName,
-    pub members: ShownCount,
-    pub lag: ShownCount,
-    pub lag_ms: ShownSpan,
+    pub group: DisplayName,
+    pub members: DisplayCount,
+    pub lag: DisplayCount,
+    pub lag_ms: DisplayDuration,
 }
 
 impl ConsolePage for TopicPartitionsPage {

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::layout::{ConsolePage, ConsoleSection};
 use crate::link;
-use crate::shown::{ShownByteRate, ShownBytes, ShownCount, ShownRate, ShownSpan};
+use crate::shown::{DisplayByteRate, DisplayBytes, DisplayCount, DisplayDuration, DisplayRate};
 use crate::table::TablePage;
 
 #[derive(Template, Serialize)]
@@ -24,26 +24,26 @@ pub struct TopicsPage {
 #[derive(Serialize)]
 pub struct TopicLine {
     pub name: String,
-    pub partitions: ShownCount,
+    pub partitions: DisplayCount,
     pub replicas: usize,
     /// The offsets between start and end. Compaction and transactions leave fewer records than that.
-    pub records: ShownCount,
+    pub records: DisplayCount,
     /// The size of one replica.
-    pub bytes: ShownBytes,
-    pub records_in: ShownRate,
-    pub bytes_in: ShownByteRate,
-    pub bytes_out: ShownByteRate,
-    pub groups: ShownCount,
+    pub bytes: DisplayBytes,
+    pub records_in: DisplayRate,
+    pub bytes_in: DisplayByteRate,
+    pub bytes_out: DisplayByteRate,
+    pub groups: DisplayCount,
     /// The lag of the group that is furthest behind.
-    pub lag_ms: ShownSpan,
+    pub lag_ms: DisplayDuration,
     #[serde(flatten)]
-    pub marks: TopicMarks,
+    pub marks: TopicBadges,
 }
 
 /// The badges beside a topic's name.
 #[derive(Template, Serialize)]
 #[template(path = "parts/topic_marks.html")]
-pub struct TopicMarks {
+pub struct TopicBadges {
     pub is_internal: bool,
     pub is_compacted: bool,
     /// Numbers of partitions.

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::layout::{ConsolePage, ConsoleSection};
 use crate::plot::ShareBar;
-use crate::shown::{ShownCount, span};
+use crate::shown::{DisplayCount, span};
 
 #[derive(Template, Serialize, Default)]
 #[template(path = "waits.html")]
@@ -21,7 +21,7 @@ pub struct WaitsPage {
 #[derive(Serialize)]
 pub struct WaitPanel {
     pub name: &'static str,
-    pub requests: ShownCount,
+    pub requests: DisplayCount,
     /// The longest comes first.
     pub waits: Vec<WaitLine>,
 }

@@ -32,7 +32,7 @@ pub enum StateOperation {
     Summarize,
 }
 
-pub type StateQuestion = (ShareStateKey, StateOperation);
+pub type StateRequest = (ShareStateKey, StateOperation);
 
 /// Only `Read` and `Summarize` return a state; the others return the default.
 pub type StateAnswer = Result<StoredShare, Refusal>;

@@ -7,7 +7,7 @@ use ottla_metadata::image::MetadataImage;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::{ErrorCode, Uuid};
 
-use super::operation::{self, StateAnswer, StateChange, StateQuestion};
+use super::operation::{self, StateAnswer, StateChange, StateRequest};
 use super::progress::{RECORD_RANGES_MAX, ShareProgress};
 use super::records::{self, ShareStateKey, ShareStateRecord, StoredShare};
 use super::tree::RangeTree;
@@ -42,7 +42,7 @@ pub enum ShareStateCommand {
     Ask {
         token: RequestToken,
         image: Arc<MetadataImage>,
-        questions: Vec<StateQuestion>,
+        questions: Vec<StateRequest>,
     },
     /// Removes the states of these topics.
     TopicsDeleted(BTreeSet<Uuid>),
@@ -97,7 +97,7 @@ impl ShareStateShard {
         &self,
         now: Now,
         image: &MetadataImage,
-        questions: Vec<StateQuestion>,
+        questions: Vec<StateRequest>,
         appended: &mut Vec<CoordinatorRecord>,
     ) -> Vec<StateAnswer> {
         let asked: BTreeSet<_> = questions.iter().map(|(key, _)| key).collect();
@@ -127,7 +127,7 @@ impl ShareStateShard {
         &self,
         now: Now,
         image: &MetadataImage,
-        (key, operation): StateQuestion,
+        (key, operation): StateRequest,
         appended: &mut Vec<CoordinatorRecord>,
     ) -> StateAnswer {
         let (logged, none) = (self.keys.get(&key), RangeTree::default());

@@ -10,7 +10,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::private_fields::{FollowsRead, GivenUp, JobStamp};
 use ottla_protocol::{ErrorCode, Request, Uuid};
 
-use super::operation::{StateAnswer, StateOperation, StateQuestion};
+use super::operation::{StateAnswer, StateOperation, StateRequest};
 use super::progress::{ShareProgress, batches_of, ranges_of};
 use super::records::{ShareStateKey, StoredShare, given_up_if_any};
 
@@ -19,13 +19,13 @@ pub type StateAnswers = BTreeMap<(Uuid, i32), StateAnswer>;
 
 /// A request to the share coordinator.
 pub trait ShareStateRequest: Request {
-    fn questions(&self) -> Vec<StateQuestion>;
+    fn questions(&self) -> Vec<StateRequest>;
 
     /// Whether Kafka answers it without results: it has no group, or a topic without partitions.
     fn is_void(&self) -> bool;
 
     /// Builds the request from the operations of one group. Operations that belong to other APIs are left out.
-    fn asking(questions: &[StateQuestion]) -> Self;
+    fn asking(questions: &[StateRequest]) -> Self;
 
     fn response(answers: StateAnswers) -> Self::Response;
 
@@ -42,7 +42,7 @@ macro_rules! state_request {
         |$answer:ident| $state:expr
     ) => {
         impl ShareStateRequest for messages::$request {
-            fn questions(&self) -> Vec<StateQuestion> {
+            fn questions(&self) -> Vec<StateRequest> {
                 let mut questions = Vec::new();
                 for topic in &self.topics {
                     for $asked in &topic.partitions {
@@ -59,7 +59,7 @@ macro_rules! state_request {
                     || self.topics.iter().any(|topic| topic.partitions.is_empty())
             }
 
-            fn asking(questions: &[StateQuestion]) -> Self {
+            fn asking(questions: &[StateRequest]) -> Self {
                 use messages::$asks::{PartitionData, $topic};
                 let mut topics: BTreeMap<Uuid, Vec<PartitionData>> = BTreeMap::new();
                 for (key, operation) in questions {

@@ -23,13 +23,14 @@ use crate::txn::soft::TransactionSoftState;
 use crate::txn::step::{TransactionStep, due_markers};
 use crate::txn::transaction::{BUMPING_VERSION, Transaction, TransactionState};
 
-/// The transactional ids of one shard. They depend on the records alone.
+/// The transactional ids of one shard. This state is built only by replaying the shard's records.
 #[derive(Debug, Clone)]
 pub struct TransactionShard {
     settings: TransactionSettings,
     transactions: BTreeMap<Str, Transaction>,
-    /// Ids whose last record is a PrepareCommit or PrepareAbort that comes before a gap in the log. Their markers need the stored
-    /// epoch, so it cannot be exhausted yet.
+    /// Ids whose last record is a PrepareCommit or PrepareAbort that is followed by a gap (lost records) in the log. After a gap,
+    /// the epochs of all other ids are set to the maximum, to fence their producers. These ids must first write their markers with
+    /// the stored epoch, so that step is postponed for them.
     decided_before_gap: BTreeSet<Str>,
 }
 

@@ -30,7 +30,7 @@ pub struct TransactionTrack {
 
 /// The fate of a marker in a round of cleaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct MarkerFate {
+pub struct MarkerRetention {
     /// The transaction has no records any more.
     pub is_obsolete: bool,
     /// The aborted transaction that the index must keep.
@@ -61,15 +61,19 @@ impl TransactionTrack {
     }
 
     /// Processes a control batch. `marker` is its content if it is a transaction marker.
-    pub fn pass_marker(&mut self, header: &BatchHeader, marker: Option<EndMarker>) -> MarkerFate {
+    pub fn pass_marker(
+        &mut self,
+        header: &BatchHeader,
+        marker: Option<EndMarker>,
+    ) -> MarkerRetention {
         self.advance(header);
-        let kept = |indexed| MarkerFate { is_obsolete: false, indexed };
+        let kept = |indexed| MarkerRetention { is_obsolete: false, indexed };
         match marker {
             // The cleaner has emptied the batch before, or it belongs to no transaction.
-            None => MarkerFate { is_obsolete: header.records_count == 0, indexed: None },
+            None => MarkerRetention { is_obsolete: header.records_count == 0, indexed: None },
             Some(EndMarker { commit: true, .. }) => {
                 let has_records = self.committed.remove(&header.producer_id);
-                MarkerFate { is_obsolete: !has_records, indexed: None }
+                MarkerRetention { is_obsolete: !has_records, indexed: None }
             }
             Some(EndMarker { commit: false, .. }) => {
                 // The aborted-transaction index may have dropped a transaction below the log start offset, so its records were kept
@@ -78,7 +82,7 @@ impl TransactionTrack {
                 match self.open_aborted.remove(&header.producer_id) {
                     Some(open) if open.has_records => kept(Some(open.transaction)),
                     _ if is_forgotten => kept(None),
-                    _ => MarkerFate { is_obsolete: true, indexed: None },
+                    _ => MarkerRetention { is_obsolete: true, indexed: None },
                 }
             }
         }

@@ -74,12 +74,12 @@ pub(super) fn heartbeat(
         Err(refusal) => return ControllerDecision::answer(ControllerReply::Refused(refusal)),
     };
     let id = broker.id;
-    let patience_ms = soft.session_timeout_ms();
+    let time_limit_ms = soft.session_timeout_ms();
     if full_stop::may_retain(image, soft) {
         soft.unfinished.check_retained(&image.brokers);
     }
     soft.slow.note(&image.brokers, request);
-    soft.unfinished.leaderless |= soft.logs.note(image, request, now_ms, patience_ms);
+    soft.unfinished.leaderless |= soft.logs.note(image, request, now_ms, time_limit_ms);
     let offset = request.current_metadata_offset;
     let shutdown_offset = soft.sessions.shutdown_offset(id);
     let is_caught_up = offset >= broker.epoch;

@@ -102,13 +102,13 @@ impl ReportedLogs {
     }
 
     /// Stores the reports of a heartbeat. Returns whether an election may have become possible. Elections do not wait for a broker
-    /// that has not advanced in the metadata log for `patience_ms`.
+    /// that has not advanced in the metadata log for `time_limit_ms`.
     pub(super) fn note(
         &mut self,
         image: &MetadataImage,
         request: &BrokerHeartbeatRequest,
         now_ms: i64,
-        patience_ms: i64,
+        time_limit_ms: i64,
     ) -> bool {
         let (id, epoch) = (request.broker_id, request.broker_epoch);
         let reports = log_report::read(&request.unknown_tagged_fields);
@@ -125,7 +125,7 @@ impl ReportedLogs {
         if offset > reporter.metadata_offset || offset >= image.next_offset - 1 {
             (reporter.metadata_offset, reporter.advanced_ms) = (offset, now_ms);
         }
-        let is_stuck = now_ms.saturating_sub(reporter.advanced_ms) > patience_ms;
+        let is_stuck = now_ms.saturating_sub(reporter.advanced_ms) > time_limit_ms;
         is_news |= std::mem::replace(&mut reporter.is_stuck, is_stuck) != is_stuck;
         let holds = |report: &LogReport| {
             let partition = image.topics.partition(report.id.topic_id, report.id.partition);

@@ -58,7 +58,7 @@ impl FormulaGuard {
 
     /// Null is empty, a number keeps its digits, and an array or an object stays JSON.
     pub(super) fn json_cell(&self, json: &str) -> String {
-        match shown(json) {
+        match quoted_cell_text(json) {
             None if json == "null" => String::new(),
             None => json.to_owned(),
             // Schemas write decimals and longs as strings. A negative one is no formula.
@@ -121,18 +121,18 @@ pub(crate) fn is_document(text: &str) -> bool {
 
 /// Whether a cell is the one that an export writes for this JSON. If not, a user has edited it.
 pub(crate) fn shows(cell: &str, json: &str) -> bool {
-    let Some(text) = shown(json) else { return json == "null" && cell.is_empty() };
+    let Some(text) = quoted_cell_text(json) else { return json == "null" && cell.is_empty() };
     let guarded = FormulaGuard::default().text_cell(&text);
     cell == without_zeros(&text) || guarded[1..guarded.len() - 1] == cell.replace('"', "\"\"")
 }
 
 /// The text of a cell that has quotes.
-fn shown(json: &str) -> Option<Cow<'_, str>> {
+fn quoted_cell_text(json: &str) -> Option<Cow<'_, str>> {
     json.starts_with(['[', '{', '"'])
         .then(|| json::string(json).unwrap_or_else(|| json::compact(json).into()))
 }
 
-/// Readers of CSV take a file with a zero byte for binary.
+/// CSV readers treat a file with a zero byte as binary, so the text must not contain one.
 fn without_zeros(text: &str) -> Cow<'_, str> {
     if text.contains('\0') { text.replace('\0', "\u{fffd}").into() } else { text.into() }
 }

@@ -4,7 +4,7 @@ use super::*;
 
 fn exported(mut columns: ExportColumns, records: &[RecordView<'_>]) -> Vec<String> {
     if columns.scope != ColumnScope::Chosen {
-        records.iter().for_each(|record| columns.learn(record).unwrap());
+        records.iter().for_each(|record| columns.add_columns(record).unwrap());
         columns.sort();
     }
     let rows = records.iter().map(|record| columns.row(record).unwrap());
@@ -56,12 +56,12 @@ fn each_field_of_any_record_has_a_column_and_text_stays_text() {
 #[test]
 fn an_export_fails_rather_than_lose_a_field() {
     let mut columns = ExportColumns::fields();
-    columns.learn(&with_value(r#"{"a":1}"#)).unwrap();
+    columns.add_columns(&with_value(r#"{"a":1}"#)).unwrap();
     assert!(!columns.needs_mark && columns.row(&with_value(r#"{"b":1}"#)).is_err());
-    columns.learn(&with_value(r#"{"a":"K\u00f6ln"}"#)).unwrap();
+    columns.add_columns(&with_value(r#"{"a":"K\u00f6ln"}"#)).unwrap();
     assert!(columns.needs_mark);
     let wide: Vec<String> = (0..COLUMNS_MAX).map(|number| format!(r#""{number}":0"#)).collect();
-    assert!(columns.learn(&with_value(&format!("{{{}}}", wide.join(",")))).is_err());
+    assert!(columns.add_columns(&with_value(&format!("{{{}}}", wide.join(",")))).is_err());
 }
 
 #[test]
@@ -80,9 +80,9 @@ fn a_chosen_column_does_not_hide_bytes_that_are_not_text() {
 fn a_chosen_field_that_no_record_has_is_named() {
     let mut columns =
         ExportColumns::chosen(&["offset", "value.city", "value.ctiy"].map(str::to_owned)).unwrap();
-    columns.meet(&RecordView {
+    columns.note_fields(&RecordView {
         value: PartView::Bytes(br#"{"city":"Bonn"}"#),
         ..RecordView::default()
     });
-    assert_eq!(columns.unmet(), ["value.ctiy"]);
+    assert_eq!(columns.unseen_fields(), ["value.ctiy"]);
 }

@@ -14,13 +14,13 @@ use regex::RegexBuilder;
 
 use super::CompiledFilter;
 use super::cost::{self, NODE_STEPS};
-use super::fields::{FieldPlace, FieldPlan, FieldUse};
+use super::fields::{FieldLocation, FieldPlan, FieldUse};
 use super::functions::{self, ARITHMETIC, COMPARISONS, NO_TIME, SPEND};
-use super::mistake::FilterMistake;
+use super::syntax_error::FilterSyntaxError;
 use super::typed::text_of;
 
 const TEXT_BYTES_MAX: usize = 4096;
-/// The parser, this file and the interpreter recurse on the stack of a network thread.
+/// Limits the nesting of a filter, because parsing, compiling and evaluating it recurse on the stack of a network thread.
 const DEPTH_MAX: u16 = 20;
 const PATTERNS_MAX: usize = 16;
 const PATTERN_BYTES_MAX: usize = 2 << 20;
@@ -45,9 +45,9 @@ struct FilterCompiler<'a> {
     round_steps: usize,
 }
 
-pub(super) fn compile(text: &str) -> Result<CompiledFilter, FilterMistake> {
+pub(super) fn compile(text: &str) -> Result<CompiledFilter, FilterSyntaxError> {
     if text.len() > TEXT_BYTES_MAX {
-        return Err(FilterMistake::new(
+        return Err(FilterSyntaxError::new(
             text,
             TEXT_BYTES_MAX,
             format!("a filter has at most {TEXT_BYTES_MAX} bytes"),
@@ -56,9 +56,9 @@ pub(super) fn compile(text: &str) -> Result<CompiledFilter, FilterMistake> {
     let parser = Parser::new().max_recursion_depth(DEPTH_MAX).error_recovery_limit(1);
     let parsed = parser.enable_ident_escape_syntax(true).parse_with_source_info(text);
     let (mut expression, source) =
-        parsed.map_err(|errors| FilterMistake::of_syntax(text, &errors))?;
-    let env =
-        functions::environment().map_err(|error| FilterMistake::new(text, 0, error.to_string()))?;
+        parsed.map_err(|errors| FilterSyntaxError::of_syntax(text, &errors))?;
+    let env = functions::environment()
+        .map_err(|error| FilterSyntaxError::new(text, 0, error.to_string()))?;
     let (plan, bound) = (FieldPlan::new(), Vec::new());
     let mut compiler =
         FilterCompiler { text, source, env, plan, bound, patterns: 0, steps: 0, round_steps: 0 };
@@ -139,22 +139,23 @@ fn path_of(node: &IdedExpr) -> Option<(u64, Vec<&str>)> {
 }
 
 impl FilterCompiler<'_> {
-    /// The parser places a call at its bracket, so a mistake in `name` is found before that.
-    fn mistake(&self, id: u64, name: &str, reason: String) -> FilterMistake {
+    /// The parser reports a call at its opening bracket, so the error's position is found by searching backwards for `name`.
+    fn syntax_error(&self, id: u64, name: &str, reason: String) -> FilterSyntaxError {
         let at = self.source.offset_for(id).map_or(0, |(start, _)| start as usize);
         let before = self.text.get(..at).unwrap_or_default().trim_end();
         let at = before.strip_suffix(name).filter(|_| !name.is_empty()).map_or(at, str::len);
-        FilterMistake::new(self.text, at, reason)
+        FilterSyntaxError::new(self.text, at, reason)
     }
 
-    fn rewrite(&mut self, node: &mut IdedExpr, usage: FieldUse) -> Result<(), FilterMistake> {
+    fn rewrite(&mut self, node: &mut IdedExpr, usage: FieldUse) -> Result<(), FilterSyntaxError> {
         self.steps += NODE_STEPS;
         let is_free = |names: &[&str]| !self.bound.iter().any(|bound| bound == names[0]);
         if let Some((first, names)) = path_of(node).filter(|(_, names)| is_free(names)) {
             if matches!(names[..], [only] if is_among(TYPES, only)) {
                 return Ok(());
             }
-            let place = self.place(&names).map_err(|reason| self.mistake(first, "", reason))?;
+            let place =
+                self.place(&names).map_err(|reason| self.syntax_error(first, "", reason))?;
             let is_test = matches!(&node.expr, Expr::Select(select) if select.test);
             node.expr = Expr::Ident(
                 self.plan.slot(place, if is_test { FieldUse::Presence } else { usage }),
@@ -186,7 +187,11 @@ impl FilterCompiler<'_> {
                 self.round_steps = self.round_steps.max(self.steps - before);
             }
             Expr::Struct(_) | Expr::Unspecified => {
-                return Err(self.mistake(node.id, "", "a filter cannot make a message".to_owned()));
+                return Err(self.syntax_error(
+                    node.id,
+                    "",
+                    "a filter cannot make a message".to_owned(),
+                ));
             }
         }
         Ok(())
@@ -195,11 +200,11 @@ impl FilterCompiler<'_> {
     fn rewrite_all<'n>(
         &mut self,
         nodes: impl IntoIterator<Item = &'n mut IdedExpr>,
-    ) -> Result<(), FilterMistake> {
+    ) -> Result<(), FilterSyntaxError> {
         nodes.into_iter().try_for_each(|node| self.rewrite(node, FieldUse::Value))
     }
 
-    fn rewrite_call(&mut self, id: u64, call: &mut CallExpr) -> Result<(), FilterMistake> {
+    fn rewrite_call(&mut self, id: u64, call: &mut CallExpr) -> Result<(), FilterSyntaxError> {
         if let Some(Expr::Ident(target)) = call.target.as_deref().map(|target| &target.expr)
             && let name = format!("@{target}.{}", call.func_name)
             && functions::BASE64.contains(&name.as_str())
@@ -218,7 +223,7 @@ impl FilterCompiler<'_> {
                 "{name} cannot be called like this; here stand {macros}, {}",
                 known.replace(' ', ", ")
             );
-            return Err(self.mistake(id, &name, reason));
+            return Err(self.syntax_error(id, &name, reason));
         }
         if name == "matches" {
             self.compile_pattern(id, call)?;
@@ -230,7 +235,7 @@ impl FilterCompiler<'_> {
                 .and_then(text_literal)
                 .is_some_and(|text| calendar::nanos_of(text).is_none())
         {
-            return Err(self.mistake(call.args[0].id, "", NO_TIME.to_owned()));
+            return Err(self.syntax_error(call.args[0].id, "", NO_TIME.to_owned()));
         }
         self.rewrite_arguments(&name, call)?;
         // Each piece takes many times the memory of its text, so the result is charged too.
@@ -241,7 +246,11 @@ impl FilterCompiler<'_> {
         Ok(())
     }
 
-    fn rewrite_arguments(&mut self, name: &str, call: &mut CallExpr) -> Result<(), FilterMistake> {
+    fn rewrite_arguments(
+        &mut self,
+        name: &str,
+        call: &mut CallExpr,
+    ) -> Result<(), FilterSyntaxError> {
         // A macro adds to its result, and compares it. The interpreter recognizes those steps, and does them in place.
         let is_of_macro = matches!(
             call.args.first().map(|first| &first.expr),
@@ -270,7 +279,7 @@ impl FilterCompiler<'_> {
         Ok(())
     }
 
-    fn compile_pattern(&mut self, id: u64, call: &mut CallExpr) -> Result<(), FilterMistake> {
+    fn compile_pattern(&mut self, id: u64, call: &mut CallExpr) -> Result<(), FilterSyntaxError> {
         let mut arguments: Vec<_> = call.target.take().map(|target| *target).into_iter().collect();
         arguments.append(&mut call.args);
         let pattern =
@@ -281,13 +290,13 @@ impl FilterCompiler<'_> {
             let reason = format!(
                 "matches takes a pattern in quotes, and a filter has at most {PATTERNS_MAX}"
             );
-            return Err(self.mistake(id, "matches", reason));
+            return Err(self.syntax_error(id, "matches", reason));
         };
         let pattern =
             RegexBuilder::new(source).size_limit(PATTERN_BYTES_MAX).build().map_err(|error| {
                 let reason = error.to_string();
                 let reason = reason.rsplit("error: ").next().unwrap_or_default();
-                self.mistake(id, "", format!("this is not a regular expression: {reason}"))
+                self.syntax_error(id, "", format!("this is not a regular expression: {reason}"))
             })?;
         let steps = cost::pattern_steps(source);
         self.patterns += 1;
@@ -298,32 +307,32 @@ impl FilterCompiler<'_> {
             });
             Ok(CowVal::owned(CelBool::from(is_match)))
         });
-        added.map_err(|error| self.mistake(id, "", error.to_string()))?;
+        added.map_err(|error| self.syntax_error(id, "", error.to_string()))?;
         *call = CallExpr { func_name: name, target: None, args: arguments };
         Ok(())
     }
 
     /// kafbat UI writes `record.` before each name, and has three names of its own.
-    fn place(&mut self, names: &[&str]) -> Result<FieldPlace, String> {
+    fn place(&mut self, names: &[&str]) -> Result<FieldLocation, String> {
         let names = if names.len() > 1 && names[0] == "record" { &names[1..] } else { names };
         Ok(match names {
             [part @ ("key" | "value"), path @ ..] => {
                 let part = usize::from(*part == "value");
-                FieldPlace::Node(
+                FieldLocation::Node(
                     part,
                     path.iter().fold(part, |node, name| self.plan.member(node, name)),
                 )
             }
-            ["keyAsText"] => FieldPlace::AsText(0),
-            ["valueAsText"] => FieldPlace::AsText(1),
-            ["headers"] => FieldPlace::Headers,
-            ["headers", name] => FieldPlace::Header((*name).to_owned()),
+            ["keyAsText"] => FieldLocation::AsText(0),
+            ["valueAsText"] => FieldLocation::AsText(1),
+            ["headers"] => FieldLocation::Headers,
+            ["headers", name] => FieldLocation::Header((*name).to_owned()),
             ["headers", path @ ..] => {
                 return Err(format!("a header has no fields; write headers[{:?}]", path.join(".")));
             }
-            ["partition"] => FieldPlace::Partition,
-            ["offset"] => FieldPlace::Offset,
-            ["timestamp" | "timestampMs"] => FieldPlace::Timestamp,
+            ["partition"] => FieldLocation::Partition,
+            ["offset"] => FieldLocation::Offset,
+            ["timestamp" | "timestampMs"] => FieldLocation::Timestamp,
             _ => {
                 let name = names.join(".");
                 return Err(format!(

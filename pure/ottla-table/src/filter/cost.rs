@@ -15,11 +15,11 @@ const STEPS_PER_BYTE: usize = 200;
 /// The step limit for a large record is this constant plus a few steps per byte.
 const STEPS_MAX: usize = 32 << 20;
 const STEPS_PER_BYTE_OF_LARGE: usize = 8;
-/// For a value without its text, and for a node of the expression.
+/// The fixed cost of a value, excluding its text, and of a node of the expression.
 pub(super) const NODE_STEPS: usize = 8;
 
 thread_local! {
-    /// `None` once they are used up.
+    /// The steps that the current evaluation may still take. `None` once the limit is exceeded.
     static STEPS_LEFT: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
@@ -34,7 +34,7 @@ pub(super) fn begin(record: &RecordView<'_>) -> usize {
     steps
 }
 
-/// Whether so many steps were left.
+/// Charges `steps` to the current evaluation. Returns false if that exceeds its limit.
 pub(super) fn spend(steps: usize) -> bool {
     let left = STEPS_LEFT.get().and_then(|left| left.checked_sub(steps));
     STEPS_LEFT.set(left);

@@ -18,9 +18,9 @@ use super::typed::{self, FieldValue, TypedScalar};
 use crate::json;
 use crate::record::{PartView, RecordView};
 
-/// The compiled expression calls the Nth of the `slots` `@N`.
+/// The record fields that a filter reads. In the compiled expression, entry N of `slots` is the variable `@N`.
 pub(super) struct FieldPlan {
-    slots: Vec<(FieldPlace, FieldUse)>,
+    slots: Vec<(FieldLocation, FieldUse)>,
     /// The members that are wanted of the key, of the value, and of the objects in them. Each comes after its parent object.
     nodes: Vec<Vec<(String, usize)>>,
     pub(super) reads_parts: [bool; 2],
@@ -29,7 +29,7 @@ pub(super) struct FieldPlan {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum FieldPlace {
+pub(super) enum FieldLocation {
     /// 0 for the key and 1 for the value, and a position in [`FieldPlan::nodes`].
     Node(usize, usize),
     AsText(usize),
@@ -71,10 +71,12 @@ impl FieldPlan {
     }
 
     /// The name of the variable.
-    pub(super) fn slot(&mut self, place: FieldPlace, usage: FieldUse) -> String {
+    pub(super) fn slot(&mut self, place: FieldLocation, usage: FieldUse) -> String {
         match place {
-            FieldPlace::Node(part, _) | FieldPlace::AsText(part) => self.reads_parts[part] = true,
-            FieldPlace::Headers | FieldPlace::Header(_) => self.reads_headers = true,
+            FieldLocation::Node(part, _) | FieldLocation::AsText(part) => {
+                self.reads_parts[part] = true
+            }
+            FieldLocation::Headers | FieldLocation::Header(_) => self.reads_headers = true,
             _ => {}
         }
         self.asks_presence |= usage == FieldUse::Presence;
@@ -97,7 +99,7 @@ pub(super) struct FieldValues<'a> {
     pub(super) unreadable: Option<&'static str>,
 }
 
-/// Each takes several times the memory of its JSON.
+/// The most values that are built from one record. A value takes several times the memory of its JSON.
 const VALUES_MAX: usize = 500_000;
 
 impl<'a> FieldValues<'a> {
@@ -112,47 +114,49 @@ impl<'a> FieldValues<'a> {
             let header =
                 |name: &str| record.headers.iter().rfind(|(own, _)| *own == name.as_bytes());
             let value: Option<FieldValue<'a>> = match place {
-                FieldPlace::Node(part, node)
+                FieldLocation::Node(part, node)
                     if *node > 1 && found[*node].is_none() && parts[*part].is_binary() =>
                 {
                     values.unreadable =
                         Some("the key or value is binary, and no known schema decodes it");
                     None
                 }
-                FieldPlace::Node(part, 0 | 1) | FieldPlace::AsText(part)
+                FieldLocation::Node(part, 0 | 1) | FieldLocation::AsText(part)
                     if *usage == FieldUse::Presence =>
                 {
                     Some(flag(!matches!(parts[*part], PartView::Null)))
                 }
-                FieldPlace::Node(_, node) if *usage == FieldUse::Presence => {
+                FieldLocation::Node(_, node) if *usage == FieldUse::Presence => {
                     Some(flag(found[*node].is_some()))
                 }
-                FieldPlace::Node(part, node) if *node > 1 => found[*node].and_then(|json| {
+                FieldLocation::Node(part, node) if *node > 1 => found[*node].and_then(|json| {
                     let typed = parts[*part].decoded();
                     let is_loose = *usage == FieldUse::Number && typed.is_some();
                     let value = from_json(json, typed, is_loose, &left);
                     values.unreadable = values.unreadable.or(value.is_none().then_some(BAD_JSON));
                     value
                 }),
-                FieldPlace::Node(part, _) => {
+                FieldLocation::Node(part, _) => {
                     let value = whole(parts[*part], *usage, &left);
                     values.unreadable = values.unreadable.or(value.is_none().then_some(BAD_JSON));
                     value
                 }
-                FieldPlace::AsText(part) => {
+                FieldLocation::AsText(part) => {
                     Some(text(String::from_utf8_lossy(parts[*part].bytes())))
                 }
-                FieldPlace::Header(name) if *usage == FieldUse::Presence => {
+                FieldLocation::Header(name) if *usage == FieldUse::Presence => {
                     Some(flag(header(name).is_some()))
                 }
-                FieldPlace::Header(name) => {
+                FieldLocation::Header(name) => {
                     header(name).map(|(_, value)| plain(PartView::new(*value, None), *usage))
                 }
                 _ if *usage == FieldUse::Presence => Some(flag(true)),
-                FieldPlace::Headers => Some(headers(record, &left)),
-                FieldPlace::Partition => Some(Box::new(CelInt::from(i64::from(record.partition)))),
-                FieldPlace::Offset => Some(Box::new(CelInt::from(record.offset))),
-                FieldPlace::Timestamp => Some(Box::new(CelInt::from(record.timestamp))),
+                FieldLocation::Headers => Some(headers(record, &left)),
+                FieldLocation::Partition => {
+                    Some(Box::new(CelInt::from(i64::from(record.partition))))
+                }
+                FieldLocation::Offset => Some(Box::new(CelInt::from(record.offset))),
+                FieldLocation::Timestamp => Some(Box::new(CelInt::from(record.timestamp))),
             };
             if left.get() == 0 {
                 return Err(format!("reads more than {VALUES_MAX} values"));
@@ -273,7 +277,7 @@ fn from_json<'a>(
 /// Makes a value of CEL from JSON.
 #[derive(Clone, Copy)]
 struct ValueMaker<'c, 'a> {
-    /// The values that it may still make.
+    /// The number of values that may still be built.
     left: &'c Cell<usize>,
     typed: Option<&'a TypedJson>,
     /// The JSON after the last string or number. The parser reports neither their positions nor their digits.

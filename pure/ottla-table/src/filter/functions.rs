@@ -38,7 +38,7 @@ pub(super) const AS_INDEX: &str = "@position";
 /// Kafbat's `base64.decode` and `base64.encode`.
 pub(super) const BASE64: [&str; 2] = ["@base64.decode", "@base64.encode"];
 /// The function names in errors about operands. The messages of such errors need no further explanation.
-pub(super) const UNFIT: &str = "@unfit";
+pub(super) const EVAL_ERROR: &str = "@unfit";
 pub(super) const NULL: &str = "@null";
 
 pub(super) const NO_TIME: &str = "write a time as 2026-11-22 or 2026-11-22T18:00:00Z";
@@ -145,7 +145,7 @@ fn equals(operator: &str, left: &dyn Val, right: &dyn Val) -> Result<bool, Execu
     }
 }
 
-/// As with `&&`, one false outweighs errors, so the order of a map's entries does not matter.
+/// As with `&&`, the result is false if any item is false, even if others fail. So the order of a map's entries does not matter.
 fn all(each: impl Iterator<Item = Result<bool, ExecutionError>>) -> Result<bool, ExecutionError> {
     let mut outcome = Ok(true);
     for one in each {
@@ -159,28 +159,28 @@ fn all(each: impl Iterator<Item = Result<bool, ExecutionError>>) -> Result<bool,
 }
 
 /// A list of mixed types is fine if one of its items has the type of the sought value.
-fn contains(container: &dyn Val, sought: &dyn Val) -> Result<bool, ExecutionError> {
+fn contains(container: &dyn Val, needle: &dyn Val) -> Result<bool, ExecutionError> {
     if let Some(map) = container.downcast_ref::<CelMap<'_>>() {
-        let whole = number_of(sought).and_then(FilterNumber::whole).and_then(typed::integer);
-        let key = whole.as_deref().unwrap_or(sought);
+        let whole = number_of(needle).and_then(FilterNumber::whole).and_then(typed::integer);
+        let key = whole.as_deref().unwrap_or(needle);
         if container.as_container().is_some_and(|map| map.contains(key) == Ok(true)) {
             return Ok(true);
         }
-        return is_among(sought, map.inner().keys().map(|key| key.inner()));
+        return is_among(needle, map.inner().keys().map(|key| key.inner()));
     }
     let list = container.downcast_ref::<CelList<'_>>();
-    let list = list.ok_or_else(|| unfit(IN, sought, container))?;
-    is_among(sought, list.inner().iter().map(|item| item.as_ref() as &dyn Val))
+    let list = list.ok_or_else(|| unfit(IN, needle, container))?;
+    is_among(needle, list.inner().iter().map(|item| item.as_ref() as &dyn Val))
 }
 
 fn is_among<'a>(
-    sought: &dyn Val,
+    needle: &dyn Val,
     items: impl Iterator<Item = &'a (dyn Val + 'a)>,
 ) -> Result<bool, ExecutionError> {
     let mut mismatch = None;
     let mut has_own_type = false;
     for item in items {
-        match equals(IN, sought, item) {
+        match equals(IN, needle, item) {
             Ok(true) => return Ok(true),
             Ok(false) => has_own_type |= !is_null(item),
             Err(error) => mismatch = Some(error),
@@ -208,7 +208,7 @@ fn calculate<'b, 'v>(operator: &str, both: &[CowVal<'b, 'v>]) -> FunctionOutcome
         result => Some(CowVal::Owned(typed::value_of(result))),
     });
     let fault = || format!("{} overflows, or divides by zero", sign_of(operator));
-    result.ok_or_else(|| ExecutionError::function_error(UNFIT, fault()))
+    result.ok_or_else(|| ExecutionError::function_error(EVAL_ERROR, fault()))
 }
 
 fn ratio<'b, 'v>(both: Arguments<'b, 'v>) -> FunctionOutcome<'b, 'v> {
@@ -231,7 +231,7 @@ fn sign_of(operator: &str) -> &str {
 fn unfit(operator: &str, left: &dyn Val, right: &dyn Val) -> ExecutionError {
     let [left_type, right_type] = [left.get_type().name(), right.get_type().name()];
     ExecutionError::function_error(
-        if is_null(left) || is_null(right) { NULL } else { UNFIT },
+        if is_null(left) || is_null(right) { NULL } else { EVAL_ERROR },
         format!("{} does not take {left_type} and {right_type}", sign_of(operator)),
     )
 }
@@ -276,11 +276,12 @@ fn timestamp<'b, 'v>(mut arguments: Arguments<'b, 'v>) -> FunctionOutcome<'b, 'v
     time.map(CowVal::owned).ok_or_else(|| ExecutionError::function_error("timestamp", NO_TIME))
 }
 
-/// Tokens have the alphabet of URLs, and no padding.
+/// Also accepts the URL-safe alphabet and missing padding, as in JSON Web Tokens.
 fn base64_decode<'b, 'v>(arguments: Arguments<'b, 'v>) -> FunctionOutcome<'b, 'v> {
     let text = text_of(arguments[0].as_ref()).unwrap_or_default().trim_end_matches('=');
     let bytes = STANDARD_NO_PAD.decode(text.replace('-', "+").replace('_', "/"));
-    let bytes = bytes.map_err(|_| ExecutionError::function_error(UNFIT, "a text is not base64"))?;
+    let bytes =
+        bytes.map_err(|_| ExecutionError::function_error(EVAL_ERROR, "a text is not base64"))?;
     Ok(CowVal::owned(CelBytes::from(bytes)))
 }
 

@@ -19,7 +19,7 @@ pub(super) struct ExactDecimal {
     pub(super) scale: u32,
 }
 
-/// A double has all integers up to here.
+/// A double represents every integer up to this one exactly.
 const EXACT_INTEGER_MAX: f64 = 9_007_199_254_740_991.0;
 
 impl FilterNumber {
@@ -53,7 +53,7 @@ impl FilterNumber {
                 return integer_result(operator, left, right).map(Self::Integer);
             }
             (Self::Decimal(_), _) | (_, Self::Decimal(_)) => self.exact().zip(other.exact()),
-            // Nanoseconds since 1970 are beyond the integers of a double.
+            // Large integers, such as nanoseconds since 1970, do not fit into a double exactly.
             (Self::Integer(long), Self::Double(_)) | (Self::Double(_), Self::Integer(long))
                 if (long as f64).abs() > EXACT_INTEGER_MAX =>
             {
@@ -132,7 +132,7 @@ impl ExactDecimal {
         Some((raised(self)?, raised(other)?, scale))
     }
 
-    /// `None` if only a double has the result.
+    /// `None` if the result is no exact decimal, so that it must be calculated with doubles.
     fn calculate(self, operator: &str, other: ExactDecimal) -> Option<ExactDecimal> {
         if operator == MULTIPLY {
             let digits = self.digits.checked_mul(other.digits)?;

@@ -2,7 +2,7 @@
 
 use ottla_schema::{JsonStyle, ParsedSchema, SchemaFormat, TypedJson};
 
-use super::FilterVerdict::{Lacking, Match, NoMatch, Unfit};
+use super::FilterVerdict::{EvalError, Match, MissingField, NoMatch};
 use super::*;
 use crate::record::PartView;
 
@@ -16,7 +16,7 @@ fn judge(filter: &str, key: PartView<'_>, value: PartView<'_>) -> Result<FilterV
         RecordView { topic: "t", partition, offset, timestamp, key, value, headers: &headers };
     filter
         .parse::<RecordFilter>()
-        .unwrap_or_else(|mistake| panic!("{filter}: {mistake}"))
+        .unwrap_or_else(|syntax_error| panic!("{filter}: {syntax_error}"))
         .judge(&record)
 }
 
@@ -49,22 +49,22 @@ fn records_that_lack_a_field_or_have_another_type_are_told_apart() {
     for (filter, verdict) in [
         ("value.total > 200", NoMatch),
         ("has(value.absent) && value.absent > 1", NoMatch),
-        ("value.absent != 1", Lacking),
-        ("value.total > 200 && value.absent == 1", Lacking),
-        ("value.note > 1", Lacking),
-        ("value.city.deeper == 1", Lacking),
-        ("value.items[2].sku == 'c'", Lacking),
-        ("headers.other == 'x'", Lacking),
-        ("value.text > 100", Unfit("> does not take string and int".to_owned())),
-        ("value.total", Unfit("the filter gives neither true nor false".to_owned())),
+        ("value.absent != 1", MissingField),
+        ("value.total > 200 && value.absent == 1", MissingField),
+        ("value.note > 1", MissingField),
+        ("value.city.deeper == 1", MissingField),
+        ("value.items[2].sku == 'c'", MissingField),
+        ("headers.other == 'x'", MissingField),
+        ("value.text > 100", EvalError("> does not take string and int".to_owned())),
+        ("value.total", EvalError("the filter gives neither true nor false".to_owned())),
     ] {
         assert_eq!(on_order(filter), Ok(verdict), "{filter}");
     }
     let total = |value| judge("value.total > 100", PartView::Null, value).unwrap();
     for value in [PartView::Null, PartView::Bytes(b"text"), PartView::Bytes(br#"{"total":500,"#)] {
-        assert_eq!(total(value), Lacking);
+        assert_eq!(total(value), MissingField);
     }
-    assert!(matches!(total(PartView::Bytes(b"\0\0\0\0\x07\x02")), Unfit(_)));
+    assert!(matches!(total(PartView::Bytes(b"\0\0\0\0\x07\x02")), EvalError(_)));
     let digits = TypedJson::untyped(r#"{"total":"120.50"}"#.to_owned());
     assert_eq!(total(PartView::Decoded(&digits)), Match);
     assert_eq!(
@@ -88,10 +88,10 @@ fn a_mistake_has_its_column_in_characters() {
         ("key.matches(value)", 5, "matches takes a pattern"),
         ("timestamp > timestamp('3/4/26')", 23, "write a time"),
     ] {
-        let mistake = filter.parse::<RecordFilter>().unwrap_err();
+        let syntax_error = filter.parse::<RecordFilter>().unwrap_err();
         assert!(
-            mistake.column == column && mistake.reason.starts_with(reason),
-            "{filter}: {mistake}"
+            syntax_error.column == column && syntax_error.reason.starts_with(reason),
+            "{filter}: {syntax_error}"
         );
     }
     assert_eq!("key = 1".parse::<RecordFilter>().unwrap_err().pointer(), "key = 1\n    ^");
@@ -136,8 +136,8 @@ fn no_filter_and_no_record_overflows_the_stack() {
                 let filter = format!("{}key{}", open.repeat(depth), close.repeat(depth));
                 match filter.parse::<RecordFilter>() {
                     Ok(filter) => assert!(filter.judge(&RecordView::default()).is_ok()),
-                    Err(mistake) => {
-                        assert_eq!(mistake.reason, "the filter nests too deeply", "{filter}")
+                    Err(syntax_error) => {
+                        assert_eq!(syntax_error.reason, "the filter nests too deeply", "{filter}")
                     }
                 }
             }
@@ -145,7 +145,7 @@ fn no_filter_and_no_record_overflows_the_stack() {
         let deep = format!(r#"{{"a":{}{}}}"#, "[".repeat(50_000), "]".repeat(50_000));
         assert!(matches!(
             judge("size(value.a) > 0", PartView::Null, PartView::Bytes(deep.as_bytes())),
-            Ok(Unfit(_))
+            Ok(EvalError(_))
         ));
     };
     std::thread::Builder::new().stack_size(1 << 20).spawn(check).unwrap().join().unwrap();
@@ -239,7 +239,7 @@ fn decimals_and_times_of_avro_are_exact() {
     let packed = decoded(SchemaFormat::Avro, &schema, JsonStyle::Standard, json);
     let verdict = judge("value.price > value.large", PartView::Null, PartView::Decoded(&packed));
     assert!(
-        matches!(&verdict, Ok(Unfit(reason)) if reason.contains("--json-style")),
+        matches!(&verdict, Ok(EvalError(reason)) if reason.contains("--json-style")),
         "{verdict:?}"
     );
 }
@@ -273,7 +273,7 @@ fn a_comparison_across_types_is_told() {
         ("value.note == null && [value.text] == [250]", "== does not take string and int"),
         ("1 in value.address", "in does not take int and string"),
     ] {
-        assert_eq!(on_order(filter), Ok(Unfit(reason.to_owned())), "{filter}");
+        assert_eq!(on_order(filter), Ok(EvalError(reason.to_owned())), "{filter}");
     }
     assert_eq!(on_order("value.text == 250 || value.text == '250'"), Ok(Match));
     assert_eq!(on_order("value.total == null || value.note == 1"), Ok(NoMatch));

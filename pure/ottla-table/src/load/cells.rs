@@ -11,7 +11,7 @@ use crate::json;
 /// The way in which a file writes numbers and dates.
 pub(super) struct CellRules {
     pub(super) decimal: Option<DecimalMark>,
-    /// Semicolons separate cells where the comma is the decimal mark, so `1.234` may be above a thousand.
+    /// Whether points may separate thousands, as in `1.234`. Files with semicolons often come from locales with a decimal comma.
     pub(super) may_group_by_points: bool,
     pub(super) dates: Option<DateOrder>,
     pub(super) utc_offset: Option<UtcOffset>,
@@ -19,13 +19,13 @@ pub(super) struct CellRules {
 
 /// The outcome for a cell without a schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum CellReading {
+pub(super) enum InferredCell {
     Number,
     /// Kept as text, because its value depends on whether the decimal mark is a point or a comma.
     Ambiguous,
-    /// Text that looks like a date, but is none in the named order, or has a short year.
+    /// Text that looks like a date, but is invalid in the chosen order of day and month, or has a two-digit year.
     BadDate,
-    /// Any other text, and digits that a number would lose.
+    /// Any other text, including digits that would change if they were stored as a number.
     Text,
     Boolean,
     Date,
@@ -42,25 +42,25 @@ const NULL_ADVICE: &str = "--null-word names a word that means no value";
 
 impl CellRules {
     /// Writes a cell that no schema describes.
-    pub(super) fn write_any(&self, out: &mut String, cell: &str) -> CellReading {
+    pub(super) fn write_any(&self, out: &mut String, cell: &str) -> InferredCell {
         if let Some(value) = boolean(cell) {
             out.push_str(value);
-            return CellReading::Boolean;
+            return InferredCell::Boolean;
         }
         let is_numeric = cell.starts_with(|first: char| first == '-' || first.is_ascii_digit());
         let reading = match is_numeric.then(|| self.number(cell)) {
             Some(Ok(Some(number))) if is_exact(&number) => {
                 out.push_str(&number);
-                return CellReading::Number;
+                return InferredCell::Number;
             }
             Some(Ok(None)) if is_scientific(cell) => {
                 out.push_str(cell);
-                return CellReading::Number;
+                return InferredCell::Number;
             }
-            Some(Err(_)) => CellReading::Ambiguous,
-            _ => CellReading::Text,
+            Some(Err(_)) => InferredCell::Ambiguous,
+            _ => InferredCell::Text,
         };
-        if is_numeric && reading == CellReading::Text {
+        if is_numeric && reading == InferredCell::Text {
             return self.write_date(out, cell);
         }
         json::push_string(out, cell);
@@ -68,13 +68,13 @@ impl CellRules {
     }
 
     /// Writes a text, as ISO 8601 if the user has asked for dates and it is one.
-    pub(super) fn write_date(&self, out: &mut String, cell: &str) -> CellReading {
+    pub(super) fn write_date(&self, out: &mut String, cell: &str) -> InferredCell {
         let is_version = cell.as_bytes().get(4) == Some(&b'.') && !cell.contains(':');
         let date = if self.dates.is_some() && !is_version { self.date(cell) } else { Ok(None) };
         let (text, reading) = match &date {
-            Ok(Some(date)) => (date.as_str(), CellReading::Date),
-            Ok(None) => (cell, CellReading::Text),
-            Err(_) => (cell, CellReading::BadDate),
+            Ok(Some(date)) => (date.as_str(), InferredCell::Date),
+            Ok(None) => (cell, InferredCell::Text),
+            Err(_) => (cell, InferredCell::BadDate),
         };
         json::push_string(out, text);
         reading

@@ -2,7 +2,7 @@
 
 use ottla_schema::FieldKind;
 
-use super::cells::{self, CellReading, CellRules};
+use super::cells::{self, CellRules, InferredCell};
 use super::layout::SampleRow;
 use super::options::ColumnType;
 use super::quoted;
@@ -14,7 +14,7 @@ pub(super) struct SheetColumn {
     pub(super) name: String,
     pub(super) at: usize,
     pub(super) cells: CellType,
-    /// The words that the user has named, and those of databases that the file has in other columns.
+    /// The words that mean null: those that the user has given, and database spellings such as NULL that occur in other columns.
     pub(super) null_words: Vec<String>,
     pub(super) bare_null_words: Vec<&'static str>,
     has_numbers: bool,
@@ -28,9 +28,9 @@ pub(super) struct SheetColumn {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CellType {
-    /// By the schema or by the user. A cell of another type is refused.
+    /// The type comes from the schema or from the user. A cell of another type is rejected.
     Declared(FieldKind),
-    /// From the first rows. A cell of another type stays text, because earlier rows are already sent.
+    /// The type was guessed from the first rows. A cell of another type stays text, because earlier rows are already sent.
     Guessed(ColumnType),
     /// The schema has no such field, so the cells must be empty.
     Unknown,
@@ -82,26 +82,26 @@ impl SheetColumn {
         // A word such as "unknown" does not stop the other cells from being numbers. But a code such as 01067 shows that they are
         // codes too.
         let has_codes = cells.iter().zip(&readings).any(|((_, cell), reading)| {
-            *reading != CellReading::Number && cell.contains(|one: char| one.is_ascii_digit())
+            *reading != InferredCell::Number && cell.contains(|one: char| one.is_ascii_digit())
         });
-        let dates = count(CellReading::Date) + count(CellReading::BadDate);
+        let dates = count(InferredCell::Date) + count(InferredCell::BadDate);
         let guess = match cells.len() {
             // A column without any value so far may have any type later.
             0 => ColumnType::Auto,
-            _ if rules.dates.is_some() && count(CellReading::Date) > 0 => ColumnType::Date,
+            _ if rules.dates.is_some() && count(InferredCell::Date) > 0 => ColumnType::Date,
             all if 2 * dates >= all => ColumnType::Date,
             _ if cells.iter().all(is_letter) && cells.iter().any(|(_, cell)| *cell == "t") => {
                 ColumnType::Boolean
             }
             _ if is_quoted_text => ColumnType::Text,
-            all if count(CellReading::Boolean) == all => ColumnType::Boolean,
-            all if 2 * count(CellReading::Number) >= all && !has_codes => ColumnType::Number,
+            all if count(InferredCell::Boolean) == all => ColumnType::Boolean,
+            all if 2 * count(InferredCell::Number) >= all && !has_codes => ColumnType::Number,
             _ => ColumnType::Text,
         };
         if guess == ColumnType::Text {
-            self.has_numbers = count(CellReading::Number) > 0 && !is_quoted_text;
-            self.first_ambiguous = first(CellReading::Ambiguous);
-            self.first_text = first(CellReading::Text);
+            self.has_numbers = count(InferredCell::Number) > 0 && !is_quoted_text;
+            self.first_ambiguous = first(InferredCell::Ambiguous);
+            self.first_text = first(InferredCell::Text);
         }
         self.cells = CellType::Guessed(guess);
     }
@@ -171,15 +171,15 @@ impl SheetColumn {
             _ => rules.write_any(out, cell),
         };
         let first = match reading {
-            CellReading::Number => {
+            InferredCell::Number => {
                 self.has_numbers = true;
                 return Ok(());
             }
-            CellReading::Boolean | CellReading::Date if guess != ColumnType::Number => {
+            InferredCell::Boolean | InferredCell::Date if guess != ColumnType::Number => {
                 return Ok(());
             }
-            CellReading::Ambiguous => &mut self.first_ambiguous,
-            CellReading::BadDate => {
+            InferredCell::Ambiguous => &mut self.first_ambiguous,
+            InferredCell::BadDate => {
                 rules.check_date_order(cell).map_err(|problem| self.refusal(&problem))?;
                 &mut self.first_bad_date
             }
@@ -280,7 +280,7 @@ fn is_null_word(cell: &str) -> bool {
 }
 
 /// PostgreSQL writes `t` and `f`.
-fn write_boolean(out: &mut String, cell: &str) -> CellReading {
+fn write_boolean(out: &mut String, cell: &str) -> InferredCell {
     let value = match cell {
         "t" => Some("true"),
         "f" => Some("false"),
@@ -290,5 +290,5 @@ fn write_boolean(out: &mut String, cell: &str) -> CellReading {
         Some(value) => out.push_str(value),
         None => json::push_string(out, cell),
     }
-    if value.is_some() { CellReading::Boolean } else { CellReading::Text }
+    if value.is_some() { InferredCell::Boolean } else { InferredCell::Text }
 }

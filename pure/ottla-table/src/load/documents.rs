@@ -10,7 +10,7 @@ pub(super) struct JsonDocuments {
     key_field: Option<String>,
     /// The kind of the key in its schema, once that was looked up.
     key_kind: Option<FieldKind>,
-    place: ArrayPlace,
+    place: ArrayPosition,
     /// The documents and the line breaks before the pending text.
     count: u64,
     lines: u64,
@@ -22,7 +22,7 @@ pub(super) struct JsonDocuments {
 
 /// The place in the array whose items are the documents.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum ArrayPlace {
+enum ArrayPosition {
     #[default]
     Outside,
     Opened,
@@ -53,8 +53,8 @@ impl JsonDocuments {
             self.lines += text.bytes().filter(|byte| *byte == b'\n').count() as u64;
             (self.count, self.scanned) = (self.count + 1, 0);
             input.start += length;
-            if self.place != ArrayPlace::Outside {
-                self.place = ArrayPlace::BehindItem;
+            if self.place != ArrayPosition::Outside {
+                self.place = ArrayPosition::BehindItem;
             }
             if row.is_some() {
                 return Ok(row);
@@ -108,7 +108,7 @@ impl JsonDocuments {
         }
         match input.has_ended {
             true if !rest.is_empty() => Ok(Some(rest.len())),
-            true if self.place != ArrayPlace::Outside => {
+            true if self.place != ArrayPosition::Outside => {
                 Err("the input ends before the ] of its array".to_owned())
             }
             _ => input.check_open().map(|()| None),
@@ -123,15 +123,17 @@ impl JsonDocuments {
         while let Some(&byte) = input.rest().as_bytes().first() {
             self.place = match (self.place, byte) {
                 (place, _) if byte.is_ascii_whitespace() => place,
-                (ArrayPlace::Outside, b'[')
+                (ArrayPosition::Outside, b'[')
                     if !schemas.value.is_some_and(|one| one.0.is_list()) =>
                 {
-                    ArrayPlace::Opened
+                    ArrayPosition::Opened
                 }
-                (ArrayPlace::Opened | ArrayPlace::BehindItem, b']') => ArrayPlace::Outside,
-                (ArrayPlace::BehindItem, b',') => ArrayPlace::BehindComma,
-                (ArrayPlace::BehindItem, _) => return Err("a comma or a ] is missing".to_owned()),
-                (ArrayPlace::BehindComma, b']') => {
+                (ArrayPosition::Opened | ArrayPosition::BehindItem, b']') => ArrayPosition::Outside,
+                (ArrayPosition::BehindItem, b',') => ArrayPosition::BehindComma,
+                (ArrayPosition::BehindItem, _) => {
+                    return Err("a comma or a ] is missing".to_owned());
+                }
+                (ArrayPosition::BehindComma, b']') => {
                     return Err("JSON allows no comma before a ]".to_owned());
                 }
                 _ => break,

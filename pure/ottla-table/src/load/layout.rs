@@ -13,12 +13,12 @@ pub(super) struct SheetLayout {
     pub(super) title: Option<String>,
 }
 
-/// The rows that decide.
+/// The number of rows from which the delimiter and the header are detected.
 const SAMPLE_ROWS: usize = 40;
 pub(super) const SAMPLE_BYTES_MAX: usize = 1 << 20;
-/// If several fit equally, the one that is rarest in text wins.
+/// The candidate delimiters. If several fit equally well, the one that is rarest in ordinary text wins.
 const DELIMITERS: [u8; 4] = *b"\t;,|";
-/// For a table of one column. Text has no zero bytes.
+/// The delimiter of a table with one column: a byte that never occurs in text.
 pub(super) const NO_DELIMITER: u8 = 0;
 
 /// A row of the sample that is not blank.
@@ -26,14 +26,14 @@ pub(super) struct SampleRow {
     pub(super) number: u64,
     pub(super) cells: Vec<String>,
     pub(super) quoted: Vec<bool>,
-    /// Its quotes are sound, and in a file with tabs they hide no rows.
-    is_sound: bool,
+    /// Whether the row's quotes are balanced and, in a tab-separated file, do not enclose other rows.
+    is_well_formed: bool,
     /// A space follows each of its delimiters.
     is_padded: bool,
 }
 
-/// The first rows as one dialect reads them.
-struct SheetReading {
+/// The first rows of the file, parsed with one candidate CSV dialect.
+struct ParsedSample {
     dialect: CsvDialect,
     rows: Vec<SampleRow>,
     /// The position of the header among the rows.
@@ -60,18 +60,18 @@ pub(super) fn find(
     let read = |dialect| {
         let rows = sample(text, is_whole, dialect, skipped, SAMPLE_ROWS);
         let header = if header_row.is_some() { 0 } else { header_among(&rows) };
-        SheetReading { dialect, rows, header }
+        ParsedSample { dialect, rows, header }
     };
     let candidates = delimiter.as_ref().map_or(&DELIMITERS[..], std::slice::from_ref);
-    let readings = Vec::from_iter(candidates.iter().map(|one| best_reading(*one, options, read)));
+    let readings = Vec::from_iter(candidates.iter().map(|one| best_parse(*one, options, read)));
     if may_wait && readings.iter().any(|reading| reading.rows.len() < SAMPLE_ROWS) {
         return Ok(None);
     }
     if !is_told && looks_like_json(text) {
         return Err("the input looks like JSON; read it with -i json".to_owned());
     }
-    let SheetReading { dialect, rows, header: at } = chosen(readings, delimiter.is_some())
-        .unwrap_or_else(|| SheetReading {
+    let ParsedSample { dialect, rows, header: at } = chosen(readings, delimiter.is_some())
+        .unwrap_or_else(|| ParsedSample {
             header: 0,
             ..read(usual_dialect(NO_DELIMITER, options))
         });
@@ -103,11 +103,11 @@ fn usual_dialect(delimiter: u8, options: &LoadOptions) -> CsvDialect {
 }
 
 /// Decides about padding and quotes for one delimiter.
-fn best_reading(
+fn best_parse(
     delimiter: u8,
     options: &LoadOptions,
-    read: impl Fn(CsvDialect) -> SheetReading,
-) -> SheetReading {
+    read: impl Fn(CsvDialect) -> ParsedSample,
+) -> ParsedSample {
     let usual = read(usual_dialect(delimiter, options));
     if usual.rows.iter().any(|row| row.is_padded) {
         let padded = read(CsvDialect { has_padding: true, ..usual.dialect });
@@ -115,10 +115,12 @@ fn best_reading(
             return padded;
         }
     }
-    if delimiter == b'\t' && options.quoting.is_none() && usual.rows.iter().any(|row| !row.is_sound)
+    if delimiter == b'\t'
+        && options.quoting.is_none()
+        && usual.rows.iter().any(|row| !row.is_well_formed)
     {
         let bare = read(CsvDialect { has_quotes: false, ..usual.dialect });
-        if bare.fit() == Some(bare.rows.len() - bare.header) {
+        if bare.matching_rows() == Some(bare.rows.len() - bare.header) {
             return bare;
         }
     }
@@ -126,13 +128,13 @@ fn best_reading(
 }
 
 /// `None` for a table of one column.
-fn chosen(mut readings: Vec<SheetReading>, is_given: bool) -> Option<SheetReading> {
-    if !is_given && readings.iter().all(|reading| reading.fit().is_none()) {
-        // A first row with several cells is a header, even if no row fits it. Those rows then get their refusal.
+fn chosen(mut readings: Vec<ParsedSample>, is_given: bool) -> Option<ParsedSample> {
+    if !is_given && readings.iter().all(|reading| reading.matching_rows().is_none()) {
+        // A first row with several cells is a header, even if no row fits it. Those rows are then rejected.
         readings.iter_mut().for_each(|reading| reading.header = 0);
-        readings.retain(|reading| reading.fit().is_some());
+        readings.retain(|reading| reading.matching_rows().is_some());
     }
-    readings.into_iter().rev().max_by_key(SheetReading::fit)
+    readings.into_iter().rev().max_by_key(ParsedSample::matching_rows)
 }
 
 /// Excel reads a first line `sep=;`.
@@ -171,7 +173,7 @@ pub(super) fn sample(
                 number: row.number,
                 cells: row.cells().map(str::to_owned).collect(),
                 quoted: (0..row.len()).map(|at| row.is_quoted(at)).collect(),
-                is_sound: row.has_sound_quotes
+                is_well_formed: row.has_balanced_quotes
                     && !(delimiter == b'\t' && row.may_hide_rows(delimiter, row.len())),
                 is_padded: row.len() > 1 && later_pieces.all(|piece| piece.starts_with(' ')),
             });
@@ -187,7 +189,7 @@ fn header_among(rows: &[SampleRow]) -> usize {
         below.sort_unstable();
         let row = &rows[*at];
         let usual = below.get(below.len() / 2).copied().unwrap_or(0);
-        // The column of the index of pandas has no name.
+        // pandas writes its index as a first column without a name.
         let has_index = row.cells[0].is_empty() && row.width() == 2 && usual == 2;
         let is_alone = row.filled().count() == 1 && below.iter().any(|width| *width > 1);
         let is_remark = row
@@ -201,18 +203,21 @@ fn header_among(rows: &[SampleRow]) -> usize {
     (0..rows.len().saturating_sub(1)).find(is_header).unwrap_or(0)
 }
 
-impl SheetReading {
-    /// The number of rows that have the cells of the header. `None` if the delimiter makes no table.
-    fn fit(&self) -> Option<usize> {
+impl ParsedSample {
+    /// The number of rows that have as many cells as the header. `None` if the delimiter makes no table.
+    fn matching_rows(&self) -> Option<usize> {
         let width = self.rows.get(self.header)?.cells.len();
         let table = &self.rows[self.header..];
-        let fitting = table.iter().filter(|row| row.is_sound && row.cells.len() == width).count();
-        // A text with a comma in a table of one column is no header.
+        let fitting =
+            table.iter().filter(|row| row.is_well_formed && row.cells.len() == width).count();
+        // If the header is not the first row, most rows must match it. Otherwise it may just be a text with a comma in a file that
+        // has one column.
         (width > 1 && (self.header == 0 || 2 * fitting > table.len())).then_some(fitting)
     }
 }
 
-/// A wrong guess would drop a row of data, and name the fields after another.
+/// Fails if the row that was guessed to be the header looks like data. With a wrong guess, that row would not be loaded, and its
+/// values would become the field names.
 fn check_header(rows: &[SampleRow], at: usize) -> Result<(), String> {
     let header = &rows[at];
     let number = header.number;
@@ -222,7 +227,8 @@ fn check_header(rows: &[SampleRow], at: usize) -> Result<(), String> {
     let like_below = header.cells.iter().enumerate().find(|(column, cell)| {
         let mut below = rows[at + 1..].iter().filter(|row| row.cells != header.cells);
         let next = below.find_map(|row| row.cells.get(*column).filter(|cell| !cell.is_empty()));
-        value_look(cell).is_some_and(|look| next.and_then(|next| value_look(next)) == Some(look))
+        value_pattern(cell)
+            .is_some_and(|pattern| next.and_then(|next| value_pattern(next)) == Some(pattern))
     });
     if let Some(cell) = numeric.map(|(_, cell)| cell).or(like_below.map(|(_, cell)| &**cell)) {
         return Err(format!(
@@ -244,21 +250,21 @@ fn check_header(rows: &[SampleRow], at: usize) -> Result<(), String> {
 }
 
 /// The pattern of a cell that looks like a value and not like a column name. For a time or a code, the pattern is its punctuation.
-fn value_look(cell: &str) -> Option<String> {
+fn value_pattern(cell: &str) -> Option<String> {
     let cell = cell.trim();
     let digits = cell.bytes().filter(u8::is_ascii_digit).count();
-    // A name may be a year, or have one.
+    // A column name may be a year or contain one, so four digits are not enough to count as a code.
     let is_code = digits >= 5 && 2 * digits >= cell.len()
         || digits >= 3 && digits + 1 == cell.len() && cell.contains(':')
         || cell.len() >= 32 && cell.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
-    let look = match cell {
+    let pattern = match cell {
         _ if cells::boolean(cell).is_some() => "boolean",
         _ if cell.contains("://") => "link",
         _ if cell.split_once('@').is_some_and(|(_, host)| host.contains('.')) => "address",
         _ if is_code && cell.parse::<f64>().is_err() => &cell.replace(char::is_alphanumeric, ""),
         _ => return None,
     };
-    Some(look.to_owned())
+    Some(pattern.to_owned())
 }
 
 fn is_numeric(cell: &str) -> bool {

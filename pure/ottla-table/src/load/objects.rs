@@ -17,7 +17,7 @@ pub(super) struct RowShape {
     columns: Vec<SheetColumn>,
     fields: Vec<RowField>,
     key: Option<KeyColumn>,
-    /// The words of the plan for each column.
+    /// The description of each column in the load plan that the user sees.
     pub(super) planned: Vec<String>,
     /// The first column that a JSON Schema does not name. Only the check of a record tells whether it is allowed.
     pub(super) unnamed_by_schema: Option<String>,
@@ -41,7 +41,7 @@ struct KeyColumn {
     typed: Option<(FieldKind, Option<String>)>,
 }
 
-/// All that decides about the columns.
+/// The inputs from which the columns are planned.
 pub(super) struct PlanInput<'a> {
     pub(super) options: &'a LoadOptions,
     pub(super) rules: &'a CellRules,
@@ -83,7 +83,7 @@ impl RowShape {
             let is_index =
                 schema.is_some() && outline.is_none() && is_index(&given[at], at, input.sample);
             if is_index || options.dropped.contains(name) {
-                shape.planned.push(format!("{} (dropped)", shown_name(name)));
+                shape.planned.push(format!("{} (dropped)", display_name(name)));
                 shape.columns.push(column);
                 continue;
             }
@@ -100,9 +100,16 @@ impl RowShape {
                 shape.unnamed_by_schema.get_or_insert_with(|| name.clone());
             }
             let field = path.join(".");
-            let new_name =
-                if field == *name { String::new() } else { format!(" as {}", shown_name(&field)) };
-            shape.planned.push(format!("{}{new_name} ({})", shown_name(name), column.type_name()));
+            let new_name = if field == *name {
+                String::new()
+            } else {
+                format!(" as {}", display_name(&field))
+            };
+            shape.planned.push(format!(
+                "{}{new_name} ({})",
+                display_name(name),
+                column.type_name()
+            ));
             shape.columns.push(column);
             let added = shape.add(&path, at, when_empty, schema.as_ref());
             added.filter(|()| paths.insert(path)).ok_or_else(|| {
@@ -130,7 +137,7 @@ impl RowShape {
         }
     }
 
-    /// `None` if another column has this place.
+    /// `None` if another column already maps to this field.
     fn add(
         &mut self,
         path: &[String],
@@ -289,8 +296,8 @@ fn key_column(
     Ok(KeyColumn { at, typed })
 }
 
-/// A name in the plan.
-pub(super) fn shown_name(name: &str) -> String {
+/// Formats a name for the load plan that the user sees.
+pub(super) fn display_name(name: &str) -> String {
     let is_plain =
         name.len() <= 60 && name.chars().all(|one| one.is_alphanumeric() || "._".contains(one));
     if is_plain { name.to_owned() } else { quoted(name) }
@@ -304,7 +311,7 @@ fn label(name: &str) -> String {
 fn path_of(name: &str, schema: Option<&SchemaFields<'_>>) -> (Vec<String>, Option<FieldOutline>) {
     let found = schema.and_then(|schema| {
         let paths = [vec![name], name.splitn(PATH_DEPTH_MAX, '.').collect()];
-        let loose = paths.iter().filter_map(|path| spelled_by(schema, path));
+        let loose = paths.iter().filter_map(|path| match_field_names(schema, path));
         paths.iter().cloned().chain(loose).find_map(|path| Some((schema.outline(&path)?, path)))
     });
     match found {
@@ -314,7 +321,7 @@ fn path_of(name: &str, schema: Option<&SchemaFields<'_>>) -> (Vec<String>, Optio
 }
 
 /// `None` unless exactly one field is spelled like each name.
-fn spelled_by<'a>(schema: &'a SchemaFields<'_>, names: &[&str]) -> Option<Vec<&'a str>> {
+fn match_field_names<'a>(schema: &'a SchemaFields<'_>, names: &[&str]) -> Option<Vec<&'a str>> {
     let folded = |name: &str| name.to_lowercase().replace([' ', '_', '-'], "");
     let mut path = Vec::new();
     for name in names {

@@ -55,7 +55,7 @@ impl<T: FromStr<Err: ToString>> FromStr for ColumnChoice<T> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ColumnType {
-    /// Each cell decides for itself.
+    /// The type is inferred for each cell separately.
     Auto,
     Text,
     Number,

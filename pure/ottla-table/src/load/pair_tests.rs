@@ -60,9 +60,9 @@ fn record(random: &mut SplitMix) -> LoadedRow {
     }
 }
 
-fn viewed<T>(record: &LoadedRow, look: impl FnOnce(&RecordView<'_>) -> T) -> T {
+fn with_view<T>(record: &LoadedRow, inspect: impl FnOnce(&RecordView<'_>) -> T) -> T {
     let headers = record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()));
-    look(&RecordView {
+    inspect(&RecordView {
         partition: record.partition.unwrap(),
         timestamp: record.timestamp.unwrap(),
         key: PartView::new(record.key.as_deref(), None),
@@ -75,9 +75,9 @@ fn viewed<T>(record: &LoadedRow, look: impl FnOnce(&RecordView<'_>) -> T) -> T {
 fn exported(records: &[LoadedRow], is_guarded: bool) -> String {
     let mut columns = ExportColumns::all(false);
     columns.guard.is_off = !is_guarded;
-    records.iter().for_each(|record| viewed(record, |view| columns.learn(view)).unwrap());
+    records.iter().for_each(|record| with_view(record, |view| columns.add_columns(view)).unwrap());
     columns.sort();
-    let rows = records.iter().map(|record| viewed(record, |view| columns.row(view)).unwrap());
+    let rows = records.iter().map(|record| with_view(record, |view| columns.row(view)).unwrap());
     columns.header() + &rows.collect::<String>()
 }
 

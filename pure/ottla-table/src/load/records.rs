@@ -345,7 +345,7 @@ fn path_of(column: &str) -> Option<Vec<String>> {
     rest.is_empty().then_some(path)
 }
 
-/// Whether the cells still say what the exact text of their part says. If not, a user has edited them.
+/// Whether the cells still match the exact JSON that was exported for the key or value. If not, a user has edited them.
 fn means_the_same(exact: &str, of_cells: &str) -> bool {
     let exact = exact.strip_prefix('\u{feff}').unwrap_or(exact);
     let parsed = |text: &str| serde_json::from_str::<Value>(text).ok();

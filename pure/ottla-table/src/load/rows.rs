@@ -16,16 +16,16 @@ pub(super) struct CsvRows {
     ends: Vec<(usize, bool)>,
     /// The bytes of the input that belong to an unfinished row, and the parser's state after them.
     read: usize,
-    place: CellPlace,
+    place: CellState,
     is_quoted: bool,
-    has_sound_quotes: bool,
+    has_balanced_quotes: bool,
     is_behind_return: bool,
     /// The rows that were passed, empty lines included.
     pub(super) count: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum CellPlace {
+enum CellState {
     Start,
     Plain,
     InQuotes,
@@ -42,10 +42,10 @@ pub(super) struct CsvRow<'a> {
     text: &'a str,
     ends: &'a [(usize, bool)],
     /// Whether each cell that begins with a quote ends with one, and doubles those between.
-    pub(super) has_sound_quotes: bool,
+    pub(super) has_balanced_quotes: bool,
 }
 
-/// More than any spreadsheet has.
+/// The most cells in a row. No spreadsheet has this many columns.
 const CELLS_MAX: usize = 1 << 16;
 
 impl CsvRows {
@@ -55,9 +55,9 @@ impl CsvRows {
             text: String::new(),
             ends: Vec::new(),
             read: 0,
-            place: CellPlace::Start,
+            place: CellState::Start,
             is_quoted: false,
-            has_sound_quotes: true,
+            has_balanced_quotes: true,
             is_behind_return: false,
             count: 0,
         }
@@ -78,7 +78,7 @@ impl CsvRows {
             }
             self.text.clear();
             self.ends.clear();
-            self.has_sound_quotes = true;
+            self.has_balanced_quotes = true;
         }
         let input = &text[*start..];
         self.scan(input)?;
@@ -86,25 +86,25 @@ impl CsvRows {
         if line_end.is_none() && (!has_ended || self.read == 0) {
             return Ok(None);
         }
-        self.has_sound_quotes &= self.place != CellPlace::InQuotes;
+        self.has_balanced_quotes &= self.place != CellState::InQuotes;
         self.end_cell();
         let raw = &input[..std::mem::take(&mut self.read)];
         self.is_behind_return = line_end == Some(&b'\r');
         self.count += 1;
         *start += raw.len() + usize::from(line_end.is_some());
-        let has_sound_quotes = self.has_sound_quotes;
+        let has_balanced_quotes = self.has_balanced_quotes;
         Ok(Some(CsvRow {
             number: self.count,
             raw,
             text: &self.text,
             ends: &self.ends,
-            has_sound_quotes,
+            has_balanced_quotes,
         }))
     }
 
     /// The text so far of a quoted cell that has not ended.
     pub(super) fn open_cell(&self) -> Option<&str> {
-        (self.place == CellPlace::InQuotes).then(|| &self.text[self.cell_start()..])
+        (self.place == CellState::InQuotes).then(|| &self.text[self.cell_start()..])
     }
 
     /// Reads up to the end of the row, or else of the input.
@@ -117,16 +117,16 @@ impl CsvRows {
             let begin = at;
             at += 1;
             match (self.place, bytes[begin]) {
-                (CellPlace::InQuotes, b'"') => self.place = CellPlace::AfterQuote,
-                (CellPlace::InQuotes, _) => {
+                (CellState::InQuotes, b'"') => self.place = CellState::AfterQuote,
+                (CellState::InQuotes, _) => {
                     while at < length && bytes[at] != b'"' {
                         at += 1;
                     }
                     self.text.push_str(&input[begin..at]);
                 }
-                (CellPlace::AfterQuote, b'"') => {
+                (CellState::AfterQuote, b'"') => {
                     self.text.push('"');
-                    self.place = CellPlace::InQuotes;
+                    self.place = CellState::InQuotes;
                 }
                 (_, b'\r' | b'\n') => {
                     at = begin;
@@ -136,13 +136,13 @@ impl CsvRows {
                     return Err(format!("it has more than {CELLS_MAX} cells"));
                 }
                 (_, byte) if byte == delimiter => self.end_cell(),
-                (CellPlace::Start, b' ') if has_padding => {}
-                (CellPlace::AfterQuote | CellPlace::AfterCell, b' ') if has_padding => {
-                    self.place = CellPlace::AfterCell;
+                (CellState::Start, b' ') if has_padding => {}
+                (CellState::AfterQuote | CellState::AfterCell, b' ') if has_padding => {
+                    self.place = CellState::AfterCell;
                 }
-                (CellPlace::Start, b'"') if has_quotes => {
+                (CellState::Start, b'"') if has_quotes => {
                     self.is_quoted = true;
-                    self.place = CellPlace::InQuotes;
+                    self.place = CellState::InQuotes;
                 }
                 _ => {
                     while at < length
@@ -152,8 +152,8 @@ impl CsvRows {
                         at += 1;
                     }
                     self.text.push_str(&input[begin..at]);
-                    self.has_sound_quotes &= !self.is_quoted;
-                    self.place = CellPlace::Plain;
+                    self.has_balanced_quotes &= !self.is_quoted;
+                    self.place = CellState::Plain;
                 }
             }
         }
@@ -172,7 +172,7 @@ impl CsvRows {
         }
         self.ends.push((self.text.len(), self.is_quoted));
         self.is_quoted = false;
-        self.place = CellPlace::Start;
+        self.place = CellState::Start;
     }
 }
 
@@ -181,7 +181,7 @@ impl<'a> CsvRow<'a> {
         self.ends.len()
     }
 
-    /// Empty beyond the last one.
+    /// The cell at this index, or an empty text if the row is shorter.
     pub(super) fn cell(&self, at: usize) -> &'a str {
         let Some(&(end, _)) = self.ends.get(at) else { return "" };
         let start = if at == 0 { 0 } else { self.ends[at - 1].0 };

@@ -14,7 +14,7 @@ pub(super) struct CsvSheet {
     /// `None` until the first rows have arrived.
     open: Option<(CsvRows, OpenSheet)>,
     /// The input is slow, so fewer rows decide the types.
-    pub(super) is_hurried: bool,
+    pub(super) is_sampling_stopped: bool,
 }
 
 struct OpenSheet {
@@ -24,7 +24,7 @@ struct OpenSheet {
     sample: Vec<SampleRow>,
     /// The cells of the header, without their spaces.
     header: Vec<String>,
-    /// The cells that a row must have, and may fill.
+    /// The minimum number of cells in a row, and the maximum number of filled ones.
     widths: (usize, usize),
     shape: Option<SheetShape>,
     /// The first row that repeats the header, as in files that were joined.
@@ -52,7 +52,7 @@ const QUOTES_ADVICE: &str = "--quotes none reads a quote as a sign like any othe
 
 impl CsvSheet {
     pub(super) fn new(options: LoadOptions) -> CsvSheet {
-        CsvSheet { options, open: None, is_hurried: false }
+        CsvSheet { options, open: None, is_sampling_stopped: false }
     }
 
     pub(super) fn next(
@@ -96,7 +96,7 @@ impl CsvSheet {
         // The plan must not depend on the pieces in which a file arrives, so the sample has a fixed end.
         let first = &text[..text.floor_char_boundary(SAMPLE_BYTES_MAX)];
         let end = first.match_indices('\n').nth(SAMPLE_LINES).map(|(at, _)| at + 1);
-        if end.is_none() && first.len() == text.len() && !is_all && !self.is_hurried {
+        if end.is_none() && first.len() == text.len() && !is_all && !self.is_sampling_stopped {
             return Ok(None);
         }
         let Some(layout) = layout::find(text, is_all, &self.options)? else { return Ok(None) };
@@ -224,7 +224,7 @@ impl OpenSheet {
         if row.number < self.layout.header_row.max(first_row) && !is_header {
             return Ok(None);
         }
-        if !row.has_sound_quotes {
+        if !row.has_balanced_quotes {
             return Err(format!(
                 "a quoted cell does not end with its quote; write a quote inside it twice, or {QUOTES_ADVICE}"
             ));

@@ -294,7 +294,7 @@ fn a_count_of_days_or_seconds_is_no_timestamp() {
 }
 
 /// The lines of the plan, and then the notes.
-fn told(text: &str, options: LoadOptions) -> Vec<String> {
+fn plan_and_notes(text: &str, options: LoadOptions) -> Vec<String> {
     let mut loader = TableLoader::new(options);
     loader.push(text.as_bytes());
     loader.push(b"");
@@ -316,7 +316,10 @@ fn a_column_has_one_type_and_the_plan_names_it() {
     );
     let columns = "columns column_1 (number), zip (text), excel (boolean), pg (boolean), n (number), \
         name (auto), version (text), day (date), code (text)";
-    assert_eq!(told(table, options())[..2], ["delimiter \",\", header in row 1", columns]);
+    assert_eq!(
+        plan_and_notes(table, options())[..2],
+        ["delimiter \",\", header in row 1", columns]
+    );
     assert_eq!(load(",name\n0,Ann\n1,Bob", csv())[0], r#"2 {"column_1":0,"name":"Ann"}"#);
 }
 
@@ -339,7 +342,7 @@ fn flags_change_single_columns() {
         ]
     );
     let columns = r#"columns id (dropped), "Full Name" as name (text), zip (integer), tags (json)"#;
-    assert_eq!(told(table, options())[1], columns);
+    assert_eq!(plan_and_notes(table, options())[1], columns);
     assert!(load("id,zip\n1,2", options())[0].starts_with("row 1: there is no column \"tags\""));
 }
 
@@ -354,12 +357,12 @@ fn no_row_vanishes_in_silence() {
     let late = format!("id\ttext\tn\n{}{stray}", "0\tx\t0\n".repeat(50));
     assert!(load(&late, csv())[50].contains("--quotes none"));
     assert_eq!(load(&late, LoadOptions { quoting: Some(CellQuoting::None), ..csv() }).len(), 53);
-    let notes = told(&format!("id,text,n\n,,\n{}", stray.replace('\t', ",")), csv());
+    let notes = plan_and_notes(&format!("id,text,n\n,,\n{}", stray.replace('\t', ",")), csv());
     assert!(
         notes[2].starts_with("row 2 has only empty") && notes[3].contains("look like rows"),
         "{notes:?}"
     );
-    assert!(told("name\nAnn\n\n\nBob\n", csv())[2].starts_with("2 rows have only empty"));
+    assert!(plan_and_notes("name\nAnn\n\n\nBob\n", csv())[2].starts_with("2 rows have only empty"));
 }
 
 #[test]
@@ -395,7 +398,7 @@ fn a_slow_input_gets_its_plan_from_fewer_rows() {
     let mut loader = TableLoader::new(options);
     loader.push(b"a,b\n1,x\n");
     assert_eq!(loader.next_row(LoadSchemas::default()), None);
-    loader.hurry();
+    loader.stop_sampling();
     let row = loader.next_row(LoadSchemas::default()).unwrap().unwrap();
     assert_eq!(row.value.unwrap(), br#"{"a":1,"b":"x"}"#);
 }

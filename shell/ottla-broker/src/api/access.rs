@@ -172,7 +172,7 @@ fn reporter<E: Env>(node: &Node<E>, context: &RequestContext) -> ReportDenial {
         let operation = operation.to_string();
         let details = [("api", key.name()), ("operation", &operation), ("resource", &resource)];
         audit.record(AuditEvent::Denied, &context.audit_source(&env), &details);
-        if audit.may_complain(env.now()) {
+        if audit.may_warn(env.now()) {
             tracing::info!(
                 principal = format!("{}:{}", context.principal.kind, context.principal.name),
                 host = %context.peer.ip().to_canonical(),

@@ -71,7 +71,7 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
     );
     add(
         "dead letters cannot be written, and their share groups will stall",
-        &mut node.queues.letter_faults().into_iter(),
+        &mut node.queues.dead_letter_faults().into_iter(),
     );
     add(
         &format!("{NOTE_PREFIX}groups keep rebalancing: `ottla group describe` says why"),

@@ -120,7 +120,7 @@ impl<E: Env> Drop for LoginAttempt<'_, E> {
         let node = self.gateway.node();
         let context = self.gateway.login_context(&HttpCaller::anonymous(self.host));
         report::failed_login(node, &context, &format!("HTTP: {failure}"));
-        if node.security.audit.may_complain(node.env.now()) {
+        if node.security.audit.may_warn(node.env.now()) {
             tracing::info!(peer = %self.host, failure, "login over HTTP failed");
         }
     }

@@ -27,7 +27,7 @@ const WAITING_PAUSE: Duration = Duration::from_secs(2);
 /// Such a pause is at least this many times as long as its round, so a large cluster does not keep a core busy.
 const PAUSE_FACTOR: u32 = 4;
 /// The extra time that a broker gets to report its load, in addition to the usual request timeout.
-const REPORT_PATIENCE: Duration = Duration::from_secs(3);
+const REPORT_TIME_LIMIT: Duration = Duration::from_secs(3);
 
 struct BalancerDriver<E: Env> {
     env: E,
@@ -178,7 +178,7 @@ impl<E: Env> BalancerDriver<E> {
         let peer = peer.ok_or("the controller cannot connect to its listener for brokers")?;
         let version =
             peer.version_of::<DescribeLogDirsRequest>().map_err(|error| error.to_string())?;
-        let answer = peer.call(&BrokerLoad::question(version), REPORT_PATIENCE).await;
+        let answer = peer.call(&BrokerLoad::question(version), REPORT_TIME_LIMIT).await;
         BrokerLoad::of(answer.map_err(|error| error.to_string())?)
     }
 

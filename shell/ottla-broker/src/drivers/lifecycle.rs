@@ -160,15 +160,18 @@ impl<E: Env> LifecycleDriver<E> {
         tasks
     }
 
-    /// Registers the broker, and returns once it is unfenced. If another live broker has this id, waits at most `patience` for it
+    /// Registers the broker, and returns once it is unfenced. If another live broker has this id, waits at most `time_limit` for it
     /// to go.
-    pub(crate) async fn join(self: &Arc<Self>, patience: Duration) -> Result<Task, LifecycleError> {
+    pub(crate) async fn join(
+        self: &Arc<Self>,
+        time_limit: Duration,
+    ) -> Result<Task, LifecycleError> {
         let joined = async {
             self.metadata.loaded().await.map_err(LifecycleError::Metadata)?;
-            self.register(patience).await?;
+            self.register(time_limit).await?;
             self.unfence().await?;
-            // `patience` is zero only if the node has chosen a free id itself, which means that it is new.
-            self.check_cordon(patience.is_zero()).await;
+            // `time_limit` is zero only if the node has chosen a free id itself, which means that it is new.
+            self.check_cordon(time_limit.is_zero()).await;
             self.renew_leader_epochs().await
         };
         tokio::select! {

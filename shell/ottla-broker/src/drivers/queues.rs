@@ -144,13 +144,13 @@ impl<E: Env> QueueDriver<E> {
                     let settings =
                         settings.of(group, &driver.metadata.image(), driver.config.get());
                     queues.values().for_each(|queue| queue.configure(&settings));
-                    driver.warn_of_dropped_letters(group, &settings);
+                    driver.warn_of_dropped_dead_letters(group, &settings);
                 }
             }
         })
     }
 
-    fn warn_of_dropped_letters(&self, group: &str, settings: &settings::QueueSettings) {
+    fn warn_of_dropped_dead_letters(&self, group: &str, settings: &settings::QueueSettings) {
         let are_dropped =
             !settings.dead_letter_topic.is_empty() && !settings.rules.has_dead_letters;
         if are_dropped && self.level_warning.is_over(&self.env) {
@@ -222,7 +222,7 @@ impl<E: Env> QueueDriver<E> {
                 "This broker leads 100,000 partitions of share groups, which is its limit.";
             return Err(QueueRefusal::new(ErrorCode::UnknownServerError, message));
         }
-        self.warn_of_dropped_letters(group, &settings);
+        self.warn_of_dropped_dead_letters(group, &settings);
         let predecessor = known.map(|old| old.replace());
         let topic_id = partition.topic_id();
         let index = partition.index();
@@ -250,9 +250,9 @@ impl<E: Env> QueueDriver<E> {
     }
 
     /// The queues whose dead-letter records cannot be written, each with the cause.
-    pub(crate) fn letter_faults(&self) -> Vec<String> {
+    pub(crate) fn dead_letter_faults(&self) -> Vec<String> {
         let fault = |queue: &Arc<LedQueue<E>>| {
-            let cause = queue.with_state(|state| state.letter_fault.clone())?;
+            let cause = queue.with_state(|state| state.dead_letter_fault.clone())?;
             let group = &queue.key.group;
             let partition = queue.partition.log.id();
             Some(format!(

@@ -10,7 +10,7 @@ use ottla_config::BrokerConfig;
 use ottla_coordinator::share_state::wire::{ShareStateRequest, StateAnswers};
 use ottla_coordinator::{
     ShareStateCommand, ShareStateKey, ShareStateSettings, ShareStateShard, StateOperation,
-    StateQuestion,
+    StateRequest,
 };
 use ottla_env::Env;
 use ottla_metadata::controller::{NewInternalTopic, Refusal};
@@ -114,8 +114,8 @@ impl CoordinatedTopic for ShareStates {
 impl<E: Env> ShareCoordinator<E> {
     /// Sends requests about keys of one group to this node's shards. A key with several requests gets the first error, or else the
     /// last response.
-    pub(crate) async fn answer(self: &Arc<Self>, questions: Vec<StateQuestion>) -> StateAnswers {
-        let mut by_shard: BTreeMap<Option<i32>, Vec<StateQuestion>> = BTreeMap::new();
+    pub(crate) async fn answer(self: &Arc<Self>, questions: Vec<StateRequest>) -> StateAnswers {
+        let mut by_shard: BTreeMap<Option<i32>, Vec<StateRequest>> = BTreeMap::new();
         for question in questions {
             by_shard.entry(self.partition_of(&question.0.to_string())).or_default().push(question);
         }

@@ -123,7 +123,7 @@ async fn accept_loop<E: Env>(
                 match listening.gate.enter(name, peer.ip()) {
                     Ok(permit) => admit(&listening, stream, peer, &kind, permit),
                     Err(ConnectionRefusal::Address)
-                        if !node.security.audit.may_complain(node.env.now()) => {}
+                        if !node.security.audit.may_warn(node.env.now()) => {}
                     Err(refusal) => log_rejected(peer, name, refusal),
                 }
             }
@@ -211,7 +211,7 @@ fn admit<E: Env>(
         && let Some((limit, held)) =
             pace::of_address(node, peer.ip(), tls.is_some() || kind.wants_login)
     {
-        if node.security.audit.may_complain(env.now()) {
+        if node.security.audit.may_warn(env.now()) {
             tracing::info!(%peer, "connection closed: its address has exceeded {limit}");
         }
         let mut slot = slot();
@@ -285,7 +285,7 @@ async fn encrypt<E: Env>(
         Err(HandshakeEnd::Refused(reason)) => {
             let listener = &*client.context.listener;
             report::failed_login(&listening.node, &client.context, &format!("TLS: {reason}"));
-            if listening.node.security.audit.may_complain(env.now()) {
+            if listening.node.security.audit.may_warn(env.now()) {
                 tracing::info!(%peer, listener, "TLS handshake with a client failed: {reason}");
             }
         }
@@ -354,7 +354,7 @@ fn log_end<E: Env>(node: &Node<E>, peer: SocketAddr, end: ConnectionEnd) {
     match end {
         ConnectionEnd::Io(error) => tracing::debug!(%peer, %error, "connection lost"),
         ConnectionEnd::Left | ConnectionEnd::Idle | ConnectionEnd::Stopping => {}
-        _ if !node.security.audit.may_complain(node.env.now()) => {}
+        _ if !node.security.audit.may_warn(node.env.now()) => {}
         ConnectionEnd::SlotLost(SlotLoss::TooSlow) => {
             tracing::info!(%peer, "connection closed: the client did not finish its login in time")
         }

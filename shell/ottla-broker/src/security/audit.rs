@@ -19,7 +19,7 @@ const TEXT_BYTES_MAX: usize = 1024;
 /// Limit for failures in the audit log per second. Logins and other requests each have this limit.
 const FAILURES_PER_SECOND: u16 = 100;
 /// Limit for lines about rejected clients in the node's own log per second.
-const COMPLAINTS_PER_SECOND: u16 = 20;
+const WARNINGS_PER_SECOND: u16 = 20;
 
 pub(crate) struct AuditLog {
     node_id: i32,
@@ -27,7 +27,7 @@ pub(crate) struct AuditLog {
     /// Separate from `failures`, so that unauthenticated clients cannot crowd out the denials of users.
     failed_logins: LineLimit,
     failures: LineLimit,
-    complaints: LineLimit,
+    warning_limit: LineLimit,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,7 +80,7 @@ impl AuditLog {
             queues: file.into_iter().chain(topic).map(queue).collect(),
             failed_logins: LineLimit::new(FAILURES_PER_SECOND),
             failures: LineLimit::new(FAILURES_PER_SECOND),
-            complaints: LineLimit::new(COMPLAINTS_PER_SECOND),
+            warning_limit: LineLimit::new(WARNINGS_PER_SECOND),
         }
     }
 
@@ -106,8 +106,8 @@ impl AuditLog {
     }
 
     /// Whether the node's own log may get another line about a rejected client.
-    pub(crate) fn may_complain(&self, now: MonoTime) -> bool {
-        let passed = self.complaints.pass(now);
+    pub(crate) fn may_warn(&self, now: MonoTime) -> bool {
+        let passed = self.warning_limit.pass(now);
         if let Some(count @ 1..) = passed {
             tracing::info!(count, "left out lines about rejected clients: there are too many");
         }

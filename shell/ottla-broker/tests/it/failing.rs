@@ -10,7 +10,7 @@ use ottla_protocol::records::BatchOptions;
 
 use crate::fetch::fetch_all;
 use crate::replication::{Cluster, name};
-use crate::world::{PATIENCE, Place, batch, produce_request};
+use crate::world::{Place, TIME_LIMIT, batch, produce_request};
 
 /// Goal: a node whose only data directory fails reports that. After a restart it has all acknowledged records.
 #[test]
@@ -91,7 +91,7 @@ async fn cancel_start<E: Env>(place: Place<E>) {
             place.env.sleep(Duration::from_millis(5)).await;
         }
     };
-    place.env.timeout(PATIENCE, is_free).await.expect("the directory and the address are free");
+    place.env.timeout(TIME_LIMIT, is_free).await.expect("the directory and the address are free");
 }
 
 #[test]

@@ -12,7 +12,7 @@ use ottla_protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, 
 use ottla_protocol::records::{BatchOptions, batches, records};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
-use crate::world::{Client, Node, PATIENCE, Place, batch, on_os, on_sim, produce_request};
+use crate::world::{Client, Node, Place, TIME_LIMIT, batch, on_os, on_sim, produce_request};
 
 /// A request for partition 0 from an offset on. It has no session and does not wait.
 fn request(topic: &str, offset: i64) -> FetchRequest {
@@ -213,7 +213,7 @@ async fn shutdown_while_waiting<E: Env>(place: Place<E>, limit: Duration) {
 #[test]
 fn a_shutdown_answers_waiting_fetches() {
     // A real disk may take seconds for the last flushes.
-    on_os(|place| shutdown_while_waiting(place, PATIENCE));
+    on_os(|place| shutdown_while_waiting(place, TIME_LIMIT));
     on_sim(|place| shutdown_while_waiting(place, Duration::from_secs(4)));
 }
 
@@ -391,7 +391,7 @@ async fn pipelined_after_a_large_response<E: Env>(place: Place<E>) {
             assert_eq!(one(&client.answer::<FetchRequest>(12, id).await).error_code, 0);
         }
     };
-    place.env.timeout(PATIENCE, answers).await.unwrap();
+    place.env.timeout(TIME_LIMIT, answers).await.unwrap();
     node.broker.shutdown().await;
 }
 

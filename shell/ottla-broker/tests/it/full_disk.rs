@@ -14,7 +14,7 @@ use ottla_protocol::records::BatchOptions;
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::replication::{Cluster, NODES, name};
-use crate::world::{PATIENCE, batch, on_sim};
+use crate::world::{TIME_LIMIT, batch, on_sim};
 
 /// Room for a few hundred records.
 const DISK_BYTES: u64 = 48 << 20;
@@ -56,7 +56,7 @@ fn producers_are_rejected_while_the_disk_is_full() {
         let request = DeleteTopicsRequest { topic_names, timeout_ms: 5000, ..Default::default() };
         let deleted = node.connect().await.call(4, &request).await;
         assert_eq!(deleted.responses[0].error_code, 0);
-        let deadline = place.env.now() + PATIENCE;
+        let deadline = place.env.now() + TIME_LIMIT;
         while send("new").await != ErrorCode::None {
             assert!(place.env.now() < deadline, "the deletion must make room");
             place.env.sleep(Duration::from_millis(100)).await;
@@ -121,7 +121,7 @@ fn a_node_with_a_full_disk_stops() {
             clients.push(client);
         }
         place.env.sleep(Duration::from_secs(1)).await;
-        let stopped = place.env.timeout(PATIENCE, node.broker.shutdown()).await;
+        let stopped = place.env.timeout(TIME_LIMIT, node.broker.shutdown()).await;
         assert!(stopped.is_ok(), "the node does not stop");
     });
 }

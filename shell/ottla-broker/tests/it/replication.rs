@@ -28,7 +28,7 @@ use crate::world::{Client, batch};
 
 pub(crate) const NODES: usize = 3;
 /// Time limit for every wait, in simulated time.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIME_LIMIT: Duration = Duration::from_secs(120);
 pub(crate) const TOPIC: &str = "t";
 /// The longest lag of an in-sync follower, much shorter than a broker's session timeout.
 const LAG_MAX: Duration = Duration::from_secs(2);
@@ -77,7 +77,8 @@ impl<'a> Cluster<'a> {
 
     async fn boot(&self, at: usize) -> Broker<SimEnv> {
         let starting = self.machines.launch(self.sim, at, self.settings).start();
-        let started = self.probe.timeout(PATIENCE, starting).await.expect("a node starts in time");
+        let started =
+            self.probe.timeout(TIME_LIMIT, starting).await.expect("a node starts in time");
         started.unwrap_or_else(|error| panic!("{}: {error}", name(at)))
     }
 
@@ -172,7 +173,7 @@ impl<'a> Cluster<'a> {
         &self,
         wanted: impl Fn(&MetadataResponsePartition) -> bool,
     ) -> MetadataResponsePartition {
-        let deadline = self.sim.now() + PATIENCE;
+        let deadline = self.sim.now() + TIME_LIMIT;
         loop {
             let topic = MetadataRequestTopic { name: Some(Str::from(TOPIC)), ..Default::default() };
             let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
@@ -211,7 +212,7 @@ impl<'a> Cluster<'a> {
 
     /// Produces a record with `acks=all`, and retries until it is acknowledged.
     pub(crate) async fn produce(&self, value: &str) {
-        let deadline = self.sim.now() + PATIENCE;
+        let deadline = self.sim.now() + TIME_LIMIT;
         loop {
             let leader = self.leader().await;
             let mut client = self.client(leader).await;
@@ -252,7 +253,7 @@ impl<'a> Cluster<'a> {
 
     /// Waits until a node has at least `count` committed records, and returns all their values.
     pub(crate) async fn values(&self, at: usize, count: usize) -> Vec<String> {
-        let deadline = self.sim.now() + PATIENCE;
+        let deadline = self.sim.now() + TIME_LIMIT;
         loop {
             let answer = self.fetch(at, 0).await;
             let found = values(answer.records.unwrap_or_default());

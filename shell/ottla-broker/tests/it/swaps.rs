@@ -22,7 +22,7 @@ use crate::world::{batch, produce_request};
 /// The first directory has the metadata log, so a new replica is created in the second.
 const FOLDERS: &str = "/a,/b";
 const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIME_LIMIT: Duration = Duration::from_secs(60);
 /// Latency of a disk call. It is long, but still short enough that tasks write to the disk themselves instead of using another
 /// thread.
 const DISK_STEP: Duration = Duration::from_millis(3);
@@ -49,7 +49,7 @@ enum Content {
 
 /// Waits until a directory of a node has this content.
 async fn until(sim: &Sim, cluster: &Cluster<'_>, at: usize, path: &str, content: Content) {
-    let deadline = sim.now() + PATIENCE;
+    let deadline = sim.now() + TIME_LIMIT;
     let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
     let mut client = cluster.client(at).await;
     loop {
@@ -207,7 +207,7 @@ fn a_move_waits_for_the_records_that_its_replica_lacks() {
         let was_accepted = try_move(&cluster, at, "/a").await;
         sim.sleep(Duration::from_secs(10)).await;
         sim.heal(&name(at), &name(leader));
-        let deadline = sim.now() + PATIENCE;
+        let deadline = sim.now() + TIME_LIMIT;
         while !try_move(&cluster, at, "/a").await {
             assert!(sim.now() < deadline, "the move stays rejected");
             sim.sleep(Duration::from_secs(1)).await;

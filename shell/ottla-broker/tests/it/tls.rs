@@ -86,7 +86,7 @@ pub(crate) async fn values<E: Env>(client: Client<E>, count: usize) -> Vec<Bytes
     consumer.seek(&partition, 0).unwrap();
     let mut values = Vec::new();
     while values.len() < count {
-        let records = consumer.poll(world::PATIENCE).await.unwrap();
+        let records = consumer.poll(world::TIME_LIMIT).await.unwrap();
         assert!(!records.is_empty());
         values.extend(records.into_iter().filter_map(|record| record.value));
     }

@@ -23,7 +23,7 @@ use ottla_protocol::{Decoder, Encoder, Message, Request, Str};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Limit for a single response. Tests fail if a node takes longer.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 /// Environment, IP address and data directory of a node.
 #[derive(Clone)]
@@ -213,13 +213,13 @@ impl<E: Env> Client<E> {
             stream.read_exact(&mut frame).await.ok()?;
             Some(frame.freeze())
         };
-        self.env.timeout(PATIENCE, frame).await.expect("the node answers or closes in time")
+        self.env.timeout(TIME_LIMIT, frame).await.expect("the node answers or closes in time")
     }
 
     /// Receives all bytes until the node closes the connection.
     pub(crate) async fn rest(&mut self) -> Vec<u8> {
         let mut rest = Vec::new();
-        let read = self.env.timeout(PATIENCE, self.stream.read_to_end(&mut rest)).await;
+        let read = self.env.timeout(TIME_LIMIT, self.stream.read_to_end(&mut rest)).await;
         // A reset also ends the connection.
         let _ended = read.expect("the node closes the connection");
         rest

@@ -318,7 +318,7 @@ impl<E: Env> WriterState<E> {
                 Err(refusal) if refusal.error.code() == Some(ErrorCode::InvalidTxnState) => {
                     self.ended(false, None)
                 }
-                Err(refusal) => return Err(note(phase, refusal)),
+                Err(refusal) => return Err(fail_if_rejected(phase, refusal)),
             }
         }
         self.producer.state.lock().failure = None;
@@ -333,10 +333,10 @@ impl<E: Env> WriterState<E> {
             Err(refusal) if refusal.error.code() == Some(ErrorCode::InvalidTxnState) => {
                 match self.link().end(true).await {
                     Ok(next) => (true, next),
-                    Err(refusal) => return Err(note(phase, refusal)),
+                    Err(refusal) => return Err(fail_if_rejected(phase, refusal)),
                 }
             }
-            Err(refusal) => return Err(note(phase, refusal)),
+            Err(refusal) => return Err(fail_if_rejected(phase, refusal)),
         };
         *phase = self.ended(committed, next);
         Ok(committed)
@@ -352,14 +352,16 @@ impl<E: Env> WriterState<E> {
     /// Requests a new epoch if the last transaction ended without one. A failure does not change that transaction's outcome.
     async fn renew_if_due(&self, phase: &mut TransactionPhase) -> Result<()> {
         let TransactionPhase::Ended { committed, must_renew: true } = *phase else { return Ok(()) };
-        let identity = self.link().renew().await.map_err(|refusal| note(phase, refusal))?;
+        let identity =
+            self.link().renew().await.map_err(|refusal| fail_if_rejected(phase, refusal))?;
         self.continue_as(identity);
         *phase = TransactionPhase::Ended { committed, must_renew: false };
         Ok(())
     }
 }
 
-/// The phase after an aborted transaction of which the coordinator does not know, and before the first one.
+/// The phase before the first transaction. It is also the phase after aborting a transaction that never reached the coordinator, so
+/// that no new epoch is needed.
 const ENDED: TransactionPhase = TransactionPhase::Ended { committed: false, must_renew: false };
 
 /// Whether the coordinator has rejected the producer, so that a retry does not help.
@@ -368,8 +370,8 @@ fn is_rejection(error: &Error) -> bool {
     code.is_some_and(|code| !code.is_retriable())
 }
 
-/// Keeps the reason why the writer cannot continue.
-fn note(phase: &mut TransactionPhase, refusal: LinkRefusal) -> Error {
+/// Returns the error of a failed request. If the coordinator has rejected the producer, also moves it to the fatal phase.
+fn fail_if_rejected(phase: &mut TransactionPhase, refusal: LinkRefusal) -> Error {
     if is_rejection(&refusal.error) {
         *phase = TransactionPhase::Fatal(refusal.error.clone());
     }

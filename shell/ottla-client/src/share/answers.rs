@@ -9,7 +9,7 @@ use ottla_protocol::messages::{ShareAcknowledgeResponse, ShareFetchResponse};
 
 use super::acks::{QueuedAck, results_of};
 use super::record::{LockOrigin, ShareAck};
-use super::session::{LeaderSession, SessionTrouble};
+use super::session::{LeaderSession, SessionError};
 use super::{ShareConsumer, acquired};
 use crate::connection::Connection;
 use crate::consumer::decode::open_batch;
@@ -55,7 +55,7 @@ impl<E: Env> ShareConsumer<E> {
             }
             ShareAnswer::Fetched(broker, Err(error)) => {
                 self.end_session(broker, &error);
-                self.note_trouble(broker, error);
+                self.note_error(broker, error);
             }
             ShareAnswer::Acknowledged(broker, Ok(answer)) => self.take_outcomes(broker, &answer),
             ShareAnswer::Acknowledged(broker, Err(error)) => self.end_session(broker, &error),
@@ -135,7 +135,7 @@ impl<E: Env> ShareConsumer<E> {
         }
         match trouble {
             Some(error) if has_records && may_pass(&error) => self.metadata.is_stale = true,
-            Some(error) => self.note_trouble(broker, error),
+            Some(error) => self.note_error(broker, error),
             None => {}
         }
     }
@@ -159,7 +159,7 @@ impl<E: Env> ShareConsumer<E> {
     }
 
     /// Pauses the fetches from a broker. The application gets the error if it is permanent or has lasted too long.
-    fn note_trouble(&mut self, broker: i32, error: Error) {
+    fn note_error(&mut self, broker: i32, error: Error) {
         let Some(session) = self.sessions.get_mut(&broker) else { return };
         let (now, options) = (self.client.env().now(), self.client.options());
         let (mut since, pause) = match session.trouble {
@@ -169,7 +169,7 @@ impl<E: Env> ShareConsumer<E> {
         if !may_pass(&error) || now.since(since) >= options.api_timeout {
             (since, self.failure) = (now, Some(error));
         }
-        session.trouble = Some(SessionTrouble { since, pause, retry_at: now + pause });
+        session.trouble = Some(SessionError { since, pause, retry_at: now + pause });
         self.metadata.is_stale = true;
     }
 }

@@ -129,8 +129,8 @@ impl<E: Env> ShareConsumer<E> {
         if now < need.not_before {
             return Some(need.not_before);
         }
-        let is_new_trouble = now.since(need.not_before) > options.retry_backoff_max;
-        need.pause = if is_new_trouble {
+        let is_new_error = now.since(need.not_before) > options.retry_backoff_max;
+        need.pause = if is_new_error {
             options.retry_backoff
         } else {
             (need.pause * 2).min(options.retry_backoff_max)

@@ -13,7 +13,7 @@ use super::record::SharePartitionId;
 use crate::connection::Connection;
 
 /// The time that a leader may take beyond the wait of a fetch.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIME_LIMIT: Duration = Duration::from_secs(1);
 
 /// Partitions with the names of their topics.
 pub(super) type NamedPartitions = BTreeMap<SharePartitionId, Str>;
@@ -33,12 +33,12 @@ pub(super) struct LeaderSession<E: Env> {
     pub(super) sent: AckQueue,
     /// After this time, the request in flight no longer delays fetches from other leaders.
     pub(super) overdue_at: MonoTime,
-    pub(super) trouble: Option<SessionTrouble>,
+    pub(super) trouble: Option<SessionError>,
 }
 
 /// Fetches have failed since the last good answer.
 #[derive(Clone, Copy)]
-pub(super) struct SessionTrouble {
+pub(super) struct SessionError {
     pub(super) since: MonoTime,
     pub(super) pause: Duration,
     pub(super) retry_at: MonoTime,
@@ -70,7 +70,7 @@ impl<E: Env> LeaderSession<E> {
     /// Records the start of a request that the leader may delay for `wait`.
     pub(super) fn expect_answer(&mut self, now: MonoTime, wait: Duration) {
         self.overdue_at =
-            now + wait + if self.trouble.is_some() { PATIENCE / 10 } else { PATIENCE };
+            now + wait + if self.trouble.is_some() { TIME_LIMIT / 10 } else { TIME_LIMIT };
     }
 
     /// Returns the epoch for a request. It wraps to 1, because 0 opens a session.

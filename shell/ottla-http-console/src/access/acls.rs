@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_client::Admin;
 use ottla_client::admin::{AclBinding, AclFilter};
 use ottla_console::command::ShellCommand;
-use ottla_console::name::ShownName;
+use ottla_console::name::DisplayName;
 use ottla_console::pages::access::{AclLine, AclsPage};
 use ottla_console::shown::counted;
 use ottla_http::call::HttpCall;
@@ -46,7 +46,7 @@ pub(super) async fn list(call: Arc<HttpCall>) -> HttpResult<AclsPage> {
     });
     Ok(AclsPage {
         is_enforced: config.has_authorizer(),
-        super_users: config.super_users().map(ShownName::of).collect(),
+        super_users: config.super_users().map(DisplayName::of).collect(),
         table: query.page_of(acls, |acl| acl),
         may_change: frame::may_change(
             &call,
@@ -59,7 +59,7 @@ pub(super) async fn list(call: Arc<HttpCall>) -> HttpResult<AclsPage> {
 
 pub(super) fn line(acl: &Acl) -> AclLine {
     AclLine {
-        principal: ShownName::of(&acl.principal),
+        principal: DisplayName::of(&acl.principal),
         allows: acl.permission_type == AclPermission::Allow.code(),
         operation: word(
             AclOperation::from_code(acl.operation).map_or("unknown", AclOperation::name),
@@ -67,9 +67,9 @@ pub(super) fn line(acl: &Acl) -> AclLine {
         resource_type: word(
             AclResourceType::from_code(acl.resource_type).map_or("unknown", AclResourceType::name),
         ),
-        name: ShownName::of(&acl.resource_name),
+        name: DisplayName::of(&acl.resource_name),
         is_prefix: acl.pattern_type == AclPatternType::Prefixed.code(),
-        host: ShownName::of(&acl.host),
+        host: DisplayName::of(&acl.host),
     }
 }
 

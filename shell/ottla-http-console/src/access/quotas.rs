@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_client::Admin;
 use ottla_client::admin::QuotaHolder;
 use ottla_console::command::ShellCommand;
-use ottla_console::name::ShownName;
+use ottla_console::name::DisplayName;
 use ottla_console::pages::access::{QuotaLine, QuotasPage};
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
@@ -47,14 +47,12 @@ pub(super) async fn list(call: Arc<HttpCall>) -> HttpResult<QuotasPage> {
 }
 
 fn text(holder: &QuotaHolder) -> String {
-    let parts = PARTS.iter().filter_map(|(part, label, ..)| {
-        Some(
-            holder
-                .get(*part)?
-                .as_ref()
-                .map_or(format!("each {label}"), |name| format!("{label} {}", ShownName::of(name))),
-        )
-    });
+    let parts =
+        PARTS.iter().filter_map(|(part, label, ..)| {
+            Some(holder.get(*part)?.as_ref().map_or(format!("each {label}"), |name| {
+                format!("{label} {}", DisplayName::of(name))
+            }))
+        });
     parts.collect::<Vec<_>>().join(" with ")
 }
 

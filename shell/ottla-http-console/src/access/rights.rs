@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use ottla_console::name::ShownName;
+use ottla_console::name::DisplayName;
 use ottla_console::pages::access::{RightsAnswer, RightsPage};
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
@@ -33,7 +33,7 @@ fn answer(call: &HttpCall, asked: &RightsPage) -> HttpResult<RightsAnswer> {
         AclResourceType::Cluster => (CLUSTER_NAME, "the cluster".to_owned()),
         _ => (
             asked.name.as_str(),
-            format!("the {} {}", asked.resource_type, ShownName::of(&asked.name)),
+            format!("the {} {}", asked.resource_type, DisplayName::of(&asked.name)),
         ),
     };
     if user.is_empty() || name.is_empty() {
@@ -75,6 +75,6 @@ fn answer(call: &HttpCall, asked: &RightsPage) -> HttpResult<RightsAnswer> {
     };
     let may = if is_allowed { "may" } else { "may not" };
     let sentence =
-        format!("{} {may} {} {resource} from {host}.", ShownName::of(user), asked.operation);
+        format!("{} {may} {} {resource} from {host}.", DisplayName::of(user), asked.operation);
     Ok(RightsAnswer { is_allowed, sentence, reason, rules: rules.iter().map(acls::line).collect() })
 }

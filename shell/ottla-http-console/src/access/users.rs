@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_client::Admin;
 use ottla_console::command::ShellCommand;
-use ottla_console::name::ShownName;
+use ottla_console::name::DisplayName;
 use ottla_console::pages::access::{UserLine, UsersPage};
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
@@ -28,7 +28,7 @@ pub(super) async fn list(call: Arc<HttpCall>) -> HttpResult<UsersPage> {
     let table = query.page_of(users, |user| {
         let principal = format!("User:{}", user.name);
         UserLine {
-            name: ShownName::of(&user.name),
+            name: DisplayName::of(&user.name),
             mechanisms: user.mechanisms.join(", "),
             is_super_user: config.super_users().any(|one| one == principal),
             acls: acls.get(principal.as_str()).copied().unwrap_or(0),
@@ -48,7 +48,7 @@ pub(super) async fn list(call: Arc<HttpCall>) -> HttpResult<UsersPage> {
 /// The command never shows the password.
 pub(super) async fn set(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<ConsoleChange> {
     let is_new = form.text("user").is_empty();
-    let name = if is_new { ShownName::of(form.required("name")?) } else { form.name("user") };
+    let name = if is_new { DisplayName::of(form.required("name")?) } else { form.name("user") };
     let admin = Admin::new(call.client()?);
     let user = Str::from(&name.0);
     let password = form.text("password").to_owned();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_client::admin::{OffsetGoal, OffsetMove};
 use ottla_client::{Admin, TopicPartition};
 use ottla_console::command::ShellCommand;
-use ottla_console::name::ShownName;
+use ottla_console::name::DisplayName;
 use ottla_console::pages::groups::{ResetLine, ResetPreview};
 use ottla_console::shown::counted;
 use ottla_env::os::OsEnv;
@@ -37,7 +37,7 @@ pub(super) async fn reset(
     let work = async move {
         let offsets = moves.iter().map(|(partition, one)| (partition.clone(), one.after));
         admin.set_group_offsets(&group, &offsets.collect()).await?;
-        watches.groups.outdate();
+        watches.groups.invalidate();
         Ok(ChangeDone::new(format!("Reset the offsets of {}.", counted(moves.len(), "partition"))))
     };
     ConsoleChange::new(command, work).with_preview(&preview)
@@ -120,7 +120,7 @@ pub(super) async fn delete(
     let group = Str::from(&name.0);
     let topic = Some(form.text("topic").to_owned()).filter(|topic| !topic.is_empty());
     let command = ShellCommand::ottla("group delete").arg(&group).options("--topic", &topic);
-    let confirmation = topic.as_deref().map_or(name.clone(), ShownName::of).to_string();
+    let confirmation = topic.as_deref().map_or(name.clone(), DisplayName::of).to_string();
     let work = async move {
         let done = match topic {
             Some(topic) => {
@@ -132,7 +132,7 @@ pub(super) async fn delete(
                 ChangeDone::new(format!("Deleted the group {name}.")).go_to("/console/groups")
             }
         };
-        watches.groups.outdate();
+        watches.groups.invalidate();
         Ok(done)
     };
     Ok(ConsoleChange::new(command, work).confirmed_by(&confirmation))

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ottla_console::pages::records::TransactionMark;
 use ottla_console::{payload, shown};
-use ottla_http::answer::{self, HttpResponse, JSON, PieceSender};
+use ottla_http::answer::{self, ChunkSender, HttpResponse, JSON};
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http_records::payload::RecordPart;
@@ -110,10 +110,10 @@ impl TableShape {
         let mut rows = 0;
         while let Some(record) = next_record(call, scan).await? {
             let schemas = Arc::clone(&scan.schemas);
-            let learn = move |record: StoredRecord| {
-                schemas.view(&record, |view| fields.learn(view)).map(|()| fields)
+            let add_columns = move |record: StoredRecord| {
+                schemas.view(&record, |view| fields.add_columns(view)).map(|()| fields)
             };
-            fields = query::away_if_large(call, record, learn)
+            fields = query::offload_if_large(call, record, add_columns)
                 .await?
                 .map_err(|problem| HttpError::new(422, problem))?;
             rows += 1;
@@ -157,7 +157,7 @@ async fn write_all(
     call: &HttpCall,
     mut scan: RecordScan,
     (format, table): (FileFormat, Option<TableShape>),
-    sender: &PieceSender,
+    sender: &ChunkSender,
 ) -> HttpResult<()> {
     let [begin, between, end] =
         if format == FileFormat::Json { ["[\n", ",\n", "\n]\n"] } else { [""; 3] };
@@ -178,7 +178,7 @@ async fn write_all(
             schemas.view(&record, |view| fields.row(view)).map(|row| text + comma(&fields) + &row)
         };
         piece.push_str(if count > 0 { between } else { "" });
-        piece += &query::away_if_large(call, record, write)
+        piece += &query::offload_if_large(call, record, write)
             .await?
             .map_err(|problem| HttpError::new(503, problem))?;
         count += 1;

@@ -8,7 +8,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use ottla_client::ConsumedRecord;
 use ottla_console::link;
 use ottla_console::pages::records::{RecordLines, TopicKeysPage};
-use ottla_console::shown::ShownCount;
+use ottla_console::shown::DisplayCount;
 use ottla_env::Env;
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
@@ -36,7 +36,7 @@ struct KeyList {
 pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<TopicKeysPage> {
     let prefix = call.queries("prefix").next().unwrap_or_default();
     let listing = async {
-        // A refresh takes only the numbers in the head.
+        // An automatic refresh needs only the numbers at the top of the page.
         if call.header("ottla-refresh").is_some() {
             Ok(KeyList::default())
         } else {
@@ -46,8 +46,8 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<TopicKeysPage> {
     let (topic, listed) = tokio::join!(biased; topic::head(&call, "/keys"), listing);
     let topic = topic?;
     let (total, notice) = match &listed {
-        Ok(list) if list.has_key_twice => (Some(ShownCount::of(list.total)), TWICE.to_owned()),
-        Ok(list) => (Some(ShownCount::of(list.total)), String::new()),
+        Ok(list) if list.has_key_twice => (Some(DisplayCount::of(list.total)), TWICE.to_owned()),
+        Ok(list) => (Some(DisplayCount::of(list.total)), String::new()),
         Err(error) => (None, error.message.clone()),
     };
     let list = listed.unwrap_or_default();

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::header::HeaderValue;
-use ottla_console::pages::records::{ListPlaces, RecordLines, TopicRecordsPage};
+use ottla_console::pages::records::{ListPositions, RecordLines, TopicRecordsPage};
 use ottla_env::Env;
-use ottla_http::answer::{self, HttpResponse, PieceSender};
+use ottla_http::answer::{self, ChunkSender, HttpResponse};
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_protocol::acl::AclOperation::Read;
 use ottla_protocol::acl::AclResourceType::Topic;
-use ottla_table::filter::FilterMisses;
+use ottla_table::filter::FilterFailures;
 use serde::Serialize;
 
 use super::query::{self, RecordQuery};
@@ -38,7 +38,7 @@ pub(super) struct ListStep {
     pub(super) reached_ms: Option<i64>,
     pub(super) notice: String,
     #[serde(flatten)]
-    pub(super) misses: FilterMisses,
+    pub(super) misses: FilterFailures,
     pub(super) first_unfit: Option<String>,
 }
 
@@ -70,7 +70,7 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<TopicRecordsPage> {
 
 async fn first_records(
     call: Arc<HttpCall>,
-) -> HttpResult<(RecordLines, Option<ListPlaces>, String)> {
+) -> HttpResult<(RecordLines, Option<ListPositions>, String)> {
     let query = RecordQuery::of(call)?;
     let mut scan = query.scan(None).await?;
     let mut records = RecordLines::default();
@@ -82,7 +82,7 @@ async fn first_records(
     let missing = PAGE_RECORDS - records.lines.len();
     Ok((
         records,
-        Some(ListPlaces { next, ends, has_more: scan.left() > 0, missing }),
+        Some(ListPositions { next, ends, has_more: scan.left() > 0, missing }),
         scan.notice(),
     ))
 }
@@ -152,7 +152,7 @@ impl ListStep {
         }
     }
 
-    pub(super) async fn send(&self, sender: &PieceSender) {
+    pub(super) async fn send(&self, sender: &ChunkSender) {
         sender.send(serde_json::to_string(self).unwrap_or_default() + "\n").await;
     }
 }
@@ -161,7 +161,7 @@ impl ListStep {
 /// drops `write` with all its reads.
 pub(super) fn lines<F>(
     call: Arc<HttpCall>,
-    write: impl FnOnce(Arc<PieceSender>) -> F + Send + 'static,
+    write: impl FnOnce(Arc<ChunkSender>) -> F + Send + 'static,
 ) -> HttpResponse
 where
     F: Future<Output = HttpResult<()>> + Send + 'static,

@@ -12,7 +12,7 @@ use ottla_client::Client;
 use ottla_console::pages::records::RecordLines;
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
-use ottla_http::answer::{HttpResponse, PieceSender};
+use ottla_http::answer::{ChunkSender, HttpResponse};
 use ottla_http::call::HttpCall;
 use ottla_http::error::HttpResult;
 use ottla_protocol::acl::AclOperation::Read;
@@ -24,7 +24,7 @@ use super::scan::{NO_LEADER, RecordScan};
 use super::stored::KnownSchemas;
 use super::window::KEPT_MAX;
 use crate::change::ActionForm;
-use crate::leaders::{FetchOrder, TopicLeaders, TopicPosition};
+use crate::leaders::{FetchLimits, TopicLeaders, TopicPosition};
 
 /// A step comes at least this often, to check the caller's rights and to find new leaders and partitions.
 const WAIT_MAX: Duration = Duration::from_secs(2);
@@ -60,7 +60,7 @@ struct LiveTail {
 }
 
 impl LiveTail {
-    async fn follow(mut self, sender: Arc<PieceSender>) -> HttpResult<()> {
+    async fn follow(mut self, sender: Arc<ChunkSender>) -> HttpResult<()> {
         let call = Arc::clone(&self.query.call);
         let mut last_notice = None;
         loop {
@@ -137,7 +137,7 @@ impl LiveTail {
                 continue;
             }
             let leaders = leaders.clone();
-            let order = FetchOrder { leader, wanted, bytes_max: 1, wait: WAIT_MAX };
+            let order = FetchLimits { leader, wanted, bytes_max: 1, wait: WAIT_MAX };
             self.waiting.push(Box::pin(async move {
                 let answer = leaders.fetch(&order).await.ok().flatten();
                 if answer.is_none_or(|answer| answer.iter().any(|one| one.error_code != 0)) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_console::pages::records::RecordPage;
-use ottla_console::payload::{self, PayloadView, SchemaReading, ShownPayload};
+use ottla_console::payload::{self, DecodedPayload, DisplayPayload, PayloadView};
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http_records::context::topic_context;
@@ -57,7 +57,7 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<RecordPage> {
     let fill = move |record: StoredRecord| {
         let [key, value] = [0, 1].map(|at| {
             let reading = schemas.read_part(&record, PARTS[at]);
-            ShownPayload::whole(
+            DisplayPayload::whole(
                 record.bytes(PARTS[at]),
                 reading.as_ref(),
                 PayloadView::by_name(&views[at]),
@@ -76,7 +76,7 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<RecordPage> {
             value,
             headers: headers
                 .map(|(name, value)| {
-                    (ShownPayload::header(Some(name)), ShownPayload::header(value))
+                    (DisplayPayload::header(Some(name)), DisplayPayload::header(value))
                 })
                 .collect(),
             further_headers: record.headers_count.saturating_sub(HEADERS_MAX),
@@ -85,7 +85,7 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<RecordPage> {
             views,
         }
     };
-    query::away_if_large(&call, record, fill).await
+    query::offload_if_large(&call, record, fill).await
 }
 
 /// Unless the user edits them, these fields give the same record again.
@@ -135,7 +135,7 @@ async fn subject_of(
     call: &HttpCall,
     record: &StoredRecord,
     part: RecordPart,
-    reading: &SchemaReading,
+    reading: &DecodedPayload,
 ) -> Option<String> {
     let is_first_message =
         reading.kind != "Protobuf" || record.framed(part)?.rest.first() == Some(&0);

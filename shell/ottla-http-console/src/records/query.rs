@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_console::link;
 use ottla_console::pages::records::{self, RecordLine};
-use ottla_console::payload::{PayloadView, ShownPayload};
+use ottla_console::payload::{DisplayPayload, PayloadView};
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http_records::filtering;
@@ -14,14 +14,14 @@ use ottla_table::export::ExportColumns;
 
 use super::scan::{NO_LEADER, RecordScan};
 use super::search::RecordSearch;
-use super::sought::SoughtText;
+use super::search_text::SearchText;
 use super::stored::{KnownSchemas, StoredRecord};
 use crate::leaders::{TopicLeaders, TopicPosition};
 
 /// Larger records are formatted in a worker slot, off the network threads.
 const INLINE_BYTES_MAX: usize = 16 << 10;
 /// Formatting needs this many times a record's size, because of copies and escapes.
-const WORDING_COPIES: usize = 16;
+const FORMATTING_COPIES: usize = 16;
 const COLUMNS_MAX: usize = 12;
 
 pub(super) struct RecordQuery {
@@ -56,7 +56,7 @@ impl RecordQuery {
         RecordQuery::new(call, ListStart::Offset(0))
     }
 
-    /// `usual_start` is that of a list of all records.
+    /// `usual_start` is where the list begins if the request has no search and no start of its own.
     fn new(call: Arc<HttpCall>, usual_start: ListStart) -> HttpResult<Arc<RecordQuery>> {
         let text = |name: &str| call.queries(name).next().unwrap_or_default();
         let number = |name: &str| {
@@ -84,10 +84,10 @@ impl RecordQuery {
             .collect();
         let chosen = chosen
             .map_err(|_| HttpError::new(422, "write partitions as numbers, separated by commas"))?;
-        let sought = Some(text("q")).filter(|sought| !sought.is_empty());
+        let search_text = Some(text("q")).filter(|search_text| !search_text.is_empty());
         let search = RecordSearch {
-            text: sought
-                .map(|sought| SoughtText::new(&sought, text("regex") == "true"))
+            text: search_text
+                .map(|search_text| SearchText::new(&search_text, text("regex") == "true"))
                 .transpose()?,
             place: text("in"),
             as_numbers: ["key", "value"].map(|part| text(part) == "number"),
@@ -178,30 +178,30 @@ impl RecordQuery {
     ) -> HttpResult<RecordLine> {
         let query = Arc::clone(self);
         let schemas = Arc::clone(schemas);
-        away_if_large(&self.call, record, move |record| query.line_of(&record, &schemas)).await
+        offload_if_large(&self.call, record, move |record| query.line_of(&record, &schemas)).await
     }
 
     fn line_of(&self, record: &StoredRecord, schemas: &KnownSchemas) -> RecordLine {
-        let sought = |place: &str| self.search.as_ref()?.text_for(place);
+        let search_text = |place: &str| self.search.as_ref()?.text_for(place);
         let [key, value] = [(RecordPart::Key, 0), (RecordPart::Value, 1)].map(|(part, at)| {
             let reading = schemas.read_part(record, part);
             let view = PayloadView::by_name(&self.views[at]);
-            ShownPayload::line(record.bytes(part), reading.as_ref(), view, &|text| {
-                sought(part.name())?.find(text.as_bytes())
+            DisplayPayload::line(record.bytes(part), reading.as_ref(), view, &|text| {
+                search_text(part.name())?.find(text.as_bytes())
             })
         });
-        let found_header = sought("headers").and_then(|sought| {
+        let found_header = search_text("headers").and_then(|search_text| {
             let (name, value) =
-                record.header_pairs().find(|one| sought.is_in_header(*one, true))?;
+                record.header_pairs().find(|one| search_text.is_in_header(*one, true))?;
             let pair = [name, b"=", value.unwrap_or_default()].concat();
-            let find = |text: &str| sought.find(text.as_bytes());
-            Some(ShownPayload::line(Some(&pair), None, PayloadView::Text, &find))
+            let find = |text: &str| search_text.find(text.as_bytes());
+            Some(DisplayPayload::line(Some(&pair), None, PayloadView::Text, &find))
         });
         let texts =
             self.columns.as_ref().map(|columns| schemas.view(record, |view| columns.texts(view)));
         let fields = texts.into_iter().flatten().map(|text| {
-            let find = |text: &str| sought("value")?.find(text.as_bytes());
-            Some(ShownPayload::line(Some(text?.as_bytes()), None, PayloadView::Text, &find))
+            let find = |text: &str| search_text("value")?.find(text.as_bytes());
+            Some(DisplayPayload::line(Some(text?.as_bytes()), None, PayloadView::Text, &find))
         });
         let path = link::record(self.call.parameter("topic"), record.partition, record.offset);
         RecordLine {
@@ -225,7 +225,7 @@ impl RecordQuery {
     }
 }
 
-/// A name without a part is a field of the value.
+/// A column name that does not say which part of the record it means is a field of the value.
 fn columns_of(text: &str) -> HttpResult<Option<ExportColumns>> {
     let path = |name: &str| match name.split_once(['.', '[']) {
         Some(("key" | "value" | "headers", _)) => name.to_owned(),
@@ -241,7 +241,7 @@ fn columns_of(text: &str) -> HttpResult<Option<ExportColumns>> {
 }
 
 /// Runs the work on a record off the network threads if the record is large, or may become large when it is decoded.
-pub(super) async fn away_if_large<T: Send + 'static>(
+pub(super) async fn offload_if_large<T: Send + 'static>(
     call: &HttpCall,
     record: StoredRecord,
     work: impl FnOnce(StoredRecord) -> T + Send + 'static,
@@ -250,7 +250,7 @@ pub(super) async fn away_if_large<T: Send + 'static>(
     let size = record.size() + record.headers_count;
     let turns = call.work(size > INLINE_BYTES_MAX || has_schema.contains(&true))?;
     let wording = async {
-        let _room = turns.workers.room(size * WORDING_COPIES).await;
+        let _room = turns.workers.room(size * FORMATTING_COPIES).await;
         work(record)
     };
     Ok(turns.run(wording).await)

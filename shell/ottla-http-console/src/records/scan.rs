@@ -13,12 +13,12 @@ use ottla_http::memory::{HeldMemory, USUAL_BYTES_MAX};
 use ottla_http::started::StartedNode;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_response::PartitionData;
-use ottla_table::filter::FilterMisses;
+use ottla_table::filter::FilterFailures;
 
 use super::search::RecordSearch;
 use super::stored::{KnownSchemas, StoredRecord};
-use super::window::{KEPT_MAX, PartitionScan, SiftFault, SiftRules};
-use crate::leaders::{EARLIEST, FetchOrder, TopicLeaders, TopicPosition};
+use super::window::{KEPT_MAX, PartitionScan, ScanError, ScanRules};
+use crate::leaders::{EARLIEST, FetchLimits, TopicLeaders, TopicPosition};
 
 /// Limits for one round of reads: the partitions, and the bytes of all leaders.
 const ROUND_PARTITIONS_MAX: usize = 256;
@@ -152,7 +152,7 @@ impl RecordScan {
                 Some((*index, self.partitions.get(index)?.next_read(self.is_backward)))
             });
             let wanted = reads.map(|(index, (offset, bytes))| (index, offset, bytes)).collect();
-            let order = FetchOrder { leader, wanted, bytes_max, wait: Duration::ZERO };
+            let order = FetchLimits { leader, wanted, bytes_max, wait: Duration::ZERO };
             (led, self.leaders.fetch_with_outcomes(order).await)
         };
         let mut answers = Vec::new();
@@ -174,7 +174,7 @@ impl RecordScan {
         {
             self.recover(&failed).await;
         }
-        self.sift(answers).await
+        self.apply_filters(answers).await
     }
 
     async fn recover(&mut self, failed: &PartitionData) {
@@ -197,7 +197,7 @@ impl RecordScan {
         }
     }
 
-    async fn sift(&mut self, answers: Vec<(bool, PartitionData)>) -> HttpResult<()> {
+    async fn apply_filters(&mut self, answers: Vec<(bool, PartitionData)>) -> HttpResult<()> {
         let is_backward = self.is_backward;
         let record_bytes_max = self.record_bytes_max;
         let shows_aborted = self.leaders.reads_uncommitted;
@@ -211,7 +211,7 @@ impl RecordScan {
             let work: Vec<_> = answers.iter().filter_map(with_place).collect();
             let sifting = async move {
                 let mut lacking = BTreeSet::new();
-                let rules = SiftRules {
+                let rules = ScanRules {
                     is_backward,
                     search: search.as_deref(),
                     schemas: &schemas,
@@ -224,7 +224,7 @@ impl RecordScan {
                         scan.advance(&answer, is_first, rules, &mut lacking)
                     });
                     let sifted =
-                        sifted.unwrap_or_else(|panic| Err(SiftFault::Batch(panic.to_string())));
+                        sifted.unwrap_or_else(|panic| Err(ScanError::Batch(panic.to_string())));
                     (answer.partition_index, sifted.map(|()| scan))
                 });
                 (sifted.collect::<Vec<_>>(), lacking)
@@ -237,8 +237,8 @@ impl RecordScan {
         for (index, outcome) in sifted {
             match outcome {
                 Ok(scan) => drop(self.partitions.insert(index, scan)),
-                Err(SiftFault::Limit(error)) => return Err(error),
-                Err(SiftFault::Batch(reason)) => {
+                Err(ScanError::Limit(error)) => return Err(error),
+                Err(ScanError::Batch(reason)) => {
                     drop(self.faults.insert(index, format!("a batch cannot be read: {reason}")))
                 }
             }
@@ -265,10 +265,10 @@ impl RecordScan {
     }
 
     /// Counts the scanned records on which the filter could not be evaluated, and returns the reason for the first failure.
-    pub(super) fn misses(&self) -> (FilterMisses, Option<String>) {
-        let each = self.partitions.values().map(PartitionScan::passed_misses);
+    pub(super) fn misses(&self) -> (FilterFailures, Option<String>) {
+        let each = self.partitions.values().map(PartitionScan::passed_failures);
         let reason = self.search.as_ref().and_then(|search| search.first_unfit.get().cloned());
-        (each.fold(FilterMisses::default(), std::ops::Add::add), reason)
+        (each.fold(FilterFailures::default(), std::ops::Add::add), reason)
     }
 
     /// The time up to which all partitions have been read.

@@ -11,12 +11,12 @@ use ottla_schema::TypedJson;
 use ottla_table::filter::{FilterVerdict, RecordFilter};
 use ottla_table::{PartView, RecordView};
 
-use super::sought::SoughtText;
+use super::search_text::SearchText;
 use super::stored::{FramedPayload, KnownSchemas, SchemaName};
 
 #[derive(Default)]
 pub(super) struct RecordSearch {
-    pub(super) text: Option<SoughtText>,
+    pub(super) text: Option<SearchText>,
     /// `key`, `value` or `headers`; all others mean everywhere.
     pub(super) place: String,
     /// Whether the list shows keys and values as integers.
@@ -28,7 +28,7 @@ pub(super) struct RecordSearch {
 
 impl RecordSearch {
     /// The text, if it is sought in the `key`, the `value` or the `headers`.
-    pub(super) fn text_for(&self, place: &str) -> Option<&SoughtText> {
+    pub(super) fn text_for(&self, place: &str) -> Option<&SearchText> {
         let is_everywhere = !["key", "value", "headers"].contains(&self.place.as_str());
         self.text.as_ref().filter(|_| is_everywhere || self.place == place)
     }
@@ -67,7 +67,7 @@ impl RecordSearch {
                 _ => false,
             };
         let is_in_headers =
-            |text: &SoughtText| record.headers().any(|one| text.is_in_header(one, may_be_in));
+            |text: &SearchText| record.headers().any(|one| text.is_in_header(one, may_be_in));
         if self.text.is_some()
             && !(is_in_part(0)
                 || is_in_part(1)
@@ -84,11 +84,13 @@ impl RecordSearch {
         let view =
             RecordView { topic: "", partition, offset, timestamp, key, value, headers: &headers };
         let verdict = match wanted > 0 && record.headers_count > wanted {
-            true => FilterVerdict::Unfit(format!("the record has more than {HEADERS_MAX} headers")),
+            true => {
+                FilterVerdict::EvalError(format!("the record has more than {HEADERS_MAX} headers"))
+            }
             false => filter.judge(&view).map_err(|refusal| HttpError::new(422, refusal))?,
         };
         // If a schema is still missing, the batch will be evaluated again, so this failure is not final.
-        if let (FilterVerdict::Unfit(reason), true) = (&verdict, lacking.is_empty()) {
+        if let (FilterVerdict::EvalError(reason), true) = (&verdict, lacking.is_empty()) {
             self.first_unfit
                 .get_or_init(|| format!("offset {offset} of partition {partition}: {reason}"));
         }

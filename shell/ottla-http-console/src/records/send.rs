@@ -47,7 +47,7 @@ pub(super) async fn plan(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Co
     let topic = leaders::topic_of(&call)?;
     let partition: Option<i32> = form.number("partition")?;
     if let Some(index) = partition.filter(|index| topic.partitions.get(index).is_none()) {
-        return Err(wrong(format!(
+        return Err(invalid_input(format!(
             "the topic has no partition {index}: it has {}, counted from 0",
             topic.partitions.len()
         )));
@@ -73,7 +73,7 @@ pub(super) async fn plan(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Co
     let shared_bytes = form.text("key").len() + form.text("headers").len();
     let bytes_max = request_body::bytes_max(call.node()?);
     if !(1..=RECORDS_MAX).contains(&texts.len()) || texts.len() * shared_bytes > bytes_max {
-        return Err(wrong(format!(
+        return Err(invalid_input(format!(
             "send 1 to {RECORDS_MAX} lines at a time; `ottla produce` takes any number"
         )));
     }
@@ -124,7 +124,7 @@ async fn read_values(
     let mut values = Vec::new();
     let mut bytes = 0;
     for text in texts {
-        work.give_way().await;
+        work.yield_if_due().await;
         let value = format.read("value", text)?;
         bytes += value.sent.as_ref().map_or(0, Bytes::len);
         if bytes > bytes_max {
@@ -180,7 +180,7 @@ pub(super) async fn deliver(
     }
 }
 
-pub(super) fn wrong(reason: String) -> HttpError {
+pub(super) fn invalid_input(reason: String) -> HttpError {
     HttpError::new(422, reason)
 }
 
@@ -195,7 +195,7 @@ impl TypedFormat {
             "hex" => return Ok(TypedFormat::Hex),
             "null" => return Ok(TypedFormat::Null),
             "schema" => {}
-            other => return Err(wrong(format!("{other:?} is not a format"))),
+            other => return Err(invalid_input(format!("{other:?} is not a format"))),
         }
         let named = match form.text(&format!("{part}_subject")) {
             "" => format!("{}-{part}", call.parameter("topic")),
@@ -216,7 +216,9 @@ impl TypedFormat {
             TypedFormat::Text => Some(Bytes::copy_from_slice(text.as_bytes())),
             TypedFormat::Hex => Some(
                 payload::from_hex(text)
-                    .ok_or_else(|| wrong(format!("write the {part} as pairs of hex digits")))?
+                    .ok_or_else(|| {
+                        invalid_input(format!("write the {part} as pairs of hex digits"))
+                    })?
                     .into(),
             ),
             TypedFormat::Schema(WriterSchema { id, parsed, .. }, subject) => {
@@ -228,7 +230,7 @@ impl TypedFormat {
                     .map_err(|panic| panic.to_string())
                     .and_then(|done| done.map_err(|error| error.to_string()));
                 let encoded = encoded.map_err(|reason| {
-                    wrong(format!("the {part} does not fit {subject}: {reason}"))
+                    invalid_input(format!("the {part} does not fit {subject}: {reason}"))
                 })?;
                 // JSON has line breaks only between its tokens.
                 let line: String = text.lines().map(str::trim).collect();
@@ -256,7 +258,7 @@ fn read_header(line: &str) -> HttpResult<(Str, Option<Bytes>)> {
         })
     };
     let header = if line.starts_with('{') { as_json() } else { as_pair() };
-    header.ok_or_else(|| wrong(format!("write the header {line:?} as name=value")))
+    header.ok_or_else(|| invalid_input(format!("write the header {line:?} as name=value")))
 }
 
 /// The line that [`read_header`] takes.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ottla_client::ConsumedRecord;
 use ottla_console::pages::records::TransactionMark;
-use ottla_console::payload::SchemaReading;
+use ottla_console::payload::DecodedPayload;
 use ottla_env::Env;
 use ottla_http::call::HttpCall;
 use ottla_http::error::HttpResult;
@@ -216,7 +216,7 @@ impl KnownSchemas {
     }
 
     /// `None` unless the schema is known and all bytes fit it.
-    pub(super) fn read(&self, framed: &FramedPayload<'_>) -> Option<SchemaReading> {
+    pub(super) fn read(&self, framed: &FramedPayload<'_>) -> Option<DecodedPayload> {
         let (schema, json) = self.decode(framed)?;
         let id = if let SchemaName::Id(id, _) = framed.name { Some(id) } else { None };
         let kind = match schema.format() {
@@ -224,7 +224,7 @@ impl KnownSchemas {
             SchemaFormat::Protobuf => "Protobuf",
             SchemaFormat::Json => "JSON Schema",
         };
-        Some(SchemaReading { kind, id, json: json.text })
+        Some(DecodedPayload { kind, id, json: json.text })
     }
 
     /// Like [`Self::read`], for a filter or an export.
@@ -277,7 +277,7 @@ impl KnownSchemas {
         &self,
         record: &StoredRecord,
         part: RecordPart,
-    ) -> Option<SchemaReading> {
+    ) -> Option<DecodedPayload> {
         self.read(&record.framed(part)?)
     }
 }

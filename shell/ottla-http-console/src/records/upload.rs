@@ -8,7 +8,7 @@ use hyper::StatusCode;
 use ottla_client::ProducerRecord;
 use ottla_console::command::ShellCommand;
 use ottla_console::pages::records::{LoadPreview, column_names};
-use ottla_console::payload::{PayloadView, ShownPayload, tokens};
+use ottla_console::payload::{DisplayPayload, PayloadView, tokens};
 use ottla_console::shown::counted;
 use ottla_http::answer::{self, HttpResponse, JSON};
 use ottla_http::call::HttpCall;
@@ -30,7 +30,7 @@ use crate::{frame, leaders};
 const RECORDS_MAX: usize = 100_000;
 const PREVIEWS_MAX: usize = 5;
 const PIECE_BYTES: usize = 64 << 10;
-/// The memory of a record on its way, beside its key and its value.
+/// The memory overhead of a record in flight, in addition to its key and its value.
 const RECORD_BYTES: usize = 256;
 /// The fields of the form that are flags of `ottla produce`, each with its label.
 const FLAGS: [(&str, &str); 11] = [
@@ -138,7 +138,8 @@ async fn format_of(
     schema_of_topic(call, "value").await
 }
 
-/// `part` is "key" or "value". A registry that is away fails the upload, because plain JSON cannot be taken back.
+/// `part` is "key" or "value". The upload fails if the registry is unavailable, because records that were written without their
+/// schema cannot be undone.
 async fn schema_of_topic(call: &HttpCall, part: &str) -> HttpResult<(TypedFormat, Option<String>)> {
     let subject = format!("{}-{part}", call.parameter("topic"));
     Ok(match WriterSchemas::new(call).find(&subject, None, SchemaChoice::Latest).await {
@@ -260,7 +261,7 @@ impl LoadedTable {
                         "the console loads up to {RECORDS_MAX} records and {mib} MiB; `ottla produce` takes any number"
                     )));
                 }
-                work.give_way().await;
+                work.yield_if_due().await;
             }
         }
         self.preview.count = self.rows.len();
@@ -279,7 +280,7 @@ impl LoadedTable {
     fn add(&mut self, row: LoadedRow, formats: [&TypedFormat; 2]) -> HttpResult<()> {
         if self.rows.len() < PREVIEWS_MAX {
             let shown = |bytes: &Option<Vec<u8>>| {
-                ShownPayload::line(bytes.as_deref(), None, PayloadView::Auto, &|_| None)
+                DisplayPayload::line(bytes.as_deref(), None, PayloadView::Auto, &|_| None)
             };
             self.preview.first.push((shown(&row.key), shown(&row.value)));
         }

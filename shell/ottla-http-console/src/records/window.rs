@@ -15,12 +15,12 @@ use ottla_protocol::records::{
     BATCH_HEADER_SIZE, BatchError, BatchHeader, Compression, RecordRef, RecordRefs, TimestampType,
     batches, decompress,
 };
-use ottla_table::filter::{FilterMisses, FilterVerdict};
+use ottla_table::filter::{FilterFailures, FilterVerdict};
 
 use super::search::RecordSearch;
 use super::stored::{self, KnownSchemas, SchemaName, StoredRecord};
 
-/// The records that a partition keeps ready.
+/// The most records that are buffered for one partition.
 pub(super) const KEPT_MAX: usize = 100;
 /// The size that a window aims at, and the limits for one read of it.
 const WINDOW_BYTES: f64 = 2e6;
@@ -30,7 +30,7 @@ const UNPACKED_BYTES_MAX: usize = 256 << 20;
 
 /// The filtering rules and limits that apply to all partitions of a scan.
 #[derive(Clone, Copy)]
-pub(super) struct SiftRules<'a> {
+pub(super) struct ScanRules<'a> {
     pub(super) is_backward: bool,
     pub(super) search: Option<&'a RecordSearch>,
     pub(super) schemas: &'a KnownSchemas,
@@ -41,16 +41,16 @@ pub(super) struct SiftRules<'a> {
 }
 
 #[derive(Debug)]
-pub(super) enum SiftFault {
+pub(super) enum ScanError {
     /// The scan goes on without the partition.
     Batch(String),
     /// The scan ends: memory is lacking, or the filter costs too much.
     Limit(HttpError),
 }
 
-impl From<BatchError> for SiftFault {
-    fn from(error: BatchError) -> SiftFault {
-        SiftFault::Batch(error.to_string())
+impl From<BatchError> for ScanError {
+    fn from(error: BatchError) -> ScanError {
+        ScanError::Batch(error.to_string())
     }
 }
 
@@ -61,7 +61,7 @@ pub(super) struct FoundRecord {
     pub(super) whole: Option<StoredRecord>,
     /// Counts the records before this one on which the filter could not be evaluated: at first within its window, and once the
     /// record is ready, within the whole scan of its partition.
-    misses: FilterMisses,
+    misses: FilterFailures,
 }
 
 #[derive(Debug, Clone)]
@@ -73,7 +73,7 @@ pub(super) struct PartitionScan {
     /// In the order of the scan.
     pub(super) ready: VecDeque<FoundRecord>,
     /// Counts the records read so far on which the filter could not be evaluated.
-    misses: FilterMisses,
+    misses: FilterFailures,
     /// The window that has been read in part.
     window: Option<ScanWindow>,
     /// The size of the next window, in offsets.
@@ -88,7 +88,7 @@ struct ScanWindow {
     bytes: usize,
     first_ms: Option<i64>,
     last_ms: Option<i64>,
-    misses: FilterMisses,
+    misses: FilterFailures,
     found: VecDeque<FoundRecord>,
 }
 
@@ -98,7 +98,7 @@ impl PartitionScan {
             unread,
             reached_ms: None,
             ready: VecDeque::new(),
-            misses: FilterMisses::default(),
+            misses: FilterFailures::default(),
             window: None,
             span: 1,
             bytes_per_offset: 0.0,
@@ -114,8 +114,8 @@ impl PartitionScan {
         }
     }
 
-    /// The filter misses outside [`Self::rest`], so that a scan which resumes there counts none twice.
-    pub(super) fn passed_misses(&self) -> FilterMisses {
+    /// The filter's failures outside [`Self::rest`], so that a scan which resumes there counts none twice.
+    pub(super) fn passed_failures(&self) -> FilterFailures {
         self.ready.front().map_or(self.misses, |first| first.misses)
     }
 
@@ -137,10 +137,10 @@ impl PartitionScan {
         &mut self,
         answer: &PartitionData,
         is_unlimited: bool,
-        rules: SiftRules<'_>,
+        rules: ScanRules<'_>,
         lacking: &mut BTreeSet<SchemaName>,
-    ) -> Result<(), SiftFault> {
-        let read = self.sift(answer, rules, lacking)?;
+    ) -> Result<(), ScanError> {
+        let read = self.apply_filters(answer, rules, lacking)?;
         if read.bytes > 0 {
             self.take(read, rules);
         } else if is_unlimited {
@@ -153,12 +153,12 @@ impl PartitionScan {
         Ok(())
     }
 
-    fn sift(
+    fn apply_filters(
         &self,
         answer: &PartitionData,
-        rules: SiftRules<'_>,
+        rules: ScanRules<'_>,
         lacking: &mut BTreeSet<SchemaName>,
-    ) -> Result<ScanWindow, SiftFault> {
+    ) -> Result<ScanWindow, ScanError> {
         let (asked, _) = self.next_read(rules.is_backward);
         let mut read = ScanWindow { begin: asked, next: asked, ..ScanWindow::default() };
         let mut aborted = AbortedProducers::of(answer);
@@ -179,7 +179,7 @@ impl PartitionScan {
             let mark = aborted.mark(&header, &bytes);
             let is_shown = mark != Some(TransactionMark::Aborted) || rules.shows_aborted;
             if is_shown && !header.is_control() && header.base_offset < self.unread.end {
-                read.sift_batch(
+                read.filter_batch(
                     (answer.partition_index, self.unread.end),
                     (&header, &bytes, mark),
                     rules,
@@ -193,7 +193,7 @@ impl PartitionScan {
         Ok(read)
     }
 
-    fn take(&mut self, mut read: ScanWindow, rules: SiftRules<'_>) {
+    fn take(&mut self, mut read: ScanWindow, rules: ScanRules<'_>) {
         if let Some(mut earlier) = self.window.take() {
             read.found.iter_mut().for_each(|one| one.misses = one.misses + earlier.misses);
             earlier.misses = earlier.misses + read.misses;
@@ -243,20 +243,20 @@ impl PartitionScan {
 }
 
 impl ScanWindow {
-    fn sift_batch(
+    fn filter_batch(
         &mut self,
         (partition, end): (i32, i64),
         (header, batch, mark): (&BatchHeader, &Bytes, Option<TransactionMark>),
-        rules: SiftRules<'_>,
+        rules: ScanRules<'_>,
         lacking: &mut BTreeSet<SchemaName>,
-    ) -> Result<(), SiftFault> {
+    ) -> Result<(), ScanError> {
         header.verify_crc(batch)?;
         let body = match (header.compression()?, batch.slice(BATCH_HEADER_SIZE..)) {
             (codec, body) if codec == Compression::None || body.is_empty() => body,
             (codec, body) => unpack(codec, &body, rules.memory)?,
         };
         let may_be_in = rules.search.is_none_or(|search| search.may_be_in(&body));
-        let mut hits = VecDeque::<(RecordRef<'_>, FilterMisses)>::new();
+        let mut hits = VecDeque::<(RecordRef<'_>, FilterFailures)>::new();
         for record in RecordRefs::new(header, &body) {
             let record = record?;
             if record.offset >= end
@@ -273,7 +273,7 @@ impl ScanWindow {
                 search.judge((partition, &record), may_be_in, rules.schemas, lacking)
             };
             let verdict =
-                rules.search.map_or(Ok(FilterVerdict::Match), judge).map_err(SiftFault::Limit)?;
+                rules.search.map_or(Ok(FilterVerdict::Match), judge).map_err(ScanError::Limit)?;
             self.misses.count(&verdict);
             if verdict == FilterVerdict::Match {
                 if hits.len() == KEPT_MAX {
@@ -288,7 +288,7 @@ impl ScanWindow {
             let is_small = overhead + stored::size_of_parts(hit.key, hit.value, hit.headers())
                 <= rules.record_bytes_max;
             let copy = || StoredRecord::of(partition, hit, (is_append_time, mark), rules.memory);
-            let whole = is_small.then(copy).transpose().map_err(SiftFault::Limit)?;
+            let whole = is_small.then(copy).transpose().map_err(ScanError::Limit)?;
             self.found.push_back(FoundRecord {
                 offset: hit.offset,
                 timestamp: hit.timestamp,
@@ -302,16 +302,16 @@ impl ScanWindow {
 }
 
 /// A batch does not state its decompressed size, so each attempt reserves twice the memory of the last.
-fn unpack(codec: Compression, packed: &[u8], memory: &Arc<HttpMemory>) -> Result<Bytes, SiftFault> {
+fn unpack(codec: Compression, packed: &[u8], memory: &Arc<HttpMemory>) -> Result<Bytes, ScanError> {
     let mut limit = USUAL_BYTES_MAX;
     loop {
-        let room = memory.hold_if_large(limit).map_err(SiftFault::Limit)?;
+        let room = memory.hold_if_large(limit).map_err(ScanError::Limit)?;
         match decompress(codec, packed, limit) {
             Err(BatchError::TooLarge { .. }) if limit < UNPACKED_BYTES_MAX => limit *= 2,
             body => {
                 let body = body?;
                 drop(room);
-                return Ok(memory.hold_if_large(body.len()).map_err(SiftFault::Limit)?.with(body));
+                return Ok(memory.hold_if_large(body.len()).map_err(ScanError::Limit)?.with(body));
             }
         }
     }

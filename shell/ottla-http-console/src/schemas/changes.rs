@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_console::command::ShellCommand;
 use ottla_console::link;
-use ottla_console::name::ShownName;
+use ottla_console::name::DisplayName;
 use ottla_console::pages::schemas::SchemaVerdict;
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
@@ -55,7 +55,7 @@ pub(super) async fn level(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<C
 pub(super) async fn delete(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<ConsoleChange> {
     let subject = subject(&call, &form, Delete)?;
     let number = form.number::<i32>("version")?;
-    let name = ShownName::of(subject.as_str()).to_string();
+    let name = DisplayName::of(subject.as_str()).to_string();
     let command = ShellCommand::ottla("schema delete").arg(&subject).options("--version", number);
     let message = number.map_or(format!("Deleted {name}."), |number| {
         format!("Deleted version {number} of {name}.")
@@ -81,7 +81,7 @@ fn subject(call: &HttpCall, form: &ActionForm, operation: AclOperation) -> HttpR
         "" => Subject::new(form.text("name").trim()),
         _ => Subject::new(&form.name("subject").0),
     };
-    // Without a name it would stand for a whole context.
+    // A subject with an empty name would stand for a whole context.
     if subject.name().is_empty() {
         return Err(HttpError::new(422, "fill in the subject"));
     }

@@ -6,7 +6,7 @@ use ottla_console::pages::schemas::{ChangedLine, SchemaChanges};
 use similar::ChangeTag;
 use similar::algorithms::{Capture, Compact, Replace, myers};
 
-/// After this time the result is right, but may be longer than it has to be.
+/// Time limit for finding the shortest diff. After it, the diff is still correct, but may be longer than necessary.
 const SEARCH_MAX: Duration = Duration::from_millis(200);
 /// Unchanged lines around a change.
 const CONTEXT_LINES: usize = 4;

@@ -92,7 +92,7 @@ impl BacklogReader {
             let _one_part_may_be_larger =
                 memory.resize(events.iter().map(RecordEvent::uncounted_bytes).sum());
             self.offsets.extend(events.iter().map(|event| (event.partition, event.offset + 1)));
-            // The consumer is ahead by the records that have no event yet.
+            // The consumer's position is ahead by the records that are not yet converted to events.
             if source.is_drained() {
                 let position =
                     |one: &TopicPartition| Some((one.partition, consumer.position(one)?));

@@ -15,7 +15,7 @@ use ottla_http_records::schemas::RecordSchemas;
 
 use super::filter::{FilteredRecord, StreamFilter};
 
-/// An event of this size has memory of its own. Its holder counts the smaller ones.
+/// An event of this size reserves its own memory. Smaller events are accounted for by the buffer that holds them.
 pub(super) const LARGE_EVENT_BYTES: usize = 64 << 10;
 
 /// Streams of the same format share their events.
@@ -46,12 +46,12 @@ pub(crate) struct RecordEvent {
     pub(super) text: Arc<str>,
     /// Only for streams with a filter.
     pub(super) record: Option<Arc<FilteredRecord>>,
-    /// A large text counts for as long as any stream has it.
+    /// The memory reservation of a large event. It lasts as long as any stream holds the event.
     pub(super) memory: Option<Arc<HeldMemory>>,
 }
 
 /// Makes the events for the records of one poll.
-pub(crate) struct EventMaker {
+pub(crate) struct EventBuilder {
     all: RecordSchemas,
     own: RecordSchemas,
     format: EventFormat,
@@ -59,11 +59,11 @@ pub(crate) struct EventMaker {
     memory: Arc<HttpMemory>,
 }
 
-impl EventMaker {
-    pub(crate) fn new(node: &StartedNode, format: EventFormat) -> HttpResult<EventMaker> {
+impl EventBuilder {
+    pub(crate) fn new(node: &StartedNode, format: EventFormat) -> HttpResult<EventBuilder> {
         let bytes_max = node.memory.limit_bytes / 4;
         let all = RecordSchemas::of(node)?.for_audience(SchemaAudience::CheckedLater);
-        Ok(EventMaker {
+        Ok(EventBuilder {
             all,
             own: RecordSchemas::of(node)?,
             format,
@@ -128,7 +128,7 @@ impl RecordEvent {
         self.text.len() + self.record.as_ref().map_or(0, |record| record.bytes)
     }
 
-    /// The bytes that the holder of this event has to count.
+    /// The bytes that this event has not reserved itself, so that its holder must account for them.
     pub(super) fn uncounted_bytes(&self) -> usize {
         let bare = self.guarded.as_ref().map_or(0, |guarded| guarded.1.bytes());
         bare + if self.memory.is_some() { 0 } else { self.bytes() }
@@ -176,7 +176,7 @@ impl RecordEvent {
                 }
                 unfit => {
                     drop(unfit);
-                    let _room = work.workers.room(payload::plain_room(bytes)).await;
+                    let _room = work.workers.room(payload::plain_memory_bytes(bytes)).await;
                     let may_be_json = !has_exact_keys || part == RecordPart::Value;
                     write_first(&mut text, format, may_be_json, bytes)
                 }
@@ -185,7 +185,7 @@ impl RecordEvent {
         }
         text.push_str(",\"headers\":[");
         write_headers(&mut text, record);
-        // In JSON these two can only be white space. In an event they would end the line.
+        // In JSON, line breaks can only be white space. In a server-sent event they would end the data line.
         if text.contains(['\n', '\r']) {
             text = text.replace(['\n', '\r'], " ");
         }

@@ -7,7 +7,7 @@ use ottla_http_records::payload::{self, DecodeFault, RecordPart};
 use ottla_http_records::schemas::RecordSchemas;
 use ottla_protocol::Str;
 use ottla_schema::{JsonStyle, TypedJson};
-use ottla_table::filter::{FilterMisses, FilterVerdict, RecordFilter};
+use ottla_table::filter::{FilterFailures, FilterVerdict, RecordFilter};
 use ottla_table::{PartView, RecordView};
 use serde_json::json;
 
@@ -29,7 +29,7 @@ enum FilteredPart {
 const HEADER_BYTES: usize = size_of::<(Box<[u8]>, Option<Bytes>)>();
 
 impl FilteredRecord {
-    /// Call it inside a turn of work.
+    /// Call it inside `HttpWork::run`.
     pub(super) async fn of(schemas: &RecordSchemas, record: &ConsumedRecord) -> HttpResult<Self> {
         let copy = |bytes: Option<&Bytes>| bytes.map(|bytes| Bytes::copy_from_slice(bytes));
         let mut parts = [FilteredPart::Stored(None), FilteredPart::Stored(None)];
@@ -58,16 +58,16 @@ pub(crate) struct StreamFilter {
     /// Set in a stream of several topics.
     topic: Option<Str>,
     filter: RecordFilter,
-    /// Since the stream began, and as the caller knows them.
-    misses: FilterMisses,
-    told: FilterMisses,
-    first_unfit: Option<String>,
+    /// The filter's failures since the stream began. `reported` has the counts that were last sent to the client.
+    misses: FilterFailures,
+    reported: FilterFailures,
+    first_eval_error: Option<String>,
 }
 
 impl StreamFilter {
     pub(crate) fn new(filter: RecordFilter, topic: Option<Str>) -> StreamFilter {
-        let (misses, told) = Default::default();
-        StreamFilter { topic, filter, misses, told, first_unfit: None }
+        let (misses, reported) = Default::default();
+        StreamFilter { topic, filter, misses, reported, first_eval_error: None }
     }
 
     pub(super) fn passes(&mut self, record: &FilteredRecord) -> HttpResult<bool> {
@@ -84,19 +84,19 @@ impl StreamFilter {
             .unwrap_or_else(|panic| Err(panic.to_string()));
         let verdict = verdict.map_err(|refusal| HttpError::new(422, refusal))?;
         self.misses.count(&verdict);
-        if let FilterVerdict::Unfit(reason) = &verdict {
-            self.first_unfit.get_or_insert_with(|| {
+        if let FilterVerdict::EvalError(reason) = &verdict {
+            self.first_eval_error.get_or_insert_with(|| {
                 format!("offset {offset} of partition {partition}: {reason}")
             });
         }
         Ok(verdict == FilterVerdict::Match)
     }
 
-    /// The records that the filter could not judge.
+    /// The numbers of records on which the filter could not be evaluated.
     pub(crate) fn counts(&self) -> serde_json::Value {
-        let FilterMisses { lacking, unfit } = self.misses;
+        let FilterFailures { lacking, unfit } = self.misses;
         let mut counts =
-            json!({"lacking": lacking, "unfit": unfit, "first_unfit": self.first_unfit});
+            json!({"lacking": lacking, "unfit": unfit, "first_unfit": self.first_eval_error});
         if let Some(topic) = &self.topic {
             counts["topic"] = topic.as_str().into();
         }
@@ -104,8 +104,8 @@ impl StreamFilter {
     }
 
     /// The event `unmatched`, if its counts have changed.
-    pub(super) fn news(&mut self) -> Option<String> {
-        let has_changed = std::mem::replace(&mut self.told, self.misses) != self.misses;
+    pub(super) fn changed_counts_event(&mut self) -> Option<String> {
+        let has_changed = std::mem::replace(&mut self.reported, self.misses) != self.misses;
         has_changed.then(|| format!("event: unmatched\ndata: {}\n\n", self.counts()))
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_env::{Env, MonoTime};
-use ottla_http::answer::PieceSender;
+use ottla_http::answer::ChunkSender;
 use ottla_http::started::StartedNode;
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -12,7 +12,7 @@ use super::event::RecordEvent;
 use super::position::{self, StreamOffsets};
 use super::reader::MEMORY_PAUSE;
 
-/// No further event joins a piece of this size.
+/// A chunk is sent once it has reached this size.
 pub(super) const PIECE_BYTES: usize = 32 << 10;
 /// A silent stream sends a comment after this time, so that proxies keep it and a lost client is noticed.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
@@ -23,7 +23,7 @@ pub(super) struct StreamOutput(Mutex<EventWriter>);
 
 pub(super) struct EventWriter {
     node: Arc<StartedNode>,
-    sender: PieceSender,
+    sender: ChunkSender,
     /// The position of each topic as text. It is empty for a topic that is sent as state.
     positions: Vec<String>,
     piece: String,
@@ -31,7 +31,7 @@ pub(super) struct EventWriter {
 }
 
 impl StreamOutput {
-    pub(super) fn new(node: Arc<StartedNode>, sender: PieceSender, topics: usize) -> StreamOutput {
+    pub(super) fn new(node: Arc<StartedNode>, sender: ChunkSender, topics: usize) -> StreamOutput {
         let sent_at = node.env.now();
         let positions = vec![String::new(); topics];
         StreamOutput(Mutex::new(EventWriter {
@@ -105,7 +105,7 @@ impl EventWriter {
         self.node.env.now() >= self.sent_at + SILENCE_MAX
     }
 
-    /// The piece counts as memory until the socket has taken it.
+    /// The chunk's memory stays reserved until it is written to the socket.
     async fn send(&mut self, piece: impl AsRef<[u8]> + Send + 'static) {
         let bytes = piece.as_ref().len().min(2 * PIECE_BYTES);
         loop {

@@ -15,7 +15,7 @@ use ottla_http::work::{HttpWork, WorkOwner};
 use ottla_http_records::payload;
 use ottla_http_records::reading::{self, PollFault};
 
-use super::event::{EventFormat, EventMaker, LARGE_EVENT_BYTES, RecordEvent};
+use super::event::{EventBuilder, EventFormat, LARGE_EVENT_BYTES, RecordEvent};
 
 /// A part is complete when it reaches this size, or after this much time of work.
 const PART_BYTES: usize = 512 << 10;
@@ -30,7 +30,7 @@ pub(super) struct EventSource<'a> {
     format: EventFormat,
     /// The records of the last poll that have no event yet.
     records: VecDeque<ConsumedRecord>,
-    maker: Option<EventMaker>,
+    maker: Option<EventBuilder>,
     /// The size of the next event, if memory for it could not be reserved.
     lacking_bytes: usize,
     starved_since: Option<MonoTime>,
@@ -65,7 +65,7 @@ impl<'a> EventSource<'a> {
                 polled => polled?.into(),
             };
         }
-        if self.lacking_bytes > 0 && node.memory.hold_unhurried(self.lacking_bytes).is_none() {
+        if self.lacking_bytes > 0 && node.memory.hold_low_priority(self.lacking_bytes).is_none() {
             return self.pause().await;
         }
         let is_long = payload::is_long_work(self.records.iter(), self.format.uses_schemas());
@@ -81,7 +81,7 @@ impl<'a> EventSource<'a> {
     async fn convert(&mut self, work: &HttpWork) -> HttpResult<Vec<RecordEvent>> {
         let maker = match &mut self.maker {
             Some(maker) => maker,
-            none => none.insert(EventMaker::new(self.node, self.format)?),
+            none => none.insert(EventBuilder::new(self.node, self.format)?),
         };
         let memory = &self.node.memory;
         let mut events = Vec::new();
@@ -92,12 +92,12 @@ impl<'a> EventSource<'a> {
             && work.spent() < PART_TIME
         {
             let mut event = match maker.make(work, record).await {
-                // The next call meets the error again, when the earlier events are on their way.
+                // Return the earlier events first. The next call gets the same error again.
                 Err(_) if !events.is_empty() => break,
                 event => event?,
             };
             if event.bytes() >= LARGE_EVENT_BYTES {
-                event.memory = memory.hold_unhurried(event.bytes()).map(Arc::new);
+                event.memory = memory.hold_low_priority(event.bytes()).map(Arc::new);
                 if event.memory.is_none() {
                     self.lacking_bytes = event.bytes();
                     break;
@@ -106,7 +106,7 @@ impl<'a> EventSource<'a> {
             bytes += event.bytes();
             events.push(event);
             self.records.pop_front();
-            work.give_way().await;
+            work.yield_if_due().await;
         }
         Ok(events)
     }

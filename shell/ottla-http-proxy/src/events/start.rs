@@ -88,7 +88,7 @@ pub(super) async fn offsets(
             let millis = millis
                 .map_or_else(|| time_text::read(&time), Ok)
                 .map_err(|fault| HttpError::new(400, fault))?;
-            // The ends first: a record that arrives between the two questions must not be skipped.
+            // List the end offsets first, so that a record that arrives between the two requests is not skipped.
             let mut offsets = list(OffsetSpec::Latest, Isolation::ReadCommitted).await?;
             let found = list(OffsetSpec::Timestamp(millis), Isolation::ReadCommitted).await?;
             offsets.extend(found.into_iter().filter(|(_, offset)| *offset >= 0));

@@ -1,7 +1,7 @@
 //! The state of a compacted topic for one caller: the event `reset`, all current records, the event `ready`, and then each change.
 //!
-//! The stream keeps only a cursor in the topic's view. So it does not know which keys it has sent, and may send `gone` for a key that
-//! the caller never had.
+//! The stream keeps only a cursor in the topic's view. So it does not know which keys it has sent, and may send `gone` for a key
+//! that the caller never had.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use ottla_http_records::views::{self, Freshness, ViewHandle};
 use ottla_protocol::acl::{AclOperation, AclResourceType};
 use ottla_view::{ChangeCursor, CursorExpired};
 
-use super::event::{EventFormat, EventMaker, RecordEvent};
+use super::event::{EventBuilder, EventFormat, RecordEvent};
 use super::filter::StreamFilter;
 use super::key_query::KeyQuery;
 use super::output::{PIECE_BYTES, StreamOutput};
@@ -91,8 +91,10 @@ impl StateStream<'_> {
                 writer.push(name);
                 writer.push_event(event).await;
             }
-            if let Some(news) = self.source.filter.as_mut().and_then(StreamFilter::news) {
-                writer.push(&news);
+            if let Some(changed_counts_event) =
+                self.source.filter.as_mut().and_then(StreamFilter::changed_counts_event)
+            {
+                writer.push(&changed_counts_event);
             }
             if cursor.has_first_state() && !std::mem::replace(&mut is_ready, true) {
                 writer.push(&format!("event: ready\ndata: {{\"topic\":\"{topic}\"}}\n\n"));
@@ -121,7 +123,7 @@ impl StateStream<'_> {
         }
     }
 
-    /// `None` if the cursor no longer holds.
+    /// `None` if the cursor is no longer valid.
     fn read(&self, cursor: &mut ChangeCursor, generation: u64) -> Option<ChangeBatch> {
         let StateSource { view, query, .. } = &self.source;
         let mut changes = Vec::new();
@@ -166,7 +168,7 @@ impl StateStream<'_> {
         generation: u64,
     ) -> HttpResult<Vec<(&'static str, RecordEvent)>> {
         let format = self.source.format;
-        let maker = EventMaker::new(self.node, format)?;
+        let maker = EventBuilder::new(self.node, format)?;
         let mut events = Vec::new();
         for (change, record) in &batch.changes {
             let id = (generation, *change, format);
@@ -188,7 +190,7 @@ impl StateStream<'_> {
                 let shared = maker.make_counted(work, &tombstone).await?;
                 events.push((GONE, shared.for_caller(self.node, &self.call.caller).clone()));
             }
-            work.give_way().await;
+            work.yield_if_due().await;
         }
         Ok(events)
     }

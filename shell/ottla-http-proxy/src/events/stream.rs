@@ -95,13 +95,14 @@ impl EventStream {
                 }
                 TailRead::Behind => Box::pin(self.catch_up(&tail, output)).await?,
                 TailRead::Nothing if self.changes.changed().await.is_ok() => {}
-                // The reader has ended, and the tail has its reason.
+                // The shared reader has ended. Reading from the tail returns its error.
                 TailRead::Nothing => return tail.read(&mut next, 0, |_| true).map(drop),
             }
             let mut writer = output.lock().await;
             if writer.is_silent() {
                 writer.push(":\n");
-                // A filter may have passed many records since its last event. A caller that comes back need not.
+                // The filter may have skipped many records since the last event. Send the position, so that a client that
+                // reconnects does not scan them again.
                 if self.filter.is_some() {
                     self.push_id(&mut writer);
                 }
@@ -129,7 +130,8 @@ impl EventStream {
         self.has(event.partition) && event.offset >= self.offset(event.partition)
     }
 
-    /// Whether each event passes the filter, up to the one on which it costs too much. Call it inside a turn.
+    /// Whether each event passes the filter. It stops at an event on which the filter exceeds its cost limit. Call it inside
+    /// `HttpWork::run`.
     async fn judge(
         &mut self,
         work: &HttpWork,
@@ -146,7 +148,7 @@ impl EventStream {
                 Some(Err(error)) => return (verdicts, Err(error)),
                 verdict => verdicts.push(!matches!(verdict, Some(Ok(false)))),
             }
-            work.give_way().await;
+            work.yield_if_due().await;
         }
         (verdicts, Ok(()))
     }
@@ -174,15 +176,17 @@ impl EventStream {
             }
         }
         self.note_position(&mut writer);
-        if let Some(news) = self.filter.as_mut().and_then(StreamFilter::news) {
+        if let Some(changed_counts_event) =
+            self.filter.as_mut().and_then(StreamFilter::changed_counts_event)
+        {
             writer.push_id();
-            writer.push(&news);
+            writer.push(&changed_counts_event);
         }
         writer.flush().await;
         outcome.map(|()| bytes)
     }
 
-    /// Sends older records, for one turn or until the tail has the rest.
+    /// Sends older records with a consumer of its own, for one time slice or until the shared reader has the remaining ones.
     async fn catch_up(&mut self, tail: &Arc<TopicTail>, output: &StreamOutput) -> HttpResult<()> {
         let partitions =
             partitions(&topics::current(&self.node, &self.topic)?, self.chosen.as_ref());

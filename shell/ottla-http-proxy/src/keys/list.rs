@@ -15,7 +15,7 @@ use ottla_http_records::views::{self, ViewHandle};
 use ottla_http_records::{filtering, payload, topics};
 
 use super::reply;
-use crate::events::{self, EventFormat, EventMaker, KeyQuery, StreamFilter, base64url};
+use crate::events::{self, EventBuilder, EventFormat, KeyQuery, StreamFilter, base64url};
 
 pub(super) async fn serve(call: HttpCall) -> HttpResult<HttpResponse> {
     let topic = topics::of_path(&call)?;
@@ -32,7 +32,7 @@ pub(super) async fn serve(call: HttpCall) -> HttpResult<HttpResponse> {
     };
     let mut page = Page {
         call: &call,
-        maker: EventMaker::new(call.node()?, format)?,
+        maker: EventBuilder::new(call.node()?, format)?,
         topic_url: reply::topic_url(&call),
         after: query.parameter(&call, "after")?.map(Bytes::from),
         view: views::open(call.node()?, &topic, query.freshness).await?,
@@ -58,7 +58,7 @@ struct Page<'a> {
     view: ViewHandle,
     query: KeyQuery,
     filter: Option<StreamFilter>,
-    maker: EventMaker,
+    maker: EventBuilder,
     topic_url: String,
     /// The last key that the page has passed.
     after: Option<Bytes>,
@@ -86,7 +86,7 @@ impl Page<'_> {
                     return Ok(true);
                 }
                 self.add(work, of_one_key).await?;
-                work.give_way().await;
+                work.yield_if_due().await;
             }
         }
     }
@@ -157,7 +157,7 @@ impl Page<'_> {
 
 const USUAL_LIMIT: usize = 100;
 const LIMIT_MAX: usize = 10_000;
-/// No further key joins a page of this size, or after this time of work.
+/// A page is complete once it has this size, or has taken this time.
 const PAGE_BYTES: usize = 4 << 20;
 const PAGE_TIME: Duration = Duration::from_secs(2);
 const URL_KEY_BYTES_MAX: usize = 4 << 10;

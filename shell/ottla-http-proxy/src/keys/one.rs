@@ -10,7 +10,7 @@ use ottla_http_records::{payload, topics, views};
 use ottla_view::KeyView;
 
 use super::reply;
-use crate::events::{self, EventFormat, EventMaker, KeyQuery};
+use crate::events::{self, EventBuilder, EventFormat, KeyQuery};
 
 const KEY_NOT_FOUND: u32 = 40410;
 const KEY_IN_SEVERAL_PARTITIONS: u32 = 40910;
@@ -62,7 +62,7 @@ async fn encode(
     records: &[ConsumedRecord],
 ) -> HttpResult<String> {
     let node = call.node()?;
-    let maker = EventMaker::new(node, format)?;
+    let maker = EventBuilder::new(node, format)?;
     let work = call.work(payload::is_long_work(records.iter(), format.uses_schemas()))?;
     let topic_url = reply::topic_url(call);
     let needs_partition = records.len() > 1 || call.queries("partition").next().is_some();

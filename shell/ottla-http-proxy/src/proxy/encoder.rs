@@ -47,7 +47,7 @@ impl<'a> RequestEncoder<'a> {
         wrong: impl FnOnce(String) -> HttpError,
     ) -> HttpResult<Option<Bytes>> {
         let Some(json) = json else { return Ok(None) };
-        self.work.give_way().await;
+        self.work.yield_if_due().await;
         let too_much = |what: String| HttpError::new(413, format!("{what}; send fewer at a time"));
         if self.work.spent() >= WORK_MAX {
             return Err(too_much(format!("the records take more than {WORK_MAX:?} to check")));

@@ -111,7 +111,7 @@ impl InstanceState {
     }
 
     /// Joins the group, finds positions and commits if that is due. It takes no records.
-    pub(super) async fn attend(&mut self) -> HttpResult<()> {
+    pub(super) async fn keep_alive(&mut self) -> HttpResult<()> {
         let assigned: Vec<TopicPartition> = self.consumer.assignment().cloned().collect();
         assigned.iter().try_for_each(|partition| self.consumer.pause(partition))?;
         let attended = self.consumer.wait_for_batches(self.client.env().now()).await;

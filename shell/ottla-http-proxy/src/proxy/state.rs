@@ -18,7 +18,7 @@ const INSTANCES_MAX: usize = 1000;
 const INSTANCE_IDLE_MAX: Duration = Duration::from_secs(300);
 /// An instance without a request for this time frees its unpacked batches.
 const BATCHES_IDLE_MAX: Duration = Duration::from_secs(10);
-const ATTEND_EVERY: Duration = Duration::from_millis(500);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// User, group and instance name. The user is part of the key, because an instance has its creator's permissions and nobody else
 /// may use it.
@@ -66,7 +66,7 @@ impl ProxyState {
         let env = call.env.clone();
         drop(call.env.spawn("http consumer", async move {
             loop {
-                env.sleep(ATTEND_EVERY).await;
+                env.sleep(KEEP_ALIVE_INTERVAL).await;
                 let Ok(mut turn) = instance.turn().await else { return };
                 if env.now() >= *instance.used_at.lock() + INSTANCE_IDLE_MAX {
                     state.instances.lock().remove(&key);
@@ -76,13 +76,13 @@ impl ProxyState {
                 if env.now() >= *instance.used_at.lock() + BATCHES_IDLE_MAX {
                     turn.drop_fetched();
                 }
-                let _the_next_request_gets_it = turn.attend().await;
+                let _the_next_request_gets_it = turn.keep_alive().await;
             }
         }));
         Ok(())
     }
 
-    /// The instance of the path.
+    /// The consumer instance named in the URL.
     pub(super) fn instance(&self, call: &HttpCall) -> HttpResult<Arc<ConsumerInstance>> {
         let found = self.instances.lock().get(&key(call, call.parameter("instance"))).cloned();
         found

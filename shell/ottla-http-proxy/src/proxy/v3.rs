@@ -110,7 +110,7 @@ fn topic_routes() -> Vec<HttpRoute> {
         below!(GET "/topics", listed, "The topics", topics::list).query(topics::QUERY),
         below!(POST "/topics", creating, "Creates a topic", topics::create).takes(&[JSON], topics::schema).answers(201, JSON),
         below!(GET "/topics/{topic}", Topic(Describe), "A topic", topics::get).query(topics::QUERY),
-        below!(PATCH "/topics/{topic}", Topic(Alter), "Adds partitions", topics::grow).takes(&[JSON], topics::growth_schema),
+        below!(PATCH "/topics/{topic}", Topic(Alter), "Adds partitions", topics::grow).takes(&[JSON], topics::add_partitions_schema),
         below!(DELETE "/topics/{topic}", Topic(Delete), "Deletes a topic", topics::delete).answers(204, JSON),
         below!(GET "/topics/{topic}/partitions", Topic(Describe), "The partitions of a topic", partitions::list),
         below!(GET "/topics/{topic}/partitions/{partition}", Topic(Describe), "A partition", partitions::get),

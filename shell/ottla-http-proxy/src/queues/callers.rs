@@ -18,7 +18,7 @@ use ottla_http_records::topics::FoundTopic;
 use ottla_protocol::{Str, Uuid};
 use parking_lot::Mutex;
 
-/// Limits of the connections that wait for their next call.
+/// Limits for idle connections that are kept for reuse.
 const SPARE_LINES_MAX: usize = 256;
 const SPARE_TIME_MAX: Duration = Duration::from_secs(30);
 /// Most pairs of group and topic that are known to have state.
@@ -27,11 +27,11 @@ const STARTED_MAX: usize = 10_000;
 const AVOID_TIME: Duration = Duration::from_secs(10);
 
 /// Whether a share group has state in all partitions of a topic. The lock lets only one request at a time initialize that state.
-pub(super) type StartedMark = Arc<tokio::sync::Mutex<bool>>;
+pub(super) type InitializedFlag = Arc<tokio::sync::Mutex<bool>>;
 
 /// The number of jobs that fit into a response. A job that is acquired but left out uses up a delivery attempt, so later requests
 /// acquire fewer.
-pub(super) type FittingJobs = Arc<std::sync::atomic::AtomicI32>;
+pub(super) type JobsPerResponse = Arc<std::sync::atomic::AtomicI32>;
 
 /// Whether the last request for jobs met a value whose schema the registry could not provide.
 pub(super) type LacksSchema = Arc<std::sync::atomic::AtomicBool>;
@@ -40,9 +40,9 @@ pub(crate) struct QueueCallers {
     /// The newest last.
     spare: Mutex<Vec<(HttpCaller, LeaseLine<OsEnv>, MonoTime)>>,
     /// By group, topic and number of partitions.
-    started: IdleTable<(Str, Uuid, i32), StartedMark>,
+    started: IdleTable<(Str, Uuid, i32), InitializedFlag>,
     /// By group and topic.
-    fitting: IdleTable<(Str, Str), FittingJobs>,
+    fitting: IdleTable<(Str, Str), JobsPerResponse>,
     lacking: IdleTable<(Str, Str), LacksSchema>,
     /// The time until which each unresponsive broker is skipped.
     silent: Mutex<BTreeMap<i32, MonoTime>>,
@@ -86,7 +86,7 @@ impl QueueCallers {
         spare.push((call.caller.clone(), line, call.env.now()));
     }
 
-    pub(super) fn fitting(&self, group: &Str, topic: &str, now: MonoTime) -> FittingJobs {
+    pub(super) fn fitting(&self, group: &Str, topic: &str, now: MonoTime) -> JobsPerResponse {
         self.fitting.get(&(group.clone(), Str::copy_from(topic)), now, || Arc::new(i32::MAX.into()))
     }
 
@@ -109,9 +109,9 @@ impl QueueCallers {
         call: &HttpCall,
         group: &Str,
         topic: &FoundTopic,
-    ) -> HttpResult<StartedMark> {
+    ) -> HttpResult<InitializedFlag> {
         let key = (group.clone(), topic.id, topic.partitions);
-        let mark = self.started.get(&key, call.env.now(), StartedMark::default);
+        let mark = self.started.get(&key, call.env.now(), InitializedFlag::default);
         let mut is_started = mark.lock().await;
         if !*is_started {
             let admin = Admin::new(call.client()?);

@@ -24,7 +24,7 @@ use ottla_protocol::{ErrorCode, Str};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::callers::{self, FittingJobs, QueueCallers};
+use super::callers::{self, JobsPerResponse, QueueCallers};
 use super::job::JobForm;
 use super::job_id::JobId;
 
@@ -48,9 +48,9 @@ const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// The leaders divide this wait between them. After each part of it, the node checks whether the caller is still connected.
 const ROUND: Duration = Duration::from_millis(500);
 /// The time that a leader may take beyond its wait. It needs up to three seconds to load a queue.
-const PATIENCE: Duration = Duration::from_secs(4);
+const TIME_LIMIT: Duration = Duration::from_secs(4);
 /// Pause after a round in which no leader has waited.
-const TROUBLE_PAUSE: Duration = Duration::from_millis(100);
+const ERROR_BACKOFF: Duration = Duration::from_millis(100);
 
 pub(super) fn schema() -> Value {
     json!({"type": "object", "required": ["topic"], "additionalProperties": false, "properties": {
@@ -92,7 +92,8 @@ pub(super) async fn serve(callers: Arc<QueueCallers>, call: HttpCall) -> HttpRes
     let line = callers.line(&call)?;
     let fitting = callers.fitting(&group, &body.topic, call.env.now());
     let max = max.min(fitting.load(Relaxed));
-    let mut take = JobTake { callers: &callers, call: &call, line, group, max, fitting, deadline };
+    let mut take =
+        JobAcquisition { callers: &callers, call: &call, line, group, max, fitting, deadline };
     let answer = match take.find(&body.topic).await? {
         Some((lease, taken)) => take.answer(&lease, &taken, &form).await,
         None => answer::json(JSON, &json!({"lock_ms": lock_ms, "jobs": []})),
@@ -101,27 +102,27 @@ pub(super) async fn serve(callers: Arc<QueueCallers>, call: HttpCall) -> HttpRes
     answer
 }
 
-struct JobTake<'a> {
+struct JobAcquisition<'a> {
     callers: &'a QueueCallers,
     call: &'a HttpCall,
     line: LeaseLine<OsEnv>,
     group: Str,
     max: i32,
-    fitting: FittingJobs,
+    fitting: JobsPerResponse,
     deadline: MonoTime,
 }
 
 type TakenJobs = (ShareLease, LeasedRecords);
 
 /// The result of asking each leader once.
-enum TakeRound {
+enum AcquireRound {
     Jobs(Box<TakenJobs>),
     /// No jobs were found. If a partition or a leader returned this error, it may still have jobs.
     Empty(Option<Error>),
 }
 
-impl JobTake<'_> {
-    /// `None` if every partition has said that it has no job.
+impl JobAcquisition<'_> {
+    /// `None` if no partition has a job.
     async fn find(&mut self, topic: &str) -> HttpResult<Option<TakenJobs>> {
         let call = self.call;
         let node = self.call.node()?;
@@ -134,29 +135,29 @@ impl JobTake<'_> {
             let topic = topics::find(node, topic)?;
             let mark = self.callers.start(call, &self.group, &topic).await?;
             let began = call.env.now();
-            let trouble = match self.round(&topic, std::mem::take(&mut is_first)).await? {
-                TakeRound::Jobs(taken) => return Ok(Some(*taken)),
-                TakeRound::Empty(trouble) => trouble,
+            let last_error = match self.round(&topic, std::mem::take(&mut is_first)).await? {
+                AcquireRound::Jobs(taken) => return Ok(Some(*taken)),
+                AcquireRound::Empty(last_error) => last_error,
             };
             // A leader returns this error if the group has no state, for example after the group was deleted.
             let lacks_state =
-                trouble.as_ref().and_then(Error::code) == Some(ErrorCode::UnknownServerError);
+                last_error.as_ref().and_then(Error::code) == Some(ErrorCode::UnknownServerError);
             if lacks_state && std::mem::take(&mut may_restart) {
                 (*mark.lock().await, is_first) = (false, true);
                 continue;
             }
             let is_over = call.env.now() >= self.deadline || call.peer.has_left.load(Relaxed);
-            match trouble {
+            match last_error {
                 Some(error) if is_over || !error.is_retriable() => return Err(error.into()),
                 None if is_over => return Ok(None),
-                Some(_) => call.env.sleep_until(began + TROUBLE_PAUSE).await,
+                Some(_) => call.env.sleep_until(began + ERROR_BACKOFF).await,
                 None => {}
             }
         }
     }
 
-    async fn round(&mut self, topic: &FoundTopic, is_first: bool) -> HttpResult<TakeRound> {
-        let (env, (leaders, mut trouble)) = (&self.call.env, self.leaders(topic)?);
+    async fn round(&mut self, topic: &FoundTopic, is_first: bool) -> HttpResult<AcquireRound> {
+        let (env, (leaders, mut last_error)) = (&self.call.env, self.leaders(topic)?);
         // In the first round no leader waits, so that jobs at a later leader are found at once.
         let share = match is_first && leaders.len() > 1 {
             true => Duration::ZERO,
@@ -178,27 +179,28 @@ impl JobTake<'_> {
                 confirms: is_first,
             };
             let error = match env
-                .timeout(wait + PATIENCE, self.line.take(&lease, &partitions, terms))
+                .timeout(wait + TIME_LIMIT, self.line.take(&lease, &partitions, terms))
                 .await
             {
                 Ok(Ok(batches)) => {
                     let taken = self.unpack(&lease, &batches).await?;
                     if !taken.records.is_empty() {
-                        return Ok(TakeRound::Jobs(Box::new((lease, taken))));
+                        return Ok(AcquireRound::Jobs(Box::new((lease, taken))));
                     }
-                    taken.trouble
+                    taken.last_error
                 }
                 Ok(Err(error)) => Some(error),
                 Err(_) => {
                     self.callers.avoid(broker, env.now());
                     self.line = LeaseLine::new(self.call.client()?);
-                    Some(silence(broker))
+                    Some(timeout_error(broker))
                 }
             };
             // Prefer to report a permanent error over a retriable one.
-            trouble = trouble.filter(|known| !known.is_retriable() || error.is_none()).or(error);
+            last_error =
+                last_error.filter(|known| !known.is_retriable() || error.is_none()).or(error);
         }
-        Ok(TakeRound::Empty(trouble))
+        Ok(AcquireRound::Empty(last_error))
     }
 
     /// Fails if the first batch does not fit into the node's memory.
@@ -210,7 +212,7 @@ impl JobTake<'_> {
         let owner = WorkOwner::Caller(self.call.caller.clone());
         let (mut taken, refusal) = reading::unpack_jobs(batches, (self.call.node()?, &owner)).await;
         let settling = self.line.settle_rest(lease, &mut taken);
-        let _or_their_locks_expire = self.call.env.timeout(PATIENCE, settling).await;
+        let _or_their_locks_expire = self.call.env.timeout(TIME_LIMIT, settling).await;
         refusal.filter(|_| taken.records.is_empty()).map_or(Ok(taken), Err)
     }
 
@@ -222,15 +224,17 @@ impl JobTake<'_> {
         let first = (env.random_u64() % u64::from(topic.partitions.unsigned_abs().max(1))) as i32;
         let mut leaders = Vec::<LedPartitions>::new();
         let mut places = BTreeMap::new();
-        let mut trouble = None;
+        let mut last_error = None;
         for index in (first..topic.partitions).chain(0..first) {
             match image.topics.partition(topic.id, index).map_or(-1, |state| state.leader) {
                 ..0 => {
                     let doing = format!("fetch from {}-{index}", topic.name);
-                    trouble =
+                    last_error =
                         Some(Error::answer(ErrorCode::LeaderNotAvailable.code(), doing, None));
                 }
-                leader if self.callers.avoids(leader, env.now()) => trouble = Some(silence(leader)),
+                leader if self.callers.avoids(leader, env.now()) => {
+                    last_error = Some(timeout_error(leader))
+                }
                 leader => {
                     let at = *places.entry(leader).or_insert(leaders.len());
                     if at == leaders.len() {
@@ -240,7 +244,7 @@ impl JobTake<'_> {
                 }
             }
         }
-        Ok((leaders, trouble))
+        Ok((leaders, last_error))
     }
 
     /// Jobs that cannot reach their caller are released at once.
@@ -296,7 +300,7 @@ impl JobTake<'_> {
             if text.len() == before || text.len() >= ANSWER_BYTES || work.spent() >= ANSWER_TIME {
                 break;
             }
-            work.give_way().await;
+            work.yield_if_due().await;
         }
         let jobs = i32::try_from(count).unwrap_or(JOBS_MAX);
         if taken.is_cut || count < taken.records.len() {
@@ -316,6 +320,6 @@ impl JobTake<'_> {
 /// A broker, and the partitions that it leads.
 type LedPartitions = (i32, Vec<i32>);
 
-fn silence(broker: i32) -> Error {
-    Error::Timeout { doing: format!("waiting for broker {broker}"), after: PATIENCE }
+fn timeout_error(broker: i32) -> Error {
+    Error::Timeout { doing: format!("waiting for broker {broker}"), after: TIME_LIMIT }
 }

@@ -61,7 +61,7 @@ impl LeaderWatch<'_> {
         let mut upkeep_at = env.now();
         loop {
             let outcome = env.timeout(ROUND_MAX, self.round()).await;
-            let cause = match outcome.unwrap_or_else(|_| Err(self.silence())) {
+            let cause = match outcome.unwrap_or_else(|_| Err(self.timeout_failure())) {
                 Ok(()) => None,
                 Err(RoundFailure::Unanswered(cause)) => Some(cause),
                 Err(RoundFailure::Interrupted(interruption)) => return Err(interruption),
@@ -69,7 +69,7 @@ impl LeaderWatch<'_> {
             if env.now() >= upkeep_at {
                 upkeep_at = env.now() + ROUND_INTERVAL;
                 self.registry.end_if_idle(self.view, env.now());
-                // The streams check their rights when they wake.
+                // Wake the streams, so that they check their permissions again.
                 self.view.changed.send_replace(());
             }
             let Some(cause) = cause else {
@@ -77,7 +77,7 @@ impl LeaderWatch<'_> {
                 let _is_due = env.timeout(ROUND_INTERVAL, self.view.round_wanted.notified()).await;
                 continue;
             };
-            // A stream must not look alive while its view stands still.
+            // End the view if the leaders stay silent, or its streams would seem healthy although they get no updates.
             if env.now().since(answered_at) >= UNANSWERED_MAX {
                 let text = format!("cannot follow topic \"{}\": {cause}", self.view.topic.name);
                 return Err(HttpError::new(503, text).into());
@@ -159,8 +159,9 @@ impl LeaderWatch<'_> {
 
     /// Checks that the log of a new leader has all that the view has read (KIP-320).
     ///
-    /// After an unclean election, the new leader may lack records, and give their offsets to others. The view would then keep values
-    /// that no longer exist, and skip the new ones. So the loader applies no record of a later epoch before this check has passed.
+    /// After an unclean election, the new leader may lack records, and give their offsets to others. The view would then keep
+    /// values that no longer exist, and skip the new ones. So the loader applies no record of a later epoch before this check has
+    /// passed.
     async fn check_truncation(&self, index: usize, new_epoch: i32) -> Result<(), RoundFailure> {
         let partition = TopicPartition::new(&self.view.topic.name, index as i32);
         let leader_epoch = self
@@ -215,7 +216,7 @@ impl LeaderWatch<'_> {
         partition.has_leader().then_some(partition.leader)
     }
 
-    fn silence(&self) -> RoundFailure {
+    fn timeout_failure(&self) -> RoundFailure {
         let count =
             topics::current(self.node, &self.view.topic).map_or(0, |topic| topic.partitions);
         RoundFailure::Unanswered(match (0..count).find(|index| self.leader_of(*index).is_none()) {

@@ -215,7 +215,7 @@ impl Loader<'_> {
         lag > LAG_MIN && lag.as_millis() > retention().trim().parse().unwrap_or(0)
     }
 
-    /// Returns the refusal of HTTP's memory, if other requests use it at the moment.
+    /// Returns an error as a value if the memory budget for HTTP is used up by other requests at the moment.
     fn reserve_memory(&mut self) -> Result<Option<HttpError>, Interruption> {
         let bytes = FETCH_BYTES + self.view.state.read().keys.memory_bytes();
         if bytes == self.reserved_bytes {

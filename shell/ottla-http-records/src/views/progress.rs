@@ -31,7 +31,7 @@ pub(super) struct ViewProgress {
     pending: VecDeque<Round>,
     /// The number of the last round that the view has caught up with.
     pub(super) completed_round: u64,
-    /// The beginning of that round.
+    /// The time at which the last completed round began.
     caught_up_at: Option<MonoTime>,
     /// Whether the view has passed an offset without a record since then.
     has_skipped: bool,
@@ -82,8 +82,8 @@ impl ViewProgress {
 
     /// The time since which the view may have missed a tombstone.
     ///
-    /// The cleaner removes a tombstone after `delete.retention.ms`. A view that lags for longer finds only a gap, and would keep the
-    /// deleted key for ever. Without any gap since the view was last caught up, nothing was removed.
+    /// The cleaner removes a tombstone after `delete.retention.ms`. A view that lags for longer finds only a gap, and would keep
+    /// the deleted key for ever. Without any gap since the view was last caught up, nothing was removed.
     pub(super) fn skipping_since(&self) -> Option<MonoTime> {
         if self.has_skipped { self.caught_up_at } else { None }
     }

@@ -28,7 +28,7 @@ pub(super) struct ViewRegistry {
 struct RegisteredViews {
     /// By the id of the topic.
     views: BTreeMap<Uuid, RegisteredView>,
-    /// The topics that did not fit, with the time of their next chance. Otherwise each request would read the topic again.
+    /// The topics that were too large, each with the time of the next attempt. Otherwise each request would read the topic again.
     refused: BTreeMap<Uuid, (HttpError, MonoTime)>,
 }
 
@@ -87,9 +87,9 @@ impl ViewRegistry {
         joined
     }
 
-    /// Notes the memory of a view. If all views then need too much, unused ones are evicted. If that is not enough, the largest view
-    /// that is still loading is refused with status 507: one request for a large topic must not end the views that work. Without such
-    /// a view, this one is refused.
+    /// Notes the memory of a view. If all views then need too much, unused ones are evicted. If that is not enough, the largest
+    /// view that is still loading is refused with status 507: one request for a large topic must not end the views that work.
+    /// Without such a view, this one is refused.
     ///
     /// # Errors
     /// If this view has ended.

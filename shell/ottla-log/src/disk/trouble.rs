@@ -28,8 +28,8 @@ pub(crate) enum DiskTask {
 
 /// The current problem of a data directory, if it has one.
 #[derive(Default)]
-pub(crate) struct DiskTrouble {
-    state: Mutex<TroubleState>,
+pub(crate) struct DiskErrors {
+    state: Mutex<DiskErrorState>,
     /// The problem has lasted for a while: clients are rejected and should retry later.
     lasts: AtomicBool,
     /// A write found the disk full.
@@ -37,14 +37,14 @@ pub(crate) struct DiskTrouble {
 }
 
 #[derive(Default)]
-struct TroubleState {
+struct DiskErrorState {
     since: Option<MonoTime>,
     /// Failed attempts of each [`DiskTask`] in a row.
     tries: [u32; 3],
     is_logged: bool,
 }
 
-impl DiskTrouble {
+impl DiskErrors {
     /// Notes a failed attempt. Returns the pause before the next one.
     pub(crate) fn note(&self, task: DiskTask, what: &dyn Display, now: MonoTime) -> Duration {
         let mut state = self.state.lock();

@@ -47,7 +47,7 @@ pub(super) enum TruncationKind {
 }
 
 /// The part of a log to read.
-struct PrefixQuestion {
+struct PrefixQuery {
     segments: Vec<SegmentRecord>,
     offset: i64,
     /// A snapshot of the producer state at an earlier offset. The segments below that offset need not be read.
@@ -83,7 +83,7 @@ impl<E: Env> PartitionLog<E> {
             // If the log has never had producer state, there is none to rebuild, so start reading at the truncation offset.
             let at = if before.has_trace() { 0 } else { offset };
             let known = if before.has_trace() { known } else { None };
-            PrefixQuestion {
+            PrefixQuery {
                 segments: state.segments.list.to_vec(),
                 offset,
                 known: known.unwrap_or(KnownProducers { at, producers: Producers::new() }),
@@ -98,10 +98,10 @@ impl<E: Env> PartitionLog<E> {
 
     fn read_segments(
         &self,
-        question: PrefixQuestion,
+        question: PrefixQuery,
         kind: TruncationKind,
     ) -> Result<LogPrefix, DiskError> {
-        let PrefixQuestion { segments, offset, known, is_whole, is_compacted, before, flushed_end } =
+        let PrefixQuery { segments, offset, known, is_whole, is_compacted, before, flushed_end } =
             question;
         let KnownProducers { at: from, producers } = known;
         let mut prefix = LogPrefix {

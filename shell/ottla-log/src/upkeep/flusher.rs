@@ -544,7 +544,7 @@ impl<E: Env> Flusher<E> {
         wal.set_free_bytes(room.unwrap_or(0));
         if room.is_none() {
             let path = self.volume.path().display();
-            wal.note_trouble(
+            wal.note_disk_error(
                 DiskTask::Clients,
                 &format!("the disk of {path} is full except for the node's reserve"),
             );

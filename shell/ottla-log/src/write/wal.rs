@@ -38,7 +38,7 @@ use ottla_format::wal::{checksum, entry, group};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::disk::trouble::DiskTrouble;
+use crate::disk::trouble::DiskErrors;
 use crate::error::DiskError;
 use crate::fault::Failed;
 use crate::options::{DataDirOptions, FlushMode};
@@ -117,7 +117,7 @@ pub(crate) struct Wal<E: Env> {
     pub(crate) flush_wanted: Notify,
     /// An append wakes the flusher if this many bytes are staged and not yet in segments.
     flush_bytes: u64,
-    pub(crate) trouble: DiskTrouble,
+    pub(crate) trouble: DiskErrors,
 }
 
 impl<E: Env> Wal<E> {
@@ -168,7 +168,7 @@ impl<E: Env> Wal<E> {
             pace: Pace::default(),
             flush_wanted: Notify::new(),
             flush_bytes: options.flush_bytes,
-            trouble: DiskTrouble::default(),
+            trouble: DiskErrors::default(),
         }
     }
 

@@ -17,7 +17,7 @@ use crate::basic::values;
 use crate::world::{batch, config, id, small};
 
 /// Longer than any pause between two attempts.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIME_LIMIT: Duration = Duration::from_secs(5);
 
 fn value(number: u32) -> Vec<u8> {
     [&number.to_be_bytes()[..], &[number as u8; 500]].concat()
@@ -50,7 +50,7 @@ async fn produce(
             Err(error) => panic!("{error}"),
         }
     };
-    match env.timeout(PATIENCE, dir.wait_durable(appended.lsn)).await {
+    match env.timeout(TIME_LIMIT, dir.wait_durable(appended.lsn)).await {
         Ok(durable) => durable.map(|()| Answer::Acknowledged).unwrap(),
         Err(_elapsed) => Answer::Pending,
     }
@@ -106,7 +106,7 @@ fn fill(capacity: u64, flush: FlushMode) {
         check_records(&reopened(&disk, &options), &answers);
     }
     sim.block_on(async {
-        env.sleep(PATIENCE).await;
+        env.sleep(TIME_LIMIT).await;
         dir.wait_durable(dir.staged()).await.unwrap();
         for number in 1000..1200 {
             let now = produce(&env, &dir, &partition, number).await;
@@ -227,7 +227,7 @@ fn clients_do_not_wait_for_the_next_flush_after_an_error() {
             while disk.struck_calls() < times {
                 env.sleep(Duration::from_millis(100)).await;
             }
-            env.sleep(PATIENCE).await;
+            env.sleep(TIME_LIMIT).await;
             let now = produce(&env, &dir, &partition, 2).await;
             assert_eq!(now, Answer::Acknowledged, "after {times} errors");
         });
@@ -351,7 +351,7 @@ fn a_partly_made_folder_goes_with_its_log() {
         disk.plan(fault.at("t-0/partition.metadata").times(1_000_000));
         sim.block_on(async {
             assert_eq!(produce(&env, &dir, &partition, 0).await, Answer::Acknowledged);
-            env.sleep(PATIENCE).await;
+            env.sleep(TIME_LIMIT).await;
             assert!(disk.try_exists(folder).unwrap());
             if is_set_aside {
                 dir.set_aside(id.topic_id, 0, AsideReason::Duplicate).unwrap();
@@ -424,7 +424,7 @@ fn clients_leave_room_for_the_node() {
             .dir
             .delete_partition(first.id().topic_id, 0, ottla_log::RemovalReason::TopicDeleted)
             .unwrap();
-        small.env.sleep(PATIENCE).await;
+        small.env.sleep(TIME_LIMIT).await;
         let now = produce(&small.env, &small.dir, &second, 1_000_000).await;
         assert_eq!(now, Answer::Acknowledged, "the deletion made room: {}", small.free());
     });

@@ -30,7 +30,7 @@ pub(super) struct FetchedSchemas {
 }
 
 /// A round retries for this long.
-const ROUND_PATIENCE: Duration = Duration::from_secs(5);
+const ROUND_TIME_LIMIT: Duration = Duration::from_secs(5);
 /// The age up to which known schemas are served without checking the topic for changes.
 const TRUSTED_FOR: Duration = Duration::from_secs(1);
 /// The same after a failed check. A topic without a leader must not slow down every request.
@@ -84,7 +84,7 @@ impl SchemaRegistry {
     }
 
     async fn round(&self, reader: &mut SchemaReader) -> Result<(), RegistryError> {
-        let deadline = self.topic.now() + ROUND_PATIENCE;
+        let deadline = self.topic.now() + ROUND_TIME_LIMIT;
         while let Err(error) = self.read_to_end(reader).await {
             self.pause_after(&error, deadline).await?;
         }

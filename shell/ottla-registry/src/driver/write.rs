@@ -17,7 +17,7 @@ use crate::fence;
 use crate::topic::Asking;
 
 /// A change retries for this long. Clients of the registry wait for 30 s or more.
-const WRITE_PATIENCE: Duration = Duration::from_secs(20);
+const WRITE_TIME_LIMIT: Duration = Duration::from_secs(20);
 /// A writer whose decision takes longer lets the others write while it decides again.
 const SLOW_DECISION: Duration = Duration::from_millis(250);
 
@@ -38,7 +38,7 @@ impl SchemaRegistry {
         &self,
         decide: impl Fn(&Registry) -> Result<RegistryChange<T>, RegistryError>,
     ) -> Result<(T, bool), RegistryError> {
-        let deadline = self.topic.now() + WRITE_PATIENCE;
+        let deadline = self.topic.now() + WRITE_TIME_LIMIT;
         let (mut turn, mut is_checked, mut is_slow) = (None, false, false);
         loop {
             self.catch_up().await?;
@@ -83,7 +83,7 @@ impl SchemaRegistry {
     /// # Errors
     /// If their group cannot be described.
     pub async fn other_registries(&self) -> Result<Vec<String>, RegistryError> {
-        let deadline = self.topic.now() + WRITE_PATIENCE;
+        let deadline = self.topic.now() + WRITE_TIME_LIMIT;
         let hosts = self.insist(deadline, || self.topic.other_registries()).await?;
         let (group, are_there) = (self.options.group.as_str(), !hosts.is_empty());
         match (self.has_seen_others.swap(are_there, Ordering::Relaxed), are_there) {

@@ -88,14 +88,14 @@ impl<E: Env> TierDriver<E> {
         let env = &self.tier.env;
         let mut waiting = VecDeque::new();
         let mut running = FuturesUnordered::new();
-        let mut next_look = env.sleep_until(env.now());
+        let mut next_check = env.sleep_until(env.now());
         loop {
             tokio::select! {
                 biased;
-                () = &mut next_look => {
+                () = &mut next_check => {
                     let began = env.now();
                     waiting.extend(self.take_due_replicas());
-                    next_look = env.sleep(CHECK_PAUSE.max(env.now().since(began) * CHECK_SHARE));
+                    next_check = env.sleep(CHECK_PAUSE.max(env.now().since(began) * CHECK_SHARE));
                 }
                 Some(again) = running.next() => waiting.extend::<Option<_>>(again),
             }

@@ -26,7 +26,7 @@ fn good() -> (ClientHistory, FinalState) {
     (history, ending)
 }
 
-fn promises_broken(
+fn violated_invariants(
     change: impl FnOnce(&mut ClientHistory, &mut PartitionEnd),
 ) -> Vec<&'static str> {
     let (mut history, mut ending) = good();
@@ -38,39 +38,42 @@ fn promises_broken(
 
 #[test]
 fn a_good_run_has_no_violations() {
-    assert!(promises_broken(|_, _| {}).is_empty());
+    assert!(violated_invariants(|_, _| {}).is_empty());
 }
 
 #[test]
 fn each_checker_reports_its_own_promise() {
-    let lost = promises_broken(|_, end| {
+    let lost = violated_invariants(|_, end| {
         end.records.pop();
         end.high_watermark = 2;
     });
     assert_eq!(lost, ["acknowledged"]);
-    let moved = promises_broken(|history, _| history.partition(0).observe(0, record(9)));
+    let moved = violated_invariants(|history, _| history.partition(0).observe(0, record(9)));
     assert_eq!(moved, ["observed"]);
-    let changed = promises_broken(|history, _| {
+    let changed = violated_invariants(|history, _| {
         history.partition(0).observe(1, record(9));
         history.partition(0).observe(1, record(1));
     });
     assert_eq!(changed, ["observed"]);
-    let swapped = promises_broken(|history, end| {
+    let swapped = violated_invariants(|history, end| {
         *history = ClientHistory::default();
         end.committed = None;
         end.records.swap(0, 1);
         (end.records[0].0, end.records[1].0) = (0, 1);
     });
     assert_eq!(swapped, ["order"]);
-    let doubled = promises_broken(|_, end| {
+    let doubled = violated_invariants(|_, end| {
         end.records.push((3, record(2)));
         end.high_watermark = 4;
     });
     assert_eq!(doubled, ["doubled"]);
-    assert_eq!(promises_broken(|_, end| end.high_watermark = 4), ["contiguous"]);
-    assert_eq!(promises_broken(|_, end| end.committed = Some(1)), ["committed"]);
-    assert_eq!(promises_broken(|_, end| end.committed = Some(4)), ["committed"]);
-    assert_eq!(promises_broken(|history, _| history.surprises.push("!".into())), ["surprises"]);
+    assert_eq!(violated_invariants(|_, end| end.high_watermark = 4), ["contiguous"]);
+    assert_eq!(violated_invariants(|_, end| end.committed = Some(1)), ["committed"]);
+    assert_eq!(violated_invariants(|_, end| end.committed = Some(4)), ["committed"]);
+    assert_eq!(
+        violated_invariants(|history, _| history.unexpected.push("!".into())),
+        ["surprises"]
+    );
 }
 
 #[test]

@@ -60,7 +60,7 @@ pub fn run(seed: u64, flush: Flush) -> ScenarioReport {
     let machines = BalanceMachines::new(&sim, flush, &mut random);
     let admin = Admin::new(connect(&sim, &machines));
     let report = ScenarioReport { choice: machines.choice(), ..ScenarioReport::default() };
-    let running = machines.founders();
+    let running = machines.initial_brokers();
     let mut run = BalanceRun { sim: &sim, random, machines, admin, running, report };
     if let Err(text) = sim.block_on(run.run_all()) {
         run.report.violations.push(Violation { promise: "balance", text });
@@ -140,7 +140,7 @@ impl BalanceRun<'_> {
             }
             for _ in 0..self.random.below(3) {
                 self.pause(4_000).await;
-                self.trouble().await;
+                self.inject_fault().await;
             }
         }
         self.until("the dead broker is replaced, and the full disk relieved", Self::is_healed)
@@ -179,7 +179,7 @@ impl BalanceRun<'_> {
     }
 
     /// Crashes a node or breaks a link, for less than `ottla.balance.absent.ms`.
-    async fn trouble(&mut self) {
+    async fn inject_fault(&mut self) {
         let [id, other] = [(); 2].map(|()| self.running[self.random.index(self.running.len())]);
         if id != other && self.random.chance(30) {
             self.sim.cut(&name(id), &name(other));
@@ -223,8 +223,8 @@ impl BalanceRun<'_> {
             one.replicas.iter().all(|id| self.running.contains(id) && one.isr.contains(id))
                 && one.replicas.first() == Some(&one.leader)
         };
-        let rests = report.has_planned && report.moves_total == 0 && report.waits.is_empty();
-        rests && layout.values().flatten().all(is_whole)
+        let is_settled = report.has_planned && report.moves_total == 0 && report.waits.is_empty();
+        is_settled && layout.values().flatten().all(is_whole)
     }
 
     /// Like `is_whole`, and the full disk is dealt with. The filler files take most of that disk, so it may stay full without

@@ -2,7 +2,7 @@
 //! and return with or without their disk. Leaders change their ISR, partitions are reassigned, leaders are elected, and
 //! controllers die between two records. Every record is checked, and at the end no decision may be missing.
 
-mod promises;
+mod invariants;
 mod world;
 
 use ottla_env::sim::Random;
@@ -36,12 +36,12 @@ pub fn run(seed: u64) -> ControllerOutcome {
     let choice = format!("{brokers} brokers, eligible leader replicas {eligible}");
     let mut world = ControllerWorld::new(random, brokers, eligible);
     for _ in 0..EVENTS {
-        if !world.promises.has_no_violations() {
+        if !world.invariants.has_no_violations() {
             break;
         }
-        world.happen();
+        world.random_event();
     }
-    if world.promises.has_no_violations() {
+    if world.invariants.has_no_violations() {
         world.settle();
         world.check_rest();
     }
@@ -50,6 +50,6 @@ pub fn run(seed: u64) -> ControllerOutcome {
         records: world.records,
         took_ms: world.now_ms.unsigned_abs(),
         trace_hash: world.trace_hash,
-        violations: std::mem::take(&mut world.promises.found),
+        violations: std::mem::take(&mut world.invariants.found),
     }
 }

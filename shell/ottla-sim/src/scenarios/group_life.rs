@@ -21,7 +21,7 @@ use ottla_protocol::messages::{LeaveGroupRequest, SyncGroupResponse};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use member::{
-    GROUP, HEARTBEAT_MS, Identity, MemberStage, PARTITIONS, REBALANCE_MS, SESSION_MS, SimMember,
+    GROUP, HEARTBEAT_MS, Identity, MemberPhase, PARTITIONS, REBALANCE_MS, SESSION_MS, SimMember,
     TOPIC,
 };
 use world::GroupWorld;
@@ -208,7 +208,7 @@ impl GroupLifeRun {
         self.fenced.clear();
         for member in &mut self.members {
             member.beating = None;
-            if matches!(member.stage, MemberStage::Joining(_) | MemberStage::Syncing(_)) {
+            if matches!(member.stage, MemberPhase::Joining(_) | MemberPhase::Syncing(_)) {
                 member.start_over(false);
             }
         }
@@ -312,25 +312,25 @@ impl GroupLifeRun {
     fn act_one(&mut self, index: usize) {
         let now_ms = self.world.now.mono_ms;
         match self.members[index].stage {
-            MemberStage::Nothing => {
+            MemberPhase::Nothing => {
                 let member = &self.members[index];
                 let (version, request) = (member.version, member.identity.join_request());
                 let token = self.world.join(version, request);
-                self.members[index].stage = MemberStage::Joining(token);
+                self.members[index].stage = MemberPhase::Joining(token);
             }
-            MemberStage::Joining(token) => {
+            MemberPhase::Joining(token) => {
                 if let Some(GroupReply::JoinGroup(answer)) = self.world.answer(token) {
                     self.joined(index, answer);
                 }
             }
-            MemberStage::Syncing(token) => {
+            MemberPhase::Syncing(token) => {
                 if let Some(GroupReply::SyncGroup(answer)) = self.world.answer(token) {
                     self.synced(index, &answer);
                 } else {
                     self.beat(index, now_ms);
                 }
             }
-            MemberStage::Owning(_) => self.beat(index, now_ms),
+            MemberPhase::Owning(_) => self.beat(index, now_ms),
         }
     }
 
@@ -348,7 +348,7 @@ impl GroupLifeRun {
                     image: Default::default(),
                     request,
                 });
-                member.stage = MemberStage::Syncing(token);
+                member.stage = MemberPhase::Syncing(token);
                 member.next_heartbeat_ms = self.world.now.mono_ms + HEARTBEAT_MS;
                 self.outcome.generation = self.outcome.generation.max(answer.generation_id);
                 let former = member.identity.instance.and_then(|name| self.former.remove(name));
@@ -369,7 +369,7 @@ impl GroupLifeRun {
         match code(answer.error_code) {
             ErrorCode::None => {
                 let (generation, owner) = (member.identity.generation, member.owner());
-                member.stage = MemberStage::Owning(answer.assignment.to_vec());
+                member.stage = MemberPhase::Owning(answer.assignment.to_vec());
                 for partition in &answer.assignment {
                     let before = self.owners.insert((generation, *partition), owner.clone());
                     if let Some(before) = before.filter(|before| *before != owner) {
@@ -394,7 +394,7 @@ impl GroupLifeRun {
         if let Some(token) = member.beating {
             let Some(GroupReply::Heartbeat(answer)) = self.world.answer(token) else { return };
             member.beating = None;
-            if !matches!(member.stage, MemberStage::Owning(_)) {
+            if !matches!(member.stage, MemberPhase::Owning(_)) {
                 // The member is rebalancing, so ignore this heartbeat response and wait for the response to SyncGroup.
                 return;
             }

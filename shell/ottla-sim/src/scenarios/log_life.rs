@@ -3,7 +3,7 @@
 //! the log is compared with a model.
 
 mod files;
-mod living_on;
+mod surviving_faults;
 mod model;
 mod work;
 
@@ -21,8 +21,8 @@ use tokio::sync::{oneshot, watch};
 
 use crate::log;
 use crate::node::BROKER;
-use living_on::WorkerProgress;
-use model::{TopicLife, violation};
+use model::{TopicModel, violation};
+use surviving_faults::WorkerProgress;
 
 /// Minimum and maximum number of stops of the machine in a run.
 const STOPS: (u64, u64) = (2, 7);
@@ -59,7 +59,7 @@ struct LogLifeJob {
     options: DataDirOptions,
     config: LogConfig,
     /// The model of each topic.
-    lives: Vec<Mutex<TopicLife>>,
+    models: Vec<Mutex<TopicModel>>,
     deleted: Mutex<Vec<ottla_protocol::Uuid>>,
     random: Mutex<Random>,
     wrong: Mutex<Vec<Violation>>,
@@ -81,7 +81,9 @@ pub fn run(seed: u64) -> LogLifeOutcome {
     let job = Arc::new(LogLifeJob {
         options: options(&mut random),
         config: config(&mut random),
-        lives: (0..topics).map(|_| Mutex::new(TopicLife::new(work::new_id(&mut random)))).collect(),
+        models: (0..topics)
+            .map(|_| Mutex::new(TopicModel::new(work::new_id(&mut random))))
+            .collect(),
         deleted: Mutex::default(),
         random: Mutex::new(Random::new(random.next_u64())),
         wrong: Mutex::default(),
@@ -90,12 +92,13 @@ pub fn run(seed: u64) -> LogLifeOutcome {
         progress: Mutex::new(vec![WorkerProgress::default(); topics]),
     });
     let mut outcome = LogLifeOutcome::default();
-    let mut living_on = living_on::LivingOnChance::new(seed);
-    let ended = sim.block_on(run_lives(&sim, &job, (&mut random, &mut living_on), &mut outcome));
+    let mut surviving_faults = surviving_faults::TemporaryFaultRandom::new(seed);
+    let ended =
+        sim.block_on(run_lives(&sim, &job, (&mut random, &mut surviving_faults), &mut outcome));
     if let Err(text) = ended {
-        job.surprise(text);
+        job.note_unexpected(text);
     }
-    for life in &job.lives {
+    for life in &job.models {
         let life = life.lock();
         outcome.acknowledged += life.acknowledged.len();
         outcome.observed += life.observed.len();
@@ -107,7 +110,7 @@ pub fn run(seed: u64) -> LogLifeOutcome {
 }
 
 impl LogLifeJob {
-    fn surprise(&self, text: String) {
+    fn note_unexpected(&self, text: String) {
         self.wrong.lock().push(violation("surprises", text));
     }
 
@@ -153,13 +156,13 @@ fn config(random: &mut Random) -> LogConfig {
 async fn run_lives(
     sim: &Sim,
     job: &Arc<LogLifeJob>,
-    (random, living_on): (&mut Random, &mut living_on::LivingOnChance),
+    (random, surviving_faults): (&mut Random, &mut surviving_faults::TemporaryFaultRandom),
     outcome: &mut LogLifeOutcome,
 ) -> Result<(), String> {
     let mut env = SimEnv::clone(&sim.node(BROKER));
     for _ in 0..random.between(STOPS.0, STOPS.1) {
-        if let Some(random) = living_on.next_life() {
-            living_on::live_on(sim, job, random, outcome, &env).await?;
+        if let Some(random) = surviving_faults.next_process_run() {
+            surviving_faults::run_with_temporary_fault(sim, job, random, outcome, &env).await?;
             job.is_faulty.store(false, Ordering::Relaxed);
             env = sim.restart(BROKER);
             continue;
@@ -197,8 +200,8 @@ async fn stop_once(
     let (refused, refusal) = oneshot::channel();
     let (close, closing) = watch::channel(false);
     let (closed, is_closed) = oneshot::channel();
-    let live = work::live(env.clone(), job.clone(), refused, closing, closed);
-    env.spawn("life", live);
+    let run_process = work::run_process(env.clone(), job.clone(), refused, closing, closed);
+    env.spawn("life", run_process);
     let up = Duration::from_millis(random.below(UP_MS_MAX));
     let in_order = random.chance(CLOSED_PERCENT);
     if !in_order && random.chance(70) {

@@ -84,7 +84,7 @@ pub fn run(seed: u64, flush: Flush) -> ScenarioReport {
         history: history.clone(),
     });
     let ending = sim.block_on(run_lives(&sim, &job, &mut random)).unwrap_or_else(|text| {
-        history.lock().surprises.push(text);
+        history.lock().unexpected.push(text);
         FinalState::default()
     });
     report(&sim, &history.lock(), &ending)
@@ -135,7 +135,7 @@ async fn run_lives(
             plan_faults(&sim.disk(BROKER), random);
         }
         let (refused, refusal) = oneshot::channel();
-        env.spawn("life", live(env.clone(), job.clone(), random.next_u64(), refused));
+        env.spawn("life", run_process(env.clone(), job.clone(), random.next_u64(), refused));
         let up = Duration::from_millis(random.below(UP_MS_MAX));
         if random.chance(70) {
             sim.cut_power_at_effect(BROKER, random.below(EFFECTS_MAX));
@@ -211,7 +211,7 @@ fn fail(sim: &Sim, job: &PowerCutJob, random: &mut Random) {
 
 /// One run of the process: opens the log, writes and reads. Ends when the machine goes down.
 #[allow(clippy::manual_async_fn)] // `async fn` cannot state the bound `Send`.
-fn live<E: Env>(
+fn run_process<E: Env>(
     env: E,
     job: Arc<PowerCutJob>,
     seed: u64,
@@ -318,7 +318,7 @@ async fn write<E: Env>(
                 }
                 Err(error) => {
                     let text = format!("partition {index} rejected a batch: {error}");
-                    job.history.lock().surprises.push(text);
+                    job.history.lock().unexpected.push(text);
                     return;
                 }
             }
@@ -363,7 +363,7 @@ fn observe<E: Env>(
                 history.partition(index as i32).observe(offset, record);
             }
         }
-        Err(text) => history.surprises.push(format!("partition {index} at {from}: {text}")),
+        Err(text) => history.unexpected.push(format!("partition {index} at {from}: {text}")),
     }
 }
 
@@ -383,7 +383,7 @@ fn read_back<E: Env>(
             }
             Ok(FinalState { partitions: ends })
         });
-        // See `live`: errors because of a power cut do not count.
+        // See `run_process`: errors because of a power cut do not count.
         env.sleep(Duration::from_millis(1)).await;
         let _ = sender.send(answer);
     }

@@ -5,7 +5,7 @@
 mod controller;
 mod disk;
 mod node;
-mod trouble;
+mod faults;
 mod watchers;
 mod world;
 
@@ -15,7 +15,7 @@ use ottla_judge::Violation;
 use world::{PartitionConditions, PartitionWorld};
 
 /// Time for recovery after the last fault.
-const CALM_MS: i64 = 60_000;
+const RECOVERY_MS: i64 = 60_000;
 
 /// Result of a run.
 #[derive(Debug, Clone, Default)]
@@ -40,11 +40,11 @@ pub fn run(seed: u64) -> PartitionOutcome {
     let replicas = [2, 3, 3, 3, 5][random.index(5)];
     let min_insync = random.between(1, 2) as usize;
     let conditions = PartitionConditions::new(&mut random);
-    let mut trouble = trouble::PartitionTrouble::new(&mut random);
+    let mut faults = faults::PartitionTrouble::new(&mut random);
     let choice =
-        format!("{replicas} replicas, min {min_insync} in sync, {conditions:?}, {trouble:?}");
+        format!("{replicas} replicas, min {min_insync} in sync, {conditions:?}, {faults:?}");
     let mut world = PartitionWorld::new(random, replicas, min_insync, conditions);
-    trouble.make(&mut world);
+    faults.make(&mut world);
     if world.watchers.has_no_violations() {
         recover(&mut world);
     }
@@ -68,14 +68,14 @@ fn recover(world: &mut PartitionWorld) {
         world.resume(*id);
         world.start(*id);
     }
-    world.run(CALM_MS / 2);
+    world.run(RECOVERY_MS / 2);
     let Some(leader) = world.leader() else {
         return world
             .watchers
             .liveness("the partition has no leader after all faults ended".to_owned());
     };
     world.produce(leader, 2);
-    world.run(CALM_MS / 2);
+    world.run(RECOVERY_MS / 2);
     if !world.watchers.has_no_violations() {
         return;
     }

@@ -53,7 +53,7 @@ pub fn run(seed: u64, flush: Flush) -> ScenarioReport {
     let mut run = PowerCutRun { sim: &sim, random, flush, setup, client };
     let ending = sim.block_on(run.run_all(broker));
     let ending = ending.unwrap_or_else(|text| {
-        history.lock().surprises.push(text);
+        history.lock().unexpected.push(text);
         FinalState::default()
     });
     report(&sim, &history.lock(), &ending)

@@ -3,7 +3,7 @@
 //! end, without faults, a leader must be elected and all logs must become equal.
 
 mod disk;
-mod trouble;
+mod faults;
 mod watchers;
 mod world;
 
@@ -11,7 +11,7 @@ use ottla_env::sim::Random;
 use ottla_judge::Violation;
 use ottla_raft::{NodeId, RoleName};
 
-use trouble::QuorumTrouble;
+use faults::QuorumTrouble;
 use world::{QuorumConditions, QuorumWorld};
 
 /// Limits without faults: for electing a leader, and for its records to reach all replicas.
@@ -42,10 +42,10 @@ pub fn run(seed: u64) -> QuorumOutcome {
     let voters = [1, 2, 3, 3, 3, 5, 5][random.index(7)];
     let observers = random.below(3) as i32;
     let conditions = QuorumConditions::new(&mut random);
-    let mut trouble = QuorumTrouble::new(&mut random);
-    let choice = format!("{voters} voters, {observers} observers, {conditions:?}, {trouble:?}");
+    let mut faults = QuorumTrouble::new(&mut random);
+    let choice = format!("{voters} voters, {observers} observers, {conditions:?}, {faults:?}");
     let mut world = QuorumWorld::new(random, voters, observers, conditions);
-    trouble.make(&mut world);
+    faults.make(&mut world);
     if world.watchers.has_no_violations() {
         recover(&mut world);
     }

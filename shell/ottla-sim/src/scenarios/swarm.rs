@@ -23,7 +23,7 @@ mod replicas;
 mod bit_flips;
 mod settled;
 mod tier;
-mod trouble;
+mod faults;
 mod work;
 
 use std::sync::Arc;
@@ -40,13 +40,13 @@ use parking_lot::Mutex;
 
 use crate::log;
 use crate::node::Flush;
-use choice::Choice;
 pub use choice::Focus;
+use choice::SwarmOptions;
 use cluster::SwarmCluster;
+use faults::SwarmFaults;
 use recorder::HistoryRecorder;
+use tier::FaultyStore;
 pub use tier::TierCounts;
-use tier::TroubledStore;
-use trouble::SwarmTrouble;
 use work::{FLEETING, SHORT, STEADY, SwarmSetup};
 
 /// Number of machines for clients.
@@ -61,7 +61,7 @@ const IDLE: SpinLimits = SpinLimits { steps_per_second: 1_000, ..BUSY };
 /// Time for which the idle cluster is watched.
 const IDLE_TIME: Duration = Duration::from_secs(2);
 /// Limit for everything to recover after the last fault.
-const CALM_LIMIT: Duration = Duration::from_secs(60);
+const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 /// Limit for the first start of all nodes.
 const START_LIMIT: Duration = Duration::from_secs(30);
 
@@ -92,15 +92,15 @@ struct SwarmRun<'a> {
     sim: &'a Sim,
     setup: Arc<SwarmSetup>,
     cluster: SwarmCluster<'a>,
-    trouble: SwarmTrouble<'a>,
+    faults: SwarmFaults<'a>,
     clients: Vec<SimEnv>,
     random: Random,
-    /// Random numbers for parts that were added later, so that older seeds keep their runs.
+    /// A separate random generator for newer options, so that adding an option does not change what existing seeds do.
     later: Random,
     /// Random numbers for the clients of the run's [`Focus`].
     focused: Random,
     /// The object store, if the run has tiered topics.
-    store: Option<TroubledStore<'a>>,
+    store: Option<FaultyStore<'a>>,
     /// The losses that the operator has caused, if any.
     losses: Option<Kept>,
     /// Number of times so far that a test record was written to every partition.
@@ -112,7 +112,7 @@ pub fn run(seed: u64, nodes: usize, flush: Flush) -> SwarmOutcome {
     run_with(seed, nodes, flush, Focus::Records)
 }
 
-/// Runs one seed on this many nodes with certain clients.
+/// Runs one seed on this many nodes, with the kind of clients that `focus` selects.
 pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOutcome {
     log::install(None);
     let _of_earlier_runs = log::take_restarts();
@@ -122,22 +122,23 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
     let mut later = Random::new(seed.rotate_left(16) ^ 0x6d6f_7665 ^ nodes as u64);
     let mut temporary = Random::new(seed.rotate_left(48) ^ 0x7061_7373 ^ nodes as u64);
     let mut focused = Random::new(seed.rotate_left(8) ^ 0x666f_6375 ^ nodes as u64);
-    let choice = Choice::new(nodes, &mut random, &mut later).and_temporary_faults(&mut temporary);
+    let choice =
+        SwarmOptions::new(nodes, &mut random, &mut later).and_temporary_faults(&mut temporary);
     let choice = choice.and_focus(focus, &mut focused);
     let steps = if choice.operator.is_some() { OPERATOR_STEP_LIMIT } else { STEP_LIMIT };
     sim.set_limits(TIME_LIMIT, steps);
     let mut cluster = SwarmCluster::new(&sim, flush, &choice);
     let clients: Vec<SimEnv> = (1..=CLIENTS).map(|n| cluster::client(&sim, n)).collect();
-    let store = choice.tier.map(|tier| TroubledStore::new(&sim, tier, &mut focused));
-    cluster.store = store.as_ref().map(|troubled| troubled.store.clone());
-    let troubled = [Random::new(random.next_u64()), temporary];
-    let trouble = SwarmTrouble::new(&sim, &choice, &cluster, CLIENTS, troubled);
+    let store = choice.tier.map(|tier| FaultyStore::new(&sim, tier, &mut focused));
+    cluster.store = store.as_ref().map(|faulty| faulty.store.clone());
+    let faulty = [Random::new(random.next_u64()), temporary];
+    let faults = SwarmFaults::new(&sim, &choice, &cluster, CLIENTS, faulty);
     let setup = setup(&choice, &cluster);
     let mut run = SwarmRun {
         sim: &sim,
         setup,
         cluster,
-        trouble,
+        faults,
         clients,
         random,
         later,
@@ -151,7 +152,7 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
     }
     let mut violations = std::mem::take(&mut run.setup.queue.lock().violations);
     violations.extend(run.setup.recorder.judge().violations);
-    if nodes == 1 && !run.trouble.flipped.is_empty() {
+    if nodes == 1 && !run.faults.flipped.is_empty() {
         // The flipped bit may have destroyed records, so only contradictions count.
         violations.retain(|violation| ["invented", "one_value"].contains(&violation.promise));
     }
@@ -172,7 +173,7 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
         acknowledged,
         observed,
         read_back,
-        troubles: run.trouble.count,
+        troubles: run.faults.count,
         cuts: run.cluster.cuts,
         kills: run.cluster.kills,
         took_ms: sim.now().as_millis(),
@@ -181,7 +182,7 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
     }
 }
 
-fn setup(choice: &Choice, cluster: &SwarmCluster<'_>) -> Arc<SwarmSetup> {
+fn setup(choice: &SwarmOptions, cluster: &SwarmCluster<'_>) -> Arc<SwarmSetup> {
     Arc::new(SwarmSetup {
         choice: choice.clone(),
         bootstrap: cluster.bootstrap(),
@@ -192,7 +193,7 @@ fn setup(choice: &Choice, cluster: &SwarmCluster<'_>) -> Arc<SwarmSetup> {
         queue: Mutex::default(),
         tier: Mutex::default(),
         stopping: AtomicBool::new(false),
-        lives: AtomicU64::new(0),
+        topic_generation: AtomicU64::new(0),
         fleeting_ids: Mutex::default(),
         grown: AtomicI32::new(1),
         level: AtomicI16::new(0),
@@ -214,21 +215,21 @@ impl SwarmRun<'_> {
         tasks.extend(self.begin_tier().await?);
         self.warm_up_tier().await;
         let store = self.store.clone();
-        TroubledStore::during(store.as_ref(), self.trouble.make(&mut self.cluster)).await;
-        self.trouble.end_all_faults(&mut self.cluster);
+        FaultyStore::during(store.as_ref(), self.faults.make(&mut self.cluster)).await;
+        self.faults.end_all_faults(&mut self.cluster);
         self.confirm_tier_start().await;
         self.until_repaired().await?;
-        TroubledStore::during(store.as_ref(), self.operate()).await?;
+        FaultyStore::during(store.as_ref(), self.operate()).await?;
         // Clients begin nothing new, and finish their current calls.
         self.setup.stopping.store(true, Ordering::Relaxed);
         if let Some(store) = &store {
             store.until_no_call_hangs().await;
         }
         let calm_since = self.sim.now();
-        self.until_all_serve(CALM_LIMIT).await?;
+        self.until_all_serve(RECOVERY_LIMIT).await?;
         self.check_served_metadata().await?;
         for (worker, task) in tasks {
-            let left = CALM_LIMIT.saturating_sub(self.sim.now().since(calm_since));
+            let left = RECOVERY_LIMIT.saturating_sub(self.sim.now().since(calm_since));
             let ended = self.clients[0].timeout(left, task).await;
             let _stopped =
                 ended.map_err(|_| format!("liveness: a call of a {worker} did not end"))?;

@@ -36,7 +36,7 @@ async fn follow<E: Env>(
                 Some(ErrorCode::OffsetOutOfRange) => {
                     // The log has lost records that it already served. Continue from the start.
                     if setup.must_keep_producers {
-                        setup.surprise(format!("offset {position} is out of range, although earlier records were served"));
+                        setup.note_unexpected(format!("offset {position} is out of range, although earlier records were served"));
                     }
                     *position = 0;
                     continue;
@@ -46,7 +46,7 @@ async fn follow<E: Env>(
             let found = match unpack(&answer.records.unwrap_or_default(), *position) {
                 Ok(found) => found,
                 Err(text) => {
-                    setup.surprise(format!(
+                    setup.note_unexpected(format!(
                         "a fetch at {position} returned invalid records: {text}"
                     ));
                     return Ok(());

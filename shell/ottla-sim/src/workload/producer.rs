@@ -144,7 +144,7 @@ impl<E: Env> WorkloadProducer<E> {
     fn answered(&mut self, response: &ProduceResponse) -> Option<Ended> {
         let topic = response.responses.first();
         let Some(answer) = topic.and_then(|topic| topic.partition_responses.first()) else {
-            self.setup.surprise("a produce response without a partition".to_owned());
+            self.setup.note_unexpected("a produce response without a partition".to_owned());
             return Some(Ended::Lost);
         };
         match ErrorCode::from_code(answer.error_code) {
@@ -158,7 +158,7 @@ impl<E: Env> WorkloadProducer<E> {
                         self.id,
                         self.pending.front().map_or(-1, |batch| batch.base_sequence)
                     );
-                    self.setup.surprise(text);
+                    self.setup.note_unexpected(text);
                 }
                 return Some(Ended::Forgotten);
             }
@@ -166,7 +166,8 @@ impl<E: Env> WorkloadProducer<E> {
             // The disk failed because of a power cut.
             Some(ErrorCode::KafkaStorageError) => return Some(Ended::Lost),
             code => {
-                self.setup.surprise(format!("Produce returned {code:?} {}", answer.error_code));
+                self.setup
+                    .note_unexpected(format!("Produce returned {code:?} {}", answer.error_code));
                 return Some(Ended::Lost);
             }
         }

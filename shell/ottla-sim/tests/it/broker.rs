@@ -1,20 +1,20 @@
 //! Short simulations of a whole broker, with clients on the network.
 
 use ottla_sim::node::Flush;
-use ottla_sim::runner::Height;
+use ottla_sim::runner::Scenario;
 use ottla_sim::scenarios::power_cut;
 
-use super::{is_caught_losing, keeps_its_promises};
+use super::{assert_no_violations, detects_lost_records};
 
 #[test]
 fn nothing_acknowledged_is_lost() {
-    keeps_its_promises(Height::Broker, 0, 6);
+    assert_no_violations(Scenario::Broker, 0, 6);
 }
 
 /// Goal: the checkers detect losses. Method: acknowledge records before they are durable.
 #[test]
 fn without_flush_losses_are_detected() {
-    is_caught_losing(Height::Broker, 20);
+    detects_lost_records(Scenario::Broker, 20);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use ottla_sim::scenarios::controller;
 
 #[test]
-fn the_controller_keeps_its_promises() {
+fn the_controller_violates_no_invariant() {
     for seed in 0..200 {
         let outcome = controller::run(seed);
         let first = outcome.violations.first();
@@ -22,6 +22,6 @@ fn a_seed_is_the_same_run_every_time() {
 
 /// In this seed the broker with the longest log is fenced, and the same decision elects another replica.
 #[test]
-fn a_broker_that_is_being_fenced_is_no_rival() {
+fn a_broker_that_is_being_fenced_is_no_election_candidate() {
     assert_eq!(controller::run(67_669_271).violations, []);
 }

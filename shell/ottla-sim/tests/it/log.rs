@@ -2,20 +2,20 @@
 
 use ottla_sim::log::with_disabled_sink;
 use ottla_sim::node::Flush;
-use ottla_sim::runner::Height;
+use ottla_sim::runner::Scenario;
 use ottla_sim::scenarios::{group_life, log_life, log_power_cut};
 
-use super::{is_caught_losing, keeps_its_promises};
+use super::{assert_no_violations, detects_lost_records};
 
 #[test]
 fn nothing_acknowledged_is_lost() {
-    keeps_its_promises(Height::Log, 0, 40);
+    assert_no_violations(Scenario::Log, 0, 40);
 }
 
 /// Goal: the checkers detect losses. Method: acknowledge records before they are durable.
 #[test]
 fn without_flush_losses_are_detected() {
-    is_caught_losing(Height::Log, 30);
+    detects_lost_records(Scenario::Log, 30);
 }
 
 #[test]
@@ -28,20 +28,20 @@ fn a_seed_is_the_same_run_every_time() {
 }
 
 #[test]
-fn a_log_keeps_its_promises_with_all_operations_and_faults() {
-    keeps_its_promises(Height::LogLife, 0, 20);
+fn a_log_violates_no_invariant_with_all_operations_and_faults() {
+    assert_no_violations(Scenario::LogLife, 0, 20);
 }
 
 /// In these seeds the flipped bit hits records that no checkpoint covers.
 #[test]
 fn a_flipped_bit_costs_one_batch_that_the_start_names() {
     for seed in [83, 102, 145] {
-        keeps_its_promises(Height::LogLife, seed, 1);
+        assert_no_violations(Scenario::LogLife, seed, 1);
     }
 }
 
 #[test]
-fn a_log_life_is_the_same_every_time() {
+fn a_log_life_is_deterministic() {
     for seed in 0..3 {
         let [first, second] = [(); 2].map(|()| log_life::run(seed));
         assert_eq!(first.trace_hash, second.trace_hash, "seed {seed}");
@@ -59,7 +59,7 @@ fn a_disabled_sink_changes_nothing() {
 }
 
 #[test]
-fn a_shard_of_groups_keeps_its_promises() {
+fn a_shard_of_groups_violates_no_invariant() {
     let mut generations = 0;
     for seed in 0..60 {
         let outcome = group_life::run(seed);

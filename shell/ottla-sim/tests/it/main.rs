@@ -13,11 +13,11 @@ mod tier;
 mod transactions;
 
 use ottla_sim::node::Flush;
-use ottla_sim::runner::{Height, RunPlan, SeedSummary, replay, run};
+use ottla_sim::runner::{RunPlan, Scenario, SeedSummary, replay, run};
 
 /// Runs seeds, all of which must keep every invariant.
-fn keeps_its_promises(height: Height, start: u64, seeds: u64) -> SeedSummary {
-    let plan = RunPlan { start, seeds, flush: Flush::Wal, height, verbose: false, each: false };
+fn assert_no_violations(scenario: Scenario, start: u64, seeds: u64) -> SeedSummary {
+    let plan = RunPlan { start, seeds, flush: Flush::Wal, scenario, verbose: false, each: false };
     let summary = run(&plan);
     if let Some((seed, report)) = &summary.failed {
         let shown: Vec<String> =
@@ -31,8 +31,9 @@ fn keeps_its_promises(height: Height, start: u64, seeds: u64) -> SeedSummary {
 }
 
 /// Runs seeds without flushing. The checkers must detect lost records in one of them.
-fn is_caught_losing(height: Height, seeds: u64) {
-    let plan = RunPlan { start: 0, seeds, flush: Flush::None, height, verbose: false, each: false };
+fn detects_lost_records(scenario: Scenario, seeds: u64) {
+    let plan =
+        RunPlan { start: 0, seeds, flush: Flush::None, scenario, verbose: false, each: false };
     let (_, report) = run(&plan).failed.expect("ottla.flush=none loses records in a power cut");
     let lost = |violation: &ottla_sim::checkers::Violation| {
         ["acknowledged", "lost"].contains(&violation.promise)

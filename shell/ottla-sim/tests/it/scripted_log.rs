@@ -20,7 +20,7 @@ use ottla_protocol::records::{BatchBuilder, BatchOptions};
 const STEP: Duration = Duration::from_micros(20);
 const NODE: &str = "n";
 /// Longer than any pause between two attempts.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 /// Opens a data directory whose files are so small that a few appends fill them.
 fn open(env: SimEnv) -> DataDir<SimEnv> {
@@ -69,13 +69,13 @@ fn a_full_log_goes_on_once_its_files_can_be_removed() {
         let dir = open(env.clone());
         let partition = create(&dir, 0);
         disk.plan(DiskFault::new(Errno::SystemFiles).on(&[Call::Remove]).at("wal").times(u64::MAX));
-        while env.timeout(PATIENCE, append(&dir, &partition, 3 << 10)).await.is_ok() {
+        while env.timeout(TIME_LIMIT, append(&dir, &partition, 3 << 10)).await.is_ok() {
             assert!(partition.offsets().log_end < 1_000, "the log never became full");
         }
         assert!(disk.struck_calls() > 0);
         disk.clear_faults();
-        sim.sleep(PATIENCE).await;
-        env.timeout(PATIENCE, append(&dir, &partition, 3 << 10)).await.unwrap();
+        sim.sleep(TIME_LIMIT).await;
+        env.timeout(TIME_LIMIT, append(&dir, &partition, 3 << 10)).await.unwrap();
     });
 }
 
@@ -89,7 +89,7 @@ fn a_checkpoint_syncs_a_partition_that_is_deleted_meanwhile() {
     assert!(returned > 0, "no deletion fell into the checkpoint");
 }
 
-/// Returns the time until the checkpoint was there, and whether the partition has returned.
+/// Returns the time until the checkpoint was written, and whether the deleted partition reappeared after the power cut.
 fn delete_and_cut(moment: Duration) -> (Duration, bool) {
     let sim = Sim::new(2);
     let (env, disk) = (sim.node(NODE), sim.disk(NODE));

@@ -1,30 +1,36 @@
-//! Short simulations of clusters, quorums and partitions.
+//! Short simulations of whole clusters, of a metadata quorum alone, and of one partition alone.
+//!
+//! The scenario for whole clusters is called "swarm", after swarm testing: each seed enables a random subset of all faults. The
+//! number in `Scenario::Swarm(3)` is the number of nodes. `assert_no_violations` takes a scenario, the first seed and the number of
+//! seeds, and fails if a run violates an invariant, such as "no acknowledged record is lost".
+//!
+//! A scenario is deterministic if two runs with the same seed have the same hash over all their events.
 
 use ottla_sim::node::Flush;
-use ottla_sim::runner::Height;
+use ottla_sim::runner::Scenario;
 use ottla_sim::scenarios::swarm::Focus;
 use ottla_sim::scenarios::{partition, quorum, swarm};
 
-use super::keeps_its_promises;
+use super::assert_no_violations;
 
 #[test]
-fn a_single_node_keeps_its_promises() {
-    keeps_its_promises(Height::Swarm(1), 0, 8);
+fn a_single_node_violates_no_invariant() {
+    assert_no_violations(Scenario::Swarm(1), 0, 8);
 }
 
 #[test]
-fn a_cluster_keeps_its_promises() {
-    keeps_its_promises(Height::Swarm(3), 3, 3);
+fn a_cluster_violates_no_invariant() {
+    assert_no_violations(Scenario::Swarm(3), 3, 3);
 }
 
 #[test]
-fn an_operator_loses_nothing_by_mistake() {
-    keeps_its_promises(Height::Operator(1), 0, 3);
-    keeps_its_promises(Height::Operator(3), 0, 3);
+fn operator_mistakes_lose_no_records() {
+    assert_no_violations(Scenario::Operator(1), 0, 3);
+    assert_no_violations(Scenario::Operator(3), 0, 3);
 }
 
 #[test]
-fn an_operator_does_the_same_every_time() {
+fn the_operator_scenario_is_deterministic() {
     let [first, second] = [(); 2].map(|()| swarm::run_with(0, 3, Flush::Wal, Focus::Operator));
     assert_eq!(first.trace_hash, second.trace_hash);
 }
@@ -40,7 +46,7 @@ fn without_flush_losses_are_detected() {
 }
 
 #[test]
-fn a_swarm_is_the_same_every_time() {
+fn the_swarm_scenario_is_deterministic() {
     // Seed 2 has two data directories and several topics.
     for seed in 0..3 {
         let [first, second] = [(); 2].map(|()| swarm::run(seed, 1, Flush::Wal));
@@ -50,12 +56,12 @@ fn a_swarm_is_the_same_every_time() {
 }
 
 #[test]
-fn quorums_keep_their_promises() {
-    keeps_its_promises(Height::Quorum, 0, 20);
+fn quorums_violate_no_invariant() {
+    assert_no_violations(Scenario::Quorum, 0, 20);
 }
 
 #[test]
-fn a_quorum_is_the_same_every_time() {
+fn the_quorum_scenario_is_deterministic() {
     for seed in 0..4 {
         let [first, second] = [(); 2].map(|()| quorum::run(seed));
         assert_eq!(first.trace_hash, second.trace_hash, "seed {seed}");
@@ -63,12 +69,12 @@ fn a_quorum_is_the_same_every_time() {
 }
 
 #[test]
-fn partitions_keep_their_promises() {
-    keeps_its_promises(Height::Partition, 0, 150);
+fn partitions_violate_no_invariant() {
+    assert_no_violations(Scenario::Partition, 0, 150);
 }
 
 #[test]
-fn a_partition_is_the_same_every_time() {
+fn the_partition_scenario_is_deterministic() {
     for seed in 0..20 {
         let [first, second] = [(); 2].map(|()| partition::run(seed));
         assert_eq!(first.trace_hash, second.trace_hash, "seed {seed}");

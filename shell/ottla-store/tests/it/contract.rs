@@ -13,7 +13,7 @@ async fn names(store: &dyn Store, folder: &str, after: Option<&str>, limit: usiz
     store.list(folder, after, limit).await.unwrap().into_iter().map(|object| object.name).collect()
 }
 
-async fn keeps_its_promises(store: &dyn Store) {
+async fn check_contract(store: &dyn Store) {
     let fault = async |name| store.get(name, ObjectPart::Whole).await.unwrap_err().fault;
     assert_eq!(
         (names(store, "a", None, 9).await, fault("a/1").await),
@@ -68,7 +68,7 @@ fn the_simulated_store_keeps_the_promises_and_can_lose_an_answer() {
     let sim = Sim::new(1);
     let store = SimStore::new(sim.node("store"));
     sim.block_on(async {
-        keeps_its_promises(&store).await;
+        check_contract(&store).await;
         store.set_trouble(StoreTrouble { loses_answer: 100, ..StoreTrouble::default() });
         assert_eq!(store.create("lost", "x".into()).await.unwrap_err().fault, StoreFault::Failed);
         assert_eq!(store.objects()["lost"], "x");
@@ -76,7 +76,7 @@ fn the_simulated_store_keeps_the_promises_and_can_lose_an_answer() {
 }
 
 #[test]
-fn a_real_store_keeps_the_promises() {
+fn a_real_store_meets_the_contract() {
     let folder = std::env::temp_dir().join(format!("ottla store {}", std::process::id()));
     let (own, named) = (
         format!("file://{}", folder.display()).replace(' ', "%20"),
@@ -85,7 +85,7 @@ fn a_real_store_keeps_the_promises() {
     let run = ottla_env::os::run(Some(1), async |env| {
         let store =
             ottla_store::open(&env, named.as_ref().unwrap_or(&own), &StoreVariables::of_process());
-        keeps_its_promises(&*store.unwrap()).await;
+        check_contract(&*store.unwrap()).await;
     });
     run.unwrap();
     if named.is_err() {

@@ -153,7 +153,7 @@ fn check(flags: CertificateCheck, now: Duration) -> CommandResult {
         output::print(&format!("problem    {problem}\n"));
     }
     if ca.is_none() {
-        output::complain("note: signatures and purpose are checked only with --ca FILE");
+        output::eprint_line("note: signatures and purpose are checked only with --ca FILE");
     }
     Ok(if report.problems.is_empty() { Exit::Done } else { Exit::Failed })
 }

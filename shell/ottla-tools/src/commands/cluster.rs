@@ -14,7 +14,7 @@ mod elect;
 mod recommission;
 mod health;
 mod plan;
-mod carry_out;
+mod execute;
 mod moves;
 mod start;
 mod status;

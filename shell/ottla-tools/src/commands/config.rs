@@ -109,7 +109,7 @@ impl SettingsOwner {
 
 /// The settings in force, each with its broker if it has one. For the whole cluster, every running broker is asked:
 /// their files may differ.
-async fn in_force(
+async fn effective_settings(
     admin: &Admin<OsEnv>,
     resource: &Resource,
 ) -> CommandResult<Vec<(Option<i32>, ConfigEntry)>> {
@@ -135,7 +135,7 @@ async fn get(
     all: bool,
     format: Format,
 ) -> CommandResult {
-    let entries = in_force(admin, resource).await?;
+    let entries = effective_settings(admin, resource).await?;
     if let Some(key) = keys.iter().find(|key| !entries.iter().any(|(_, one)| *one.name == ***key)) {
         return Err(unknown(key));
     }
@@ -182,7 +182,7 @@ async fn change(
         _ => value.is_none(),
     });
     for (key, _) in doubtful {
-        if !in_force(admin, resource).await?.iter().any(|(_, one)| *one.name == ***key) {
+        if !effective_settings(admin, resource).await?.iter().any(|(_, one)| *one.name == ***key) {
             return Err(unknown(key));
         }
     }
@@ -203,12 +203,12 @@ async fn change(
         let keys: BTreeSet<&str> = wanted.iter().map(|(key, _)| key.as_str()).collect();
         // The change is already made. If a broker does not answer, only this warning is lost.
         for (broker, ConfigEntry { name, source, .. }) in
-            in_force(admin, resource).await.unwrap_or_default()
+            effective_settings(admin, resource).await.unwrap_or_default()
         {
             if let (Some(id), ConfigSource::DynamicBroker, true) =
                 (broker, source, keys.contains(&*name))
             {
-                output::complain(&format!(
+                output::eprint_line(&format!(
                     "warning: broker {id} keeps its own value; `ottla config unset {name} --broker {id}` removes it"
                 ));
             }

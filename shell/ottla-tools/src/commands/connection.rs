@@ -62,7 +62,7 @@ impl ClusterFlags {
             Ok(Ok(exit)) => exit,
             Ok(Err(failure)) => failure.report(),
             Err(error) => {
-                output::complain(&format!("error: cannot start: {error}"));
+                output::eprint_line(&format!("error: cannot start: {error}"));
                 Exit::Failed
             }
         }
@@ -87,7 +87,7 @@ impl ClusterFlags {
     }
 
     /// The time limit for waits that must not be zero.
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn time_limit(&self) -> Duration {
         self.timeout.max(SECOND)
     }
 

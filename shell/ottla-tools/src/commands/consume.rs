@@ -16,7 +16,7 @@ use ottla_env::Env;
 use ottla_env::os::{OsEnv, ShutdownSignals, Signal, output_closed, shutdown_signal};
 use ottla_protocol::Str;
 
-use super::decoding::{DecodedPart, JsonLook, RecordDecoder};
+use super::decoding::{DecodedPart, JsonStyleFlag, RecordDecoder};
 use super::position::{self, Position};
 use super::registry::{RegistryClient, RegistryFlags};
 use super::stall::{StallWatch, without_coordinator};
@@ -27,10 +27,10 @@ use crate::output;
 
 mod key_order;
 mod last_offsets;
-mod question;
+mod query;
 
 use key_order::KeyOrder;
-use question::{QuestionFlags, ReadingPass, RecordQuestion};
+use query::{QueryFlags, QueryPass, RecordQuery};
 
 /// `ottla consume ...`
 #[derive(Debug, Args)]
@@ -50,7 +50,7 @@ pub struct Consume {
     group: Option<String>,
     /// Lets a member of the group assign its partitions, or the cluster (KIP-848).
     #[arg(long, value_enum, default_value_t, requires = "group")]
-    protocol: AssignedBy,
+    protocol: GroupProtocolFlag,
     /// Stop at the current end of the topics instead of waiting for more records.
     #[arg(short, long)]
     exit: bool,
@@ -67,10 +67,10 @@ pub struct Consume {
     #[arg(short, long, value_enum, default_value_t)]
     output: RecordOutput,
     #[command(flatten)]
-    question: QuestionFlags,
+    query: QueryFlags,
     /// Records of transactions to read.
     #[arg(long, value_enum, default_value_t)]
-    isolation: TransactionView,
+    isolation: IsolationFlag,
     /// Show keys and values that name a schema of the registry as JSON. On a terminal, without -f and -o, this is the
     /// default.
     #[arg(long)]
@@ -80,7 +80,7 @@ pub struct Consume {
     raw: bool,
     /// The look of decoded keys and values.
     #[arg(long, value_enum, value_name = "STYLE", default_value_t)]
-    json_style: JsonLook,
+    json_style: JsonStyleFlag,
     #[command(flatten)]
     registry: RegistryFlags,
     #[command(flatten)]
@@ -101,7 +101,7 @@ enum RecordOutput {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
-enum TransactionView {
+enum IsolationFlag {
     /// Only committed records.
     #[default]
     Committed,
@@ -110,7 +110,7 @@ enum TransactionView {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
-enum AssignedBy {
+enum GroupProtocolFlag {
     /// A member, by the protocol that every Kafka cluster knows.
     #[default]
     Classic,
@@ -126,8 +126,8 @@ pub fn run(flags: Consume) -> Exit {
 async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     let mut signals = shutdown_signal()?;
     let is_csv = flags.output == RecordOutput::Csv;
-    let mut question = RecordQuestion::new(&flags.question, is_csv, flags.topics.len() > 1)?;
-    if flags.group.is_some() && question.needs_end() {
+    let mut query = RecordQuery::new(&flags.query, is_csv, flags.topics.len() > 1)?;
+    if flags.group.is_some() && query.needs_end() {
         let text = "a group reads each record once, so -o csv needs --columns";
         return Err(Failure::Input(text.to_owned()));
     }
@@ -135,25 +135,25 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     let topics: Vec<Str> = flags.topics.iter().map(Str::from).collect();
     client.topics(&topics, false).await?;
     let isolation = match flags.isolation {
-        TransactionView::Committed => Isolation::ReadCommitted,
-        TransactionView::Uncommitted => Isolation::ReadUncommitted,
+        IsolationFlag::Committed => Isolation::ReadCommitted,
+        IsolationFlag::Uncommitted => Isolation::ReadUncommitted,
     };
     let admin = Admin::new(client.clone());
     let partitions = partitions(&client, &topics, &flags.partition)?;
-    question.expect_partitions(&partitions);
+    query.expect_partitions(&partitions);
     let now_ms = client.env().wall_ms();
     let find = |at| position::find(&admin, &partitions, at, isolation, now_ms);
     let starts = find(flags.from).await?;
     let times = time_window(flags, now_ms);
     let until = if times.is_some() { Some(Position::End) } else { flags.until };
-    let ends = match until.or((flags.exit || question.needs_end()).then_some(Position::End)) {
+    let ends = match until.or((flags.exit || query.needs_end()).then_some(Position::End)) {
         Some(until) => Some(find(until).await?),
         None => None,
     };
 
     let protocol = match flags.protocol {
-        AssignedBy::Classic => GroupProtocol::Classic,
-        AssignedBy::Consumer => GroupProtocol::Consumer { assignor: None },
+        GroupProtocolFlag::Classic => GroupProtocol::Classic,
+        GroupProtocolFlag::Consumer => GroupProtocol::Consumer { assignor: None },
     };
     let open = || {
         let consumer = Consumer::new(client.clone(), options(flags, isolation, now_ms)?);
@@ -170,7 +170,7 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     };
     let is_export = matches!(flags.output, RecordOutput::Csv | RecordOutput::Jsonl);
     let key_order = (is_export && ends.is_some() && partitions.len() > 1).then(KeyOrder::default);
-    let mut writing = Writing {
+    let mut writing = ConsumeLoop {
         flags,
         admin,
         decoder,
@@ -179,18 +179,19 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
         ends,
         times,
         key_order,
-        question,
+        query,
     };
     let exit = writing.run_passes(open, &mut signals).await;
-    writing.question.tell();
-    writing.key_order.and_then(|keys| keys.warning()).inspect(|text| output::complain(text));
+    writing.query.print_notes();
+    writing.key_order.and_then(|keys| keys.warning()).inspect(|text| output::eprint_line(text));
     exit
 }
 
 /// The timestamps that `--from` and `--until` enclose, if the second is a time.
 ///
-/// Producers choose timestamps, so a partition may have an earlier one after a later one. Stopping at the first late record would
-/// drop it. A member of a group does stop there: it would otherwise commit the late records that it has passed over.
+/// Producers choose timestamps, so a partition may have an earlier one after a later one. Stopping at the first record after
+/// `--until` would miss that earlier one. A member of a group does stop there, or it would commit the records that it has passed
+/// over.
 fn time_window(flags: &Consume, now_ms: i64) -> Option<Range<i64>> {
     let time = |position| match position {
         Position::Time(ms) => Some(ms),
@@ -202,24 +203,23 @@ fn time_window(flags: &Consume, now_ms: i64) -> Option<Range<i64>> {
 }
 
 impl Consume {
-    fn is_for_person(&self) -> bool {
+    fn is_interactive(&self) -> bool {
         *output::IS_TERMINAL
             && self.format.is_none()
             && self.output == RecordOutput::Text
-            && !self.question.count
+            && !self.query.count
     }
 
     /// Whether records are printed decoded. A script gets their raw bytes unless it asks for decoding.
-    fn shows_decoded(&self) -> bool {
-        !self.raw && (self.decode || self.is_for_person() || self.output == RecordOutput::Csv)
+    fn wants_decoded_output(&self) -> bool {
+        !self.raw && (self.decode || self.is_interactive() || self.output == RecordOutput::Csv)
     }
 }
 
 fn decoder(client: &Client<OsEnv>, flags: &Consume) -> CommandResult<Option<RecordDecoder>> {
-    let is_read =
-        flags.question.filter.as_ref().is_some_and(|filter| filter.reads().contains(&true));
+    let is_read = flags.query.filter.as_ref().is_some_and(|filter| filter.reads().contains(&true));
     let is_needed = flags.decode || is_read || flags.output == RecordOutput::Csv;
-    if flags.raw || !is_needed && !flags.is_for_person() {
+    if flags.raw || !is_needed && !flags.is_interactive() {
         return Ok(None);
     }
     match RegistryClient::new(client.env().clone(), &flags.registry, &flags.connection) {
@@ -228,7 +228,7 @@ fn decoder(client: &Client<OsEnv>, flags: &Consume) -> CommandResult<Option<Reco
         }
         Err(failure) if is_needed => Err(failure),
         Err(failure) => {
-            output::complain(&format!("warning: records stay as they are: {}", failure.text()));
+            output::eprint_line(&format!("warning: records stay as they are: {}", failure.text()));
             Ok(None)
         }
     }
@@ -245,7 +245,8 @@ fn options(flags: &Consume, isolation: Isolation, now_ms: i64) -> CommandResult<
     })
 }
 
-/// Start of a group without committed offsets, and of a reader whose records were deleted.
+/// The offset reset policy: where a group without committed offsets starts, and where a consumer continues if its offset is out of
+/// range.
 pub(super) fn reset(from: Position, is_group: bool, now_ms: i64) -> CommandResult<OffsetSpec> {
     Ok(match from {
         Position::End => OffsetSpec::Latest,
@@ -296,7 +297,7 @@ pub(super) fn is_at_end(consumer: &Consumer<OsEnv>, ends: &BTreeMap<TopicPartiti
     if nothing_yet { consumer.membership().1 >= 0 } else { assigned.all(reached) }
 }
 
-/// Whether the consumer reads what the cluster has assigned to it. It takes over more partitions in its next poll.
+/// Whether the consumer has all partitions that the coordinator has assigned to it. If not, it gets them in its next poll.
 fn has_all_assigned(consumer: &Consumer<OsEnv>, group: &GroupDescription) -> bool {
     let (member_id, _) = consumer.membership();
     let own = group.members.iter().find(|member| member.member_id == member_id);
@@ -306,7 +307,7 @@ fn has_all_assigned(consumer: &Consumer<OsEnv>, group: &GroupDescription) -> boo
 }
 
 /// The loop: poll, write, check whether to stop.
-struct Writing<'a> {
+struct ConsumeLoop<'a> {
     flags: &'a Consume,
     admin: Admin<OsEnv>,
     decoder: Option<RecordDecoder>,
@@ -318,36 +319,37 @@ struct Writing<'a> {
     /// The timestamps of the wanted records.
     times: Option<Range<i64>>,
     key_order: Option<KeyOrder>,
-    question: RecordQuestion<'a>,
+    query: RecordQuery<'a>,
 }
 
-impl Writing<'_> {
+impl ConsumeLoop<'_> {
     /// Reads the same offsets once for each pass that the query needs.
     async fn run_passes(
         &mut self,
         open: impl Fn() -> CommandResult<Consumer<OsEnv>>,
         signals: &mut ShutdownSignals,
     ) -> CommandResult {
-        for pass in self.question.passes() {
+        for pass in self.query.passes() {
             let mut consumer = open()?;
-            self.question.begin(pass);
+            self.query.begin(pass);
             self.written = 0;
             let exit = self.run(&mut consumer, signals).await?;
             let is_limited = self.flags.num.is_some_and(|limit| self.written >= limit);
-            let is_whole =
+            let is_complete =
                 is_limited || self.ends.as_ref().is_some_and(|ends| is_at_end(&consumer, ends));
-            // Partitions answer in any order, so the next pass would take other records up to --num.
+            // Partitions are fetched in no fixed order, so with --num the next pass could select different records. Make it stop
+            // where this pass has stopped.
             for (partition, end) in
-                self.ends.iter_mut().flatten().filter(|_| pass == ReadingPass::Columns)
+                self.ends.iter_mut().flatten().filter(|_| pass == QueryPass::Columns)
             {
                 *end = consumer.position(partition).map_or(*end, |reached| reached.min(*end));
             }
             consumer.close().await?;
             self.failure.take().map_or(Ok(()), Err)?;
-            if exit != Exit::Done || !is_whole {
+            if exit != Exit::Done || !is_complete {
                 return Ok(exit);
             }
-            self.question.end(self.written, is_limited)?;
+            self.query.end(self.written, is_limited)?;
         }
         Ok(Exit::Done)
     }
@@ -358,10 +360,10 @@ impl Writing<'_> {
         signals: &mut ShutdownSignals,
     ) -> CommandResult {
         const POLL: Duration = Duration::from_millis(500);
-        let mut unread = pin!(output_closed());
+        let mut stdout_closed = pin!(output_closed());
         let mut stall =
-            StallWatch::new(self.admin.client().clone(), self.flags.connection.patience());
-        let mut orphaned =
+            StallWatch::new(self.admin.client().clone(), self.flags.connection.time_limit());
+        let mut coordinator_lost =
             pin!(without_coordinator(self.admin.client(), self.flags.group.as_deref()));
         while !self.is_done(consumer).await? {
             let records = tokio::select! {
@@ -369,12 +371,12 @@ impl Writing<'_> {
                 signal = signals.next() => {
                     return Ok(match signal {
                         Signal::Interrupt => Exit::Interrupted,
-                        Signal::Terminate if self.question.needs_end() => Exit::Interrupted,
+                        Signal::Terminate if self.query.needs_end() => Exit::Interrupted,
                         Signal::Terminate => Exit::Done,
                     });
                 }
-                () = &mut unread => break,
-                failure = &mut orphaned => return Err(failure),
+                () = &mut stdout_closed => break,
+                failure = &mut coordinator_lost => return Err(failure),
                 records = consumer.poll(POLL) => records?,
             };
             let has_records = !records.is_empty();
@@ -382,7 +384,7 @@ impl Writing<'_> {
                 break;
             }
             let expects_records = self.ends.as_ref().is_some_and(|ends| !is_at_end(consumer, ends));
-            if let Err(failure) = stall.look(consumer, expects_records && !has_records) {
+            if let Err(failure) = stall.check(consumer, expects_records && !has_records) {
                 self.failure.get_or_insert(failure);
             }
         }
@@ -397,7 +399,7 @@ impl Writing<'_> {
         let at_end = self.ends.as_ref().is_some_and(|ends| is_at_end(consumer, ends));
         match (&self.flags.group, self.flags.protocol) {
             // The cluster may assign more partitions to this member in a moment.
-            (Some(group), AssignedBy::Consumer) if at_end => {
+            (Some(group), GroupProtocolFlag::Consumer) if at_end => {
                 let described = self.admin.describe_group(&Str::from(group)).await?;
                 Ok(described.state == "Stable" && has_all_assigned(consumer, &described))
             }
@@ -413,14 +415,15 @@ impl Writing<'_> {
     ) -> CommandResult<bool> {
         let mut out = Vec::new();
         let mut skipped = BTreeSet::new();
-        let is_shown = self.flags.shows_decoded();
+        let prints_decoded = self.flags.wants_decoded_output();
         for record in &records {
             let partition = TopicPartition::new(record.topic.clone(), record.partition);
             let end = self.ends.as_ref().and_then(|ends| ends.get(&partition));
-            let is_enough = self.flags.num.is_some_and(|limit| self.written >= limit);
-            let is_wanted = !is_enough && end.is_none_or(|end| record.offset < *end);
+            let is_limit_reached = self.flags.num.is_some_and(|limit| self.written >= limit);
+            let is_wanted = !is_limit_reached && end.is_none_or(|end| record.offset < *end);
             if is_wanted && self.failure.is_none() {
-                self.failure = self.take((&partition, record), is_shown, &mut out).await.err();
+                self.failure =
+                    self.take((&partition, record), prints_decoded, &mut out).await.err();
             }
             // Not written, so it must not be committed: seek back to the first skipped record, and fetch no more.
             if (!is_wanted || self.failure.is_some()) && skipped.insert(partition.clone()) {
@@ -445,33 +448,34 @@ impl Writing<'_> {
         }
     }
 
-    /// `is_shown` says that the output has the decoded key and value, and not only the filter.
+    /// `prints_decoded` says that key and value are decoded for the output. Otherwise only the parts that the filter reads are
+    /// decoded. Appends the record to `out` if the query selects it.
     async fn take(
         &mut self,
         (partition, record): (&TopicPartition, &ConsumedRecord),
-        is_shown: bool,
+        prints_decoded: bool,
         out: &mut Vec<u8>,
     ) -> CommandResult<()> {
         let is_outside =
             self.times.as_ref().is_some_and(|times| !times.contains(&record.timestamp));
-        if is_outside || !self.question.is_candidate(partition, record)? {
+        if is_outside || !self.query.is_candidate(partition, record)? {
             return Ok(());
         }
         let mut parts = [None, None];
         if let Some(decoder) = &mut self.decoder {
-            let filter = self.flags.question.filter.as_ref().filter(|_| !is_shown);
+            let filter = self.flags.query.filter.as_ref().filter(|_| !prints_decoded);
             parts =
                 decoder.decode(record, filter.map_or([true; 2], |filter| filter.reads())).await?;
         }
-        if !self.question.matches(record, &parts)? {
+        if !self.query.matches(record, &parts)? {
             return Ok(());
         }
         self.written += 1;
-        if let (Some(keys), ReadingPass::Answer) = (&mut self.key_order, self.question.pass) {
+        if let (Some(keys), QueryPass::Output) = (&mut self.key_order, self.query.pass) {
             keys.add(record);
         }
-        if !self.question.take(record, &parts, out)? {
-            self.write_one(record, if is_shown { &parts } else { &[None, None] }, out)?;
+        if !self.query.take(record, &parts, out)? {
+            self.write_one(record, if prints_decoded { &parts } else { &[None, None] }, out)?;
         }
         Ok(())
     }

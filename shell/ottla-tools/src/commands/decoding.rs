@@ -19,7 +19,7 @@ use crate::output;
 
 /// The JSON style in which a payload is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
-pub(super) enum JsonLook {
+pub(super) enum JsonStyleFlag {
     /// Optional values stand bare, decimals are "12.30", bytes are base64, and fields have the schema's names.
     #[default]
     Plain,
@@ -27,22 +27,22 @@ pub(super) enum JsonLook {
     Standard,
 }
 
-impl From<JsonLook> for JsonStyle {
-    fn from(look: JsonLook) -> JsonStyle {
-        if look == JsonLook::Plain { JsonStyle::Plain } else { JsonStyle::Standard }
+impl From<JsonStyleFlag> for JsonStyle {
+    fn from(style_flag: JsonStyleFlag) -> JsonStyle {
+        if style_flag == JsonStyleFlag::Plain { JsonStyle::Plain } else { JsonStyle::Standard }
     }
 }
 
 /// A key or a value as JSON.
 pub(super) struct DecodedPart {
-    pub(super) schema: SchemaMark,
+    pub(super) schema: SchemaIdLocation,
     pub(super) json: TypedJson,
 }
 
 /// The way in which a record names a schema.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(untagged)]
-pub(super) enum SchemaMark {
+pub(super) enum SchemaIdLocation {
     Id(i32),
     Guid(String),
 }
@@ -50,7 +50,7 @@ pub(super) enum SchemaMark {
 pub(super) struct RecordDecoder {
     /// `None` after a failure of a registry that the user did not ask for.
     registry: Option<RegistryClient>,
-    /// Knows where the registry is. It is asked before the first schema is needed.
+    /// Used to find the registry's address before the first schema is needed.
     client: Client<OsEnv>,
     style: JsonStyle,
     is_asked_for: bool,
@@ -71,7 +71,7 @@ impl RecordDecoder {
     pub(super) fn new(
         mut registry: RegistryClient,
         client: Client<OsEnv>,
-        look: JsonLook,
+        style_flag: JsonStyleFlag,
         is_asked_for: bool,
     ) -> Self {
         if !is_asked_for {
@@ -81,7 +81,7 @@ impl RecordDecoder {
             registry: Some(registry),
             client,
             schema_bytes: 0,
-            style: look.into(),
+            style: style_flag.into(),
             is_asked_for,
             schemas: BTreeMap::new(),
             warnings: 0,
@@ -122,18 +122,18 @@ impl RecordDecoder {
             .and_then(|(_, value)| framing::header_guid(value.as_ref()?));
         let (mark, rest) = match (header, framing::schema_id(bytes)) {
             (Some((guid, rest)), _) => {
-                (SchemaMark::Guid(ottla_schema::registry::SchemaGuid(guid).to_string()), rest)
+                (SchemaIdLocation::Guid(ottla_schema::registry::SchemaGuid(guid).to_string()), rest)
             }
-            (None, Some((id @ 1.., rest))) => (SchemaMark::Id(id), rest),
+            (None, Some((id @ 1.., rest))) => (SchemaIdLocation::Id(id), rest),
             _ => return Ok(None),
         };
         let route = match &mark {
             // Each context has its own ids, and the topic tells which one is meant.
-            SchemaMark::Id(id) => {
+            SchemaIdLocation::Id(id) => {
                 let topic = escaped(&record.topic);
                 format!("/schemas/ids/{id}?subject={topic}-{name}&topic={topic}")
             }
-            SchemaMark::Guid(guid) => format!("/schemas/guids/{guid}"),
+            SchemaIdLocation::Guid(guid) => format!("/schemas/guids/{guid}"),
         };
         self.fetch(&route).await?;
         let Some(Some(schema)) = self.schemas.get(&route) else { return Ok(None) };
@@ -195,7 +195,7 @@ impl RecordDecoder {
         if self.warnings <= WARNINGS_MAX {
             let last =
                 if self.warnings == WARNINGS_MAX { " (no more such warnings follow)" } else { "" };
-            output::complain(&format!("warning: {}{last}", output::shown(text)));
+            output::eprint_line(&format!("warning: {}{last}", output::escape_control(text)));
         }
     }
 }

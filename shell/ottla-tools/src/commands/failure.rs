@@ -30,7 +30,7 @@ pub(super) enum Failure {
 impl Failure {
     pub(super) fn text(&self) -> String {
         match self {
-            Failure::Client(error) => output::shown(&error.to_string()).into_owned(),
+            Failure::Client(error) => output::escape_control(&error.to_string()).into_owned(),
             Failure::Input(text)
             | Failure::NotFound(text)
             | Failure::Unreachable(text)
@@ -43,9 +43,9 @@ impl Failure {
 
     /// Writes the reason to standard error, and returns the exit code.
     pub(super) fn report(&self) -> Exit {
-        output::complain(&format!("error: {}", self.text()));
+        output::eprint_line(&format!("error: {}", self.text()));
         if self.is(ErrorCode::SaslAuthenticationFailed) {
-            output::complain(
+            output::eprint_line(
                 "note: the login comes from --command-config FILE, or from the profile",
             );
         }

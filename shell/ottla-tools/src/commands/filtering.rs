@@ -5,13 +5,13 @@ use std::ffi::OsStr;
 use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 use ottla_client::ConsumedRecord;
-use ottla_table::filter::{FilterMistake, RecordFilter};
+use ottla_table::filter::{FilterSyntaxError, RecordFilter};
 use ottla_table::{PartView, RecordView};
 
 use super::decoding::DecodedPart;
 
 /// Calls `inspect` with the record as filters and exports see it.
-pub(super) fn viewed<T>(
+pub(super) fn with_view<T>(
     record: &ConsumedRecord,
     parts: &[Option<DecodedPart>; 2],
     inspect: impl FnOnce(&RecordView<'_>) -> T,
@@ -39,7 +39,7 @@ impl TypedValueParser for FilterParser {
     ) -> Result<RecordFilter, clap::Error> {
         let refusal = |text: String| clap::Error::raw(ErrorKind::ValueValidation, text);
         let text = text.to_str().ok_or_else(|| refusal("the filter is not UTF-8\n".to_owned()))?;
-        text.parse().map_err(|mistake: FilterMistake| {
+        text.parse().map_err(|mistake: FilterSyntaxError| {
             refusal(format!("{mistake}\n{}\n", mistake.pointer()))
         })
     }

@@ -102,9 +102,9 @@ async fn list(admin: &Admin<OsEnv>, flags: &ListGroups) -> CommandResult {
     let survey = admin.survey_listed(admin.list_groups().await?).await?;
     for (broker, error) in &survey.failed {
         let error = error.to_string();
-        output::complain(&format!(
+        output::eprint_line(&format!(
             "warning: the lag leaves out broker {broker}: {}",
-            output::shown(&error)
+            output::escape_control(&error)
         ));
     }
     let mut table = table::table(&["GROUP", "TYPE", "STATE", "COORDINATOR", "LAG"]);
@@ -192,7 +192,7 @@ async fn describe_consumers(
     }
     let unknown = lags.iter().flatten().filter(|row| row.end.is_none()).count();
     if unknown > 0 {
-        output::complain(&format!(
+        output::eprint_line(&format!(
             "warning: the lag leaves out {unknown} partitions whose end is unknown"
         ));
     }
@@ -208,12 +208,15 @@ async fn describe_consumers(
 
 fn described_text(kind: &str, described: &GroupDescription, rows: &[PartitionLag]) -> String {
     let total: i64 = rows.iter().filter_map(PartitionLag::unread).fold(0, i64::saturating_add);
-    let protocol =
-        output::shown(if described.protocol.is_empty() { "-" } else { &described.protocol });
+    let protocol = output::escape_control(if described.protocol.is_empty() {
+        "-"
+    } else {
+        &described.protocol
+    });
     let mut text = format!(
         "group {}, type {kind}, state {}, assignor {protocol}, coordinator {}, members {}, lag \
          {total}\n",
-        output::shown(&described.group),
+        output::escape_control(&described.group),
         described.state,
         described.coordinator,
         described.members.len(),
@@ -283,7 +286,7 @@ async fn seek(admin: &Admin<OsEnv>, flags: &Seek) -> CommandResult {
     if admin.describe_share_group(&group).await.is_ok() {
         let text = format!(
             "{} is a share group: move it with `ottla queue reset`, which takes the same flags",
-            output::shown(&group)
+            output::escape_control(&group)
         );
         return Err(Failure::Input(text));
     }
@@ -314,12 +317,12 @@ async fn seek(admin: &Admin<OsEnv>, flags: &Seek) -> CommandResult {
     output::print(&flags.output.list(&table, objects));
     let outside = moves.values().filter(|one| one.is_clamped).count();
     if outside > 0 && matches!(flags.to, Position::Offset(1..)) {
-        output::complain(&format!(
+        output::eprint_line(&format!(
             "warning: {outside} of the partitions lack this offset and got their nearer end; a time begins with @"
         ));
     }
     if flags.dry_run {
-        output::complain("nothing was committed: this was a dry run");
+        output::eprint_line("nothing was committed: this was a dry run");
     }
     Ok(Exit::Done)
 }
@@ -356,7 +359,7 @@ pub(super) async fn named_partitions(
 async fn delete(admin: &Admin<OsEnv>, flags: &DeleteGroups) -> CommandResult {
     for name in &flags.groups {
         let group = Str::from(name);
-        let name = output::shown(name);
+        let name = output::escape_control(name);
         let name =
             flags.topic.as_ref().map_or(name.to_string(), |topic| format!("{name} in {topic}"));
         let deleted = match &flags.topic {

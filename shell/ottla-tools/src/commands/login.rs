@@ -42,10 +42,10 @@ pub(super) fn read(path: &Path) -> Result<ClientSecurity, Failure> {
             Some(_) if TlsSettings::knows(key) => continue,
             Some(_) => "ottla takes Java's ssl.keystore.* and ssl.truststore.* keys",
         };
-        output::complain(&format!("warning: {name}: {key} has no effect: {why}"));
+        output::eprint_line(&format!("warning: {name}: {key} has no effect: {why}"));
     }
     for warning in security.tls.iter().flat_map(ClientTls::warnings) {
-        output::complain(&format!("warning: {name}: {warning}"));
+        output::eprint_line(&format!("warning: {name}: {warning}"));
     }
     Ok(security)
 }

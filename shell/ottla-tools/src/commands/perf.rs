@@ -54,7 +54,10 @@ fn report(meter: &meter::Meter, format: Format, stopped: Option<Exit>) -> Exit {
         return stopped.unwrap_or(Exit::Done);
     }
     let reason = meter.first_failure().unwrap_or_default();
-    output::complain(&format!("error: {} records failed, the first: {reason}", summary.failures));
+    output::eprint_line(&format!(
+        "error: {} records failed, the first: {reason}",
+        summary.failures
+    ));
     stopped.unwrap_or(Exit::Failed)
 }
 

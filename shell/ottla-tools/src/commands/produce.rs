@@ -191,7 +191,7 @@ pub fn run(mut flags: Produce) -> Exit {
         Input::Jsonl if flags.key_separator.is_some() => Some("-K has no effect with -i jsonl"),
         _ => None,
     };
-    unused.inspect(|text| output::complain(&format!("warning: {text}")));
+    unused.inspect(|text| output::eprint_line(&format!("warning: {text}")));
     if let Err(problem) = flags.load_options() {
         return Failure::Input(problem).report();
     }
@@ -219,7 +219,7 @@ async fn dry_run(env: &OsEnv, flags: &Produce) -> CommandResult {
     }
     input.finish();
     let plural = if input.count() == 1 { "" } else { "s" };
-    output::complain(&format!("{} record{plural} would be sent", input.count()));
+    output::eprint_line(&format!("{} record{plural} would be sent", input.count()));
     Ok(Exit::Done)
 }
 
@@ -233,7 +233,7 @@ async fn produce(client: Client<OsEnv>, flags: &Produce) -> CommandResult {
         idempotent: flags.acks == Acks::All,
         compression: flags.compression,
         linger: flags.linger,
-        delivery_timeout: flags.connection.patience(),
+        delivery_timeout: flags.connection.time_limit(),
         // The broker decides: it knows the topic's limit, and that applies after compression.
         request_bytes_max: usize::MAX,
         ..ProducerOptions::default()
@@ -253,7 +253,7 @@ async fn produce(client: Client<OsEnv>, flags: &Produce) -> CommandResult {
     let sent = send_input(&producer, input, flags, &mut deliveries).await;
     // Records before a bad line are still sent, so that the line's number tells where to continue.
     producer.flush().await;
-    settle(&mut deliveries, flags.verbose).await?;
+    await_acks(&mut deliveries, flags.verbose).await?;
     sent.map(|()| Exit::Done)
 }
 
@@ -269,28 +269,28 @@ async fn send_input(
             let is_large = input::size(&record) > LARGE_BYTES;
             deliveries.push(producer.send(record).await?);
             if is_large {
-                settle(deliveries, flags.verbose).await?;
+                await_acks(deliveries, flags.verbose).await?;
             }
         }
         if deliveries.len() >= DELIVERIES_MAX || flags.verbose {
-            settle(deliveries, flags.verbose).await?;
+            await_acks(deliveries, flags.verbose).await?;
         }
     }
     Ok(())
 }
 
 /// Waits for the acknowledgements.
-async fn settle(deliveries: &mut Vec<Delivery>, verbose: bool) -> CommandResult<()> {
+async fn await_acks(deliveries: &mut Vec<Delivery>, verbose: bool) -> CommandResult<()> {
     for delivery in deliveries.drain(..) {
         let delivered = delivery.await?;
         if verbose {
-            tell_place(&delivered);
+            print_offset(&delivered);
         }
     }
     Ok(())
 }
 
-fn tell_place(delivered: &Delivered) {
+fn print_offset(delivered: &Delivered) {
     let (partition, offset) = (delivered.partition, delivered.offset);
-    output::complain(&format!("{} partition {partition} offset {offset}", delivered.topic));
+    output::eprint_line(&format!("{} partition {partition} offset {offset}", delivered.topic));
 }

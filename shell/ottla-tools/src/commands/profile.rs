@@ -81,7 +81,7 @@ fn act(command: &ProfileCommand) -> CommandResult {
                 return Err(Failure::Input("a new profile needs --bootstrap".to_owned()));
             }
             let before = before.unwrap_or_default();
-            let login = command_config.as_deref().map(lasting).transpose()?;
+            let login = command_config.as_deref().map(durable_path).transpose()?;
             let profile = ConnectionProfile {
                 bootstrap: bootstrap.clone().unwrap_or(before.bootstrap),
                 command_config: login.or(before.command_config),
@@ -111,7 +111,7 @@ fn act(command: &ProfileCommand) -> CommandResult {
 
 /// The absolute path of a file that later commands can read too. Links stay, because mounted secrets are renewed
 /// through them.
-fn lasting(file: &Path) -> CommandResult<PathBuf> {
+fn durable_path(file: &Path) -> CommandResult<PathBuf> {
     let fault = match file.metadata() {
         Ok(found) if found.is_file() => return Ok(std::path::absolute(file)?),
         Ok(_) => "it is a pipe or a folder".to_owned(),

@@ -23,7 +23,7 @@ pub(super) struct ProfileFile {
     pub(super) profiles: BTreeMap<String, ConnectionProfile>,
 }
 
-/// The way to one cluster.
+/// The connection settings for one cluster.
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ConnectionProfile {
@@ -60,7 +60,7 @@ impl ProfileFile {
             }
             // After `su`, HOME may still be that of another user.
             Err(error) if error.kind() == ErrorKind::PermissionDenied && is_shut_out(&path) => {
-                output::complain(&format!(
+                output::eprint_line(&format!(
                     "warning: no profile is used, because {name} is out of reach"
                 ));
                 Vec::new()

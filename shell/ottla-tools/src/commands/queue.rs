@@ -72,10 +72,10 @@ const DEAD_LETTER_KEY: &str = "errors.deadletterqueue.topic.name";
 
 /// The settings that were made for this group.
 async fn own_settings(admin: &Admin<OsEnv>, group: &Str) -> CommandResult<Vec<(Str, Str)>> {
-    Ok(own_among(admin.describe_configs(&Resource::Group(group.clone())).await?))
+    Ok(topic_overrides(admin.describe_configs(&Resource::Group(group.clone())).await?))
 }
 
-fn own_among(entries: Vec<ConfigEntry>) -> Vec<(Str, Str)> {
+fn topic_overrides(entries: Vec<ConfigEntry>) -> Vec<(Str, Str)> {
     let is_own = |entry: &ConfigEntry| entry.source == ottla_client::admin::ConfigSource::Group;
     let own = entries.into_iter().filter(is_own);
     let mut settings = Vec::from_iter(own.filter_map(|entry| Some((entry.name, entry.value?))));

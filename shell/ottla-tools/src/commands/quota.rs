@@ -29,7 +29,7 @@ pub enum QuotaCommand {
         #[arg(required = true, value_name = "KEY=NUMBER", value_delimiter = ',', value_parser = limit)]
         limits: Vec<(Str, Option<f64>)>,
         #[command(flatten)]
-        holder: HolderFlags,
+        holder: QuotaEntityFlags,
         #[command(flatten)]
         connection: ClusterFlags,
     },
@@ -40,7 +40,7 @@ pub enum QuotaCommand {
         #[arg(value_name = "KEY", value_delimiter = ',')]
         keys: Vec<String>,
         #[command(flatten)]
-        holder: HolderFlags,
+        holder: QuotaEntityFlags,
         #[command(flatten)]
         connection: ClusterFlags,
     },
@@ -48,7 +48,7 @@ pub enum QuotaCommand {
 
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
-pub struct HolderFlags {
+pub struct QuotaEntityFlags {
     /// The user who has the quota, without `User:`.
     #[arg(long, value_name = "NAME")]
     for_user: Option<String>,
@@ -71,7 +71,7 @@ pub struct HolderFlags {
 
 const PARTS: [&str; 3] = ["user", "client-id", "ip"];
 
-impl HolderFlags {
+impl QuotaEntityFlags {
     fn holder(self) -> QuotaHolder {
         let flags = [
             (self.for_user, self.each_user),

@@ -159,7 +159,7 @@ pub fn run(command: &SchemaCommand) -> Exit {
                     (added.version.unwrap_or_default(), added.id.unwrap_or_default());
                 let text = format!(
                     "{} has this schema as version {version}, with id {id}\n",
-                    output::shown(subject)
+                    output::escape_control(subject)
                 );
                 Ok(common
                     .print(&text, &json!({ "subject": subject, "version": version, "id": id })))
@@ -183,7 +183,7 @@ pub fn run(command: &SchemaCommand) -> Exit {
                     .map_or(subject.clone(), |number| format!("version {number} of {subject}"));
                 let text = format!(
                     "{} deleted{}\n",
-                    output::shown(&what),
+                    output::escape_control(&what),
                     if *permanent { " permanently" } else { "" }
                 );
                 Ok(common.print(
@@ -261,7 +261,7 @@ async fn subject_level(
     Ok(level.name().into())
 }
 
-/// The registry removes for good only what is already deleted.
+/// The registry allows a permanent deletion only after a soft deletion.
 async fn delete(
     registry: &RegistryClient,
     subject: &str,

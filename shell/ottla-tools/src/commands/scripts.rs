@@ -71,7 +71,7 @@ pub fn dispatch(line: Vec<OsString>) -> Dispatched {
         }
         // Otherwise a link with the name of a missing script would start a node.
         if name.starts_with("kafka-") {
-            output::complain(&format!("error: Ottla has no {name}; see `ottla scripts list`"));
+            output::eprint_line(&format!("error: Ottla has no {name}; see `ottla scripts list`"));
             return ControlFlow::Break(Exit::Failed.into());
         }
     }
@@ -88,7 +88,7 @@ fn run_client(name: &str, arguments: &[OsString]) -> Option<ExitCode> {
 fn run_client(name: &str, _: &[OsString]) -> Option<ExitCode> {
     let mut known = CLASSES.iter().map(|(_, script)| *script).chain(["kcat", "cub"]);
     known.any(|script| script == name).then(|| {
-        output::complain(&format!(
+        output::eprint_line(&format!(
             "error: {name} needs the feature `tools`, which this ottla was built without"
         ));
         Exit::Usage.into()
@@ -120,6 +120,6 @@ fn run_class(arguments: &[OsString]) -> Dispatched {
         }
         _ => "USAGE: kafka-run-class [-name servicename] [-loggc] classname [opts]".to_owned(),
     };
-    output::complain(&fault);
+    output::eprint_line(&fault);
     ControlFlow::Break(Exit::Failed.into())
 }

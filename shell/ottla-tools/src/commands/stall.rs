@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::{CommandResult, Failure};
 use crate::output;
 
-/// Partitions that a message names.
+/// The most partitions that a message lists.
 const NAMED_MAX: usize = 5;
 const PAUSE: Duration = Duration::from_millis(500);
 const COORDINATOR_PAUSE: Duration = Duration::from_secs(2);
@@ -19,7 +19,7 @@ const COORDINATOR_PAUSE: Duration = Duration::from_secs(2);
 pub(super) struct StallWatch {
     client: Client<OsEnv>,
     limit: Duration,
-    next_look: MonoTime,
+    next_check: MonoTime,
     /// The sum of all positions, and the last time at which it changed or nothing held the reader up.
     progress: (i128, MonoTime),
     /// The last time at which all partitions had a leader that could read them. `None` once the user has been warned about such a
@@ -30,23 +30,23 @@ pub(super) struct StallWatch {
 impl StallWatch {
     pub(super) fn new(client: Client<OsEnv>, limit: Duration) -> StallWatch {
         let now = client.env().now();
-        StallWatch { client, limit, next_look: now, progress: (0, now), all_led_at: Some(now) }
+        StallWatch { client, limit, next_check: now, progress: (0, now), all_led_at: Some(now) }
     }
 
     /// Call it after each poll. `expects_records` says that the partitions are known to have more.
     ///
     /// # Errors
     /// If the reader has stood still for the time limit, although it expects records or a partition has no leader that can read it.
-    pub(super) fn look(
+    pub(super) fn check(
         &mut self,
         consumer: &Consumer<OsEnv>,
         expects_records: bool,
     ) -> CommandResult<()> {
         let (now, cluster) = (self.client.env().now(), self.client.cluster());
-        if now < self.next_look {
+        if now < self.next_check {
             return Ok(());
         }
-        self.next_look = now + PAUSE;
+        self.next_check = now + PAUSE;
         let leaderless =
             consumer.assignment().filter(|at| cluster.leader(&at.topic, at.partition).is_none());
         let leaderless: Vec<String> = leaderless.take(NAMED_MAX).map(ToString::to_string).collect();
@@ -75,7 +75,7 @@ impl StallWatch {
         if is_served {
             self.all_led_at = Some(now);
         } else if self.all_led_at.take_if(|at| now - *at >= self.limit + PAUSE * 2).is_some() {
-            output::complain(&format!("warning: {}; {advice}", cause()));
+            output::eprint_line(&format!("warning: {}; {advice}", cause()));
         }
         Ok(())
     }
@@ -86,21 +86,21 @@ pub(super) fn without_coordinator(
     client: &Client<OsEnv>,
     group: Option<&str>,
 ) -> impl Future<Output = Failure> + use<> {
-    let (tell, told) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     if let Some(group) = group.map(Str::copy_from) {
         let client = client.clone();
         // A task of its own, because the reader may wait long for its output to be taken.
         drop(client.env().clone().spawn("coordinator watch", async move {
-            while !tell.is_closed() {
+            while !sender.is_closed() {
                 client.env().sleep(COORDINATOR_PAUSE).await;
                 if let Err(error) = client.coordinator(CoordinatorKind::Group, &group).await {
-                    return drop(tell.send(error));
+                    return drop(sender.send(error));
                 }
             }
         }));
     }
     async move {
-        match told.await {
+        match receiver.await {
             Ok(error) => Failure::Client(error),
             Err(_no_group) => std::future::pending().await,
         }

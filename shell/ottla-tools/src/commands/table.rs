@@ -2,7 +2,7 @@
 
 use comfy_table::{Table, presets};
 
-use crate::output::shown;
+use crate::output::escape_control;
 
 /// A table whose cells are escaped, so that they cannot add a row or send control sequences to a terminal.
 pub struct TextTable(Table);
@@ -17,7 +17,7 @@ pub fn table(header: &[&str]) -> TextTable {
 
 impl TextTable {
     pub fn add_row(&mut self, cells: impl IntoIterator<Item = impl AsRef<str>>) {
-        self.0.add_row(cells.into_iter().map(|cell| shown(cell.as_ref()).into_owned()));
+        self.0.add_row(cells.into_iter().map(|cell| escape_control(cell.as_ref()).into_owned()));
     }
 }
 

@@ -18,9 +18,9 @@ mod readings;
 mod screen;
 mod terminal;
 
-use board::TopBoard;
-use readings::TopReadings;
-use screen::ScreenChoice;
+use board::Dashboard;
+use readings::TopSampler;
+use screen::ScreenSelection;
 use terminal::FullScreen;
 
 /// `ottla top`
@@ -44,7 +44,7 @@ pub fn run(flags: &Top) -> Exit {
     let interval = flags.interval.max(SECOND);
     let is_live = !flags.once && *output::IS_TERMINAL && std::io::stdin().is_terminal();
     flags.connection.run(|client| async move {
-        let readings = TopReadings::new(Admin::new(client.clone()));
+        let readings = TopSampler::new(Admin::new(client.clone()));
         let env = client.env();
         if is_live {
             live(env, readings, interval).await
@@ -54,13 +54,13 @@ pub fn run(flags: &Top) -> Exit {
     })
 }
 
-async fn once(env: &OsEnv, mut readings: TopReadings, interval: Duration) -> CommandResult {
+async fn once(env: &OsEnv, mut readings: TopSampler, interval: Duration) -> CommandResult {
     readings.take().await?;
     env.sleep(interval).await;
     readings.take().await?;
     let board = readings.board();
     let mut text = format!("{}\n{}\n{}\n", board.title, board.health, board.totals);
-    board.warnings.iter().for_each(|line| output::complain(&format!("warning: {line}")));
+    board.warnings.iter().for_each(|line| output::eprint_line(&format!("warning: {line}")));
     for list in &board.lists {
         let mut table = table::table(list.header);
         list.rows.iter().for_each(|row| table.add_row(&row.cells));
@@ -70,12 +70,12 @@ async fn once(env: &OsEnv, mut readings: TopReadings, interval: Duration) -> Com
     Ok(Exit::Done)
 }
 
-async fn live(env: &OsEnv, readings: TopReadings, interval: Duration) -> CommandResult {
+async fn live(env: &OsEnv, readings: TopSampler, interval: Duration) -> CommandResult {
     let mut signals = shutdown_signal().map_err(Failure::Io)?;
     let (sender, mut boards) = watch::channel(readings.board());
     let mut measuring = std::pin::pin!(measure(env, readings, interval, sender));
     let (mut screen, mut choice) =
-        (FullScreen::enter().map_err(Failure::Io)?, ScreenChoice::default());
+        (FullScreen::enter().map_err(Failure::Io)?, ScreenSelection::default());
     let mut keys = keys(env);
     loop {
         screen.draw(|buffer| choice.draw(&boards.borrow(), buffer)).map_err(Failure::Io)?;
@@ -93,9 +93,9 @@ async fn live(env: &OsEnv, readings: TopReadings, interval: Duration) -> Command
 
 async fn measure(
     env: &OsEnv,
-    mut readings: TopReadings,
+    mut readings: TopSampler,
     interval: Duration,
-    boards: watch::Sender<TopBoard>,
+    boards: watch::Sender<Dashboard>,
 ) {
     // The first rates need two readings, so the second comes early.
     let mut pause = SECOND;

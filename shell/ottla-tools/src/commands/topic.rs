@@ -409,7 +409,7 @@ pub(super) fn warn_of_idle_settings<'a>(
         Resource::Group(_) => Scope::Group,
     };
     for line in settings.filter_map(|(key, value)| review::without_effect(scope, key, value)) {
-        output::complain(&format!("warning: {line}"));
+        output::eprint_line(&format!("warning: {line}"));
     }
 }
 

@@ -158,7 +158,7 @@ async fn describe(admin: &Admin<OsEnv>, flags: &DescribeTransaction) -> CommandR
             output::print(&format!(
                 "transaction  {}\nstate        {state}\nproducer     {producer_id}, epoch \
                  {producer_epoch}\ntimeout      {timeout_ms} ms\ncoordinator  {coordinator}\n",
-                output::shown(&flags.id)
+                output::escape_control(&flags.id)
             ));
             if !partitions.is_empty() {
                 output::print(&format!("partitions   {}\n", partitions.join(" ")));
@@ -183,11 +183,11 @@ async fn abort(admin: &Admin<OsEnv>, flags: &AbortTransaction) -> CommandResult 
     // An unknown id is an error. Otherwise the request would create it.
     let described = admin.describe_transaction(&id).await?;
     if &*described.state != "Ongoing" {
-        output::print(&format!("{} has no open transaction\n", output::shown(&id)));
+        output::print(&format!("{} has no open transaction\n", output::escape_control(&id)));
         return Ok(Exit::Done);
     }
     admin.abort_transaction(&id).await?;
-    output::print(&format!("{} aborted\n", output::shown(&id)));
+    output::print(&format!("{} aborted\n", output::escape_control(&id)));
     Ok(Exit::Done)
 }
 

@@ -52,7 +52,7 @@ pub fn run(command: UserCommand) -> Exit {
             let connection = flags.connection.clone();
             connection.run(|client| async move {
                 Admin::new(client).set_password(&Str::from(&flags.name), &password).await?;
-                output::print(&format!("{} can log in\n", output::shown(&flags.name)));
+                output::print(&format!("{} can log in\n", output::escape_control(&flags.name)));
                 Ok(Exit::Done)
             })
         }
@@ -112,6 +112,6 @@ async fn delete(admin: &Admin<OsEnv>, name: &str) -> CommandResult {
         return Err(Failure::NotFound(format!("there is no user {name:?}")));
     };
     admin.delete_user(user).await?;
-    output::print(&format!("{} deleted\n", output::shown(name)));
+    output::print(&format!("{} deleted\n", output::escape_control(name)));
     Ok(Exit::Done)
 }

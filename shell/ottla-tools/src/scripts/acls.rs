@@ -12,7 +12,7 @@ use ottla_protocol::acl::CLUSTER_NAME;
 use crate::scripts::call::{OsAdmin, ScriptCall, say};
 use crate::scripts::error::{ScriptOutcome, fail, usage};
 use crate::scripts::flags::{FlagSyntax, ScriptFlags};
-use crate::scripts::layout::{joined, shown};
+use crate::scripts::layout::{escape_control, joined};
 use crate::scripts::script::{CONFIG, CONTROLLER, ClientScript, SERVER};
 use crate::scripts::sending;
 
@@ -308,7 +308,7 @@ async fn matching(admin: &OsAdmin, filters: Vec<AclFilter>) -> ScriptOutcome<BTr
 }
 
 fn entry(AclBinding { principal, host, operation, permission, .. }: &AclBinding) -> String {
-    shown(&format!(
+    escape_control(&format!(
         "(principal={principal}, host={host}, operation={operation}, permissionType={permission})"
     ))
 }
@@ -340,7 +340,7 @@ impl std::fmt::Display for NamedResource {
             f,
             "ResourcePattern(resourceType={}, name={}, patternType={})",
             self.kind,
-            shown(&self.name),
+            escape_control(&self.name),
             self.pattern
         )
     }

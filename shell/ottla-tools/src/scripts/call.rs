@@ -9,8 +9,8 @@ use ottla_env::os::OsEnv;
 use ottla_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
-pub(crate) use crate::output::complain as note;
-use crate::output::{IS_TERMINAL, shown_lines};
+pub(crate) use crate::output::eprint_line as note;
+use crate::output::{IS_TERMINAL, escape_control_multiline};
 use crate::scripts::error::{ScriptOutcome, usage};
 use crate::scripts::flags::ScriptFlags;
 use crate::scripts::properties::ScriptProperties;
@@ -38,7 +38,7 @@ pub(crate) use say;
 
 impl ScriptCall {
     pub(crate) fn line(&self, text: &str) {
-        let text = if *IS_TERMINAL { shown_lines(text) } else { text.into() };
+        let text = if *IS_TERMINAL { escape_control_multiline(text) } else { text.into() };
         self.write(format!("{text}\n").as_bytes());
     }
 

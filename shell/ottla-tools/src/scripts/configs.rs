@@ -43,7 +43,7 @@ const HELP: &str = "
   --ip-defaults
   --force                         Ignored.";
 
-/// The types of entities, without their last letter.
+/// The entity types, in the singular.
 const KINDS: [&str; 8] =
     ["topic", "broker", "broker-logger", "group", "client-metric", "user", "client", "ip"];
 

@@ -135,10 +135,10 @@ async fn copy(
             taken += 1;
         }
         if !call.write(&out) {
-            return reader.give_back(&records);
+            return reader.seek_back(&records);
         }
         *count += taken;
-        reader.give_back(&records[taken..])?;
+        reader.seek_back(&records[taken..])?;
         result?;
     }
     Ok(())

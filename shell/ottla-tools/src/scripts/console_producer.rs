@@ -13,7 +13,7 @@ use crate::scripts::flags::FlagSyntax;
 use crate::scripts::java;
 use crate::scripts::properties::ScriptProperties;
 use crate::scripts::script::{BROKER_LIST, ClientScript, SERVER};
-use crate::scripts::sending::{self, RecordOutlet, split_once};
+use crate::scripts::sending::{self, RecordSender, split_once};
 use crate::text_input::TextInput;
 
 pub(crate) const SCRIPT: ClientScript = ClientScript {
@@ -70,7 +70,7 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     let admin = call.connect().await?;
     let (prompts, waits) =
         (stdin().is_terminal() && stdout().is_terminal(), call.flags.has("sync"));
-    let feed = async |outlet: &RecordOutlet<'_>| {
+    let feed = async |outlet: &RecordSender<'_>| {
         let (mut input, mut number, mut has_ended) = (TextInput::new(), 0u64, false);
         while !has_ended {
             if prompts {
@@ -94,8 +94,8 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
         }
         Ok(false)
     };
-    let sent = sending::send_all(call, &admin, feed, |fate| {
-        if let Err(error) = fate {
+    let sent = sending::send_all(call, &admin, feed, |outcome| {
+        if let Err(error) = outcome {
             note(&format!(
                 "ERROR Error when sending message to topic {}: {}",
                 format.topic,
@@ -106,7 +106,7 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     sent.await
 }
 
-/// The way from a line to a record: headers, then the key, then the value.
+/// How a line is split into a record: headers, then the key, then the value.
 struct LineFormat {
     topic: Str,
     /// The ends of the headers and of the key, if lines have them.

@@ -58,9 +58,9 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     let batch = options.poll_records_max;
     let mut consumer = ShareConsumer::new(admin.client().clone(), options);
     consumer.subscribe(topic);
-    let mut copying = ShareCopying { call, consumer, formatter, count: 0 };
+    let mut copying = ShareConsumeLoop { call, consumer, formatter, count: 0 };
     let copied = copying.run(batch, &mut signals).await;
-    let ShareCopying { consumer, count, .. } = copying;
+    let ShareConsumeLoop { consumer, count, .. } = copying;
     tokio::select! {
         biased;
         outcomes = consumer.close() => warn(&outcomes),
@@ -97,14 +97,14 @@ fn options(call: &ScriptCall) -> ScriptOutcome<ShareConsumerOptions> {
     Ok(options)
 }
 
-struct ShareCopying<'a> {
+struct ShareConsumeLoop<'a> {
     call: &'a ScriptCall,
     consumer: ShareConsumer<OsEnv>,
     formatter: RecordFormatter,
     count: usize,
 }
 
-impl ShareCopying<'_> {
+impl ShareConsumeLoop<'_> {
     async fn run(&mut self, batch: usize, signals: &mut ShutdownSignals) -> ScriptOutcome {
         const POLL: Duration = Duration::from_secs(1);
         let (env, flags) = (&self.call.env, &self.call.flags);
@@ -112,7 +112,7 @@ impl ShareCopying<'_> {
         let limit = limit.unwrap_or(usize::MAX);
         let idle_ms = flags.get::<i64>("timeout-ms")?.and_then(|ms| u32::try_from(ms).ok());
         let idle_max = Duration::from_millis(idle_ms.unwrap_or(0).into());
-        let (mut unread, mut idle_since) = (pin!(output_closed()), env.now());
+        let (mut stdout_closed, mut idle_since) = (pin!(output_closed()), env.now());
         while self.count < limit {
             let left = limit - self.count;
             let polling = async {
@@ -122,7 +122,7 @@ impl ShareCopying<'_> {
             let polled = tokio::select! {
                 biased;
                 signal = signals.next() => return Err(signal.into()),
-                () = &mut unread => break,
+                () = &mut stdout_closed => break,
                 polled = polling => polled,
                 () = env.sleep_until(idle_since + idle_max), if idle_ms.is_some() => {
                     note("org.apache.kafka.common.errors.TimeoutException: no record arrived within the time limit");

@@ -15,7 +15,7 @@ use crate::scripts::error::ScriptOutcome;
 use crate::scripts::flags::{FlagSyntax, ScriptFlags, parsed};
 use crate::scripts::java;
 use crate::scripts::layout::ColumnWidth::{AtLeast, Fixed};
-use crate::scripts::layout::{longest, or, row, shown, table};
+use crate::scripts::layout::{escape_control, longest, or, row, table};
 use crate::scripts::requests;
 use crate::scripts::script::{CONFIG, ClientScript, SERVER, ZOOKEEPER};
 
@@ -87,7 +87,7 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     flags.excludes("dry-run", &["execute", "delete", "delete-offsets"])?;
     flags.only_with(&["delete-offsets"], "topic")?;
     match act(call, action).await {
-        // The original exits with 0 here, and scripts with `set -e` delete groups that may not exist.
+        // Kafka's script exits with 0 here, and scripts with `set -e` delete groups that may not exist.
         Err(error) if error.is_failure() => {
             say!(call, "\nError: Executing consumer group command failed due to {error}");
             Ok(())
@@ -136,7 +136,7 @@ async fn list(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     groups.retain(|one| states.is_empty() || states.contains(&&*one.state));
     groups.retain(|one| kinds.is_empty() || kinds.contains(&&*one.kind));
     if !flags.any(&["state", "type"]) {
-        groups.iter().for_each(|one| call.line(&shown(&one.group)));
+        groups.iter().for_each(|one| call.line(&escape_control(&one.group)));
         return Ok(());
     }
     let rows: Vec<_> = groups.iter().map(|one| row![one.group, one.kind, one.state]).collect();
@@ -152,7 +152,7 @@ async fn list(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
 async fn delete(call: &ScriptCall, admin: &OsAdmin, groups: &BTreeSet<Str>) {
     let (mut deleted, mut failures) = (Vec::new(), Vec::new());
     for group in groups {
-        let name = format!("'{}'", shown(group));
+        let name = format!("'{}'", escape_control(group));
         match admin.delete_group(group).await {
             Ok(()) => deleted.push(name),
             Err(error) => failures.push(format!(

@@ -38,7 +38,7 @@ impl ScriptError {
         }
     }
 
-    /// Whether the work itself failed. Some of the originals report only such errors on standard output.
+    /// Whether the work itself failed. Some of Kafka's scripts report only such errors on standard output.
     pub(crate) fn is_failure(&self) -> bool {
         matches!(self, ScriptError::Failed(_) | ScriptError::Client(_))
     }

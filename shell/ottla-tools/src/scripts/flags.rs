@@ -23,7 +23,7 @@ pub(crate) struct ScriptFlags {
     pub(crate) words: Vec<String>,
 }
 
-/// The library that parses the flags of the original.
+/// The library that parses the flags in Kafka's version of the script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FlagSyntax {
     /// One dash is as good as two, and stray words are ignored.

@@ -73,7 +73,7 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     }
     let mut found =
         Vec::from_iter(requests::offsets(&admin, &partitions, OffsetSpec::Timestamp(time)).await?);
-    // The original sorts by text, so partition 10 comes before partition 2.
+    // Kafka's script sorts by text, so partition 10 comes before partition 2.
     found.sort_by_cached_key(|(partition, _)| partition.to_string());
     for (TopicPartition { topic, partition }, offset) in
         found.iter().filter(|(_, offset)| *offset >= 0)

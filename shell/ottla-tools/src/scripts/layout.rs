@@ -47,7 +47,7 @@ fn padded_rows(columns: &[(&str, ColumnWidth)], rows: &[Vec<String>]) -> Vec<Vec
             ColumnWidth::Hidden => continue,
         };
         let cells = std::iter::once(*title).chain(rows.iter().map(|row| row[at].as_str()));
-        for (line, cell) in lines.iter_mut().zip(cells.map(shown)) {
+        for (line, cell) in lines.iter_mut().zip(cells.map(escape_control)) {
             let padding = " ".repeat(width.saturating_sub(cell.chars().count()));
             line.push(cell + &padding);
         }
@@ -57,12 +57,12 @@ fn padded_rows(columns: &[(&str, ColumnWidth)], rows: &[Vec<String>]) -> Vec<Vec
 
 /// Length of the longest cell of a column.
 pub(crate) fn longest(rows: &[Vec<String>], column: usize) -> usize {
-    rows.iter().map(|row| shown(&row[column]).chars().count()).max().unwrap_or(0)
+    rows.iter().map(|row| escape_control(&row[column]).chars().count()).max().unwrap_or(0)
 }
 
 /// A name that a client chose. It is escaped on a terminal; other programs get it exactly, as from Kafka's tools.
-pub(crate) fn shown(text: &str) -> String {
-    if *output::IS_TERMINAL { output::shown(text).into_owned() } else { text.to_owned() }
+pub(crate) fn escape_control(text: &str) -> String {
+    if *output::IS_TERMINAL { output::escape_control(text).into_owned() } else { text.to_owned() }
 }
 
 pub(crate) fn joined(items: impl IntoIterator<Item = impl Display>, between: &str) -> String {

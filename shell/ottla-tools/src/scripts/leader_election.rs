@@ -49,8 +49,9 @@ async fn main(call: &ScriptCall) -> ScriptOutcome {
         ),
     };
     let (mut elected, mut unchanged, mut failed) = (Vec::new(), Vec::new(), Vec::new());
-    for (partition, fate) in elect(&call.connect().await?, kind == "UNCLEAN", partitions).await? {
-        match fate {
+    for (partition, outcome) in elect(&call.connect().await?, kind == "UNCLEAN", partitions).await?
+    {
+        match outcome {
             Ok(()) => elected.push(partition),
             Err(error) if error.code() == Some(ErrorCode::ElectionNotNeeded) => {
                 unchanged.push(partition)
@@ -102,16 +103,16 @@ async fn elect(
         vec![(answer.error_code, None)]
     })
     .await?;
-    let mut fates = BTreeMap::new();
+    let mut outcomes = BTreeMap::new();
     for topic in answer.replica_election_results {
         for one in topic.partition_result {
-            let fate = Error::check(
+            let outcome = Error::check(
                 one.error_code,
                 || "elect a leader".to_owned(),
                 one.error_message.as_deref(),
             );
-            fates.insert(TopicPartition::new(&topic.topic, one.partition_id), fate);
+            outcomes.insert(TopicPartition::new(&topic.topic, one.partition_id), outcome);
         }
     }
-    Ok(fates)
+    Ok(outcomes)
 }

@@ -18,7 +18,7 @@ use crate::scripts::files;
 use crate::scripts::flags::FlagSyntax;
 use crate::scripts::java;
 use crate::scripts::script::{ClientScript, SERVER};
-use crate::scripts::sending::{self, RecordOutlet};
+use crate::scripts::sending::{self, RecordSender};
 
 pub(crate) const SCRIPT: ClientScript = ClientScript {
     name: "kafka-producer-perf-test",
@@ -85,7 +85,7 @@ async fn measure(call: &ScriptCall) -> ScriptOutcome {
         );
     }
     let (begin, mut numbers) = (env.now(), 0..count);
-    let feed = async |outlet: &RecordOutlet<'_>| {
+    let feed = async |outlet: &RecordSender<'_>| {
         let end = env.now() + round;
         for number in numbers.by_ref() {
             if rate > 0.0
@@ -102,9 +102,9 @@ async fn measure(call: &ScriptCall) -> ScriptOutcome {
         Ok(!numbers.is_empty())
     };
     let ([mut all, mut steady, mut recent], mut failure) = ([begin; 3].map(SentTally::new), None);
-    let sent = sending::send_all(call, &admin, feed, |fate| {
+    let sent = sending::send_all(call, &admin, feed, |outcome| {
         let now = env.now();
-        match fate {
+        match outcome {
             Ok((bytes, latency)) => [&mut all, &mut steady, &mut recent]
                 .into_iter()
                 .for_each(|tally| tally.add(bytes, latency)),

@@ -18,7 +18,7 @@ use crate::scripts::requests::{self, TopicPattern};
 pub(crate) struct ScriptReader<'a> {
     pub(crate) following: FollowingConsumer<'a>,
     signals: ShutdownSignals,
-    unread: Pin<Box<dyn Future<Output = ()>>>,
+    stdout_closed: Pin<Box<dyn Future<Output = ()>>>,
     /// Reading ends after this long without a record.
     pub(crate) idle_max: Option<Duration>,
     /// Time spent waiting since the last record. A slow reader of standard output does not add to it.
@@ -38,7 +38,7 @@ pub(crate) struct FollowingConsumer<'a> {
     scope: ReadScope,
     /// The topics that existed at the last metadata check, or `None` before the first.
     topics: Option<Vec<Str>>,
-    next_look: MonoTime,
+    next_refresh: MonoTime,
 }
 
 impl ReadScope {
@@ -73,10 +73,10 @@ impl<'a> ScriptReader<'a> {
                 admin,
                 scope,
                 topics: None,
-                next_look: now,
+                next_refresh: now,
             },
             signals: shutdown_signal()?,
-            unread: Box::pin(output_closed()),
+            stdout_closed: Box::pin(output_closed()),
             idle_max: None,
             idle: Duration::ZERO,
         })
@@ -93,7 +93,7 @@ impl<'a> ScriptReader<'a> {
         let records = tokio::select! {
             biased;
             signal = self.signals.next() => return Err(signal.into()),
-            () = &mut self.unread => return Ok(None),
+            () = &mut self.stdout_closed => return Ok(None),
             records = self.following.poll(wait) => records?,
             () = env.sleep(left), if self.idle_max.is_some() => {
                 note("org.apache.kafka.common.errors.TimeoutException: no record arrived within the time limit");
@@ -106,7 +106,7 @@ impl<'a> ScriptReader<'a> {
     }
 
     /// Keeps records that were not written from being committed.
-    pub(crate) fn give_back(&mut self, records: &[ConsumedRecord]) -> ScriptOutcome {
+    pub(crate) fn seek_back(&mut self, records: &[ConsumedRecord]) -> ScriptOutcome {
         for record in records.iter().rev() {
             self.following
                 .consumer
@@ -132,16 +132,16 @@ impl<'a> ScriptReader<'a> {
 impl FollowingConsumer<'_> {
     async fn poll(&mut self, wait: Duration) -> ScriptOutcome<Vec<ConsumedRecord>> {
         let polled = async {
-            if self.call.env.now() >= self.next_look {
-                self.look().await?;
+            if self.call.env.now() >= self.next_refresh {
+                self.refresh_metadata().await?;
             }
             Ok(self.consumer.poll(wait).await?)
         };
         match polled.await {
             Err(ScriptError::Client(error)) if error.is_retriable() => {
                 note(&format!("warning: {error}"));
-                self.call.env.sleep(LOOK_SOON).await;
-                self.next_look = self.call.env.now();
+                self.call.env.sleep(METADATA_RETRY_INTERVAL).await;
+                self.next_refresh = self.call.env.now();
                 Ok(Vec::new())
             }
             other => other,
@@ -149,7 +149,7 @@ impl FollowingConsumer<'_> {
     }
 
     /// Reads the metadata, and takes up new topics and partitions.
-    async fn look(&mut self) -> ScriptOutcome {
+    async fn refresh_metadata(&mut self) -> ScriptOutcome {
         let client = self.admin.client();
         let topics: Vec<Str> = match &self.scope {
             ReadScope::Partitions(_) => return Ok(()),
@@ -191,8 +191,8 @@ impl FollowingConsumer<'_> {
                 self.consumer.subscribe(topics.clone())?;
             }
         }
-        self.next_look =
-            self.call.env.now() + if topics.is_empty() { LOOK_SOON } else { LOOK_INTERVAL };
+        self.next_refresh = self.call.env.now()
+            + if topics.is_empty() { METADATA_RETRY_INTERVAL } else { METADATA_REFRESH_INTERVAL };
         self.topics = Some(topics);
         Ok(())
     }
@@ -219,5 +219,5 @@ fn consumer(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome<Consumer<OsEnv>
 }
 
 /// Pause between two checks of the metadata, and the shorter one while there is nothing to read.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
-const LOOK_SOON: Duration = Duration::from_millis(250);
+const METADATA_REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+const METADATA_RETRY_INTERVAL: Duration = Duration::from_millis(250);

@@ -114,14 +114,14 @@ async fn execute(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> Scri
     call.line("Save this to use as the --reassignment-json-file option during rollback");
     throttles::set(call, admin, &active, &current, plan).await?;
     let wanted = plan.iter().map(|(partition, one)| (partition.clone(), one.brokers.clone()));
-    let fates = if call.flags.has("disallow-replication-factor-change") {
+    let outcomes = if call.flags.has("disallow-replication-factor-change") {
         admin.move_replicas(&wanted.collect()).await?
     } else {
         admin
             .alter_reassignments(&wanted.map(|(partition, ids)| (partition, Some(ids))).collect())
             .await?
     };
-    report(call, "Error reassigning partition(s):", &fates)?;
+    report(call, "Error reassigning partition(s):", &outcomes)?;
     say!(
         call,
         "Successfully started partition reassignment{} for {}",
@@ -191,7 +191,7 @@ async fn cancel(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> Scrip
     let found = ReplicaDirectories::read(admin, moves.iter().map(|one| one.1)).await?;
     moves.retain(|(partition, broker, _)| found.future(partition, *broker).is_some());
     if moves.is_empty() {
-        // The original prints no line end here.
+        // Kafka's script prints no line end here.
         call.write(b"None of the specified partition moves are active.");
     }
     for (partition, broker, _) in moves {
@@ -203,9 +203,9 @@ async fn cancel(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> Scrip
 }
 
 /// Prints the errors, and fails if there is one.
-fn report(call: &ScriptCall, title: &str, fates: &Fates) -> ScriptOutcome {
-    let errors = fates.iter().filter_map(|(partition, fate)| {
-        Some(format!("\n{partition}: {}", java::message(fate.as_ref().err()?)))
+fn report(call: &ScriptCall, title: &str, outcomes: &Fates) -> ScriptOutcome {
+    let errors = outcomes.iter().filter_map(|(partition, outcome)| {
+        Some(format!("\n{partition}: {}", java::message(outcome.as_ref().err()?)))
     });
     let errors = joined(errors, "");
     if errors.is_empty() {

@@ -21,15 +21,15 @@ use crate::text_input;
 pub(crate) async fn send_all(
     call: &ScriptCall,
     admin: &OsAdmin,
-    mut feed: impl AsyncFnMut(&RecordOutlet<'_>) -> ScriptOutcome<bool>,
+    mut feed: impl AsyncFnMut(&RecordSender<'_>) -> ScriptOutcome<bool>,
     mut settled: impl FnMut(Result<(usize, Duration), Error>),
 ) -> ScriptOutcome {
     let (queue, mut queued) = mpsc::channel::<QueuedRecord>(UNSETTLED_MAX);
     let (client, options) = (admin.client().clone(), call.properties.producer()?);
     let sending = async move {
         let mut signals = shutdown_signal()?;
-        let mut round = async |route: OutletRoute<'_>| {
-            let outlet = RecordOutlet { env: &call.env, route, queue: &queue };
+        let mut round = async |route: SenderMode<'_>| {
+            let outlet = RecordSender { env: &call.env, route, queue: &queue };
             tokio::select! {
                 biased;
                 signal = signals.next() => Err(signal.into()),
@@ -47,7 +47,7 @@ pub(crate) async fn send_all(
             .await?;
             while more == Ok(true) {
                 let transaction = writer.begin().await?;
-                more = round(OutletRoute::Transaction(&transaction)).await;
+                more = round(SenderMode::Transaction(&transaction)).await;
                 if more.is_ok() {
                     transaction.commit().await.map_err(Error::from)?
                 } else {
@@ -58,7 +58,7 @@ pub(crate) async fn send_all(
         } else {
             let producer = Producer::new(client, options)?;
             while more == Ok(true) {
-                more = round(OutletRoute::Plain(&producer)).await;
+                more = round(SenderMode::Plain(&producer)).await;
             }
             producer.close().await;
         }
@@ -78,13 +78,13 @@ pub(crate) async fn send_all(
     }
 }
 
-pub(crate) struct RecordOutlet<'a> {
+pub(crate) struct RecordSender<'a> {
     env: &'a OsEnv,
-    route: OutletRoute<'a>,
+    route: SenderMode<'a>,
     queue: &'a mpsc::Sender<QueuedRecord>,
 }
 
-enum OutletRoute<'a> {
+enum SenderMode<'a> {
     Plain(&'a Producer<OsEnv>),
     Transaction(&'a OpenTransaction<'a, OsEnv>),
 }
@@ -95,13 +95,13 @@ struct QueuedRecord {
     at: MonoTime,
 }
 
-impl RecordOutlet<'_> {
+impl RecordSender<'_> {
     pub(crate) async fn send(&self, record: ProducerRecord) -> ScriptOutcome {
         let (bytes, at) = (record.value.as_ref().map_or(0, |value| value.len()), self.env.now());
         let delivery = match self.start(record).await {
             // Stop here: every later record would time out too, and a transaction must not commit without this record.
             Err(error)
-                if error.is_retriable() || matches!(self.route, OutletRoute::Transaction(_)) =>
+                if error.is_retriable() || matches!(self.route, SenderMode::Transaction(_)) =>
             {
                 return Err(error.into());
             }
@@ -113,8 +113,8 @@ impl RecordOutlet<'_> {
     /// Sends a record whose result the caller awaits.
     pub(crate) async fn start(&self, record: ProducerRecord) -> Result<Delivery, Error> {
         match self.route {
-            OutletRoute::Plain(producer) => producer.send(record).await,
-            OutletRoute::Transaction(transaction) => transaction.send(record).await,
+            SenderMode::Plain(producer) => producer.send(record).await,
+            SenderMode::Transaction(transaction) => transaction.send(record).await,
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::scripts::error::{ScriptError, ScriptOutcome, usage};
 use crate::scripts::flags::{FlagSyntax, ScriptFlags};
 use crate::scripts::java;
 use crate::scripts::layout::ColumnWidth::{AtLeast, Fixed};
-use crate::scripts::layout::{or, row, shown, table};
+use crate::scripts::layout::{escape_control, or, row, table};
 use crate::scripts::script::{CONFIG, ClientScript, SERVER};
 
 pub(crate) const SCRIPT: ClientScript = ClientScript {
@@ -53,7 +53,7 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     call.properties.set_from(&call.flags, &[("timeout", "default.api.timeout.ms")])?;
     call.properties.set_default("default.api.timeout.ms", "30000");
     match act(call, action(&call.flags)?).await {
-        // The original exits with 0 here.
+        // Kafka's script exits with 0 here.
         Err(error) if error.is_failure() => {
             say!(call, "\nError: Executing share group command failed due to {error}");
             Ok(())
@@ -114,7 +114,7 @@ async fn list(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
         let rows = Vec::from_iter(groups.iter().map(|one| row![one.group, one.state]));
         call.line(&table(&[("GROUP", AtLeast(15)), ("STATE", Fixed(0))], &rows));
     } else {
-        groups.iter().for_each(|one| call.line(&shown(&one.group)));
+        groups.iter().for_each(|one| call.line(&escape_control(&one.group)));
     }
     Ok(())
 }
@@ -133,7 +133,7 @@ async fn describe(call: &ScriptCall, admin: &OsAdmin, names: &BTreeSet<Str>) -> 
         if group.members.is_empty() {
             note(&format!(
                 "\nShare group '{}' has no active members.",
-                output::shown(&group.group)
+                output::escape_control(&group.group)
             ));
         }
         if call.flags.has("state") {
@@ -148,7 +148,7 @@ async fn describe(call: &ScriptCall, admin: &OsAdmin, names: &BTreeSet<Str>) -> 
 async fn offsets(admin: &OsAdmin, group: &Str, is_verbose: bool) -> ScriptOutcome<String> {
     let offsets = admin.share_group_offsets(group).await?;
     if offsets.is_empty() {
-        return Ok(format!("Share group '{}' has no offset information.", shown(group)));
+        return Ok(format!("Share group '{}' has no offset information.", escape_control(group)));
     }
     let rows = offsets.iter().map(|(one, offset)| {
         let (start, lag) = (or(offset.start, "-"), or(offset.lag, "-"));
@@ -209,7 +209,7 @@ async fn delete(call: &ScriptCall, admin: &OsAdmin, groups: &BTreeSet<Str>) -> S
     let listed = admin.list_share_groups().await?;
     let (mut deleted, mut failures) = (Vec::new(), Vec::new());
     for group in groups {
-        let name = format!("'{}'", shown(group));
+        let name = format!("'{}'", escape_control(group));
         let fault = match listed.iter().find(|one| one.group == *group) {
             None => Some(format!(
                 "org.apache.kafka.common.errors.GroupIdNotFoundException: Group {name} is not a share group."
@@ -261,7 +261,7 @@ async fn reset_offsets(call: &ScriptCall, admin: &OsAdmin, group: &Str) -> Scrip
     let goal = reset::goal(call)?;
     match admin.describe_share_group(group).await {
         Ok(described) if !described.members.is_empty() => {
-            note(&format!("Share group '{}' is not empty.", output::shown(group)));
+            note(&format!("Share group '{}' is not empty.", output::escape_control(group)));
             return Err(ScriptError::Exit(1));
         }
         Err(error) if error.code() != Some(ErrorCode::GroupIdNotFound) => return Err(error.into()),

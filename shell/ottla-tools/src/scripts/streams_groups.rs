@@ -12,7 +12,7 @@ use crate::scripts::error::{ScriptError, ScriptOutcome, fail, usage};
 use crate::scripts::flags::{FlagSyntax, ScriptFlags};
 use crate::scripts::java;
 use crate::scripts::layout::ColumnWidth::{AtLeast, Fixed};
-use crate::scripts::layout::{joined, row, shown, table};
+use crate::scripts::layout::{escape_control, joined, row, table};
 use crate::scripts::script::{CONFIG, ClientScript, SERVER};
 
 mod describe;
@@ -131,7 +131,7 @@ async fn list(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
         let rows: Vec<_> = groups.iter().map(|(group, state)| row![group, state]).collect();
         call.line(&table(&[("GROUP", AtLeast(15)), ("STATE", Fixed(0))], &rows));
     } else {
-        groups.iter().for_each(|(group, _)| call.line(&shown(group)));
+        groups.iter().for_each(|(group, _)| call.line(&escape_control(group)));
     }
     Ok(())
 }
@@ -140,7 +140,7 @@ async fn delete(call: &ScriptCall, admin: &OsAdmin, groups: &BTreeSet<Str>) -> S
     let known = listed(admin).await?;
     let (mut deleted, mut failures, mut topics) = (Vec::new(), Vec::new(), Vec::new());
     for group in groups {
-        let name = format!("'{}'", shown(group));
+        let name = format!("'{}'", escape_control(group));
         let fault = match known.iter().find(|(known, _)| known == group) {
             None => format!(
                 "java.lang.IllegalArgumentException: Group {name} does not exist or is not a streams group."
@@ -149,7 +149,7 @@ async fn delete(call: &ScriptCall, admin: &OsAdmin, groups: &BTreeSet<Str>) -> S
                 "org.apache.kafka.common.errors.GroupNotEmptyException: Streams group {name} is not EMPTY."
             ),
             Some(_) => {
-                let own = doomed_topics(call, admin, group).await?;
+                let own = topics_to_delete(call, admin, group).await?;
                 let Err(error) = admin.delete_group(group).await else {
                     topics.extend((!own.is_empty()).then(|| (name.clone(), own)));
                     deleted.push(name);
@@ -194,7 +194,7 @@ async fn reset_offsets(
     for group in groups {
         let state = admin.describe_streams_group(group).await?.state;
         if state != "Empty" {
-            let group = shown(group);
+            let group = escape_control(group);
             say!(
                 call,
                 "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
@@ -203,7 +203,7 @@ async fn reset_offsets(
         }
         let partitions = scope(call, admin, group).await?;
         let offsets = reset::plan_for(call, admin, group, &goal, partitions, None).await?;
-        plans.push((group, offsets, doomed_topics(call, admin, group).await?));
+        plans.push((group, offsets, topics_to_delete(call, admin, group).await?));
     }
     let mut rows = Vec::new();
     for (group, offsets, topics) in plans {
@@ -242,7 +242,11 @@ async fn scope(
 
 /// The topics that the flags ask to delete. A group's record may name any topic as internal, so the name must also be
 /// one that Kafka Streams gives to the topics of this application.
-async fn doomed_topics(call: &ScriptCall, admin: &OsAdmin, group: &Str) -> ScriptOutcome<Vec<Str>> {
+async fn topics_to_delete(
+    call: &ScriptCall,
+    admin: &OsAdmin,
+    group: &Str,
+) -> ScriptOutcome<Vec<Str>> {
     if !call.flags.any(&["delete-all-internal-topics", "delete-internal-topic"]) {
         return Ok(Vec::new());
     }
@@ -256,7 +260,7 @@ async fn doomed_topics(call: &ScriptCall, admin: &OsAdmin, group: &Str) -> Scrip
             call.flags.all("delete-internal-topic").into_iter().map(Str::copy_from).collect();
         return match named.iter().find(|name| !internal.contains(name)) {
             Some(name) => {
-                fail(format!("'{name}' is no internal topic of group '{}'", shown(group)))
+                fail(format!("'{name}' is no internal topic of group '{}'", escape_control(group)))
             }
             None => Ok(named),
         };
@@ -267,7 +271,7 @@ async fn doomed_topics(call: &ScriptCall, admin: &OsAdmin, group: &Str) -> Scrip
             say!(
                 call,
                 "\nError: The internal topic '{name}' is not inferred as internal and thus will not be deleted with the group '{}'.",
-                shown(group)
+                escape_control(group)
             );
         }
         is_own

@@ -61,7 +61,7 @@ pub(crate) struct RestoreBackup {
     /// The backup's folder or bucket.
     pub(super) url: String,
     /// Take the last point up to this time, such as 2026-11-22T18:00:00Z or -1h. Without a zone it is UTC. By default the newest.
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = moment)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_time)]
     pub(super) at: Option<RestoreTime>,
     /// Take the point with this number.
     #[arg(long, value_name = "N", conflicts_with = "at")]
@@ -177,7 +177,7 @@ fn span(text: &str) -> Result<Duration, String> {
         .ok_or("it must be more than 0".to_owned())
 }
 
-fn moment(text: &str) -> Result<RestoreTime, String> {
+fn parse_time(text: &str) -> Result<RestoreTime, String> {
     let text = text.trim_start_matches('@');
     let position = format!("@{text}").parse()?;
     let clock = text.split_once(['T', ' ']).map_or("", |(_, clock)| clock);
@@ -200,7 +200,7 @@ mod tests {
     fn only_a_date_without_a_zone_lacks_one() {
         let lacking = ["2026-11-22", "2026-11-22T18:00", "2026-11-22 18:00:00"];
         let others = ["2026-11-22T18:00:00Z", "2026-11-22T18:00-05:00", "-1h", "1800000000000"];
-        assert_eq!(lacking.map(|text| moment(text).unwrap().lacks_zone), [true; 3]);
-        assert_eq!(others.map(|text| moment(text).unwrap().lacks_zone), [false; 4]);
+        assert_eq!(lacking.map(|text| parse_time(text).unwrap().lacks_zone), [true; 3]);
+        assert_eq!(others.map(|text| parse_time(text).unwrap().lacks_zone), [false; 4]);
     }
 }

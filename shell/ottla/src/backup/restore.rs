@@ -9,7 +9,7 @@ use ottla_tools::exit::Exit;
 use ottla_tools::output;
 
 use super::flags::RestoreBackup;
-use super::{BackupOutcome, counted, named, open, shown, stored, utc, warn_of_limits};
+use super::{BackupOutcome, counted, named, open, stored, utc, warn_of_limits, with_progress};
 
 pub(super) async fn cluster(env: &OsEnv, flags: &RestoreBackup) -> BackupOutcome {
     let nodes = flags.nodes().map_err(|reason| (Exit::Usage, reason))?;
@@ -17,7 +17,7 @@ pub(super) async fn cluster(env: &OsEnv, flags: &RestoreBackup) -> BackupOutcome
     let progress = BackupProgress::default();
     let restoring =
         ottla_backup::restore_directories(&vault, choice(env, flags), &nodes, &progress);
-    let restored = shown(env, &progress, restoring).await?;
+    let restored = with_progress(env, &progress, restoring).await?;
     let mut text =
         format!("restored {} as cluster {}\n", named(&restored.head), restored.cluster_id);
     for (node, path) in &nodes.directories {
@@ -31,7 +31,7 @@ pub(super) async fn cluster(env: &OsEnv, flags: &RestoreBackup) -> BackupOutcome
     output::print(&text);
     if !restored.node_settings.is_empty() {
         let settings = restored.node_settings.join(", ");
-        output::complain(&format!(
+        output::eprint_line(&format!(
             "warning: settings of single nodes are not restored: {settings}"
         ));
     }
@@ -55,7 +55,7 @@ pub(super) async fn topic(env: &OsEnv, flags: &RestoreBackup, topic: &String) ->
         skips_damage: flags.skip_damaged,
     };
     let restoring = ottla_backup::restore_topic(&vault, &client, &wanted, &progress);
-    let restored = shown(env, &progress, restoring).await?;
+    let restored = with_progress(env, &progress, restoring).await?;
     output::print(&report(name, &restored));
     warn_of_limits(&restored.head);
     if !restored.faults.is_empty() {
@@ -95,7 +95,7 @@ fn choice(env: &OsEnv, flags: &RestoreBackup) -> PointChoice {
     if let (PointChoice::At(time_ms), Some(at)) = (choice, flags.at)
         && at.lacks_zone
     {
-        output::complain(&format!(
+        output::eprint_line(&format!(
             "note: --at has no zone, so it is read as UTC: {}",
             utc(time_ms)
         ));

@@ -68,7 +68,7 @@ struct ContainerLogins<'a, D> {
     /// The files that were read. One may be a pipe, which can be read only once.
     texts: &'a RefCell<BTreeMap<String, String>>,
     settings: &'a mut Vec<Setting>,
-    /// Always those of `settings`.
+    /// The parsed form of `settings`, kept in step with it.
     layers: Layers,
 }
 

@@ -41,7 +41,8 @@ fn start(file: Option<&Path>) -> Result<(), String> {
         Some((key, value.into_string().ok()?))
     });
     let given = from_file.into_iter().map(|one| (one.key, one.value)).chain(variables);
-    let mut given = LoneSettings(given.filter(|(_, value)| !value.trim().is_empty()).collect());
+    let mut given =
+        StandaloneSettings(given.filter(|(_, value)| !value.trim().is_empty()).collect());
     ottla_tools::outside::resolve_client(&mut given.0)?;
     let http = given.http()?;
     let options = given.options()?;
@@ -64,7 +65,7 @@ async fn serve(
 ) -> Result<(), String> {
     let mut signals =
         os::shutdown_signal().map_err(|error| format!("cannot listen for signals: {error}"))?;
-    let routes = ottla_http_registry::lone_routes(Arc::clone(&registry));
+    let routes = ottla_http_registry::standalone_routes(Arc::clone(&registry));
     let table = RouteTable { routes, ..RouteTable::default() }.with_document();
     let _server = HttpServer::start_without_node(env, http, table).await?;
     let running = async {
@@ -86,9 +87,9 @@ async fn serve(
 }
 
 /// Confluent's keys with their values.
-struct LoneSettings(BTreeMap<String, String>);
+struct StandaloneSettings(BTreeMap<String, String>);
 
-impl LoneSettings {
+impl StandaloneSettings {
     /// The value of the first of these keys that has one.
     fn get(&self, keys: &[&str]) -> Option<&str> {
         keys.iter().find_map(|key| self.0.get(*key)).map(|value| value.trim())

@@ -11,7 +11,7 @@ use ottla_tools::exit::Exit;
 use ottla_tools::output;
 
 use crate::cli::ServerFlags;
-use crate::drop_in::zookeeper::stand_in;
+use crate::drop_in::zookeeper::fake_server;
 use crate::{loading, server};
 
 const KAFKA_START: &str = SERVER_SCRIPTS[0];
@@ -31,7 +31,7 @@ pub(crate) fn run() -> Option<Exit> {
         (_, arguments) => zookeeper(arguments),
     };
     Some(result.unwrap_or_else(|message| {
-        output::complain(&message);
+        output::eprint_line(&message);
         Exit::Failed
     }))
 }
@@ -78,7 +78,7 @@ fn zookeeper(arguments: &[String]) -> Result<Exit, String> {
         return Err(format!("USAGE: {ZOOKEEPER_START} [-daemon] zookeeper.properties"));
     };
     let file = Layers::new(read(Path::new(file))?);
-    let served = os::run(Some(1), |env| stand_in::run(env, &file));
+    let served = os::run(Some(1), |env| fake_server::run(env, &file));
     served.map_err(|error| format!("cannot start threads: {error}"))?.map(|()| Exit::Done)
 }
 

@@ -5,5 +5,5 @@ mod wire;
 
 mod session;
 
-pub(crate) mod meeting;
-pub(crate) mod stand_in;
+pub(crate) mod discovery;
+pub(crate) mod fake_server;

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write};
 
-use ottla_tools::output::shown;
+use ottla_tools::output::escape_control;
 use serde_json::Value;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
@@ -21,13 +21,13 @@ pub(super) fn text_field(
     if field.name() != "message" {
         write!(out, "{field}=")?;
     }
-    out.write_str(&shown(&format!("{value:?}")))
+    out.write_str(&escape_control(&format!("{value:?}")))
 }
 
 /// All lines but the first are indented, so that none looks like an event of its own.
 pub(super) fn text_report(text: &str) -> String {
     let lines: Vec<_> =
-        text.lines().map(|line| shown(line.strip_prefix("  ").unwrap_or(line))).collect();
+        text.lines().map(|line| escape_control(line.strip_prefix("  ").unwrap_or(line))).collect();
     lines.join("\n  ") + "\n"
 }
 
@@ -73,7 +73,7 @@ impl JsonLine {
     }
 
     fn end(self) -> String {
-        format!("{}}}\n", shown(&self.0))
+        format!("{}}}\n", escape_control(&self.0))
     }
 }
 

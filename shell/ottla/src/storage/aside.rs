@@ -109,7 +109,7 @@ fn read(log: &AsideLog) -> Result<(), String> {
         _ => {
             for offsets in visited.map_err(|error| error.to_string())? {
                 let (first, last) = (offsets.start, offsets.end - 1);
-                output::complain(&format!(
+                output::eprint_line(&format!(
                     "left out the records of one transaction at the offsets {first} to {last}: a hole follows, which may \
                      have had its abort. kafka-dump-log.sh shows them"
                 ));

@@ -35,7 +35,7 @@ pub(super) fn records(
             return Err(format!("Feature {name} was specified more than once."));
         }
     }
-    // The quorum stores its level itself.
+    // `kraft.version` gets no record here, because the quorum stores that level itself.
     let stored = SUPPORTED.iter().filter(|feature| feature.name != KRAFT_VERSION);
     let records = stored.filter_map(|feature| {
         let default = feature.initial_at(metadata_version);

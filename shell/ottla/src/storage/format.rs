@@ -114,7 +114,7 @@ fn has_lost_metadata(env: &OsEnv, config: &BrokerConfig, empty: &[&Path]) -> Res
                 .map_err(|error| format!("cannot read {name}: {error}"))
         };
         if has(MANIFEST)? || has(OLD_DIR_LIST)? {
-            output::complain(&format!(
+            output::eprint_line(&format!(
                 "This node has run, as {name} shows. Its metadata directory gets no first voters and no first \
                  records: the node copies them from the other controllers."
             ));
@@ -162,7 +162,7 @@ fn unformatted<'a>(
         }
     }
     if let Some(kept) = on_disk.as_ref().filter(|kept| *kept != asked) {
-        output::complain(&format!(
+        output::eprint_line(&format!(
             "The data belongs to cluster {kept}. It keeps this id; {asked} is ignored."
         ));
     }

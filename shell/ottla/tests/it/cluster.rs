@@ -473,7 +473,7 @@ fn a_voter_leaves() {
 
 /// Goal: the advice names a risk, the advised fix removes it, and `may-stop` and `consume` follow the replicas that are left.
 #[test]
-fn the_advised_cure_lets_a_node_stop() {
+fn the_advised_fix_lets_a_node_stop() {
     let folder = Folder::new();
     let cluster = Cluster::create(&folder, "3");
     let consoles =

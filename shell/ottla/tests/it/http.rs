@@ -10,7 +10,7 @@ mod administration;
 mod budget;
 mod client;
 mod console;
-mod doors;
+mod access_control;
 mod events;
 mod fields;
 mod queues;

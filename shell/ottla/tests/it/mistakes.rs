@@ -1,11 +1,11 @@
 //! The commands report ambiguous input instead of guessing: names from clients, units, lists, profiles, a forgotten login.
 
-use crate::scripts::{Linked, PLAINTEXT};
+use crate::scripts::{LinkedScripts, PLAINTEXT};
 use crate::shell::BashSession;
 
 #[test]
 fn a_name_forges_no_row_and_programs_get_it_exactly() {
-    let here = Linked::new(PLAINTEXT);
+    let here = LinkedScripts::new(PLAINTEXT);
     let seek = r"$O topic create t $S; $O group seek $'g\e[31m\nFAKE' -t t --to 7 $S -o jsonl";
     let moved = "t created\n{\"after\":0,\"before\":null,\"partition\":0,\"topic\":\"t\"}\n";
     here.check(seek, 0, moved, "lack this offset");
@@ -17,7 +17,7 @@ fn a_name_forges_no_row_and_programs_get_it_exactly() {
 
 #[test]
 fn input_is_taken_whole_or_refused() {
-    let here = Linked::new(PLAINTEXT);
+    let here = LinkedScripts::new(PLAINTEXT);
     here.check(r"printf 'k\tv\n\n' | $O produce t -K '\t' -H a=b $S", 0, "", "");
     here.check("$O cat -b $B -CeqJ -t t | $O produce u -i jsonl $S", 0, "", "");
     here.check(
@@ -82,7 +82,7 @@ fn small_lines_reach_a_topic_with_a_small_limit_once_and_in_order() {
 
 #[test]
 fn a_new_group_starts_at_a_time_ago() {
-    let here = Linked::new(PLAINTEXT);
+    let here = LinkedScripts::new(PLAINTEXT);
     let lines = r#"printf '{"value":"old","timestamp":1}\n{"value":"new"}\n'"#;
     here.check("$O topic create t -c retention.ms=-1 $S", 0, "t created\n", "");
     here.check(&format!("{lines} | $O produce t -i jsonl --keep-timestamp $S"), 0, "", "");
@@ -91,7 +91,7 @@ fn a_new_group_starts_at_a_time_ago() {
 
 #[test]
 fn misspelt_keys_of_clients_and_of_listeners_are_named() {
-    let here = Linked::new(PLAINTEXT);
+    let here = LinkedScripts::new(PLAINTEXT);
     let meant = "unknown configuration securty.protocol; did you mean security.protocol?";
     here.check(
         "echo securty.protocol=SSL > f; $O topic create t $S --command-config f",
@@ -109,7 +109,7 @@ fn misspelt_keys_of_clients_and_of_listeners_are_named() {
 
 #[test]
 fn json_that_loses_bytes_comes_with_a_warning() {
-    let here = Linked::new(PLAINTEXT);
+    let here = LinkedScripts::new(PLAINTEXT);
     let line = r"printf 'a\xff\n' | $O produce t $S; $O cat -b $B -CeqJ -t t > /dev/null";
     here.check(line, 0, "", "not UTF-8");
 }
@@ -118,8 +118,9 @@ fn json_that_loses_bytes_comes_with_a_warning() {
 fn a_list_of_topics_gives_an_acl_for_each() {
     let authorizer =
         "--set=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let here =
-        Linked::new(&[PLAINTEXT, &[authorizer, "--set=super.users=User:ANONYMOUS"]].concat());
+    let here = LinkedScripts::new(
+        &[PLAINTEXT, &[authorizer, "--set=super.users=User:ANONYMOUS"]].concat(),
+    );
     let both = "PRINCIPAL  PERMISSION  OPERATION  RESOURCE  NAME  PATTERN  HOST\n\
                 User:ann   ALLOW       READ       TOPIC     a     LITERAL  *\n\
                 User:ann   ALLOW       READ       TOPIC     b     LITERAL  *\n";
@@ -130,7 +131,7 @@ fn a_list_of_topics_gives_an_acl_for_each() {
 
 #[test]
 fn settings_of_a_running_cluster_change() {
-    let here = Linked::new(PLAINTEXT);
+    let here = LinkedScripts::new(PLAINTEXT);
     let get = |key: &str, row: &str| {
         here.check(
             &format!("$O config get {key} $S | {{ read _; read row; echo $row; }}"),
@@ -165,7 +166,7 @@ fn settings_of_a_running_cluster_change() {
 
 #[test]
 fn a_profile_names_the_cluster_and_keeps_its_login_to_itself() {
-    let here = Linked::new(PLAINTEXT);
+    let here = LinkedScripts::new(PLAINTEXT);
     let check = |line: &str, code, out, err| {
         here.check(&format!("export HOME=$PWD; {line}"), code, out, err)
     };
@@ -191,7 +192,7 @@ fn a_profile_names_the_cluster_and_keeps_its_login_to_itself() {
 
 #[test]
 fn a_forgotten_login_is_named() {
-    let here = Linked::new(&[
+    let here = LinkedScripts::new(&[
         "--set=listeners=SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0",
         "--set=sasl.enabled.mechanisms=SCRAM-SHA-512",
     ]);

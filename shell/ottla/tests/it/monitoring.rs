@@ -26,7 +26,7 @@ fn the_reference_page_is_current() {
 
 #[test]
 fn the_pages_count_what_clients_did_and_have_every_documented_name() {
-    let node = Watched::start("text");
+    let node = MonitoredNode::start("text");
     node.run("topic create t -p 1");
     node.run("perf produce t -n 10");
     node.run("consume t --from beginning -n 10");
@@ -72,7 +72,7 @@ fn the_pages_count_what_clients_did_and_have_every_documented_name() {
 
 #[test]
 fn bad_requests_get_a_status_and_silent_clients_lock_nobody_out() {
-    let node = Watched::start("text");
+    let node = MonitoredNode::start("text");
     let _silent: Vec<_> = (0..100).map(|_| TcpStream::connect(&node.http).unwrap()).collect();
     let long = format!("GET / HTTP/1.1\r\nA: {}\r\n\r\n", "a".repeat(20_000));
     for (request, status) in [
@@ -128,14 +128,14 @@ fn only_a_configured_address_must_be_free() {
 const ON_FREE_PORTS: [&str; 3] = ["-ddata", "-l127.0.0.1:0", "-sottla.http.listen=127.0.0.1:0"];
 
 /// A node with its HTTP address and its log.
-struct Watched {
+struct MonitoredNode {
     node: Node,
     http: String,
     log: BufReader<PipeReader>,
     folder: Folder,
 }
 
-impl Watched {
+impl MonitoredNode {
     fn start(log_format: &str) -> Self {
         let (folder, (log, writer)) = (Folder::new(), std::io::pipe().unwrap());
         let node = Node::start_with_log(

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::node::{Folder, Node, finish, ottla, within};
 
-/// Opens, uses and reopens every data directory that an earlier release left behind in the way that `left` names.
+/// Opens, uses and reopens every stored data directory of an earlier release. `left` selects how that release was ended.
 fn all_open(left: &str) {
     archives(left).iter().for_each(|archive| opens_and_opens_again(archive));
 }

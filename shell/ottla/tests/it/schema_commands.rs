@@ -14,13 +14,13 @@ fn with_field(field: &str) -> String {
 }
 
 /// A folder with schema files, and optionally a node that the active profile points to.
-struct Desk {
+struct SchemaFixture {
     folder: Folder,
     node: Option<(Node, BufReader<PipeReader>)>,
 }
 
-impl Desk {
-    fn offline() -> Desk {
+impl SchemaFixture {
+    fn offline() -> SchemaFixture {
         let folder = Folder::new();
         folder.file("first.avsc", FIRST);
         folder.file(
@@ -28,17 +28,17 @@ impl Desk {
             &with_field(r#"{"name":"note","type":["null","string"],"default":null}"#),
         );
         folder.file("bad.avsc", &with_field(r#"{"name":"note","type":"string"}"#));
-        Desk { folder, node: None }
+        SchemaFixture { folder, node: None }
     }
 
-    fn with_node(self, scheme: &str, flags: &str) -> Desk {
-        let (mut desk, (log, writer)) = (self, std::io::pipe().unwrap());
+    fn with_node(self, scheme: &str, flags: &str) -> SchemaFixture {
+        let (mut fixture, (log, writer)) = (self, std::io::pipe().unwrap());
         let listen = format!(
             "-sottla.http.listen={}127.0.0.1:0",
             if scheme == "https" { "https://" } else { "" }
         );
         let node = Node::start_with_log(
-            desk.command(&format!("server -ddata {flags}")).arg(listen),
+            fixture.command(&format!("server -ddata {flags}")).arg(listen),
             writer.into(),
         );
         let mut log = BufReader::new(log);
@@ -51,14 +51,14 @@ impl Desk {
             .split_whitespace()
             .find(|word| word.starts_with(&format!("{scheme}://127")))
             .unwrap();
-        desk.out(&format!("profile set here -b {} --registry {url}", node.address));
-        desk.out("profile use here");
-        desk.node = Some((node, log));
-        desk
+        fixture.out(&format!("profile set here -b {} --registry {url}", node.address));
+        fixture.out("profile use here");
+        fixture.node = Some((node, log));
+        fixture
     }
 
-    fn new() -> Desk {
-        Desk::offline().with_node("http", "-l127.0.0.1:0")
+    fn new() -> SchemaFixture {
+        SchemaFixture::offline().with_node("http", "-l127.0.0.1:0")
     }
 
     fn command(&self, words: &str) -> Command {
@@ -97,13 +97,13 @@ const SENT: (Option<i32>, String) = (Some(0), String::new());
 
 #[test]
 fn files_are_checked_and_compared_without_a_registry() {
-    let desk = Desk::offline();
-    desk.folder.file(
+    let fixture = SchemaFixture::offline();
+    fixture.folder.file(
         "broken.proto",
         "syntax = \"proto3\"; // An old editor ends lines so.\rmessage M { Nope a = 1; }",
     );
-    desk.folder.file("unclear.json", r#"{"type":"string"}"#);
-    desk.folder.file("list.avsc", r#"{"type":"array","items":"Order"}"#);
+    fixture.folder.file("unclear.json", r#"{"type":"string"}"#);
+    fixture.folder.file("list.avsc", r#"{"type":"array","items":"Order"}"#);
     for (words, code, text) in [
         ("schema check first.avsc", 0, "first.avsc is valid\n"),
         ("schema check good.json --against first.avsc --level full", 0, "is compatible"),
@@ -122,14 +122,14 @@ fn files_are_checked_and_compared_without_a_registry() {
             "basic.auth.user.info",
         ),
     ] {
-        desk.expect(words, code, text);
+        fixture.expect(words, code, text);
     }
 }
 
 #[test]
 fn a_subject_comes_grows_and_goes() {
-    let desk = Desk::new();
-    desk.folder.file("list.avsc", r#"{"type":"array","items":"Order"}"#);
+    let fixture = SchemaFixture::new();
+    fixture.folder.file("list.avsc", r#"{"type":"array","items":"Order"}"#);
     for (words, code, text) in [
         ("schema check a/b first.avsc", 0, "has no version yet"),
         ("schema add a/b first.avsc", 0, "a/b has this schema as version 1, with id 1\n"),
@@ -157,18 +157,18 @@ fn a_subject_comes_grows_and_goes() {
         ("schema delete a/b --permanent -o jsonl", 0, r#""versions":[1,2]"#),
         ("schema delete a/b --permanent", 5, ""),
     ] {
-        desk.expect(words, code, text);
+        fixture.expect(words, code, text);
     }
-    assert_eq!(desk.out("schema list --deleted"), "SUBJECT\n");
+    assert_eq!(fixture.out("schema list --deleted"), "SUBJECT\n");
 }
 
 #[test]
 fn json_goes_in_and_comes_out_in_three_formats() {
-    let desk = Desk::new();
-    desk.folder.file("part.proto", "syntax = \"proto3\"; message Part { bytes raw = 1; }");
-    desk.folder.file("m.proto", "syntax = \"proto3\"; import \"part.proto\"; message A {} message B { uint64 big_id = 1; Part part = 2; }");
-    desk.folder.file("j.json", r#"{"type":"object","required":["n"]}"#);
-    desk.out("schema add part part.proto");
+    let fixture = SchemaFixture::new();
+    fixture.folder.file("part.proto", "syntax = \"proto3\"; message Part { bytes raw = 1; }");
+    fixture.folder.file("m.proto", "syntax = \"proto3\"; import \"part.proto\"; message A {} message B { uint64 big_id = 1; Part part = 2; }");
+    fixture.folder.file("j.json", r#"{"type":"object","required":["n"]}"#);
+    fixture.out("schema add part part.proto");
     for (topic, file, flags, json) in [
         ("a", "first.avsc", "", ORDER),
         (
@@ -179,37 +179,41 @@ fn json_goes_in_and_comes_out_in_three_formats() {
         ),
         ("j", "j.json", "", r#"{"n":1.10000000000000000001,"a":1}"#),
     ] {
-        desk.out(&format!("schema add {topic}-value {file}"));
-        let (code, error) =
-            desk.produce(&format!("{topic} --schema {flags}"), &format!("{json}\n\n{{\"x\":1}}\n"));
+        fixture.out(&format!("schema add {topic}-value {file}"));
+        let (code, error) = fixture
+            .produce(&format!("{topic} --schema {flags}"), &format!("{json}\n\n{{\"x\":1}}\n"));
         assert!(
             code == Some(2) && error.contains("line 3: the value does not fit schema"),
             "{error}"
         );
-        assert_eq!(desk.out(&format!("consume {topic} --exit --decode")), format!("{json}\n"));
+        assert_eq!(fixture.out(&format!("consume {topic} --exit --decode")), format!("{json}\n"));
     }
     assert!(
-        desk.out("consume a --exit -o jsonl").contains(r#""value_base64":"AAAAAA"#),
+        fixture.out("consume a --exit -o jsonl").contains(r#""value_base64":"AAAAAA"#),
         "a script gets the bytes"
     );
-    assert!(desk.out("consume p --exit --decode --json-style standard").contains("bigId"));
+    assert!(fixture.out("consume p --exit --decode --json-style standard").contains("bigId"));
     let on_terminal = |flags: &str| {
         let line = format!("{} consume j --exit {flags}", env!("CARGO_BIN_EXE_ottla"));
         finish(
             Command::new("script")
                 .args(["-qec", &line, "/dev/null"])
                 .env_clear()
-                .env("HOME", desk.folder.path()),
+                .env("HOME", fixture.folder.path()),
         )
         .out
     };
     assert!(on_terminal("").starts_with("{\"n\"") && on_terminal("--raw").starts_with('\0'));
     // The node's Kafka port serves as a registry that fails.
-    let broken = format!("--registry {}", desk.node.as_ref().unwrap().0.address);
+    let broken = format!("--registry {}", fixture.node.as_ref().unwrap().0.address);
     assert!(on_terminal(&broken).contains("records stay as they are"));
-    desk.expect(&format!("consume j --exit --decode -g g {broken}"), 1, "not as a schema registry");
+    fixture.expect(
+        &format!("consume j --exit --decode -g g {broken}"),
+        1,
+        "not as a schema registry",
+    );
     assert_eq!(
-        desk.out("consume j --exit --decode -g g").lines().count(),
+        fixture.out("consume j --exit --decode -g g").lines().count(),
         1,
         "the failure committed nothing"
     );
@@ -217,45 +221,45 @@ fn json_goes_in_and_comes_out_in_three_formats() {
 
 #[test]
 fn keys_tombstones_and_foreign_records_survive_a_copy() {
-    let desk = Desk::new();
-    desk.folder.file("key.avsc", "\"string\"");
-    desk.out("schema add t-key key.avsc");
-    desk.out("schema add t-value first.avsc");
+    let fixture = SchemaFixture::new();
+    fixture.folder.file("key.avsc", "\"string\"");
+    fixture.out("schema add t-key key.avsc");
+    fixture.out("schema add t-value first.avsc");
     assert_eq!(
-        desk.produce("t -K = -Z --schema --key-schema", &format!("\"k\"={ORDER}\n\"k\"=\n")),
+        fixture.produce("t -K = -Z --schema --key-schema", &format!("\"k\"={ORDER}\n\"k\"=\n")),
         SENT
     );
-    let lines = desk.out("consume t --exit --decode -o jsonl");
+    let lines = fixture.out("consume t --exit --decode -o jsonl");
     assert!(lines.contains(&format!(r#""value":{ORDER},"value_schema":2"#)), "{lines}");
-    assert!(desk.produce("u -i jsonl", &lines).1.contains("marks a decoded record"));
-    assert_eq!(desk.produce("u -i jsonl --schema=t-value@1 --key-schema=t-key", &lines), SENT);
+    assert!(fixture.produce("u -i jsonl", &lines).1.contains("marks a decoded record"));
+    assert_eq!(fixture.produce("u -i jsonl --schema=t-value@1 --key-schema=t-key", &lines), SENT);
     assert_eq!(
-        desk.out("consume u --exit --decode -f %k=%v/%S\\n"),
+        fixture.out("consume u --exit --decode -f %k=%v/%S\\n"),
         format!("\"k\"={ORDER}/25\n\"k\"=/-1\n")
     );
 
     // An unknown id, and a known one before bytes that do not decode.
     let foreign = "\0\0\0\0\u{7}a\n\0\0\0\0\u{1}zz\nplain\n";
-    assert_eq!(desk.produce("f", foreign), SENT);
-    let ended = desk.run("consume f --exit --decode");
+    assert_eq!(fixture.produce("f", foreign), SENT);
+    let ended = fixture.run("consume f --exit --decode");
     assert_eq!((ended.code, &*ended.out, ended.err.lines().count()), (Some(0), foreign, 2));
 }
 
 #[test]
 fn a_guid_in_a_header_names_the_schema() {
-    let desk = Desk::new();
-    desk.folder.file("key.avsc", "\"string\"");
-    desk.out("schema add s key.avsc");
+    let fixture = SchemaFixture::new();
+    fixture.folder.file("key.avsc", "\"string\"");
+    fixture.out("schema add s key.avsc");
     // The byte 1, and the MD5 of the schema's text.
     let record = r#"{"value":"\u0002a","headers":[{"key":"__value_schema_id","value_base64":"AQldcc8SVWudXjMK1XWz310="}]}"#;
-    assert_eq!(desk.produce("t -i jsonl", record), SENT);
-    assert_eq!(desk.out("consume t --exit --decode"), "\"a\"\n");
+    assert_eq!(fixture.produce("t -i jsonl", record), SENT);
+    assert_eq!(fixture.out("consume t --exit --decode"), "\"a\"\n");
 }
 
 #[test]
 fn tls_and_the_login_come_from_the_clients_file() {
-    let desk = Desk::offline();
-    desk.out("cert dev .");
+    let fixture = SchemaFixture::offline();
+    fixture.out("cert dev .");
     let module =
         "sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required";
     let server = format!(
@@ -263,8 +267,8 @@ fn tls_and_the_login_come_from_the_clients_file() {
          inter.broker.listener.name=INTERNAL\nsasl.enabled.mechanisms=PLAIN\nlistener.name.clients.plain.{module} user_ann=secret;\n\
          ssl.keystore.type=PEM\nssl.keystore.location=server.pem\n"
     );
-    desk.folder.file("server.properties", &server);
-    let desk = desk.with_node("https", "-c server.properties");
+    fixture.folder.file("server.properties", &server);
+    let fixture = fixture.with_node("https", "-c server.properties");
     let trust = "ssl.truststore.type=PEM\nssl.truststore.location=ca.pem\n";
     let kafka = format!(
         "{trust}security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\n{module} username=ann password=secret;"
@@ -280,65 +284,65 @@ fn tls_and_the_login_come_from_the_clients_file() {
         (trust.to_owned(), 4, "wants a login"),
         ("basic.auth.user.info=ann:secret".to_owned(), 3, "certificate"),
     ] {
-        desk.folder.file("client.properties", &settings);
-        desk.expect("schema add s first.avsc --command-config client.properties", code, text);
+        fixture.folder.file("client.properties", &settings);
+        fixture.expect("schema add s first.avsc --command-config client.properties", code, text);
     }
     // Another URL than that of the profile in use gets its login only on request.
     let login = format!("{trust}basic.auth.user.info=ann:secret");
-    desk.folder.file("client.properties", &login);
-    let profiles = desk.out("profile list");
+    fixture.folder.file("client.properties", &login);
+    let profiles = fixture.out("profile list");
     let url = profiles.split_whitespace().find(|word| word.starts_with("https://")).unwrap();
-    desk.out(&format!(
+    fixture.out(&format!(
         "profile set other -b localhost:1 --registry {url} --command-config client.properties"
     ));
-    desk.out("profile use other");
-    desk.out(&format!("schema list --registry {url}"));
-    desk.expect(&format!("schema list --registry {url}/"), 3, "certificate");
-    desk.out(&format!("schema list --profile other --registry {url}/"));
+    fixture.out("profile use other");
+    fixture.out(&format!("schema list --registry {url}"));
+    fixture.expect(&format!("schema list --registry {url}/"), 3, "certificate");
+    fixture.out(&format!("schema list --profile other --registry {url}/"));
 }
 
 #[test]
 fn values_may_be_indented_or_stand_in_an_array() {
-    let desk = Desk::new();
-    desk.folder.file("list.avsc", r#"{"type":"array","items":"string"}"#);
-    desk.out("schema add t-value first.avsc");
-    desk.out("schema add l-value list.avsc");
+    let fixture = SchemaFixture::new();
+    fixture.folder.file("list.avsc", r#"{"type":"array","items":"string"}"#);
+    fixture.out("schema add t-value first.avsc");
+    fixture.out("schema add l-value list.avsc");
     let order = |id| format!("{{\n  \"id\": {id},\n  \"price\": 1\n}}");
     let input =
         format!("{}\n  \n[]\n[{},\n{}]\n[{},\n{{}}]", order(1), order(2), order(3), order(4));
-    let (code, error) = desk.produce("t --schema", &input);
+    let (code, error) = fixture.produce("t --schema", &input);
     assert!(code == Some(2) && error.contains("line 19, item 2 of the array"), "{error}");
     let sent: String = (1..=4).map(|id| format!("{{\"id\":{id},\"price\":\"1.00\"}}\n")).collect();
-    assert_eq!(desk.out("consume t --exit --decode"), sent);
-    assert!(desk.produce("t --schema", "{\n\"id\": 1,\n").1.contains("lines 1 to 2"));
-    assert_eq!(desk.produce("l --schema", "[\n\"]\\\"\",\n\"b\"\n]"), SENT);
-    assert_eq!(desk.out("consume l --exit --decode"), "[\"]\\\"\",\"b\"]\n");
+    assert_eq!(fixture.out("consume t --exit --decode"), sent);
+    assert!(fixture.produce("t --schema", "{\n\"id\": 1,\n").1.contains("lines 1 to 2"));
+    assert_eq!(fixture.produce("l --schema", "[\n\"]\\\"\",\n\"b\"\n]"), SENT);
+    assert_eq!(fixture.out("consume l --exit --decode"), "[\"]\\\"\",\"b\"]\n");
 }
 
 #[test]
 fn a_topic_uses_the_schemas_of_its_context() {
-    let desk = Desk::new();
-    desk.folder.file("text.avsc", "\"string\"");
-    desk.folder.file("list.avsc", r#"{"type":"array","items":"Order"}"#);
-    desk.out("topic create t -c confluent.schema.validation.context.name=.staging");
-    desk.out("schema add order text.avsc");
-    desk.out("schema add t-value first.avsc");
-    desk.out("schema add :.staging:order first.avsc");
-    desk.expect("schema add :.staging:t-value list.avsc -r Order=:.staging:order", 0, "id 2");
-    assert_eq!(desk.produce("t --schema", &format!("[{ORDER}]")), SENT);
-    assert_eq!(desk.out("consume t --exit --decode"), format!("[{ORDER}]\n"));
+    let fixture = SchemaFixture::new();
+    fixture.folder.file("text.avsc", "\"string\"");
+    fixture.folder.file("list.avsc", r#"{"type":"array","items":"Order"}"#);
+    fixture.out("topic create t -c confluent.schema.validation.context.name=.staging");
+    fixture.out("schema add order text.avsc");
+    fixture.out("schema add t-value first.avsc");
+    fixture.out("schema add :.staging:order first.avsc");
+    fixture.expect("schema add :.staging:t-value list.avsc -r Order=:.staging:order", 0, "id 2");
+    assert_eq!(fixture.produce("t --schema", &format!("[{ORDER}]")), SENT);
+    assert_eq!(fixture.out("consume t --exit --decode"), format!("[{ORDER}]\n"));
 }
 
 #[test]
 fn no_change_reaches_the_registry_of_another_cluster() {
-    let (first, second) = (Desk::new(), Desk::new());
+    let (first, second) = (SchemaFixture::new(), SchemaFixture::new());
     let profiles = first.out("profile list");
     let url = profiles.split_whitespace().find(|word| word.starts_with("http://")).unwrap();
-    let add = |desk: &Desk| {
-        format!("schema add s first.avsc -b {}", desk.node.as_ref().unwrap().0.address)
+    let add = |fixture: &SchemaFixture| {
+        format!("schema add s first.avsc -b {}", fixture.node.as_ref().unwrap().0.address)
     };
     first.expect(&format!("{} --registry {url}", add(&second)), 1, "nothing was changed");
-    // A node on a port of the system's choice has no address to name.
+    // A node whose HTTP port was chosen by the operating system has no registry address in its settings.
     first.expect(&add(&second), 3, "name no registry");
     assert_eq!(first.out("schema list"), "SUBJECT\n");
     first.out(&format!("{} --registry {url}", add(&first)));
@@ -346,10 +350,10 @@ fn no_change_reaches_the_registry_of_another_cluster() {
 
 #[test]
 fn a_table_gets_the_types_of_its_schema_and_a_filter_sees_its_decimals() {
-    let desk = Desk::new();
-    desk.out("schema add t-value first.avsc");
+    let fixture = SchemaFixture::new();
+    fixture.out("schema add t-value first.avsc");
     let table = "id;price\n9223372036854775807;1.234,50\n2;-7\n";
-    let (code, refusal) = desk.produce("t -i csv --schema", table);
+    let (code, refusal) = fixture.produce("t -i csv --schema", table);
     assert!(
         code == Some(2) && refusal.contains("row 2: column \"price\": \"1.234,50\" depends on"),
         "{refusal}"
@@ -357,10 +361,10 @@ fn a_table_gets_the_types_of_its_schema_and_a_filter_sees_its_decimals() {
     // The topic has a schema, so the table needs no flag for it.
     let told = "plan: delimiter \";\", header in row 1\nplan: columns id (integer), price (number)\n\
         plan: values with the schema t-value (AVRO, id 1)\nsent 2 records\n";
-    assert_eq!(desk.produce("t -i csv --decimal comma", table), (Some(0), told.to_owned()));
-    assert_eq!(desk.out("consume t --count --where value.id>value.price"), "2\n");
-    assert_eq!(desk.out("consume t --count --where value.price>100"), "1\n");
-    let exported = desk.out("consume t -e -o csv --columns value.id,value.price");
+    assert_eq!(fixture.produce("t -i csv --decimal comma", table), (Some(0), told.to_owned()));
+    assert_eq!(fixture.out("consume t --count --where value.id>value.price"), "2\n");
+    assert_eq!(fixture.out("consume t --count --where value.price>100"), "1\n");
+    let exported = fixture.out("consume t -e -o csv --columns value.id,value.price");
     assert!(
         exported.ends_with("\r\n9223372036854775807,\"1234.50\"\r\n2,\"-7.00\"\r\n"),
         "{exported}"
@@ -369,15 +373,15 @@ fn a_table_gets_the_types_of_its_schema_and_a_filter_sees_its_decimals() {
 
 #[test]
 fn plain_json_for_a_topic_with_a_schema_is_no_accident() {
-    let desk = Desk::new();
-    desk.out("schema add t-value first.avsc");
-    let (code, refusal) = desk.produce("t -i json", r#"{"other":1}"#);
+    let fixture = SchemaFixture::new();
+    fixture.out("schema add t-value first.avsc");
+    let (code, refusal) = fixture.produce("t -i json", r#"{"other":1}"#);
     assert!(code == Some(2) && refusal.contains("--no-schema sends plain JSON"), "{refusal}");
     assert_eq!(
-        desk.produce("t -i json --no-schema", "{}"),
+        fixture.produce("t -i json --no-schema", "{}"),
         (Some(0), "sent 1 record\n".to_owned())
     );
-    let (code, warning) = desk.produce("t", "{}");
+    let (code, warning) = fixture.produce("t", "{}");
     assert!(
         code == Some(0) && warning.starts_with("warning: the topic has the schema t-value"),
         "{warning}"

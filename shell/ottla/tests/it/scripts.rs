@@ -6,19 +6,19 @@ use std::process::{Command, Stdio};
 use crate::node::{Ended, Folder, Node, WAIT_MAX, finish, ottla, within};
 
 /// A node, and a folder with the links.
-pub(crate) struct Linked {
+pub(crate) struct LinkedScripts {
     node: Node,
     folder: Folder,
 }
 
-impl Linked {
+impl LinkedScripts {
     pub(crate) fn new(flags: &[&str]) -> Self {
         let folder = Folder::new();
         for words in [["scripts", "link", "bin"], ["cert", "dev", "."]] {
             assert_eq!(finish(ottla(&folder).args(words)).code, Some(0));
         }
         let usual = ["-d", "data", "-s", "group.initial.rebalance.delay.ms=0"];
-        Linked { node: Node::start(ottla(&folder).args(usual).args(flags)), folder }
+        LinkedScripts { node: Node::start(ottla(&folder).args(usual).args(flags)), folder }
     }
 
     /// A line of bash. `$B` is the node's address, `$S` the flag with it, and `$O` the binary.
@@ -46,7 +46,7 @@ pub(crate) const PLAINTEXT: &[&str] = &["-l", "127.0.0.1:0"];
 
 #[test]
 fn links_replace_nothing_and_old_flags_work() {
-    let here = Linked::new(PLAINTEXT);
+    let here = LinkedScripts::new(PLAINTEXT);
     here.check("$O scripts link bin", 0, "", "made 0 links");
     here.check("echo own > kafka-topics.sh; $O scripts link .", 1, "", "--force");
     here.check("echo kafka-* $(< kafka-topics.sh)", 0, "kafka-topics.sh own\n", "");
@@ -78,7 +78,7 @@ fn links_replace_nothing_and_old_flags_work() {
 
 #[test]
 fn a_consumer_follows_new_topics_and_commits_only_what_it_wrote() {
-    let here = Linked::new(PLAINTEXT);
+    let here = LinkedScripts::new(PLAINTEXT);
     let consume = "exec kafka-console-consumer $S --whitelist 't.*' --group g --from-beginning";
     let mut child =
         here.shell(consume).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -100,7 +100,7 @@ fn a_consumer_follows_new_topics_and_commits_only_what_it_wrote() {
 #[test]
 fn a_password_is_set_and_used_over_tls() {
     let plain = "org.apache.kafka.common.security.plain.PlainLoginModule required";
-    let here = Linked::new(&[
+    let here = LinkedScripts::new(&[
         "--config=server.properties",
         "--set=listeners=SASL_SSL://127.0.0.1:0,SSL://127.0.0.1:0",
         "--set=sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512",
@@ -137,7 +137,7 @@ fn a_member_reads_a_partition_that_is_added_while_it_runs() {
         "--set=group.consumer.min.heartbeat.interval.ms=100",
         "--set=group.consumer.heartbeat.interval.ms=100",
     ];
-    let here = Linked::new(&[PLAINTEXT, &quick].concat());
+    let here = LinkedScripts::new(&[PLAINTEXT, &quick].concat());
     let line = "echo a | $O cat -b $B -t t
         kafka-console-consumer $S --topic t --group g --command-property group.protocol=consumer --from-beginning --max-messages 2 | {
             read first; kafka-topics $S --alter --topic t --partitions 2; echo b | $O cat -b $B -t t -p 1

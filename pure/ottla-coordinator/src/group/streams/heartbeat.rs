@@ -99,7 +99,7 @@ fn stay(
     let mut response = answer(beat, before.as_deref(), &member, reported);
     response.status = Some(draft.statuses(beat, &member, &topology, &layout, delay));
     draft.note_endpoint(before.as_deref(), &member);
-    draft.tell_endpoints(&mut response, beat, &topology, &image, stored.is_none());
+    draft.send_endpoints(&mut response, beat, &topology, &image, stored.is_none());
     draft.finish(groups, step);
     Ok((response, layout.missing.clone()))
 }
@@ -241,7 +241,7 @@ impl StreamsDraft {
         }
     }
 
-    fn tell_endpoints(
+    fn send_endpoints(
         &mut self,
         response: &mut StreamsGroupHeartbeatResponse,
         beat: &StreamsHeartbeat,

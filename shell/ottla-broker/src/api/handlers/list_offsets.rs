@@ -119,7 +119,7 @@ struct TierSearch<E: Env> {
     timestamp: i64,
     upper: i64,
     /// A follower does not wait, because it fetches other partitions on the same connection.
-    is_patient: bool,
+    may_wait: bool,
 }
 
 impl<E: Env> TierSearch<E> {
@@ -130,7 +130,7 @@ impl<E: Env> TierSearch<E> {
             return look_up(env, partition, self.timestamp, self.upper).await;
         }
         let tier = partition.tier().ok_or(failed)?;
-        let newest = match self.is_patient {
+        let newest = match self.may_wait {
             true => tier.retry_until_loaded(|| tier.newest(&partition.log)).await,
             false => tier.newest(&partition.log).ok(),
         };
@@ -218,8 +218,8 @@ async fn find<E: Env>(
     };
     if needs_tier {
         let timestamp = asked.timestamp;
-        let is_patient = reader.is_consumer;
-        return Ok(OffsetAnswer::InTier(TierSearch { partition, timestamp, upper, is_patient }));
+        let may_wait = reader.is_consumer;
+        return Ok(OffsetAnswer::InTier(TierSearch { partition, timestamp, upper, may_wait }));
     }
     Ok(OffsetAnswer::Known(match asked.timestamp {
         LATEST => TimestampedOffset { offset: upper, timestamp: NONE, leader_epoch },

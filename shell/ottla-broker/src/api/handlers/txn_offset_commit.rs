@@ -164,7 +164,7 @@ async fn confirm<E: Env>(
     participation: Participation,
 ) -> Result<TransactionRule, ErrorCode> {
     let partitions = TransactionPartitions::from([(Str::from(Groups::TOPIC), vec![index])]);
-    let mut patience = node.coordinators.membership.patience();
+    let mut patience = node.coordinators.membership.retry_backoff();
     loop {
         // The marker of the previous transaction invalidates a verification guard, so each attempt takes a new one.
         let Some(guard) = live.start_verification(producer) else {

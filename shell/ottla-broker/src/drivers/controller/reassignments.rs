@@ -46,10 +46,10 @@ impl<E: Env> ControllerDriver<E> {
 
     fn balancer_findings(&self) -> Vec<BalancerFinding> {
         let report = self.balance_report.lock();
-        let findings = report.hindrances.iter().filter_map(|hindrance| {
-            let (topic, index) = hindrance.partition.as_ref()?;
-            let place = format!("{topic}-{index} (broker {})", hindrance.broker);
-            Some(BalancerFinding { problem: hindrance.text.clone(), place })
+        let findings = report.hindrances.iter().filter_map(|blocker| {
+            let (topic, index) = blocker.partition.as_ref()?;
+            let place = format!("{topic}-{index} (broker {})", blocker.broker);
+            Some(BalancerFinding { problem: blocker.text.clone(), place })
         });
         findings.collect()
     }

@@ -35,7 +35,7 @@ impl<E: Env> LifecycleDriver<E> {
             }
             match self.send_heartbeat(false).await {
                 Some(answer) if answer.error_code == 0 => {}
-                Some(answer) if is_stale(&answer) => self.register(self.patience()).await?,
+                Some(answer) if is_stale(&answer) => self.register(self.time_limit()).await?,
                 _ => {}
             }
             if !self.is_unfenced() {

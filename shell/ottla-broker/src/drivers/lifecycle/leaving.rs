@@ -61,8 +61,8 @@ impl<E: Env> LifecycleDriver<E> {
     async fn until_without_controller(&self) {
         let config = self.config.get();
         let ms = config.quorum.fetch_timeout_ms.saturating_add(config.quorum.election_timeout_ms);
-        let patience = Duration::from_millis(u64::try_from(ms).unwrap_or(0));
+        let time_limit = Duration::from_millis(u64::try_from(ms).unwrap_or(0));
         let mut answers = self.heartbeat_answers.subscribe();
-        while let Ok(Ok(())) = self.env.timeout(patience, answers.changed()).await {}
+        while let Ok(Ok(())) = self.env.timeout(time_limit, answers.changed()).await {}
     }
 }

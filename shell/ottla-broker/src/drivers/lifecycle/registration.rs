@@ -49,8 +49,8 @@ fn outcome_of(code: ErrorCode) -> RegistrationOutcome {
 }
 
 impl<E: Env> LifecycleDriver<E> {
-    /// Registers this broker. Retries after retriable errors, but only for `patience` if another live broker has its id.
-    pub(super) async fn register(&self, patience: Duration) -> Result<(), LifecycleError> {
+    /// Registers this broker. Retries after retriable errors, but only for `time_limit` if another live broker has its id.
+    pub(super) async fn register(&self, time_limit: Duration) -> Result<(), LifecycleError> {
         let node_id = self.node.node_id;
         let began = self.env.now();
         let mut is_warned = false;
@@ -70,7 +70,7 @@ impl<E: Env> LifecycleDriver<E> {
                     warn_of_features(&self.metadata.image());
                     return Ok(());
                 }
-                RegistrationOutcome::Duplicate if self.env.now() - began >= patience => {
+                RegistrationOutcome::Duplicate if self.env.now() - began >= time_limit => {
                     return Err(LifecycleError::DuplicateId { node_id });
                 }
                 RegistrationOutcome::Duplicate if !is_warned => {
@@ -122,7 +122,7 @@ impl<E: Env> LifecycleDriver<E> {
     /// Longest wait for another live broker with this id, as long as Kafka's brokers try to register. Twice the
     /// session timeout alone may be too short: the session of this node's previous process starts again with each new
     /// controller.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn time_limit(&self) -> Duration {
         let config = self.config.get();
         let ms = |value: i32| Duration::from_millis(u64::try_from(value).unwrap_or(0));
         let session = ms(config.node.broker_session_timeout_ms) * 2;
@@ -224,7 +224,7 @@ pub(super) async fn register_again<E: Env>(driver: &Arc<LifecycleDriver<E>>) {
         epoch = driver.broker_epoch(),
         "the controller does not know this broker's registration; the broker registers again"
     );
-    if let Err(error) = driver.register(driver.patience()).await {
+    if let Err(error) = driver.register(driver.time_limit()).await {
         // Without a registration the broker must not serve, because the roles in the metadata may be meant for another process with
         // its id.
         driver.env.fail_node(&format!("this broker cannot register again: {error}"));

@@ -29,7 +29,7 @@ pub(super) async fn write_with_retries<E: Env>(
 ) -> (Vec<DeadRange>, u64) {
     loop {
         let written = write(driver, queue, &dead).await;
-        queue.with_state(|state| state.letter_fault = written.clone().err());
+        queue.with_state(|state| state.dead_letter_fault = written.clone().err());
         let error = match written {
             Ok(count) => return (dead, count),
             Err(_) if planted(Plant::ShareDeadLetterDropped) => return (dead, u64::MAX),

@@ -60,7 +60,7 @@ pub(super) struct LedState {
     pub(super) is_read: bool,
     pub(super) task: TaskWaits,
     /// The error, while dead-letter records cannot be written.
-    pub(super) letter_fault: Option<String>,
+    pub(super) dead_letter_fault: Option<String>,
     tracked: TrackedShare,
     ahead_bytes: TrackedShare,
 }
@@ -108,7 +108,7 @@ impl Drop for TrackedShare {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct TaskWaits {
     pub(super) for_records: bool,
-    pub(super) for_letters: bool,
+    pub(super) for_dead_letters: bool,
     pub(super) until_ms: Option<i64>,
 }
 
@@ -155,7 +155,7 @@ impl<E: Env> LedQueue<E> {
             unwritten: Vec::new(),
             is_read: false,
             task: TaskWaits::default(),
-            letter_fault: None,
+            dead_letter_fault: None,
             tracked: TrackedShare { own: 0, node: tracked },
             ahead_bytes: TrackedShare { own: 0, node: ahead_bytes },
         });
@@ -396,7 +396,7 @@ impl LedState {
         }
         let waits = self.task;
         if machine.wants_write()
-            || machine.has_dead_letters() && !waits.for_letters
+            || machine.has_dead_letters() && !waits.for_dead_letters
             || !self.sleepers.is_empty() && !waits.for_records
             || machine.deadline_ms().is_some_and(|at| waits.until_ms.is_none_or(|until| at < until))
         {

@@ -119,18 +119,18 @@ async fn first_offset<E: Env>(queue: &LedQueue<E>) -> Result<i64, ErrorCode> {
     }
 }
 
-type Errand<'a, T> = Option<Pin<Box<dyn Future<Output = T> + Send + 'a>>>;
+type PendingTask<'a, T> = Option<Pin<Box<dyn Future<Output = T> + Send + 'a>>>;
 
 struct QueueTask<'a, E: Env> {
     driver: &'a QueueDriver<E>,
     queue: &'a LedQueue<E>,
     state_epoch: i32,
     /// The write under way, and the acknowledgements that wait for it.
-    write: Errand<'a, Result<(), ErrorCode>>,
+    write: PendingTask<'a, Result<(), ErrorCode>>,
     acks: Vec<AckSender>,
     has_write_failed: bool,
     /// The write of dead-letter records that is in progress. It returns their offset ranges, and how many were written.
-    letters: Errand<'a, (Vec<DeadRange>, u64)>,
+    dead_letter_task: PendingTask<'a, (Vec<DeadRange>, u64)>,
     alarm: Option<E::Sleep>,
     limit_warning: WarningPause,
 }
@@ -139,7 +139,7 @@ impl<'a, E: Env> QueueTask<'a, E> {
     fn new(driver: &'a QueueDriver<E>, queue: &'a LedQueue<E>, state_epoch: i32) -> Self {
         let write = None;
         let acks = Vec::new();
-        let letters = None;
+        let dead_letter_task = None;
         let alarm = None;
         Self {
             driver,
@@ -148,7 +148,7 @@ impl<'a, E: Env> QueueTask<'a, E> {
             write,
             acks,
             has_write_failed: false,
-            letters,
+            dead_letter_task,
             alarm,
             limit_warning: WarningPause::new(),
         }
@@ -170,7 +170,7 @@ impl<'a, E: Env> QueueTask<'a, E> {
             tokio::select! {
                 biased;
                 outcome = finished(&mut self.write) => self.written(outcome),
-                (dead, count) = finished(&mut self.letters) => queue.step(|state| {
+                (dead, count) = finished(&mut self.dead_letter_task) => queue.step(|state| {
                     state.machine.iter_mut().for_each(|machine| machine.archive_dead_letters(&dead, count));
                 }),
                 () = finished(&mut self.alarm) => {}
@@ -201,15 +201,15 @@ impl<'a, E: Env> QueueTask<'a, E> {
         }
         if state.ended.is_some() {
             // The next leader finds the pending dead-letter records in the stored state.
-            self.letters = None;
-        } else if self.letters.is_none() && machine.has_dead_letters() {
-            self.letters = Some(Box::pin(dead_letters::write_with_retries(
+            self.dead_letter_task = None;
+        } else if self.dead_letter_task.is_none() && machine.has_dead_letters() {
+            self.dead_letter_task = Some(Box::pin(dead_letters::write_with_retries(
                 driver,
                 queue,
                 machine.dead_letters(),
             )));
         }
-        if is_over && self.write.is_none() && self.letters.is_none() {
+        if is_over && self.write.is_none() && self.dead_letter_task.is_none() {
             return None;
         }
         let armed_ms = if self.alarm.is_some() { state.task.until_ms } else { None };
@@ -220,7 +220,7 @@ impl<'a, E: Env> QueueTask<'a, E> {
             let at: MonoTime = queue.env.now() + Duration::from_millis(after_ms.unsigned_abs());
             self.alarm = Some(queue.env.sleep_until(at));
         }
-        state.task.for_letters = self.letters.is_some() || state.ended.is_some();
+        state.task.for_dead_letters = self.dead_letter_task.is_some() || state.ended.is_some();
         state.task.for_records = !state.sleepers.is_empty();
         Some(state.task.for_records)
     }

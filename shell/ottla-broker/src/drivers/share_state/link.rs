@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use ottla_client::Connection;
 use ottla_coordinator::share_state::wire::{self, ShareStateRequest, StateAnswers};
 use ottla_coordinator::{
-    RECORD_RANGES_MAX, STATE_RANGES_MAX, ShareStateKey, StateAnswer, StateOperation, StateQuestion,
+    RECORD_RANGES_MAX, STATE_RANGES_MAX, ShareStateKey, StateAnswer, StateOperation, StateRequest,
 };
 use ottla_env::Env;
 use ottla_metadata::controller::Refusal;
@@ -91,7 +91,7 @@ impl<E: Env> ShareStateLink<E> {
 
     /// Returns a response for each request. All requests must be of one group and one kind, and about different keys. They are
     /// retried while their coordinator moves, loads or cannot be reached.
-    pub(crate) async fn ask(&self, mut open: Vec<StateQuestion>) -> StateAnswers {
+    pub(crate) async fn ask(&self, mut open: Vec<StateRequest>) -> StateAnswers {
         let env = &self.shares.env;
         let metadata = &self.shares.metadata;
         let deadline = env.now() + RETRIES_MAX;
@@ -129,13 +129,13 @@ impl<E: Env> ShareStateLink<E> {
     }
 
     /// Asks each coordinator once. Keys whose coordinator cannot be reached get no answer.
-    async fn attempt(&self, image: &MetadataImage, questions: &[StateQuestion]) -> StateAnswers {
+    async fn attempt(&self, image: &MetadataImage, questions: &[StateRequest]) -> StateAnswers {
         let Some(topic) = image.topics.get(ShareStates::TOPIC) else {
             // The next attempt finds the topic.
             let _created_or_not = self.shares.prepare(self.own_id).await;
             return StateAnswers::new();
         };
-        let mut by_broker: BTreeMap<i32, (i32, Vec<StateQuestion>)> = BTreeMap::new();
+        let mut by_broker: BTreeMap<i32, (i32, Vec<StateRequest>)> = BTreeMap::new();
         for question in questions {
             let index = partition_of(&question.0.to_string(), topic.partitions.len());
             let Some(shard) = topic.partitions.get(&index) else { continue };
@@ -146,8 +146,8 @@ impl<E: Env> ShareStateLink<E> {
                 return Some(self.shares.answer(questions).await);
             }
             let connection = self.peers.connection(broker, lane.into()).await?;
-            let patience = ShareStates::commit_limit(&self.shares.config.get());
-            send(&connection, &questions, patience).await
+            let time_limit = ShareStates::commit_limit(&self.shares.config.get());
+            send(&connection, &questions, time_limit).await
         });
         join_all(asks).await.into_iter().flatten().flatten().collect()
     }
@@ -155,12 +155,12 @@ impl<E: Env> ShareStateLink<E> {
 
 async fn send<E: Env>(
     connection: &Connection<E>,
-    questions: &[StateQuestion],
-    patience: Duration,
+    questions: &[StateRequest],
+    time_limit: Duration,
 ) -> Option<StateAnswers> {
     macro_rules! call {
         ($request:ident) => {
-            $request::answers(connection.call(&$request::asking(questions), patience).await.ok()?)
+            $request::answers(connection.call(&$request::asking(questions), time_limit).await.ok()?)
         };
     }
     Some(match questions.first()?.1 {

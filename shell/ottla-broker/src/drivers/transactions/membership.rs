@@ -122,7 +122,7 @@ impl<E: Env> TransactionMembership<E> {
             partitions: partitions.clone(),
             client_version: KEEPS_VERSION,
         };
-        let mut patience = self.patience_of_at_least(MARKERS_WAIT);
+        let mut retry_backoff = self.backoff_of_at_least(MARKERS_WAIT);
         loop {
             let error = match self.transactions.ask(id, command).await {
                 // All partitions have the same outcome.
@@ -132,18 +132,18 @@ impl<E: Env> TransactionMembership<E> {
                 Ok(_) => ErrorCode::UnknownServerError,
                 Err(error) => error,
             };
-            if !is_too_early(error) || !patience.pause().await {
+            if !is_too_early(error) || !retry_backoff.pause().await {
                 return error;
             }
         }
     }
 
     /// The backoff for one request.
-    pub(crate) fn patience(&self) -> RetryBackoff<E> {
-        self.patience_of_at_least(Duration::ZERO)
+    pub(crate) fn retry_backoff(&self) -> RetryBackoff<E> {
+        self.backoff_of_at_least(Duration::ZERO)
     }
 
-    fn patience_of_at_least(&self, least: Duration) -> RetryBackoff<E> {
+    fn backoff_of_at_least(&self, least: Duration) -> RetryBackoff<E> {
         let env = self.transactions.env.clone();
         let config = self.transactions.config.get();
         let millis = |ms| Duration::from_millis(u64::try_from(ms).unwrap_or(0));

@@ -28,7 +28,7 @@ use crate::replication::values;
 use crate::world::{Client, batch};
 
 /// Time limit for every wait, in simulated time.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIME_LIMIT: Duration = Duration::from_secs(120);
 
 type Pairs<'a> = [(&'a str, &'a str)];
 
@@ -73,7 +73,7 @@ impl<'a> Site<'a> {
         let starting =
             self.machines.launch(self.sim, index(id), &[self.settings, more].concat()).start();
         let broker =
-            self.probe.timeout(PATIENCE, starting).await.expect("a node starts in time")?;
+            self.probe.timeout(TIME_LIMIT, starting).await.expect("a node starts in time")?;
         self.brokers.insert(id, broker);
         Ok(())
     }
@@ -139,7 +139,7 @@ impl<'a> Site<'a> {
         &self,
         wanted: impl Fn(&MetadataResponsePartition) -> bool,
     ) -> MetadataResponsePartition {
-        let deadline = self.sim.now() + PATIENCE;
+        let deadline = self.sim.now() + TIME_LIMIT;
         loop {
             let topic = MetadataRequestTopic { name: Some(Str::from(TOPIC)), ..Default::default() };
             let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
@@ -163,7 +163,7 @@ impl<'a> Site<'a> {
     }
 
     pub(crate) async fn send(&self, records: Bytes) {
-        let deadline = self.sim.now() + PATIENCE;
+        let deadline = self.sim.now() + TIME_LIMIT;
         loop {
             let answer = self.leader().await.produce(9, TOPIC, records.clone()).await;
             if answer.error_code == 0 {

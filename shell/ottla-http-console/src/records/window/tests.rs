@@ -73,7 +73,7 @@ impl ModelLog {
     }
 
     /// Begins a new scan at its position after every `page` records, as the browser does.
-    fn scan(&self, range: Range<i64>, rules: SiftRules<'_>, page: usize) -> Vec<i64> {
+    fn scan(&self, range: Range<i64>, rules: ScanRules<'_>, page: usize) -> Vec<i64> {
         let mut scan = PartitionScan::new(range);
         let mut offsets = Vec::new();
         for turn in 0..10_000 {
@@ -96,7 +96,7 @@ impl ModelLog {
 
 #[test]
 fn a_scan_gives_each_committed_record_of_its_range_once_and_in_order() {
-    let text = Some(super::super::sought::SoughtText::new("NEEDLE", false).unwrap());
+    let text = Some(super::super::search_text::SearchText::new("NEEDLE", false).unwrap());
     let needle = RecordSearch { text, ..RecordSearch::default() };
     let schemas = KnownSchemas::default();
     for seed in 0..12 {
@@ -114,7 +114,7 @@ fn a_scan_gives_each_committed_record_of_its_range_once_and_in_order() {
             if is_backward {
                 expected.reverse();
             }
-            let rules = SiftRules {
+            let rules = ScanRules {
                 is_backward,
                 search,
                 schemas: &schemas,

@@ -124,7 +124,7 @@ pub(super) async fn assign(state: Arc<ProxyState>, call: HttpCall) -> HttpResult
 pub(super) async fn assignment(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<HttpResponse> {
     let instance = state.instance(&call)?;
     let mut turn = instance.turn().await?;
-    turn.attend().await?;
+    turn.keep_alive().await?;
     let assigned = turn
         .consumer
         .assignment()
@@ -151,7 +151,7 @@ pub(super) async fn seek(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<H
     times.iter().try_for_each(|(partition, time)| turn.consumer.seek_to(partition, *time))?;
     // The first step finds the times. The second finds the end for a time that no record has reached.
     for _step in 0..if times.is_empty() { 0 } else { 2 } {
-        turn.attend().await?;
+        turn.keep_alive().await?;
     }
     Ok(answer::empty())
 }
@@ -182,12 +182,12 @@ async fn seek_to(
     }
     partitions.iter().try_for_each(|partition| turn.consumer.seek_to(partition, spec))?;
     // Resolve the position now, so that "end" means this moment and not the next request for records.
-    turn.attend().await.map(|()| answer::empty())
+    turn.keep_alive().await.map(|()| answer::empty())
 }
 
 async fn check_assigned(turn: &mut InstanceState, partitions: &[TopicPartition]) -> HttpResult<()> {
     // A new subscription gets its partitions here. Ignore an error: it may be the missing position that the caller is about to set.
-    let _mended = turn.attend().await;
+    let _ignored = turn.keep_alive().await;
     let assigned: Vec<_> = turn.consumer.assignment().collect();
     match partitions.iter().find(|wanted| assigned.binary_search(wanted).is_err()) {
         Some(other) => {

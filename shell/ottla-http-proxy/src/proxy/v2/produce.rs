@@ -54,7 +54,7 @@ impl BodyObject for PostedRecord<'_> {
     const DECISIVE: &'static [&'static str] = &["value"];
 
     fn refusal(name: &str) -> Option<&'static str> {
-        match spelling::letters(name).as_str() {
+        match spelling::normalized(name).as_str() {
             "header" | "timestamp" => Some(
                 "version 2 stores neither headers nor times; use /v3/clusters/ID/topics/TOPIC/records",
             ),

@@ -112,7 +112,7 @@ async fn write_all(
                 break;
             }
         }
-        work.give_way().await;
+        work.yield_if_due().await;
     }
     text.truncate(text.trim_end_matches(',').len());
     text.push(']');
@@ -158,7 +158,7 @@ async fn write(
                 }
             },
             _ => {
-                let _room = work.workers.room(payload::plain_room(bytes)).await;
+                let _room = work.workers.room(payload::plain_memory_bytes(bytes)).await;
                 payload::write_plain(out, format, bytes)
             }
         };

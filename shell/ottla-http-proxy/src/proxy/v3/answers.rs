@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 /// Waiting lines are compressed from this size on. The answers to one group of records are usually smaller.
 const PLAIN_BYTES_MAX: usize = 2 * SHORT_BYTES_MAX;
 
-/// One task adds, and one takes.
+/// The response lines that the client has not read yet. One task adds lines, and another one sends them.
 pub(super) struct WaitingAnswers {
     lines: Mutex<WaitingLines>,
     bytes_max: usize,
@@ -82,7 +82,7 @@ impl WaitingAnswers {
     /// The next lines; `None` after the last.
     pub(super) async fn take(&self) -> Option<std::io::Result<Bytes>> {
         loop {
-            let (piece, is_complete) = self.next_piece();
+            let (piece, is_complete) = self.next_chunk();
             match piece {
                 Some((plain, None)) => return Some(Ok(plain)),
                 Some((packed, Some(bytes))) => {
@@ -97,7 +97,7 @@ impl WaitingAnswers {
     }
 
     /// A piece, with its plain size if it is compressed. Then whether the lines are complete.
-    fn next_piece(&self) -> (Option<(Bytes, Option<usize>)>, bool) {
+    fn next_chunk(&self) -> (Option<(Bytes, Option<usize>)>, bool) {
         let mut lines = self.lines.lock();
         let piece = match lines.packed.pop_front() {
             Some((packed, plain_bytes)) => {
@@ -151,7 +151,7 @@ mod tests {
         let answers = WaitingAnswers::new(HttpMemory::new(0).hold(0).unwrap(), 1 << 20);
         answers.add("a");
         assert!(answers.lines.lock().is_full);
-        assert_eq!(answers.next_piece(), (Some((Bytes::from("a"), None)), false));
+        assert_eq!(answers.next_chunk(), (Some((Bytes::from("a"), None)), false));
         assert!(!answers.lines.lock().is_full);
     }
 }

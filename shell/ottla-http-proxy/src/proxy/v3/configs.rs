@@ -4,7 +4,7 @@ use std::io;
 
 use hyper::StatusCode;
 use ottla_client::admin::{ConfigChange, ConfigEntry, ConfigSource, Resource};
-use ottla_http::answer::{self, HttpResponse, JSON, PieceSender};
+use ottla_http::answer::{self, ChunkSender, HttpResponse, JSON};
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http::fields::{BodyObject, Posted, PostedList, Unquoted, given};
 use ottla_http_records::topics;
@@ -123,7 +123,7 @@ pub(super) async fn of_all_brokers(cluster: ClusterCall) -> HttpResult<HttpRespo
     Ok(of_all(cluster, "KafkaBrokerConfig", owners))
 }
 
-/// A stream, because the settings of a thousand topics have 20 MB.
+/// Streams the response, because the settings of a thousand topics take 20 MB.
 fn of_all(cluster: ClusterCall, kind: &'static str, owners: Vec<Resource>) -> HttpResponse {
     answer::stream(JSON, async move |sender| {
         sender.send(cluster.list_start(kind)).await;
@@ -137,7 +137,7 @@ fn of_all(cluster: ClusterCall, kind: &'static str, owners: Vec<Resource>) -> Ht
 async fn send_all(
     cluster: &ClusterCall,
     owners: &[Resource],
-    sender: &PieceSender,
+    sender: &ChunkSender,
 ) -> HttpResult<()> {
     let node = cluster.call.node()?;
     let mut separator = "";

@@ -36,7 +36,7 @@ impl ClusterCall {
         Ok(ClusterCall { admin: Admin::new(call.client()?), call, cluster_id, url })
     }
 
-    /// The topic of the path.
+    /// The topic named in the URL.
     pub(super) async fn topic(&self) -> HttpResult<Topic> {
         Ok(self.admin.describe_topic(&topics::of_path(&self.call)?.name).await?)
     }

@@ -92,14 +92,14 @@ impl RecordStream {
         };
         drop(splitter);
         let discarding =
-            async { while let Ok(Some(_)) = request_body::next_piece(&mut body).await {} };
+            async { while let Ok(Some(_)) = request_body::next_chunk(&mut body).await {} };
         let _closed_then = env.timeout(DISCARD_MAX, discarding).await;
     }
 
     /// Takes the next piece of the request.
     async fn receive(&mut self) -> HttpResult<()> {
         let Some(open) = &mut self.body else { return Ok(()) };
-        let piece = self.call.env.timeout(SILENCE_MAX, request_body::next_piece(open)).await;
+        let piece = self.call.env.timeout(SILENCE_MAX, request_body::next_chunk(open)).await;
         let silent = |_| HttpError::new(408, "the stream was silent for too long; open another");
         match piece.map_err(silent)?? {
             Some(piece) => self.splitter.push(&piece),

@@ -43,7 +43,7 @@ impl BodyObject for StreamedRecord<'_> {
     const DECISIVE: &'static [&'static str] = &["value"];
 
     fn refusal(name: &str) -> Option<&'static str> {
-        let name = spelling::letters(name);
+        let name = spelling::normalized(name);
         (name.contains("schema") || name.starts_with("subject"))
             .then_some("the key and the value each name their schema, beside their data")
     }
@@ -75,7 +75,7 @@ impl BodyObject for StreamedPart<'_> {
     const DECISIVE: &'static [&'static str] = &["data"];
 
     fn refusal(name: &str) -> Option<&'static str> {
-        match spelling::letters(name).as_str() {
+        match spelling::normalized(name).as_str() {
             "format" | "encoding" => Some("write \"type\""),
             "reference" | "message" | "messagename" | "messagetype" => {
                 Some("register the schema first; Protobuf takes its first message")
@@ -117,7 +117,7 @@ pub(super) async fn write(
     let work = call.work(uses_schemas || bytes > SHORT_BYTES_MAX)?;
     let schemas = WriterSchemas::new(call);
     let encoder = RequestEncoder::new(call, &work)?;
-    let mut maker = RecordMaker { call, topic: &writer.topic, schemas, encoder };
+    let mut maker = RecordBuilder { call, topic: &writer.topic, schemas, encoder };
     let mut records = Vec::new();
     let mut answers = Vec::new();
     let preparing = async {
@@ -151,22 +151,22 @@ impl StreamedRecord<'_> {
     }
 }
 
-struct RecordMaker<'a> {
+struct RecordBuilder<'a> {
     call: &'a HttpCall,
     topic: &'a FoundTopic,
     schemas: WriterSchemas<'a>,
     encoder: RequestEncoder<'a>,
 }
 
-impl RecordMaker<'_> {
+impl RecordBuilder<'_> {
     /// The record, and the part of its answer that is known before it is sent.
     async fn prepare(&mut self, posted: StreamedRecord<'_>) -> HttpResult<(ProducerRecord, Value)> {
-        let wrong = |fault: String| HttpError::new(400, fault);
+        let invalid_input = |fault: String| HttpError::new(400, fault);
         let timestamp = posted.timestamp.as_deref().map(time_text::read).transpose();
         let mut record = ProducerRecord {
             topic: self.topic.name.clone(),
             partition: given(posted.partition_id),
-            timestamp: timestamp.map_err(wrong)?,
+            timestamp: timestamp.map_err(invalid_input)?,
             ..Default::default()
         };
         record.partition.map(|index| self.topic.partition(index)).transpose()?;
@@ -175,8 +175,8 @@ impl RecordMaker<'_> {
         }
         for StreamedHeader { name, value } in posted.headers.0 {
             let value = value.as_deref().map(payload::from_base64).transpose();
-            let value =
-                value.map_err(|fault| wrong(format!("the header {name:?} is wrong: {fault}")))?;
+            let value = value
+                .map_err(|fault| invalid_input(format!("the header {name:?} is wrong: {fault}")))?;
             record.headers.push((name.into(), value));
         }
         let cluster = self.call.parameter("cluster");
@@ -198,14 +198,14 @@ impl RecordMaker<'_> {
     ) -> HttpResult<(Option<Bytes>, Value)> {
         let named = posted.r#type.as_deref().map(|name| {
             let advice = "its type must be BINARY, JSON, STRING, AVRO, PROTOBUF or JSONSCHEMA";
-            PayloadFormat::by_name(name).ok_or_else(|| wrong(part, advice))
+            PayloadFormat::by_name(name).ok_or_else(|| invalid_input(part, advice))
         });
         let named = named.transpose()?;
         let data = posted.data;
         let schema = self.schema_of(part, named, posted).await?;
         let of_schema = schema.as_ref().map(|schema| PayloadFormat::Schema(schema.parsed.format()));
         let format = of_schema.or(named).unwrap_or(PayloadFormat::Json);
-        let unfit = |fault: String| wrong(part, &fault);
+        let unfit = |fault: String| invalid_input(part, &fault);
         let bytes = self.encoder.encode((format, schema.as_ref()), data, unfit).await?;
         let bytes =
             if part == RecordPart::Key { self.encoder.compacted(format, bytes) } else { bytes };
@@ -229,7 +229,12 @@ impl RecordMaker<'_> {
             (Some(id), None, None) => SchemaChoice::Id(id),
             (None, Some(version), None) => SchemaChoice::Version(version),
             (None, None, Some(text)) => SchemaChoice::Text(text),
-            _ => return Err(wrong(part, "send only one of schema_id, schema_version and schema")),
+            _ => {
+                return Err(invalid_input(
+                    part,
+                    "send only one of schema_id, schema_version and schema",
+                ));
+            }
         };
         let topic = &self.topic.name;
         // The text before the record's name.
@@ -239,14 +244,14 @@ impl RecordMaker<'_> {
             Some("TOPIC_RECORD_NAME") => Some(format!("{topic}-")),
             Some(_) => {
                 let advice = "its strategy must be TOPIC_NAME, RECORD_NAME or TOPIC_RECORD_NAME";
-                return Err(wrong(part, advice));
+                return Err(invalid_input(part, advice));
             }
         };
         let names_schema =
             choice != SchemaChoice::Latest || posted.subject.is_some() || prefix.is_some();
         let format = match named {
             Some(PayloadFormat::Schema(format)) => Some(format),
-            Some(_) if names_schema => return Err(wrong(part, "its type has no schemas")),
+            Some(_) if names_schema => return Err(invalid_input(part, "its type has no schemas")),
             Some(_) => return Ok(None),
             None => None,
         };
@@ -268,6 +273,6 @@ impl RecordMaker<'_> {
     }
 }
 
-fn wrong(part: RecordPart, fault: &str) -> HttpError {
+fn invalid_input(part: RecordPart, fault: &str) -> HttpError {
     HttpError::new(400, format!("the {} is wrong: {fault}", part.name()))
 }

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::links::ClusterCall;
 
-/// Confluent's proxy has one name for a list and the other for one topic.
+/// Confluent's proxy spells this parameter differently for a list and for one topic, so both spellings are accepted.
 pub(super) const QUERY: &[(&str, &str, &str)] = &[
     ("include_authorized_operations", "boolean", "Fills authorized_operations"),
     ("includeAuthorizedOperations", "boolean", "The same"),
@@ -52,11 +52,11 @@ impl BodyObject for NewTopicSetting {
 }
 
 #[derive(Deserialize)]
-struct GrowthBody {
+struct AddPartitionsBody {
     partitions_count: Unquoted<i32>,
 }
 
-impl BodyObject for GrowthBody {
+impl BodyObject for AddPartitionsBody {
     fn refusal(name: &str) -> Option<&'static str> {
         let is_change =
             name.contains('.') || name.starts_with("replica") || name.starts_with("config");
@@ -77,22 +77,25 @@ pub(super) fn schema() -> Value {
     }})
 }
 
-pub(super) fn growth_schema() -> Value {
+pub(super) fn add_partitions_schema() -> Value {
     json!({"type": "object", "required": ["partitions_count"], "properties": {"partitions_count": {"type": "integer"}}})
 }
 
 pub(super) async fn list(cluster: ClusterCall) -> HttpResult<HttpResponse> {
-    let tells_rights = tells_rights(&cluster)?;
+    let wants_authorized_operations = wants_authorized_operations(&cluster)?;
     let known = cluster.admin.list_topics().await?;
     let all = || {
         let listed = known.topics.values().filter(|one| one.error_code == 0 && !one.is_internal);
-        listed.map(|topic| resource(&cluster, topic, tells_rights))
+        listed.map(|topic| resource(&cluster, topic, wants_authorized_operations))
     };
     cluster.long_list("KafkaTopic", known.topics.len(), all).await
 }
 
 pub(super) async fn get(cluster: ClusterCall) -> HttpResult<HttpResponse> {
-    answer::json(JSON, &resource(&cluster, &cluster.topic().await?, tells_rights(&cluster)?))
+    answer::json(
+        JSON,
+        &resource(&cluster, &cluster.topic().await?, wants_authorized_operations(&cluster)?),
+    )
 }
 
 pub(super) async fn create(cluster: ClusterCall) -> HttpResult<HttpResponse> {
@@ -155,7 +158,7 @@ fn check_counts(topic: &NewTopic) -> HttpResult<()> {
 
 pub(super) async fn grow(cluster: ClusterCall) -> HttpResult<HttpResponse> {
     let name = topics::of_path(&cluster.call)?.name;
-    let Posted(GrowthBody { partitions_count: Unquoted(count) }) = cluster.call.json()?;
+    let Posted(AddPartitionsBody { partitions_count: Unquoted(count) }) = cluster.call.json()?;
     cluster.admin.create_partitions(&name, count, false).await?;
     get(cluster).await
 }
@@ -165,19 +168,19 @@ pub(super) async fn delete(cluster: ClusterCall) -> HttpResult<HttpResponse> {
     Ok(answer::empty())
 }
 
-fn tells_rights(cluster: &ClusterCall) -> HttpResult<bool> {
+fn wants_authorized_operations(cluster: &ClusterCall) -> HttpResult<bool> {
     let [one, other] = [0, 1].map(|at| cluster.call.query(QUERY[at].0));
     Ok(one?.or(other?).unwrap_or(false))
 }
 
-fn resource(cluster: &ClusterCall, topic: &Topic, tells_rights: bool) -> Value {
+fn resource(cluster: &ClusterCall, topic: &Topic, wants_authorized_operations: bool) -> Value {
     use AclOperation::{
         Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
     };
     let replicas = topic.partitions.first().map_or(0, |first| first.replicas.len());
     let mut described =
         outline(cluster, &topic.name, topic.is_internal, (topic.partitions.len(), replicas));
-    if tells_rights {
+    if wants_authorized_operations {
         let all = [Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs];
         let may = |one: &AclOperation| cluster.call.may(*one, AclResourceType::Topic, &topic.name);
         described["authorized_operations"] =

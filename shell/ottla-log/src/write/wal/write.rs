@@ -203,12 +203,12 @@ impl<E: Env> Wal<E> {
         if error.wants_room() {
             self.trouble.ask_for_room();
         }
-        self.note_trouble(task, error)
+        self.note_disk_error(task, error)
     }
 
     /// Notes a transient problem. Returns the pause before the next attempt. If the problem lasts, waiting appends are woken, and
     /// the clients are told to retry later.
-    pub(crate) fn note_trouble(&self, task: DiskTask, what: &dyn Display) -> Duration {
+    pub(crate) fn note_disk_error(&self, task: DiskTask, what: &dyn Display) -> Duration {
         let wait = self.trouble.note(task, what, self.env.now());
         if self.trouble.lasts() {
             self.admission.wake_all();

@@ -30,7 +30,7 @@ pub(super) struct RemovalProofs {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum StrayFate {
+pub(super) enum StrayDecision {
     Delete(RemovalReason),
     SetAside(AsideReason),
 }
@@ -125,24 +125,26 @@ impl RemovalProofs {
     }
 
     /// Whether to delete a log or to set it aside. `None` if the log is still a replica of this node.
-    pub(super) fn fate(
+    pub(super) fn decision(
         &self,
         image: &MetadataImage,
         key: PartitionKey,
         last_epoch: Option<i32>,
         home: Uuid,
-    ) -> Option<StrayFate> {
+    ) -> Option<StrayDecision> {
         // If the log has a later epoch than its removal, it became a replica again afterwards, which this metadata does not know
         // yet.
         let is_removed = self.replicas.get(&key).is_some_and(|epoch| last_epoch <= Some(*epoch));
         Some(match image.topics.partition(key.0, key.1) {
             Some(state) if state.replicas.contains(&self.node_id) => return None,
             Some(_) if is_removed && self.doubt(key, last_epoch, home).is_none() => {
-                StrayFate::Delete(RemovalReason::ReplicaRemoved)
+                StrayDecision::Delete(RemovalReason::ReplicaRemoved)
             }
-            Some(_) => StrayFate::SetAside(AsideReason::NotAssigned),
-            None if self.topics.contains(&key.0) => StrayFate::Delete(RemovalReason::TopicDeleted),
-            None => StrayFate::SetAside(AsideReason::NotInMetadata),
+            Some(_) => StrayDecision::SetAside(AsideReason::NotAssigned),
+            None if self.topics.contains(&key.0) => {
+                StrayDecision::Delete(RemovalReason::TopicDeleted)
+            }
+            None => StrayDecision::SetAside(AsideReason::NotInMetadata),
         })
     }
 

@@ -7,7 +7,7 @@ use ottla_metadata::image::MetadataImage;
 use ottla_protocol::Uuid;
 
 use super::ReplicaDriver;
-use super::proofs::StrayFate;
+use super::proofs::StrayDecision;
 use crate::partition::registry::Assigned;
 
 impl<E: Env> ReplicaDriver<E> {
@@ -60,19 +60,20 @@ impl<E: Env> ReplicaDriver<E> {
         let dirs = &self.data_dirs;
         let id = log.id();
         let key = (id.topic_id, id.partition);
-        let Some(fate) = self.proofs.lock().fate(image, key, last_epoch(log), log.directory_id())
+        let Some(decision) =
+            self.proofs.lock().decision(image, key, last_epoch(log), log.directory_id())
         else {
             return Ok(());
         };
-        let clear = || match fate {
-            StrayFate::Delete(RemovalReason::ReplicaRemoved) if dirs.is_pending_import(log) => {
+        let clear = || match decision {
+            StrayDecision::Delete(RemovalReason::ReplicaRemoved) if dirs.is_pending_import(log) => {
                 dirs.set_aside(id.topic_id, id.partition, AsideReason::NotAssigned)
             }
-            StrayFate::Delete(_) if dirs.is_pending_import(log) => {
+            StrayDecision::Delete(_) if dirs.is_pending_import(log) => {
                 dirs.set_aside(id.topic_id, id.partition, AsideReason::NotInMetadata)
             }
-            StrayFate::Delete(why) => dirs.delete_partition(id.topic_id, id.partition, why),
-            StrayFate::SetAside(why) => dirs.set_aside(id.topic_id, id.partition, why),
+            StrayDecision::Delete(why) => dirs.delete_partition(id.topic_id, id.partition, why),
+            StrayDecision::SetAside(why) => dirs.set_aside(id.topic_id, id.partition, why),
         };
         match self.with_space(clear).await {
             Ok(()) => self.proofs.lock().forget_log(key),

@@ -46,7 +46,7 @@ impl<'a> BalanceMachines<'a> {
     }
 
     /// The nodes that start first: all except the broker that joins later.
-    pub(super) fn founders(&self) -> Vec<i32> {
+    pub(super) fn initial_brokers(&self) -> Vec<i32> {
         (1..BROKERS).chain(self.has_own_controller.then_some(CONTROLLER)).collect()
     }
 

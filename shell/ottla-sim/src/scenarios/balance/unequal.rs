@@ -69,7 +69,7 @@ pub fn run(seed: u64, flush: Flush) -> ScenarioReport {
         sim: &sim,
         random,
         admin: Admin::new(connect(&sim, &machines)),
-        running: machines.founders(),
+        running: machines.initial_brokers(),
         replicas: BTreeSet::new(),
         report: ScenarioReport { choice: machines.choice(), ..ScenarioReport::default() },
         machines,
@@ -89,7 +89,7 @@ fn unwritable(text: String) -> Violation {
     Violation { promise: "the balancer leaves partitions writable", text }
 }
 
-fn restless(text: String) -> Violation {
+fn not_settled(text: String) -> Violation {
     Violation { promise: "the cluster comes to rest in sync", text }
 }
 
@@ -100,7 +100,7 @@ impl UnequalRun<'_> {
             self.sim.node(&name(id)).disk().set_capacity(mebibytes << 20);
         }
         self.running.iter().for_each(|id| self.machines.start(*id));
-        self.make_topic().await.map_err(restless)?;
+        self.make_topic().await.map_err(not_settled)?;
         let client = connect(self.sim, &self.machines);
         let random = Random::new(self.random.next_u64());
         let is_over = Cell::new(false);
@@ -128,7 +128,7 @@ impl UnequalRun<'_> {
     async fn make_events(&mut self) -> Result<(), Violation> {
         use UnequalEvent::{Death, Join, Pause, Racks, SlowLink};
         self.until_at_rest("the start").await?;
-        self.fill_disks().map_err(|error| restless(format!("the ballast: {error}")))?;
+        self.fill_disks().map_err(|error| not_settled(format!("the ballast: {error}")))?;
         // Wait until the balancer's reports reflect the filled disks.
         self.sim.sleep(INTERVAL * 10).await;
         self.replicas.clear();
@@ -208,25 +208,26 @@ impl UnequalRun<'_> {
         let mut resting_since = None;
         let mut last = None;
         while resting_since.is_some() || self.sim.now().since(began) < REST_WITHIN {
-            check_nodes(self.sim, &self.running).await.map_err(restless)?;
+            check_nodes(self.sim, &self.running).await.map_err(not_settled)?;
             let seen = fetch_state(self.admin.client()).await;
             if let Some((layout, _)) = &seen {
                 self.check_room(layout).await?;
             }
-            let rests = seen.as_ref().is_some_and(|(layout, report)| self.rests(layout, report));
-            resting_since = if rests { resting_since.or(Some(self.sim.now())) } else { None };
+            let is_settled =
+                seen.as_ref().is_some_and(|(layout, report)| self.is_settled(layout, report));
+            resting_since = if is_settled { resting_since.or(Some(self.sim.now())) } else { None };
             if resting_since.is_some_and(|since| self.sim.now().since(since) >= rest_for) {
                 return Ok(());
             }
-            last = if rests { last } else { seen.or(last) };
+            last = if is_settled { last } else { seen.or(last) };
             self.sim.sleep(INTERVAL * 3).await;
         }
-        Err(restless(format!("not within {REST_WITHIN:?} after {after}; last seen {last:?}")))
+        Err(not_settled(format!("not within {REST_WITHIN:?} after {after}; last seen {last:?}")))
     }
 
     /// Whether all replicas are in sync and the balancer has no moves left. A replica may stay on the dead broker only if the
     /// balancer's report gives a reason.
-    fn rests(&self, layout: &TopicLayout, report: &BalanceReport) -> bool {
+    fn is_settled(&self, layout: &TopicLayout, report: &BalanceReport) -> bool {
         let is_explained = |index: i32| {
             let partition = Some((TOPIC.to_owned(), index));
             report.hindrances.iter().any(|one| one.partition == partition)

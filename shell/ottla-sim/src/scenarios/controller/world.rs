@@ -29,7 +29,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{Str, Uuid};
 
-use super::promises::Promises;
+use super::invariants::Invariants;
 
 /// Maximum number of topics in a run.
 const TOPICS_MAX: usize = 8;
@@ -42,7 +42,7 @@ pub(super) struct ControllerWorld {
     random: Random,
     controller: Controller,
     soft: ControllerSoftState,
-    pub(super) promises: Promises,
+    pub(super) invariants: Invariants,
     pub(super) now_ms: i64,
     pub(super) records: usize,
     pub(super) trace_hash: u64,
@@ -62,7 +62,7 @@ impl ControllerWorld {
             random,
             controller: Controller::default(),
             soft: new_soft(1),
-            promises: Promises::default(),
+            invariants: Invariants::default(),
             now_ms: 0,
             records: 0,
             trace_hash: 0xcbf2_9ce4_8422_2325,
@@ -92,7 +92,7 @@ impl ControllerWorld {
     }
 
     /// Makes one random event happen.
-    pub(super) fn happen(&mut self) {
+    pub(super) fn random_event(&mut self) {
         let id = self.random.index(self.brokers as usize) as i32;
         match self.random.below(100) {
             0..16 => self.beat(id, false),
@@ -132,7 +132,7 @@ impl ControllerWorld {
     fn beat(&mut self, id: i32, want_shut_down: bool) {
         let Some(epoch) = self.epoch_of(id) else { return };
         let image = self.image();
-        let log_end = self.promises.log_ends.get(&id).copied().unwrap_or(0);
+        let log_end = self.invariants.log_ends.get(&id).copied().unwrap_or(0);
         let log =
             Some(LogExtent { last_epoch: 0, log_start: 0, log_end, has_gap: false, history: None });
         let reports = image.topics.without_leader().filter_map(|at| {
@@ -173,15 +173,15 @@ impl ControllerWorld {
             ..Default::default()
         };
         let command = ControllerCommand::RegisterBroker { request, version: 4, unfence: false };
-        let old_end = self.promises.log_ends.remove(&id);
-        self.promises.suspect = (!is_clean).then_some(id);
+        let old_end = self.invariants.log_ends.remove(&id);
+        self.invariants.suspect = (!is_clean).then_some(id);
         let reply = self.run(command);
-        self.promises.suspect = None;
+        self.invariants.suspect = None;
         if !matches!(reply, ControllerReply::Registered { .. }) {
-            self.promises.log_ends.extend(old_end.map(|end| (id, end)));
+            self.invariants.log_ends.extend(old_end.map(|end| (id, end)));
             return;
         }
-        self.promises.log_ends.insert(id, self.random.below(4) as i64);
+        self.invariants.log_ends.insert(id, self.random.below(4) as i64);
         self.former_epochs.extend(former.map(|epoch| (id, epoch)));
         self.check_new_life(id, is_clean);
     }
@@ -194,7 +194,7 @@ impl ControllerWorld {
         for at in image.topics.in_sync_of(id) {
             let partition = image.topics.partition(at.topic_id, at.partition);
             if partition.is_some_and(|partition| partition.isr.len() > 1 || has_eligible) {
-                self.promises.broken("new-life", format!("{id} is in sync: {partition:?}"));
+                self.invariants.broken("new-life", format!("{id} is in sync: {partition:?}"));
             }
         }
         let mut trusted = image.topics.in_sync_of(id).chain(image.topics.eligible_of(id));
@@ -205,7 +205,7 @@ impl ControllerWorld {
                 .is_some_and(|is| is.replicas.len() > 1)
         };
         if !is_clean && trusted.any(has_others) {
-            self.promises.broken("new-life", format!("{id} is eligible after an unclean stop"));
+            self.invariants.broken("new-life", format!("{id} is eligible after an unclean stop"));
         }
     }
 
@@ -224,13 +224,13 @@ impl ControllerWorld {
             ..Default::default()
         };
         let is_new = was.directory(broker_id).is_some_and(|old| !broker.has_online_dir(old));
-        self.promises.suspect = is_new.then_some(broker_id);
+        self.invariants.suspect = is_new.then_some(broker_id);
         self.run(ControllerCommand::AssignReplicasToDirs(request));
-        self.promises.suspect = None;
+        self.invariants.suspect = None;
         let image = self.image();
         let is = image.topics.partition(topic_id, partition_index);
         if is_new && is.is_some_and(|is| is.replicas.len() > 1 && is.may_lead(broker_id)) {
-            self.promises.broken("new-disk", format!("{broker_id} may lead: {was:?} {is:?}"));
+            self.invariants.broken("new-disk", format!("{broker_id} may lead: {was:?} {is:?}"));
         }
     }
 
@@ -285,7 +285,7 @@ impl ControllerWorld {
         let accepted =
             response.topics.iter().any(|t| t.partitions.iter().any(|p| p.error_code == 0));
         if accepted && let Some(id) = stale {
-            self.promises.broken(
+            self.invariants.broken(
                 "former-life",
                 format!("{id} joined the ISR with the broker epoch of its previous life"),
             );
@@ -305,7 +305,7 @@ impl ControllerWorld {
         if let Some((target, is)) = target.zip(image.topics.partition(topic_id, partition_index)) {
             let staying = is.replicas.iter().filter(|id| !is.removing_replicas.contains(id));
             if !staying.eq(&target) {
-                self.promises.broken("reassigned", format!("{target:?} was asked for: {is:?}"));
+                self.invariants.broken("reassigned", format!("{target:?} was asked for: {is:?}"));
             }
         }
     }
@@ -380,12 +380,12 @@ impl ControllerWorld {
                 _ => return,
             }
         }
-        self.promises.broken("failover", "a timer is always due".to_owned());
+        self.invariants.broken("failover", "a timer is always due".to_owned());
     }
 
     pub(super) fn check_rest(&mut self) {
         let image = self.image();
-        self.promises.rest(&image);
+        self.invariants.rest(&image);
     }
 
     fn run(&mut self, command: ControllerCommand) -> ControllerReply {
@@ -396,7 +396,7 @@ impl ControllerWorld {
             }
             _ => None,
         });
-        self.promises.being_fenced = fenced.collect();
+        self.invariants.being_fenced = fenced.collect();
         for record in &decision.records {
             self.write(record);
         }
@@ -406,7 +406,7 @@ impl ControllerWorld {
     fn write(&mut self, record: &MetadataRecord) {
         let before = self.image();
         if let Err(error) = self.controller.replay(record) {
-            self.promises.broken("replay", format!("{error}: {record:?}"));
+            self.invariants.broken("replay", format!("{error}: {record:?}"));
             return;
         }
         self.records += 1;
@@ -414,7 +414,7 @@ impl ControllerWorld {
             self.trace_hash = (self.trace_hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
         }
         let after = self.image();
-        self.promises.check(&before, record, &after);
+        self.invariants.check(&before, record, &after);
     }
 }
 

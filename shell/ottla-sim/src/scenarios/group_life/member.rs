@@ -34,13 +34,13 @@ pub(super) struct Identity {
 pub(super) struct SimMember {
     pub(super) version: i16,
     pub(super) identity: Identity,
-    pub(super) stage: MemberStage,
+    pub(super) stage: MemberPhase,
     pub(super) beating: Option<GroupToken>,
     pub(super) next_heartbeat_ms: i64,
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) enum MemberStage {
+pub(super) enum MemberPhase {
     Nothing,
     Joining(GroupToken),
     Syncing(GroupToken),
@@ -50,7 +50,7 @@ pub(super) enum MemberStage {
 impl SimMember {
     pub(super) fn new(version: i16, instance: Option<&'static str>) -> SimMember {
         let identity = Identity { member_id: Str::default(), instance, generation: -1 };
-        let (stage, beating) = (MemberStage::Nothing, None);
+        let (stage, beating) = (MemberPhase::Nothing, None);
         SimMember { version, identity, stage, beating, next_heartbeat_ms: 0 }
     }
 
@@ -64,12 +64,12 @@ impl SimMember {
         if unknown {
             self.identity.member_id = Str::default();
         }
-        (self.stage, self.beating) = (MemberStage::Nothing, None);
+        (self.stage, self.beating) = (MemberPhase::Nothing, None);
     }
 
     pub(super) fn owned(&self) -> &[u8] {
         match &self.stage {
-            MemberStage::Owning(owned) => owned,
+            MemberPhase::Owning(owned) => owned,
             _ => &[],
         }
     }

@@ -39,7 +39,7 @@ pub(super) struct SentBatch {
 }
 
 /// A topic from its creation to its deletion, with its only producer.
-pub(super) struct TopicLife {
+pub(super) struct TopicModel {
     pub(super) id: Uuid,
     /// Whether the topic's creation is durable.
     pub(super) created: bool,
@@ -74,9 +74,9 @@ impl ReadLog {
     }
 }
 
-impl TopicLife {
-    pub(super) fn new(id: Uuid) -> TopicLife {
-        TopicLife {
+impl TopicModel {
+    pub(super) fn new(id: Uuid) -> TopicModel {
+        TopicModel {
             id,
             created: false,
             delete_tried: false,

@@ -17,7 +17,7 @@ use ottla_protocol::records::{
 use ottla_protocol::{ErrorCode, Uuid};
 use tokio::sync::{oneshot, watch};
 
-use super::model::{ReadLog, RecordNumber, TopicLife, violation};
+use super::model::{ReadLog, RecordNumber, TopicModel, violation};
 use super::{LogLifeJob, files};
 
 /// Maximum number of batches to append before waiting for the first one to be durable.
@@ -30,7 +30,7 @@ const TRY_AGAIN: Duration = Duration::from_millis(5);
 const UNPACKED_MAX: usize = 1 << 20;
 
 /// The operation was not carried out, because the log or the machine is shutting down.
-struct Over;
+struct ShuttingDown;
 
 type WorkTopic<E> = (usize, Arc<PartitionLog<E>>);
 
@@ -42,7 +42,7 @@ pub(super) fn new_id(random: &mut Random) -> Uuid {
 
 /// One run of the process. Ends when the machine goes down, or after a clean shutdown.
 #[allow(clippy::manual_async_fn)] // `async fn` cannot state the bound `Send`.
-pub(super) fn live<E: Env>(
+pub(super) fn run_process<E: Env>(
     env: E,
     job: Arc<LogLifeJob>,
     refused: oneshot::Sender<String>,
@@ -113,7 +113,7 @@ fn inspect<E: Env>(job: &LogLifeJob, data_dir: &DataDir<E>) -> Result<usize, Str
             job.wrong.lock().push(violation("deleted", text));
         }
     }
-    for life in &job.lives {
+    for life in &job.models {
         let life = life.lock();
         match data_dir.partition(life.id, 0) {
             Some(partition) => match read_all(job, &partition) {
@@ -147,18 +147,18 @@ async fn begin<E: Env>(
     job.wrong.lock().extend(new);
     inspected?;
     let mut topics = Vec::new();
-    for index in 0..job.lives.len() {
-        let id = job.lives[index].lock().id;
+    for index in 0..job.models.len() {
+        let id = job.models[index].lock().id;
         let is_there = data_dir.partition(id, 0).is_some();
-        let delete_tried = std::mem::take(&mut job.lives[index].lock().delete_tried);
+        let delete_tried = std::mem::take(&mut job.models[index].lock().delete_tried);
         if delete_tried && !is_there {
             job.deleted.lock().push(id);
-            let life = TopicLife::new(new_id(&mut job.random.lock()));
-            *job.lives[index].lock() = life;
+            let life = TopicModel::new(new_id(&mut job.random.lock()));
+            *job.models[index].lock() = life;
         }
         let made = make(job, data_dir, index)?;
         if data_dir.wait_durable(data_dir.staged()).await.is_ok() {
-            job.lives[index].lock().created = true;
+            job.models[index].lock().created = true;
         }
         topics.push((index, made));
     }
@@ -170,7 +170,7 @@ fn make<E: Env>(
     data_dir: &DataDir<E>,
     index: usize,
 ) -> Result<Arc<PartitionLog<E>>, String> {
-    let topic_id = job.lives[index].lock().id;
+    let topic_id = job.models[index].lock().id;
     let id = TopicIdPartition { topic: format!("t{index}").into(), topic_id, partition: 0 };
     let made = data_dir.create_partition(&id, job.config.clone());
     made.map_err(|error| format!("cannot create topic {index}: {error}"))
@@ -272,7 +272,7 @@ impl<E: Env> Worker<E> {
         {
             // The call may succeed next time, so retry as a client would.
             self.env.sleep(TRY_AGAIN).await;
-            let id = self.job.lives[index].lock().id;
+            let id = self.job.models[index].lock().id;
             let Some(found) = self.data_dir.partition(id, 0) else { break };
             partition = found;
         }
@@ -281,7 +281,7 @@ impl<E: Env> Worker<E> {
         progress[index].is_offline = self.data_dir.failed().is_some();
     }
 
-    async fn run(&self, (index, mut partition): WorkTopic<E>) -> Result<(), Over> {
+    async fn run(&self, (index, mut partition): WorkTopic<E>) -> Result<(), ShuttingDown> {
         // Batches that were pending before the restart are sent first.
         self.produce(index, &partition, 0).await?;
         loop {
@@ -293,7 +293,7 @@ impl<E: Env> Worker<E> {
                 50..58 => self.repeat(index, &partition).await?,
                 58..61 => self.leave_gap(index, &partition).await?,
                 61..66 => self.trim(index, &partition).await?,
-                66..68 => partition = self.make_again(index, &partition).await?,
+                66..68 => partition = self.recreate_topic(index, &partition).await?,
                 68..85 => self.read_some(index, &partition).await,
                 85..90 => self.ask_time(&partition).await,
                 90..94 => self.retain(index, &partition),
@@ -307,12 +307,12 @@ impl<E: Env> Worker<E> {
     }
 
     /// Reports a violation, unless the machine is going down or its disk is damaged.
-    async fn complain(&self, text: String) {
+    async fn report_violation(&self, text: String) {
         self.env.sleep(DYING).await;
         if self.job.is_damaged() {
             tracing::info!(text, "excused because of a damaged disk");
         } else {
-            self.job.surprise(text);
+            self.job.note_unexpected(text);
         }
     }
 
@@ -320,7 +320,7 @@ impl<E: Env> Worker<E> {
         &self,
         partition: &Arc<PartitionLog<E>>,
         bytes: Bytes,
-    ) -> Result<AppendResult, Over> {
+    ) -> Result<AppendResult, ShuttingDown> {
         loop {
             let options = AppendOptions::client(0, self.env.wall_ms());
             match partition.append(bytes.clone(), &options) {
@@ -330,7 +330,7 @@ impl<E: Env> Worker<E> {
                 Err(AppendError::Refused { code: ErrorCode::KafkaStorageError, .. }) => {
                     self.env.sleep(TRY_AGAIN).await;
                 }
-                Err(AppendError::Failed(_)) => return Err(Over),
+                Err(AppendError::Failed(_)) => return Err(ShuttingDown),
                 Err(error) => return Ok(Err(error)),
             }
         }
@@ -342,9 +342,9 @@ impl<E: Env> Worker<E> {
         index: usize,
         partition: &Arc<PartitionLog<E>>,
         fresh: usize,
-    ) -> Result<(), Over> {
+    ) -> Result<(), ShuttingDown> {
         let batches: Vec<Bytes> = {
-            let mut life = self.job.lives[index].lock();
+            let mut life = self.job.models[index].lock();
             let now_ms = self.env.wall_ms();
             while life.pending.len() < fresh {
                 self.random(|random| life.send(now_ms, random));
@@ -364,23 +364,27 @@ impl<E: Env> Worker<E> {
             match answer {
                 Ok(answer) => answers.push(answer),
                 Err(error) => {
-                    self.complain(format!("topic {index} rejected a batch: {error}")).await;
-                    return Err(Over);
+                    self.report_violation(format!("topic {index} rejected a batch: {error}")).await;
+                    return Err(ShuttingDown);
                 }
             }
         }
         for (base_offset, lsn) in answers {
-            self.data_dir.wait_durable(lsn).await.map_err(|_| Over)?;
-            self.job.lives[index].lock().acknowledge(base_offset);
+            self.data_dir.wait_durable(lsn).await.map_err(|_| ShuttingDown)?;
+            self.job.models[index].lock().acknowledge(base_offset);
             self.job.progress.lock()[index].acknowledged += 1;
         }
         Ok(())
     }
 
-    /// Repeats an acknowledged batch. The log must answer with its first offset.
-    async fn repeat(&self, index: usize, partition: &Arc<PartitionLog<E>>) -> Result<(), Over> {
+    /// Sends an acknowledged batch again. The log must answer with the batch's original base offset.
+    async fn repeat(
+        &self,
+        index: usize,
+        partition: &Arc<PartitionLog<E>>,
+    ) -> Result<(), ShuttingDown> {
         let known = {
-            let life = self.job.lives[index].lock();
+            let life = self.job.models[index].lock();
             if life.recent.is_empty() {
                 return Ok(());
             }
@@ -393,7 +397,7 @@ impl<E: Env> Worker<E> {
                     "a repeated batch, first appended at {:?}, got {answer:?}",
                     known.base_offset
                 );
-                self.complain(text).await;
+                self.report_violation(text).await;
             }
         }
         Ok(())
@@ -401,9 +405,13 @@ impl<E: Env> Worker<E> {
 
     /// Appends a batch and truncates it before it is committed, as a new leader may request. If the batch is sent again, it
     /// counts as new: the log must not remember anything about the first attempt.
-    async fn take_back(&self, index: usize, partition: &Arc<PartitionLog<E>>) -> Result<(), Over> {
+    async fn take_back(
+        &self,
+        index: usize,
+        partition: &Arc<PartitionLog<E>>,
+    ) -> Result<(), ShuttingDown> {
         let batch = {
-            let mut life = self.job.lives[index].lock();
+            let mut life = self.job.models[index].lock();
             if !life.pending.is_empty() {
                 return Ok(());
             }
@@ -414,7 +422,7 @@ impl<E: Env> Worker<E> {
             && partition.offsets().high_watermark <= base_offset
             && partition.truncate_to(base_offset).is_err()
         {
-            return Err(Over);
+            return Err(ShuttingDown);
         }
         self.produce(index, partition, 1).await
     }
@@ -430,28 +438,37 @@ impl<E: Env> Worker<E> {
         bytes[at] ^= 1 << self.random(|random| random.below(8));
         let options = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
         if partition.append(bytes.into(), &options).is_ok() {
-            self.job.surprise("a corrupt batch from a leader was appended".to_owned());
+            self.job.note_unexpected("a corrupt batch from a leader was appended".to_owned());
         }
     }
 
-    async fn leave_gap(&self, index: usize, partition: &Arc<PartitionLog<E>>) -> Result<(), Over> {
-        if self.job.lives[index].lock().recent.is_empty() {
+    async fn leave_gap(
+        &self,
+        index: usize,
+        partition: &Arc<PartitionLog<E>>,
+    ) -> Result<(), ShuttingDown> {
+        if self.job.models[index].lock().recent.is_empty() {
             return Ok(());
         }
-        let bytes = self.job.lives[index].lock().with_gap(self.env.wall_ms());
+        let bytes = self.job.models[index].lock().with_gap(self.env.wall_ms());
         match self.append(partition, bytes).await? {
             Err(AppendError::Refused { code: ErrorCode::OutOfOrderSequenceNumber, .. }) => {}
             answer => {
-                self.complain(format!("a batch with a gap in its sequence got {answer:?}")).await
+                self.report_violation(format!("a batch with a gap in its sequence got {answer:?}"))
+                    .await
             }
         }
         Ok(())
     }
 
     /// DeleteRecords. Offsets above the high watermark must be rejected.
-    async fn trim(&self, index: usize, partition: &Arc<PartitionLog<E>>) -> Result<(), Over> {
+    async fn trim(
+        &self,
+        index: usize,
+        partition: &Arc<PartitionLog<E>>,
+    ) -> Result<(), ShuttingDown> {
         let batch = {
-            let mut life = self.job.lives[index].lock();
+            let mut life = self.job.models[index].lock();
             let now_ms = self.env.wall_ms();
             match life.pending.is_empty() {
                 true => Some(self.random(|random| life.send(now_ms, random))),
@@ -463,11 +480,11 @@ impl<E: Env> Worker<E> {
             let offsets = partition.offsets();
             let beyond = partition.delete_records_before(offsets.log_end);
             if offsets.high_watermark < offsets.log_end && beyond.is_ok() {
-                self.job.surprise("uncommitted records were deleted".to_owned());
+                self.job.note_unexpected("uncommitted records were deleted".to_owned());
             }
             if let Ok((base_offset, lsn)) = answer {
-                self.data_dir.wait_durable(lsn).await.map_err(|_| Over)?;
-                self.job.lives[index].lock().acknowledge(base_offset);
+                self.data_dir.wait_durable(lsn).await.map_err(|_| ShuttingDown)?;
+                self.job.models[index].lock().acknowledge(base_offset);
             }
         }
         let offsets = partition.offsets();
@@ -475,40 +492,40 @@ impl<E: Env> Worker<E> {
         let to = offsets.local_log_start_offset.get()
             + self.random(|random| random.below(span + 1)) as i64;
         let start_tried = {
-            let mut life = self.job.lives[index].lock();
+            let mut life = self.job.models[index].lock();
             life.start_tried = life.start_tried.max(to).max(offsets.local_log_start_offset.get());
             life.start_tried
         };
-        let Ok(deleted) = partition.delete_records_before(to) else { return Err(Over) };
-        self.data_dir.wait_durable(deleted.lsn).await.map_err(|_| Over)?;
-        let mut life = self.job.lives[index].lock();
+        let Ok(deleted) = partition.delete_records_before(to) else { return Err(ShuttingDown) };
+        self.data_dir.wait_durable(deleted.lsn).await.map_err(|_| ShuttingDown)?;
+        let mut life = self.job.models[index].lock();
         life.start_acked = life.start_acked.max(deleted.log_start_offset.min(start_tried));
         Ok(())
     }
 
     /// Deletes the topic, and creates another one with the same name.
-    async fn make_again(
+    async fn recreate_topic(
         &self,
         index: usize,
         partition: &Arc<PartitionLog<E>>,
-    ) -> Result<Arc<PartitionLog<E>>, Over> {
+    ) -> Result<Arc<PartitionLog<E>>, ShuttingDown> {
         let topic_id = partition.id().topic_id;
-        self.job.lives[index].lock().delete_tried = true;
+        self.job.models[index].lock().delete_tried = true;
         let Ok(Some(lsn)) =
             self.data_dir.delete_partition(topic_id, 0, ottla_log::RemovalReason::TopicDeleted)
         else {
-            return Err(Over);
+            return Err(ShuttingDown);
         };
-        self.data_dir.wait_durable(lsn).await.map_err(|_| Over)?;
+        self.data_dir.wait_durable(lsn).await.map_err(|_| ShuttingDown)?;
         self.job.deleted.lock().push(topic_id);
-        *self.job.lives[index].lock() = TopicLife::new(self.random(new_id));
-        let Ok(made) = make(&self.job, &self.data_dir, index) else { return Err(Over) };
+        *self.job.models[index].lock() = TopicModel::new(self.random(new_id));
+        let Ok(made) = make(&self.job, &self.data_dir, index) else { return Err(ShuttingDown) };
         let staged = self.data_dir.staged();
-        self.data_dir.wait_durable(staged).await.map_err(|_| Over)?;
-        self.job.lives[index].lock().created = true;
+        self.data_dir.wait_durable(staged).await.map_err(|_| ShuttingDown)?;
+        self.job.models[index].lock().created = true;
         let found = made.offsets();
         if (found.local_log_start_offset.get(), found.log_end) != (0, 0) {
-            self.job.surprise(format!("a new topic is not empty: {found:?}"));
+            self.job.note_unexpected(format!("a new topic is not empty: {found:?}"));
         }
         Ok(made)
     }
@@ -529,11 +546,11 @@ impl<E: Env> Worker<E> {
         };
         match read(partition, offsets.high_watermark - 1 - back as i64, &options) {
             Ok(found) => {
-                let wrong = self.job.lives[index].lock().observe(&found);
+                let wrong = self.job.models[index].lock().observe(&found);
                 self.job.wrong.lock().extend(wrong);
             }
-            Err(ReadFault::Wrong(text)) => self.job.surprise(text),
-            Err(fault) => self.complain(fault.text()).await,
+            Err(ReadFault::Wrong(text)) => self.job.note_unexpected(text),
+            Err(fault) => self.report_violation(fault.text()).await,
         }
     }
 
@@ -564,7 +581,7 @@ impl<E: Env> Worker<E> {
                 );
                 self.job.wrong.lock().push(violation("time", text));
             }
-            Err(error) => self.complain(format!("a lookup by time failed: {error}")).await,
+            Err(error) => self.report_violation(format!("a lookup by time failed: {error}")).await,
         }
     }
 
@@ -575,7 +592,7 @@ impl<E: Env> Worker<E> {
             return;
         }
         let starts = |job: &LogLifeJob| {
-            let offsets = job.lives.iter().map(|life| {
+            let offsets = job.models.iter().map(|life| {
                 self.data_dir
                     .partition(life.lock().id, 0)
                     .map_or(0, |found| found.offsets().local_log_start_offset.get())
@@ -584,7 +601,7 @@ impl<E: Env> Worker<E> {
         };
         let before = starts(&self.job);
         self.data_dir.run_maintenance(self.env.wall_ms());
-        for (life, start) in self.job.lives.iter().zip(starts(&self.job)) {
+        for (life, start) in self.job.models.iter().zip(starts(&self.job)) {
             let mut life = life.lock();
             life.start_tried = life.start_tried.max(start);
         }

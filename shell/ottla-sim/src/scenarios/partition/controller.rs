@@ -41,7 +41,7 @@ impl ModelState {
 
 /// The controller's response to AlterPartition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum IsrRuling {
+pub(super) enum AlterIsrResult {
     Stored(ModelState),
     Refused,
     Unknown,
@@ -110,23 +110,23 @@ impl ModelController {
     }
 
     /// Handles AlterPartition (KIP-497, KIP-841, KIP-903).
-    pub(super) fn alter(&mut self, from: i32, proposal: &Proposal) -> IsrRuling {
+    pub(super) fn alter(&mut self, from: i32, proposal: &Proposal) -> AlterIsrResult {
         let state = &self.state;
         let current = proposal.leader_epoch == state.leader_epoch
             && proposal.partition_epoch == state.partition_epoch
             && state.leader == from;
         if !current {
-            return IsrRuling::Unknown;
+            return AlterIsrResult::Unknown;
         }
         let eligible = |member: &IsrMember| {
             let epoch = state.epoch_of(member.id);
             epoch.is_some_and(|epoch| member.broker_epoch < 0 || member.broker_epoch == epoch)
         };
         if !proposal.isr.iter().all(eligible) {
-            return IsrRuling::Refused;
+            return AlterIsrResult::Refused;
         }
         self.state.isr = proposal.isr.iter().map(|member| member.id).collect();
         self.state.partition_epoch += 1;
-        IsrRuling::Stored(self.state.clone())
+        AlterIsrResult::Stored(self.state.clone())
     }
 }

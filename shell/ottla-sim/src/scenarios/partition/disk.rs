@@ -11,7 +11,7 @@ pub(super) struct ReplicaDisk {
     pub(super) synced: i64,
     pub(super) high_watermark: i64,
     /// The stored high watermark, which a restart finds.
-    pub(super) written_mark: i64,
+    pub(super) stored_high_watermark: i64,
 }
 
 impl ReplicaDisk {
@@ -49,7 +49,7 @@ impl ReplicaDisk {
         self.entries.truncate(usize::try_from(to).unwrap_or(0));
         self.synced = self.synced.min(to);
         self.high_watermark = self.high_watermark.min(to);
-        self.written_mark = self.written_mark.min(to);
+        self.stored_high_watermark = self.stored_high_watermark.min(to);
     }
 
     /// Cuts the power: `survives` unsynced entries remain.
@@ -57,12 +57,12 @@ impl ReplicaDisk {
         let kept = (self.synced + survives).clamp(self.synced, self.end());
         self.truncate(kept);
         self.synced = kept;
-        self.high_watermark = self.written_mark;
+        self.high_watermark = self.stored_high_watermark;
     }
 
     /// Kills the process. The machine goes on, so all written entries become durable.
     pub(super) fn kill(&mut self) {
         self.synced = self.end();
-        self.high_watermark = self.written_mark;
+        self.high_watermark = self.stored_high_watermark;
     }
 }

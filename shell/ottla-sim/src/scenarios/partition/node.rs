@@ -26,7 +26,7 @@ pub(super) struct PartitionNode {
     /// Counts starts of the process.
     pub(super) boot: u64,
     /// Counts crashes and truncations of the log.
-    pub(super) life: u64,
+    pub(super) log_generation: u64,
     /// Broker epoch of the node's registration.
     pub(super) broker_epoch: i64,
     /// Number of the last decision that the node knows of.
@@ -46,7 +46,7 @@ impl PartitionNode {
             disk: ReplicaDisk::default(),
             role: SimRole::None,
             boot: 0,
-            life: 0,
+            log_generation: 0,
             broker_epoch: -1,
             seen: 0,
             awaits: None,

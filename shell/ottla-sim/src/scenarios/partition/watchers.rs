@@ -13,7 +13,7 @@ use super::disk::ReplicaDisk;
 const LOG: LogId = 0;
 
 #[derive(Default)]
-pub(super) struct PartitionPromises {
+pub(super) struct PartitionInvariants {
     pub(super) found: Vec<Violation>,
     leaders: OneLeader,
     marks: HighWatermark,
@@ -21,7 +21,7 @@ pub(super) struct PartitionPromises {
     acknowledged: Vec<(i64, LogEntry)>,
 }
 
-impl PartitionPromises {
+impl PartitionInvariants {
     pub(super) fn has_no_violations(&self) -> bool {
         self.found.is_empty()
     }

@@ -11,9 +11,9 @@ use ottla_replica::follower::LeaderResponse;
 use ottla_replica::leader::{self, Proposal};
 use ottla_replica::{FetchPoint, Leader, follower};
 
-use super::controller::{IsrRuling, ModelController, ModelState};
+use super::controller::{AlterIsrResult, ModelController, ModelState};
 use super::node::{PartitionNode, SimRole};
-use super::watchers::PartitionPromises;
+use super::watchers::PartitionInvariants;
 
 /// Limits for a whole run and for one moment, which only an endless loop reaches.
 const STEPS_MAX: u64 = 3_000_000;
@@ -29,7 +29,7 @@ const UNFENCE_MS: u64 = 300;
 /// A message on the network, or an event that is due later.
 #[derive(Debug, Clone)]
 pub(super) enum PartitionMessage {
-    /// The controller's decision with this number.
+    /// Delivers the controller's decision with this sequence number to a node.
     Told {
         to: i32,
         boot: u64,
@@ -76,12 +76,12 @@ pub(super) enum PartitionMessage {
         to: i32,
         boot: u64,
         proposal: Proposal,
-        decision: IsrRuling,
+        decision: AlterIsrResult,
     },
     /// The node's disk has synced all entries below `end`.
     Synced {
         node: i32,
-        life: u64,
+        log_generation: u64,
         end: i64,
     },
     /// The node's follower checks whether to fetch.
@@ -161,7 +161,7 @@ pub(super) struct PartitionWorld {
     pub(super) conditions: PartitionConditions,
     /// Pairs of nodes whose messages are dropped, in this direction. 0 is the controller.
     pub(super) cut: BTreeSet<(i32, i32)>,
-    pub(super) watchers: PartitionPromises,
+    pub(super) watchers: PartitionInvariants,
     pub(super) crashes: u32,
     pub(super) steps: u64,
     steps_at_once: u64,
@@ -189,7 +189,7 @@ impl PartitionWorld {
             values: 0,
             conditions,
             cut: BTreeSet::new(),
-            watchers: PartitionPromises::default(),
+            watchers: PartitionInvariants::default(),
             crashes: 0,
             steps: 0,
             steps_at_once: 0,
@@ -230,7 +230,7 @@ impl PartitionWorld {
         node.up = false;
         node.paused = false;
         node.held.clear();
-        node.life += 1;
+        node.log_generation += 1;
         node.role = SimRole::None;
         node.awaits = None;
         node.waiting.clear();
@@ -377,9 +377,9 @@ impl PartitionWorld {
 
     fn sync_later(&mut self, id: i32) {
         let node = &self.nodes[&id];
-        let (life, end) = (node.life, node.disk.end());
+        let (log_generation, end) = (node.log_generation, node.disk.end());
         let delay_ms = self.random.between(1, self.conditions.sync_ms);
-        self.post(PartitionMessage::Synced { node: id, life, end }, delay_ms);
+        self.post(PartitionMessage::Synced { node: id, log_generation, end }, delay_ms);
     }
 
     fn send(&mut self, message: PartitionMessage) {

@@ -15,7 +15,7 @@ use super::disk::VoterDisk;
 const LOG: LogId = 0;
 
 #[derive(Default)]
-pub(super) struct QuorumPromises {
+pub(super) struct QuorumInvariants {
     pub(super) found: Vec<Violation>,
     pub(super) epoch_max: i32,
     leaders: OneLeader,
@@ -26,7 +26,7 @@ pub(super) struct QuorumPromises {
     checked: BTreeMap<(NodeId, u64), i64>,
 }
 
-impl QuorumPromises {
+impl QuorumInvariants {
     pub(super) fn has_no_violations(&self) -> bool {
         self.found.is_empty()
     }
@@ -62,9 +62,15 @@ impl QuorumPromises {
     }
 
     /// Reports that `node` regards everything below the high watermark `mark` as committed.
-    pub(super) fn commits(&mut self, node: NodeId, life: u64, mark: i64, disk: &VoterDisk) {
-        self.found.extend(self.marks.says(LOG, node.0, life, mark));
-        let from = self.checked.insert((node, life), mark).unwrap_or(0).min(mark);
+    pub(super) fn commits(
+        &mut self,
+        node: NodeId,
+        log_generation: u64,
+        mark: i64,
+        disk: &VoterDisk,
+    ) {
+        self.found.extend(self.marks.says(LOG, node.0, log_generation, mark));
+        let from = self.checked.insert((node, log_generation), mark).unwrap_or(0).min(mark);
         let entries = disk.range(from, mark);
         if entries.len() as i64 != mark - from {
             let text = format!("{node} commits up to {mark}, but its log ends at {}", disk.end());

@@ -16,7 +16,7 @@ use ottla_raft::{
 };
 
 use super::disk::VoterDisk;
-use super::watchers::QuorumPromises;
+use super::watchers::QuorumInvariants;
 
 /// Limit for steps at one moment, which only an endless loop reaches.
 const STEPS_AT_ONCE_MAX: u64 = 20_000;
@@ -45,15 +45,15 @@ enum QuorumMessage {
         correlation: u64,
         response: QuorumResponse,
     },
-    /// A node's disk has finished a sync. It is ignored after a crash or a truncation, which change `life`.
+    /// A node's disk has finished a sync. It is ignored after a crash or a truncation, which change `log_generation`.
     Synced {
         node: NodeId,
-        life: u64,
+        log_generation: u64,
         at: OffsetAndEpoch,
     },
     Installed {
         node: NodeId,
-        life: u64,
+        log_generation: u64,
         snapshot: OffsetAndEpoch,
     },
 }
@@ -62,7 +62,7 @@ pub(super) struct QuorumNode {
     pub(super) raft: Option<Raft>,
     pub(super) disk: VoterDisk,
     /// Counts crashes and truncations of the log.
-    life: u64,
+    log_generation: u64,
     /// Counts starts of the process.
     boot: u64,
     pub(super) paused: bool,
@@ -123,7 +123,7 @@ pub(super) struct QuorumWorld {
     pub(super) conditions: QuorumConditions,
     /// Pairs of nodes whose messages are dropped, in this direction.
     pub(super) cut: BTreeSet<(NodeId, NodeId)>,
-    pub(super) watchers: QuorumPromises,
+    pub(super) watchers: QuorumInvariants,
     pub(super) crashes: u32,
     pub(super) steps: u64,
     steps_at_once: u64,
@@ -162,7 +162,7 @@ impl QuorumWorld {
             values: 0,
             conditions,
             cut: BTreeSet::new(),
-            watchers: QuorumPromises::default(),
+            watchers: QuorumInvariants::default(),
             crashes: 0,
             steps: 0,
             steps_at_once: 0,
@@ -172,7 +172,7 @@ impl QuorumWorld {
             let node = QuorumNode {
                 raft: None,
                 disk: VoterDisk::default(),
-                life: 0,
+                log_generation: 0,
                 boot: 0,
                 paused: false,
                 held: Vec::new(),
@@ -225,7 +225,7 @@ impl QuorumWorld {
         if node.raft.take().is_none() {
             return;
         }
-        node.life += 1;
+        node.log_generation += 1;
         node.paused = false;
         node.held.clear();
         node.open.clear();
@@ -400,7 +400,7 @@ impl QuorumWorld {
         let node = &self.nodes[&id];
         let end = node.disk.end();
         let at = OffsetAndEpoch::new(end, node.disk.epoch_before(end));
-        let message = QuorumMessage::Synced { node: id, life: node.life, at };
+        let message = QuorumMessage::Synced { node: id, log_generation: node.log_generation, at };
         let delay_ms = self.random.between(1, self.conditions.sync_ms);
         self.post(message, delay_ms);
     }

@@ -15,7 +15,7 @@ use ottla_protocol::records::{BATCH_HEADER_SIZE, batches};
 use super::closing::CHECK_INTERVAL;
 use super::cluster::DATA;
 use super::files::{SEGMENT_MAX, is_partition, segments};
-use super::{CALM_LIMIT, SwarmRun, work};
+use super::{RECOVERY_LIMIT, SwarmRun, work};
 
 pub(super) const SCRUB_INTERVAL: Duration = Duration::from_secs(4);
 
@@ -95,10 +95,10 @@ impl FlippedBatches {
 impl SwarmRun<'_> {
     /// Waits until the scrubbers have read everything, and no node reports damaged or missing records.
     pub(super) async fn until_repaired(&mut self) -> Result<(), String> {
-        if self.trouble.flipped.is_empty() || self.setup.choice.nodes == 1 {
+        if self.faults.flipped.is_empty() || self.setup.choice.nodes == 1 {
             return Ok(());
         }
-        self.until_all_serve(CALM_LIMIT).await?;
+        self.until_all_serve(RECOVERY_LIMIT).await?;
         self.sim.sleep(3 * SCRUB_INTERVAL).await;
         let admin = Admin::new(work::connect(&self.clients[0], &self.setup.bootstrap));
         let (mut began, mut has_operated) = (self.sim.now(), false);

@@ -14,7 +14,7 @@ const UPGRADED_PERCENT: u64 = 25;
 /// Percentage of clusters whose brokers have two log directories, with replicas that move between them.
 const DIRECTORIES_PERCENT: u64 = 35;
 /// Percentages of clusters with a client that pretends to be a replica, and with separate controllers.
-const STRANGER_PERCENT: u64 = 15;
+const FAKE_REPLICA_PERCENT: u64 = 15;
 const SPLIT_PERCENT: u64 = 20;
 
 /// Percentage of clusters with temporary faults that do not end the process.
@@ -202,12 +202,12 @@ impl CompactionWork {
 
 /// Options of a run.
 #[derive(Debug, Clone)]
-pub(super) struct Choice {
+pub(super) struct SwarmOptions {
     pub(super) nodes: usize,
     pub(super) faults: Vec<SwarmFault>,
     pub(super) work: Vec<ClientWork>,
     /// Duration of the phase with faults.
-    pub(super) trouble_ms: u64,
+    pub(super) faults_ms: u64,
     /// Longest time between two faults.
     pub(super) calm_ms: u64,
     /// Longest duration of a fault.
@@ -223,7 +223,7 @@ pub(super) struct Choice {
     /// Metadata version at the start, if not the newest. The cluster is upgraded during the run.
     pub(super) begins_at: Option<&'static str>,
     /// Whether a client pretends to be a replica.
-    pub(super) has_stranger: bool,
+    pub(super) has_fake_replica: bool,
     /// Number of separate controllers. 0: all nodes are both brokers and controllers.
     pub(super) controllers: usize,
     /// Set if replicas move between two log directories of each broker.
@@ -260,9 +260,9 @@ impl Moves {
     }
 }
 
-impl Choice {
+impl SwarmOptions {
     /// Options that were added later draw from `later`, so that older seeds keep their other options.
-    pub(super) fn new(nodes: usize, random: &mut Random, later: &mut Random) -> Choice {
+    pub(super) fn new(nodes: usize, random: &mut Random, later: &mut Random) -> SwarmOptions {
         let faults =
             SwarmFault::ALL.into_iter().filter(|fault| random.chance(fault.percent(nodes)));
         let mut faults: Vec<SwarmFault> = faults.collect();
@@ -274,11 +274,11 @@ impl Choice {
         if !work.contains(&ClientWork::Plain) && !work.contains(&ClientWork::Idempotent) {
             work.push(ClientWork::Idempotent);
         }
-        let choice = Choice {
+        let choice = SwarmOptions {
             nodes,
             faults,
             work,
-            trouble_ms: random.between(2_000, 40_000),
+            faults_ms: random.between(2_000, 40_000),
             calm_ms: [300, 2_000, 8_000][random.index(3)],
             lasts_ms: [300, 3_000, 15_000][random.index(3)],
             pace_ms: [5, 50, 400][random.index(3)],
@@ -290,7 +290,7 @@ impl Choice {
             begins_at: random
                 .chance(UPGRADED_PERCENT)
                 .then(|| METADATA_VERSIONS[random.index(METADATA_VERSIONS.len() - 1)]),
-            has_stranger: nodes > 1 && random.chance(STRANGER_PERCENT),
+            has_fake_replica: nodes > 1 && random.chance(FAKE_REPLICA_PERCENT),
             controllers: if nodes > 1 && random.chance(SPLIT_PERCENT) {
                 [1, 1, 3][random.index(3)]
             } else {
@@ -307,12 +307,12 @@ impl Choice {
             tier: None,
         };
         // This uses no random number, so that older seeds keep their other options.
-        let large_write_bytes = [1, 3_000, 128 << 10, 128 << 10][(choice.trouble_ms % 4) as usize];
-        Choice { large_write_bytes, ..choice }
+        let large_write_bytes = [1, 3_000, 128 << 10, 128 << 10][(choice.faults_ms % 4) as usize];
+        SwarmOptions { large_write_bytes, ..choice }
     }
 
     /// Chooses temporary faults, with random numbers of their own.
-    pub(super) fn and_temporary_faults(mut self, random: &mut Random) -> Choice {
+    pub(super) fn and_temporary_faults(mut self, random: &mut Random) -> SwarmOptions {
         if is_chosen(random, TEMPORARY_PERCENT) {
             self.temporary_faults =
                 TemporaryFault::ALL.into_iter().filter(|_| random.chance(40)).collect();
@@ -323,7 +323,7 @@ impl Choice {
     }
 
     /// Adds the clients of the run's focus, with random numbers of their own.
-    pub(super) fn and_focus(mut self, focus: Focus, random: &mut Random) -> Choice {
+    pub(super) fn and_focus(mut self, focus: Focus, random: &mut Random) -> SwarmOptions {
         if focus == Focus::Records {
             return self;
         }
@@ -336,17 +336,17 @@ impl Choice {
         if random.chance(ALONE_PERCENT) {
             self.work.clear();
             self.moves = None;
-            self.has_stranger = false;
+            self.has_fake_replica = false;
         }
         if focus == Focus::Queues {
             // Begin at the newest metadata version, because an upgrade of that version does not enable share groups.
-            return Choice { queue: Some(QueueWork::new(random)), begins_at: None, ..self };
+            return SwarmOptions { queue: Some(QueueWork::new(random)), begins_at: None, ..self };
         }
         let has_both = random.chance(20);
         if focus == Focus::Compaction {
             self.compaction = Some(CompactionWork::new(self.nodes, random));
             // The cleaner has work only after the first flush.
-            self.trouble_ms += 15_000;
+            self.faults_ms += 15_000;
         }
         if focus != Focus::Consumers || has_both {
             self.transactions = Some(TransactionWork {
@@ -363,12 +363,12 @@ impl Choice {
         self
     }
 
-    /// An operator's run has few faults and few clients, so that its time goes into starts and stops.
-    fn and_operator(mut self, random: &mut Random) -> Choice {
+    /// A run with an operator has few faults and few clients, so that most of its time is spent on starting and stopping nodes.
+    fn and_operator(mut self, random: &mut Random) -> SwarmOptions {
         self.faults.retain(|fault| *fault != SwarmFault::BitFlip || self.nodes > 1);
         self.faults.push(SwarmFault::Kill);
-        self.trouble_ms = random.between(200, 3_000);
-        (self.temporary_faults, self.begins_at, self.has_stranger) = (Vec::new(), None, false);
+        self.faults_ms = random.between(200, 3_000);
+        (self.temporary_faults, self.begins_at, self.has_fake_replica) = (Vec::new(), None, false);
         (self.producers, self.members, self.pace_ms) = (1, 1, 1_000);
         (self.partitions, self.padding) = (self.partitions.min(2), 400);
         self.segment_bytes = random.between(1 << 11, 1 << 14);
@@ -391,11 +391,11 @@ impl Choice {
                 newer_percent: [0, 50, 100][random.index(3)],
             });
         }
-        Choice { operator: Some(operator), ..self }
+        SwarmOptions { operator: Some(operator), ..self }
     }
 
     /// A run with the tier is short and has small segments, so that few records make many objects.
-    fn and_tier(self, random: &mut Random) -> Choice {
+    fn and_tier(self, random: &mut Random) -> SwarmOptions {
         let focus = match random.below(100) {
             0..30 => Focus::Records,
             30..50 => Focus::Transactions,
@@ -406,7 +406,7 @@ impl Choice {
         let mut choice = self.and_focus(focus, random);
         choice.segment_bytes = random.between(1 << 11, 1 << 14);
         if choice.operator.is_none() {
-            choice.trouble_ms = random.between(3_000, 16_000);
+            choice.faults_ms = random.between(3_000, 16_000);
             choice.pace_ms = [150, 400][random.index(2)];
             choice.padding = [400, 400, 2_000][random.index(3)];
             (choice.producers, choice.members) = (1, choice.members.min(2));
@@ -416,7 +416,7 @@ impl Choice {
                 choice.work.push(ClientWork::Idempotent);
             }
         }
-        Choice { tier: Some(TierWork::new(&choice, random)), ..choice }
+        SwarmOptions { tier: Some(TierWork::new(&choice, random)), ..choice }
     }
 
     /// Whether acknowledged records may be lost, because the operator risks them.
@@ -429,11 +429,11 @@ impl Choice {
     }
 }
 
-impl std::fmt::Display for Choice {
+impl std::fmt::Display for SwarmOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:?}, {:?}, {} ms", self.work, self.faults, self.trouble_ms)?;
+        write!(f, "{:?}, {:?}, {} ms", self.work, self.faults, self.faults_ms)?;
         self.begins_at.map_or(Ok(()), |level| write!(f, ", begins at {level}"))?;
-        if self.has_stranger {
+        if self.has_fake_replica {
             write!(f, ", a stranger")?;
         }
         if self.controllers > 0 {

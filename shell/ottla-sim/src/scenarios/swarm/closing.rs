@@ -23,9 +23,9 @@ use ottla_protocol::{Str, Uuid};
 
 use super::queue::{DEAD_LETTERS, JOBS};
 use super::recorder::name_of;
-use super::settled::Places;
+use super::settled::ReplicaDirs;
 use super::work::{self, CONSUMERS, GROUP, SHORT, TABLE, place, upgrader};
-use super::{CALM_LIMIT, SwarmRun, files, replicas};
+use super::{RECOVERY_LIMIT, SwarmRun, files, replicas};
 use crate::wire::RawConnection;
 
 /// Pause between two checks of an unfinished recovery.
@@ -41,7 +41,7 @@ impl SwarmRun<'_> {
     pub(super) async fn close(&mut self, calm_since: MonoTime) -> Result<(), String> {
         let env = self.clients[0].clone();
         self.until_upgraded(&env, calm_since).await?;
-        let partitions = self.until_in_order(&env, calm_since).await?;
+        let partitions = self.until_all_in_sync(&env, calm_since).await?;
         self.probe(&env, &partitions).await?;
         let calm_since = self.close_queue(calm_since).await?;
         let admin = Admin::new(work::connect(&env, &self.setup.bootstrap));
@@ -80,7 +80,7 @@ impl SwarmRun<'_> {
     }
 
     pub(super) fn left(&self, since: MonoTime) -> Duration {
-        CALM_LIMIT.saturating_sub(self.sim.now().since(since))
+        RECOVERY_LIMIT.saturating_sub(self.sim.now().since(since))
     }
 
     /// Waits until every node has the agreed metadata version, and upgrades the cluster to the newest one.
@@ -115,7 +115,7 @@ impl SwarmRun<'_> {
     }
 
     /// Waits until all nodes know the same topics and every replica is in sync. Returns the partitions.
-    pub(super) async fn until_in_order(
+    pub(super) async fn until_all_in_sync(
         &mut self,
         env: &SimEnv,
         calm_since: MonoTime,
@@ -123,7 +123,9 @@ impl SwarmRun<'_> {
         loop {
             let wrong = match self.metadata_of_all(env).await {
                 Ok(reported) => {
-                    match missing(&reported, &self.setup.names()).or_else(|| disorder(&reported)) {
+                    match missing(&reported, &self.setup.names())
+                        .or_else(|| find_unhealthy(&reported))
+                    {
                         None => return Ok(partitions(&reported)),
                         Some(text) => text,
                     }
@@ -304,7 +306,7 @@ impl SwarmRun<'_> {
         &mut self,
         admin: &Admin<SimEnv>,
         starts: &BTreeMap<String, i64>,
-        places: &Places,
+        places: &ReplicaDirs,
     ) -> Result<(), String> {
         let quorum = admin.describe_quorum().await;
         let quorum = quorum.map_err(|error| format!("liveness: the quorum: {error}"))?;
@@ -341,7 +343,7 @@ impl SwarmRun<'_> {
             let is_compacted =
                 partition.starts_with(TABLE) || (partition.starts_with("__") && !is_metadata);
             let is_cleaned =
-                self.setup.choice.compaction.is_some() || !self.trouble.flipped.is_empty();
+                self.setup.choice.compaction.is_some() || !self.faults.flipped.is_empty();
             if is_compacted && is_cleaned {
                 // Each replica is compacted on its own, so their files may differ. A flipped bit rolls a segment, and so also
                 // gives the cleaner work.
@@ -416,7 +418,7 @@ fn missing(reported: &[BTreeMap<(Str, i32), ReportedPartition>], names: &[&str])
 }
 
 /// Describes a partition that some node does not report as healthy.
-fn disorder(reported: &[BTreeMap<(Str, i32), ReportedPartition>]) -> Option<String> {
+fn find_unhealthy(reported: &[BTreeMap<(Str, i32), ReportedPartition>]) -> Option<String> {
     let first = reported.first()?;
     for (node, other) in (1..).zip(reported) {
         for (key, (.., leader, _, isr, replicas)) in other {

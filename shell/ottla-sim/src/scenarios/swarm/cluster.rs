@@ -18,7 +18,7 @@ use ottla_on_sim::{
 use tokio::sync::oneshot;
 
 use super::bit_flips::SCRUB_INTERVAL;
-use super::choice::{Choice, CompactionWork, Moves, SwarmFault};
+use super::choice::{CompactionWork, Moves, SwarmFault, SwarmOptions};
 use super::operator_actions::OperatorWork;
 use super::queue::QueueWork;
 use crate::node::{Flush, PORT};
@@ -77,7 +77,7 @@ pub(super) struct SwarmCluster<'a> {
 
 impl<'a> SwarmCluster<'a> {
     /// Creates machines with empty disks and no processes. Separate controllers come last.
-    pub(super) fn new(sim: &'a Sim, flush: Flush, choice: &Choice) -> SwarmCluster<'a> {
+    pub(super) fn new(sim: &'a Sim, flush: Flush, choice: &SwarmOptions) -> SwarmCluster<'a> {
         let roles =
             if choice.controllers == 0 { ProcessRoles::Combined } else { ProcessRoles::Broker };
         let brokers = (1..=choice.nodes).map(|number| (format!("n{number}"), roles));
@@ -96,7 +96,7 @@ impl<'a> SwarmCluster<'a> {
         }
         let addresses =
             machines[..choice.nodes].iter().map(ClusterMachine::client_address).collect();
-        let &Choice { nodes: brokers, begins_at, moves, compaction, .. } = choice;
+        let &SwarmOptions { nodes: brokers, begins_at, moves, compaction, .. } = choice;
         SwarmCluster {
             sim,
             flush,

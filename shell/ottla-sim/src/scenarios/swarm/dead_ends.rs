@@ -32,7 +32,7 @@ impl SwarmRun<'_> {
         for ((node, partition), offset) in named(problems, "replicas have damaged records") {
             if self.is_only_copy(node, &partition, offset).await? {
                 let disk = self.cluster.disk(node as usize - 1);
-                self.trouble.flipped.put_back(&partition.to_string(), &disk);
+                self.faults.flipped.put_back(&partition.to_string(), &disk);
                 has_acted = true;
             }
         }

@@ -8,7 +8,7 @@ use ottla_judge::watch::Copied;
 
 use super::SwarmRun;
 use super::closing::CHECK_INTERVAL;
-use super::work::caller::Caller;
+use super::work::caller::RawClient;
 use super::work::{COPIES, LEDGER, TABLE, copier};
 
 impl SwarmRun<'_> {
@@ -40,7 +40,7 @@ impl SwarmRun<'_> {
         });
         let table = self.setup.choice.compaction.map(|_| TopicPartition::new(TABLE, 0));
         let asked: Vec<_> = partitions.chain(table.zip(Some(OffsetSpec::Latest))).collect();
-        // The high watermark first: markers may arrive between the two questions.
+        // List the high watermark first, because markers may arrive between the two requests.
         let ends = admin.list_offsets(&asked, Isolation::ReadUncommitted).await;
         let stable = admin.list_offsets(&asked, Isolation::ReadCommitted).await;
         let (Ok(ends), Ok(stable)) = (ends, stable) else {
@@ -63,16 +63,16 @@ impl SwarmRun<'_> {
         if self.setup.choice.transactions.is_none_or(|transactions| transactions.copiers == 0) {
             return Ok(());
         }
-        let mut caller = Caller::new(env, &self.setup, &mut Random::new(0));
+        let mut caller = RawClient::new(env, &self.setup, &mut Random::new(0));
         for index in 0..self.setup.choice.partitions {
             let partition = TopicPartition::new(LEDGER, index);
-            let deadline = self.sim.now() + super::CALM_LIMIT;
+            let deadline = self.sim.now() + super::RECOVERY_LIMIT;
             let committed = copier::until_stable(&mut caller, &partition, deadline).await;
             let committed = committed.ok_or_else(|| {
                 format!("liveness: the copiers' offset of {partition} stays part of a transaction")
             })?;
-            let originals = self.setup.recorder.finals(LEDGER, index);
-            let copies = self.setup.recorder.finals(COPIES, index);
+            let originals = self.setup.recorder.final_records(LEDGER, index);
+            let copies = self.setup.recorder.final_records(COPIES, index);
             let copies: Vec<String> = copies.into_iter().map(|(_, value)| value).collect();
             let wrong = Copied::holds(&partition.to_string(), &originals, &copies, committed);
             if let Some(wrong) = wrong {

@@ -16,7 +16,7 @@ const DESCRIBE_NEWEST: i16 = 4;
 const ALTER_NEWEST: i16 = 2;
 
 /// A partition, by topic name and index.
-pub(super) type Named = (Str, i32);
+pub(super) type PartitionName = (Str, i32);
 
 /// The log directories of a node, as it reports them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -24,9 +24,9 @@ pub(super) struct Directories {
     /// Directories that work.
     pub(super) online: Vec<Str>,
     /// Directory of each replica. There must be only one.
-    pub(super) replicas: BTreeMap<Named, BTreeSet<Str>>,
+    pub(super) replicas: BTreeMap<PartitionName, BTreeSet<Str>>,
     /// Directory of each future replica.
-    pub(super) copies: BTreeMap<Named, BTreeSet<Str>>,
+    pub(super) copies: BTreeMap<PartitionName, BTreeSet<Str>>,
 }
 
 /// Asks a node for its log directories.
@@ -59,7 +59,7 @@ pub(super) async fn describe<E: Env>(
 pub(super) async fn alter<E: Env>(
     env: &E,
     address: SocketAddr,
-    (topic, index): Named,
+    (topic, index): PartitionName,
     path: Str,
 ) -> Result<ErrorCode, WireError> {
     let mut connection = RawConnection::open(env, address).await?;

@@ -21,7 +21,7 @@ use ottla_env::{Disk, Env};
 use super::closing::CHECK_INTERVAL;
 use super::operator_actions::OperatorAction;
 use super::work::{self, STEADY};
-use super::{CALM_LIMIT, SwarmRun, files};
+use super::{RECOVERY_LIMIT, SwarmRun, files};
 
 /// Pause between two checks of a node that is starting.
 const START_CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -30,7 +30,7 @@ const CRASH_PERCENT: u64 = 35;
 
 /// A way to end a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Takedown {
+enum StopMode {
     Stop,
     Kill,
     PowerCut,
@@ -40,25 +40,25 @@ impl SwarmRun<'_> {
     /// Performs the operator's actions, if the run has an operator.
     pub(super) async fn operate(&mut self) -> Result<(), String> {
         let Some(work) = self.setup.choice.operator.clone() else { return Ok(()) };
-        self.until_all_serve(CALM_LIMIT).await?;
-        self.until_whole().await?;
-        for deed in work.deeds {
+        self.until_all_serve(RECOVERY_LIMIT).await?;
+        self.until_healthy().await?;
+        for action in work.deeds {
             let node = self.focused.index(self.setup.choice.nodes);
-            tracing::info!(?deed, node = node + 1, "the operator begins");
-            let done = self.do_deed(deed, node).await;
-            done.map_err(|text| format!("{deed:?} on n{}: {text}", node + 1))?;
+            tracing::info!(deed = ?action, node = node + 1, "the operator begins");
+            let done = self.perform_action(action, node).await;
+            done.map_err(|text| format!("{action:?} on n{}: {text}", node + 1))?;
         }
-        let Some(gamble) = work.gamble else { return Ok(()) };
-        tracing::info!(?gamble, "the operator begins");
-        self.gamble(gamble).await.map_err(|text| format!("{gamble:?}: {text}"))
+        let Some(risky_action) = work.gamble else { return Ok(()) };
+        tracing::info!(gamble = ?risky_action, "the operator begins");
+        self.perform_risky(risky_action).await.map_err(|text| format!("{risky_action:?}: {text}"))
     }
 
-    async fn do_deed(&mut self, deed: OperatorAction, node: usize) -> Result<(), String> {
-        match deed {
+    async fn perform_action(&mut self, action: OperatorAction, node: usize) -> Result<(), String> {
+        match action {
             OperatorAction::Visit(maintenance) => self.visit(node, maintenance).await?,
             OperatorAction::CloneNode => self.clone_node(node).await?,
             OperatorAction::Shuffle => self.shuffle().await?,
-            OperatorAction::BadSetting => self.set_badly(node).await?,
+            OperatorAction::BadSetting => self.misconfigure(node).await?,
         }
         self.write_everywhere().await
     }
@@ -66,7 +66,7 @@ impl SwarmRun<'_> {
     /// The usual checks at the end, and those of rebuilt state and of the disks.
     pub(super) async fn close_after_operator(&mut self) -> Result<(), String> {
         let env = self.clients[0].clone();
-        self.until_whole().await?;
+        self.until_healthy().await?;
         self.until_swept().await?;
         self.check_rebuilt().await?;
         let reported = self.metadata_of_all(&env).await?.swap_remove(0);
@@ -100,7 +100,7 @@ impl SwarmRun<'_> {
         let Some(losses) = &self.losses else { return Ok(()) };
         for index in 0..self.setup.choice.partitions {
             let name = format!("{STEADY}-{index}");
-            let served = self.setup.recorder.finals(STEADY, index);
+            let served = self.setup.recorder.final_records(STEADY, index);
             let served = served.into_iter().map(|(_, value)| value).collect();
             let acknowledged = self.setup.recorder.acknowledged(STEADY, index);
             let mut set_aside = self.set_aside(&name)?;
@@ -179,16 +179,16 @@ impl SwarmRun<'_> {
         changed.map_err(|error| format!("liveness: cannot change {key}: {error}"))
     }
 
-    fn any_exit(&mut self) -> Takedown {
-        [Takedown::Stop, Takedown::Stop, Takedown::Kill, Takedown::PowerCut][self.focused.index(4)]
+    fn any_exit(&mut self) -> StopMode {
+        [StopMode::Stop, StopMode::Stop, StopMode::Kill, StopMode::PowerCut][self.focused.index(4)]
     }
 
-    async fn take_down(&mut self, node: usize, exit: Takedown) {
+    async fn take_down(&mut self, node: usize, exit: StopMode) {
         tracing::info!(node = node + 1, ?exit, "the operator ends a process");
         match exit {
-            Takedown::Stop => self.cluster.stop(node).await,
-            Takedown::Kill => self.cluster.kill(node),
-            Takedown::PowerCut => self.cluster.power_cut(node, None),
+            StopMode::Stop => self.cluster.stop(node).await,
+            StopMode::Kill => self.cluster.kill(node),
+            StopMode::PowerCut => self.cluster.power_cut(node, None),
         }
     }
 
@@ -254,7 +254,7 @@ impl SwarmRun<'_> {
     }
 
     /// Waits until all nodes serve, no reassignment is under way, and every replica is in sync. Returns the partitions.
-    pub(super) async fn until_whole(&mut self) -> Result<Vec<TopicPartition>, String> {
+    pub(super) async fn until_healthy(&mut self) -> Result<Vec<TopicPartition>, String> {
         for node in 0..self.cluster.len() {
             self.until_serves(node).await?;
         }
@@ -262,7 +262,7 @@ impl SwarmRun<'_> {
         loop {
             let moving = admin.list_reassignments().await;
             if moving.as_ref().is_ok_and(BTreeMap::is_empty) {
-                return self.until_in_order(&self.clients[0].clone(), began).await;
+                return self.until_all_in_sync(&self.clients[0].clone(), began).await;
             }
             if self.left(began).is_zero() {
                 return Err(format!("liveness: reassignments do not end: {moving:?}"));
@@ -273,12 +273,12 @@ impl SwarmRun<'_> {
 
     /// Waits until all replicas are in sync, and writes a record to every partition.
     async fn write_everywhere(&mut self) -> Result<(), String> {
-        let partitions = self.until_whole().await?;
+        let partitions = self.until_healthy().await?;
         self.probe(&self.clients[0].clone(), &partitions).await
     }
 
     /// Waits until the running brokers know that a node is down. From then on the controller answers without delay.
-    async fn until_missed(&self, node: usize) -> Result<(), String> {
+    async fn until_seen_down(&self, node: usize) -> Result<(), String> {
         let (began, id) = (self.sim.now(), node as i32 + 1);
         loop {
             let known = self.admin().describe_cluster().await;
@@ -310,12 +310,12 @@ impl SwarmRun<'_> {
     }
 
     /// Gives each partition of `STEADY` at least `least` replicas, all of them in sync.
-    async fn widen(&mut self, least: usize) -> Result<(), String> {
+    async fn raise_replication_factor(&mut self, least: usize) -> Result<(), String> {
         for index in 0..self.setup.choice.partitions {
             if self.replicas(index).await?.len() < least {
                 self.reassign(index, Some(vec![1, 2, 3])).await?;
             }
         }
-        self.until_whole().await.map(drop)
+        self.until_healthy().await.map(drop)
     }
 }

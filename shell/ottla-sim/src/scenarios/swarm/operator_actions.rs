@@ -67,7 +67,7 @@ pub(super) enum RiskyAction {
     /// The last running broker is killed, and restored from a backup that was taken while the same process ran. The broker
     /// cannot tell that from a crash.
     HotBackupAfterKill,
-    /// An unclean election has the choice between a replica that is behind and an empty one.
+    /// An unclean election must choose between a lagging replica and an empty one.
     UncleanElection,
     /// The mistake hits the only replica of a partition.
     LastCopy(FileMistake),
@@ -80,29 +80,29 @@ impl OperatorWork {
         has_two_directories: bool,
         random: &mut Random,
     ) -> OperatorWork {
-        let is_possible = |deed: &OperatorAction| {
-            (brokers >= 3 || !deed.needs_replicas())
+        let is_possible = |action: &OperatorAction| {
+            (brokers >= 3 || !action.needs_replicas())
                 // A separate controller rejects a broker's `listeners`, because it checks them against its own file.
-                && (controllers == 0 || *deed != OperatorAction::BadSetting)
-                && (has_two_directories || !deed.needs_two_directories())
+                && (controllers == 0 || *action != OperatorAction::BadSetting)
+                && (has_two_directories || !action.needs_two_directories())
         };
         let possible: Vec<OperatorAction> =
             OperatorAction::ALL.into_iter().filter(is_possible).collect();
         let count = random.between(2, 3);
         let deeds = (0..count).map(|_| possible[random.index(possible.len())]).collect();
-        let mut gambles = vec![
+        let mut candidates = vec![
             RiskyAction::LastCopy(FileMistake::RemoveFolder),
             RiskyAction::LastCopy(FileMistake::RemoveOldestSegment),
         ];
-        gambles
+        candidates
             .extend(has_two_directories.then_some(RiskyAction::LastCopy(FileMistake::MoveFolder)));
         if brokers == 3 && controllers > 0 {
-            gambles
+            candidates
                 .extend([RiskyAction::HotBackupAfterKill, RiskyAction::UncleanElection].repeat(2));
         }
         OperatorWork {
             deeds,
-            gamble: random.chance(30).then(|| gambles[random.index(gambles.len())]),
+            gamble: random.chance(30).then(|| candidates[random.index(candidates.len())]),
             begins_below: [None, None, Some(1 << 15), Some(1 << 31)][random.index(4)],
             snapshot_bytes: [300, 2_000, 10_000][random.index(3)],
         }

@@ -6,7 +6,7 @@ use ottla_protocol::ErrorCode;
 
 use super::SwarmRun;
 use super::closing::CHECK_INTERVAL;
-use super::work::consumer_member::{Beat, HeartbeatClient};
+use super::work::consumer_member::{HeartbeatClient, HeartbeatOutcome};
 
 /// Members that join at the end.
 const LAST: [&str; 2] = ["last-0", "last-1"];
@@ -28,8 +28,9 @@ impl SwarmRun<'_> {
             let mut beats = Vec::new();
             for member in &mut members {
                 let beat = member.beat().await;
-                if let Beat::Failed(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) =
-                    beat
+                if let HeartbeatOutcome::Failed(
+                    ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId,
+                ) = beat
                 {
                     member.start_over();
                 }

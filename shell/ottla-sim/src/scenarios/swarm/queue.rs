@@ -4,7 +4,7 @@
 
 mod options;
 mod history;
-mod promises;
+mod invariants;
 mod feeder;
 mod session;
 mod worker;
@@ -23,7 +23,7 @@ pub(super) use history::QueueHistory;
 pub(super) use options::QueueWork;
 
 use super::SwarmRun;
-use super::work::caller::Caller;
+use super::work::caller::RawClient;
 use super::work::{SwarmSetup, spawn};
 
 /// The topic, and the topic of its dead letters.
@@ -98,7 +98,7 @@ pub(super) fn begin(
 /// Records when a broker knows that it does not lead a partition. After that it must load the share partition's state again.
 async fn watch_role<E: Env>(env: E, setup: Arc<SwarmSetup>, node: i32, mut random: Random) {
     const PAUSE: Duration = Duration::from_millis(300);
-    let mut caller = Caller::new(&env, &setup, &mut random);
+    let mut caller = RawClient::new(&env, &setup, &mut random);
     while !setup.is_stopping() {
         let asked = env.now();
         let leaders = caller.topic_at(node, JOBS).await.map(|(_, leaders)| leaders);

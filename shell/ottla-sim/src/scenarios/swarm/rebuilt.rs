@@ -33,7 +33,7 @@ const DOWNLOAD_MS: i32 = 2_000;
 const EPOCHS: i32 = 30;
 
 /// Descriptions of all that the cluster knows, by subject.
-type Knowledge = BTreeMap<String, String>;
+type ClusterDescription = BTreeMap<String, String>;
 /// The last leader epoch to ask about, for each partition.
 type LastEpochs = BTreeMap<TopicPartition, i32>;
 
@@ -43,7 +43,7 @@ impl SwarmRun<'_> {
         let live = self.until_agreed(&mut epochs).await?;
         self.cluster.stop_all().await;
         (0..self.cluster.len()).for_each(|node| self.cluster.start(node));
-        self.until_whole().await.map_err(|text| format!("after the last restart: {text}"))?;
+        self.until_healthy().await.map_err(|text| format!("after the last restart: {text}"))?;
         let rebuilt = self.until_agreed(&mut epochs).await?;
         for subject in live.keys().chain(rebuilt.keys()) {
             let (before, after) = (live.get(subject), rebuilt.get(subject));
@@ -57,7 +57,7 @@ impl SwarmRun<'_> {
     }
 
     /// Waits until no transaction is open and the replicas of each partition agree.
-    async fn until_agreed(&self, epochs: &mut LastEpochs) -> Result<Knowledge, String> {
+    async fn until_agreed(&self, epochs: &mut LastEpochs) -> Result<ClusterDescription, String> {
         let (began, admin) = (self.sim.now(), self.admin());
         loop {
             match self.knowledge(&admin, epochs).await {
@@ -72,8 +72,8 @@ impl SwarmRun<'_> {
         &self,
         admin: &Admin<SimEnv>,
         epochs: &mut LastEpochs,
-    ) -> Result<Knowledge, String> {
-        let mut known = Knowledge::new();
+    ) -> Result<ClusterDescription, String> {
+        let mut known = ClusterDescription::new();
         // Check transactions first, because the end of a transaction changes the state of its partitions.
         for listed in admin.list_transactions().await.map_err(text)? {
             let found = admin.describe_transaction(&listed.transactional_id).await.map_err(text)?;

@@ -45,7 +45,7 @@ impl HistoryRecorder {
     }
 
     /// Records of a partition that the final read has found: offsets and values.
-    pub(super) fn finals(&self, topic: &str, partition: i32) -> Vec<(i64, String)> {
+    pub(super) fn final_records(&self, topic: &str, partition: i32) -> Vec<(i64, String)> {
         let history = self.0.lock();
         let found = history.events().filter_map(|event| match event.what {
             What::Final { at, o, v } if (at.topic, at.p) == (topic, partition) => {

@@ -18,7 +18,7 @@ use ottla_protocol::{Str, Uuid};
 
 use super::SwarmRun;
 use super::cluster::{DATA, MOVE_RATE};
-use super::directories::{Directories, Named, describe};
+use super::directories::{Directories, PartitionName, describe};
 use super::files::SEGMENT_MAX;
 
 /// Pause between two checks of current moves.
@@ -32,7 +32,7 @@ const UNLIMITED: &str = "1000000000";
 const BATCH_MAX: usize = 64 << 20;
 
 /// The directory of each replica, as its node reported it.
-pub(super) type Places = BTreeMap<(i32, Named), String>;
+pub(super) type ReplicaDirs = BTreeMap<(i32, PartitionName), String>;
 
 impl SwarmRun<'_> {
     /// Waits until no replica is being moved. Returns the directory of each.
@@ -41,9 +41,9 @@ impl SwarmRun<'_> {
         env: &SimEnv,
         admin: &Admin<SimEnv>,
         calm_since: MonoTime,
-    ) -> Result<Places, String> {
+    ) -> Result<ReplicaDirs, String> {
         if self.setup.choice.moves.is_none() {
-            return Ok(Places::new());
+            return Ok(ReplicaDirs::new());
         }
         let change = [ConfigChange::Set(MOVE_RATE.into(), UNLIMITED.into())];
         let changed = admin.alter_configs(&Resource::Broker(None), &change, false).await;
@@ -59,15 +59,15 @@ impl SwarmRun<'_> {
         };
         if self.setup.choice.operator.is_some() {
             // Snapshots have replaced the beginning of the metadata log, which `misplaced` needs.
-            return Ok(Places::new());
+            return Ok(ReplicaDirs::new());
         }
         self.sim.sleep(REPORT_LIMIT).await;
         Ok(places)
     }
 
     /// The directories of all replicas, or an unfinished move.
-    async fn places(&self, env: &SimEnv) -> Result<Places, String> {
-        let mut places = Places::new();
+    async fn places(&self, env: &SimEnv) -> Result<ReplicaDirs, String> {
+        let mut places = ReplicaDirs::new();
         for (node, address) in (1..).zip(self.cluster.addresses()) {
             let reported = describe(env, *address).await;
             let reported =
@@ -89,7 +89,7 @@ impl SwarmRun<'_> {
     /// Compares `places` with the metadata log on the disks of stopped nodes. Returns the first difference.
     pub(super) fn misplaced(
         &self,
-        places: &Places,
+        places: &ReplicaDirs,
         committed: i64,
     ) -> Result<Option<String>, String> {
         if places.is_empty() {

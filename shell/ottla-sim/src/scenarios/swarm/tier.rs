@@ -4,7 +4,7 @@
 mod options;
 mod store;
 mod history;
-mod archivist;
+mod tier_reader;
 mod objects;
 mod evicted;
 
@@ -16,7 +16,7 @@ use ottla_env::sim::Random;
 pub use history::TierCounts;
 pub(super) use history::TierHistory;
 pub(super) use options::TierWork;
-pub(super) use store::TroubledStore;
+pub(super) use store::FaultyStore;
 
 use super::SwarmRun;
 use super::work::{STEADY, spawn};
@@ -42,13 +42,13 @@ impl SwarmRun<'_> {
             return Ok(None);
         }
         let (env, random) = (&self.clients[1], Random::new(self.focused.next_u64()));
-        let run = archivist::run(env.clone(), self.setup.clone(), first, random);
+        let run = tier_reader::run(env.clone(), self.setup.clone(), first, random);
         Ok(Some(spawn(env, "archivist", run)))
     }
 
-    /// Confirms that the topic on prepared disks (`aged.rs`) has no records below its first offset. `docs/reference/tiered-storage.md` asks
-    /// an operator to do that if a leader has failed just when tiering was turned on. It deletes nothing. If a partition needs
-    /// the confirmation and rejects it, the later checks fail.
+    /// Confirms that the topic on prepared disks (`aged.rs`) has no records below its first offset.
+    /// `docs/reference/tiered-storage.md` asks an operator to do that if a leader has failed just when tiering was turned on. It
+    /// deletes nothing. If a partition needs the confirmation and rejects it, the later checks fail.
     pub(super) async fn confirm_tier_start(&self) {
         let first = self.first_offset();
         if self.store.is_none() || first == 0 {

@@ -11,7 +11,7 @@ mod observer;
 mod offsets;
 mod producer;
 mod reader;
-mod stranger;
+mod fake_replica;
 mod table;
 mod transactional;
 mod transactions;
@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 
 pub(super) use observer::ObservedLogs;
 
-use super::choice::{Choice, ClientWork};
+use super::choice::{ClientWork, SwarmOptions};
 use super::queue::QueueHistory;
 use super::recorder::HistoryRecorder;
 use super::tier::TierHistory;
@@ -77,7 +77,7 @@ pub(super) type SwarmTopic = (&'static str, i32, Vec<(&'static str, String)>);
 
 /// State shared by all clients of a run.
 pub(super) struct SwarmSetup {
-    pub(super) choice: Choice,
+    pub(super) choice: SwarmOptions,
     pub(super) bootstrap: String,
     /// Addresses of the brokers.
     pub(super) nodes: Vec<SocketAddr>,
@@ -90,7 +90,7 @@ pub(super) struct SwarmSetup {
     /// Set at the end of the run: clients must begin no new work.
     pub(super) stopping: AtomicBool,
     /// Counts deletions and creations of `FLEETING`. It may be missing while the number is odd.
-    pub(super) lives: AtomicU64,
+    pub(super) topic_generation: AtomicU64,
     /// All ids that `FLEETING` has had, the current one last.
     pub(super) fleeting_ids: Mutex<Vec<Uuid>>,
     /// Partitions that `GROWING` has at least.
@@ -195,7 +195,7 @@ pub(super) fn begin(
         let (env, setup, random) = next(random);
         tasks.push(spawn(&env, "trimmer", admin::trim(env.clone(), setup, random)));
     }
-    // With an operator, the operator recreates the topic instead, at moments of his choice.
+    // In a run with an operator, the operator's actions recreate the topic instead.
     if choice.has(ClientWork::Fleeting) && choice.operator.is_none() {
         let (env, setup, random) = next(random);
         tasks.push(spawn(&env, "remaker", admin::recreate(env.clone(), setup, random)));
@@ -208,9 +208,9 @@ pub(super) fn begin(
         let (env, setup, random) = next(random);
         tasks.push(spawn(&env, "ends", ends::run(env.clone(), setup, random)));
     }
-    if choice.has_stranger {
+    if choice.has_fake_replica {
         let (env, setup, random) = next(random);
-        tasks.push(spawn(&env, "stranger", stranger::run(env.clone(), setup, random)));
+        tasks.push(spawn(&env, "stranger", fake_replica::run(env.clone(), setup, random)));
     }
     if choice.begins_at.is_some() {
         let (env, setup, random) = next(random);

@@ -51,7 +51,7 @@ impl AclGrant {
                 ));
             }
             if name.contains(',') && resource_type != AclResourceType::User {
-                crate::output::complain(&format!(
+                crate::output::eprint_line(&format!(
                     "warning: {name:?} is the name of one {resource_type}; repeat the flag to name several"
                 ));
             }
@@ -206,7 +206,7 @@ fn principal(text: &str) -> Result<Str, &'static str> {
     }
 }
 
-/// The resource of a user has the name of its principal.
+/// In an ACL, the name of a user resource is the user's principal.
 fn owner(text: &str) -> Result<String, &'static str> {
     let name = principal(text)?;
     Ok(if name.as_str() == "User:*" { WILDCARD } else { &name }.to_owned())

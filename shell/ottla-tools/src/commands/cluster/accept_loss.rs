@@ -34,7 +34,7 @@ pub(super) async fn accept(admin: &Admin<OsEnv>, flags: &AcceptLoss) -> CommandR
             let Some(known) =
                 topic.partitions.iter().find(|known| known.index == partition.partition)
             else {
-                output::complain(&format!("{partition} does not exist"));
+                output::eprint_line(&format!("{partition} does not exist"));
                 exit = Exit::Failed;
                 continue;
             };
@@ -42,7 +42,7 @@ pub(super) async fn accept(admin: &Admin<OsEnv>, flags: &AcceptLoss) -> CommandR
             let mut replicas = known.replicas.clone();
             let is_up = |id: &i32| cluster.brokers.contains_key(id) && !known.offline.contains(id);
             if let Some(away) = replicas.iter().find(|id| !is_up(id)).filter(|_| !flags.force) {
-                output::complain(&format!(
+                output::eprint_line(&format!(
                     "the replica of {partition} on node {away} is down, and may have the records; start it, or add --force"
                 ));
                 exit = Exit::Failed;
@@ -68,7 +68,7 @@ pub(super) async fn accept(admin: &Admin<OsEnv>, flags: &AcceptLoss) -> CommandR
 async fn accept_on(admin: &Admin<OsEnv>, broker: i32, partition: &TopicPartition) -> Option<usize> {
     let losses = admin.accept_loss(broker, partition).await;
     let losses = losses
-        .inspect_err(|error| output::complain(&format!("{partition} on node {broker}: {error}")))
+        .inspect_err(|error| output::eprint_line(&format!("{partition} on node {broker}: {error}")))
         .ok()?;
     let mut is_done = true;
     for loss in &losses {
@@ -93,7 +93,7 @@ async fn accept_on(admin: &Admin<OsEnv>, broker: i32, partition: &TopicPartition
                 "node {broker} has yet to remove {offsets}; `ottla cluster health` shows when it is done"
             ),
         };
-        output::complain(&left);
+        output::eprint_line(&left);
         is_done = false;
     }
     is_done.then_some(losses.len())

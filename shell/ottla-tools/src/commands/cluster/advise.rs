@@ -20,8 +20,8 @@ pub(super) async fn advise(admin: &Admin<OsEnv>, format: Format) -> CommandResul
     let status = admin.cluster_status().await?;
     let risks = risks(admin, &status).await?;
     let listed =
-        risks.iter().map(|one| json!({ "risk": one.risk, "of": one.places, "cure": one.cure }));
-    let (up, mut unknown) = (facts::answering(&status), Vec::new());
+        risks.iter().map(|one| json!({ "risk": one.risk, "of": one.places, "cure": one.fix }));
+    let (up, mut unknown) = (facts::responsive_brokers(&status), Vec::new());
     let brokers = status.nodes.iter().filter(|node| node.broker.is_some());
     unknown.extend(
         brokers.filter(|node| !up.contains(&node.id)).map(|node| format!("node {}", node.id)),
@@ -39,7 +39,7 @@ pub(super) async fn advise(admin: &Admin<OsEnv>, format: Format) -> CommandResul
     if unknown.is_empty() {
         return Ok(Exit::Done);
     }
-    output::complain(&format!(
+    output::eprint_line(&format!(
         "error: the list may be incomplete: no answer from {}",
         unknown.join(", ")
     ));
@@ -51,7 +51,7 @@ pub(super) async fn risks(
     admin: &Admin<OsEnv>,
     status: &ClusterStatus,
 ) -> CommandResult<Vec<SetupRisk>> {
-    let up = facts::answering(status);
+    let up = facts::responsive_brokers(status);
     let topics = facts::topics(admin, &up, |_| true).await?;
     let mut nodes = BTreeMap::new();
     for node in &status.nodes {
@@ -70,5 +70,5 @@ pub(super) async fn risks(
 }
 
 fn text(one: &SetupRisk) -> String {
-    format!("{}: {}\n  {}\n", one.risk, output::shown(&facts::named(&one.places)), one.cure)
+    format!("{}: {}\n  {}\n", one.risk, output::escape_control(&facts::named(&one.places)), one.fix)
 }

@@ -28,14 +28,14 @@ pub(super) async fn elect(admin: &Admin<OsEnv>, flags: &Elect) -> CommandResult 
         named.extend(partitions_of(admin, word).await?);
     }
     let wanted = if flags.partitions.is_empty() { None } else { Some(named.as_slice()) };
-    let fates = admin.elect_leaders(election, wanted).await?;
+    let outcomes = admin.elect_leaders(election, wanted).await?;
     let (mut elected, mut failed) = (0, 0);
-    for (partition, fate) in fates {
-        match fate {
+    for (partition, outcome) in outcomes {
+        match outcome {
             Ok(()) => elected += 1,
             Err(error) => {
                 failed += 1;
-                output::complain(&format!("{partition}: {error}"));
+                output::eprint_line(&format!("{partition}: {error}"));
             }
         }
     }

@@ -22,14 +22,14 @@ const TOPIC: i8 = 2;
 const NAMED_MAX: usize = 10;
 
 /// Each topic with its `min.insync.replicas`.
-pub(super) type TopicFacts = Vec<(Topic, usize)>;
+pub(super) type TopicsWithMinIsr = Vec<(Topic, usize)>;
 
 /// The topics for which `is_wanted` is true. Fails if one of the brokers in `holders` has a topic that the user may not describe.
 pub(super) async fn topics(
     admin: &Admin<OsEnv>,
     holders: &[i32],
     is_wanted: impl Fn(&Topic) -> bool,
-) -> CommandResult<TopicFacts> {
+) -> CommandResult<TopicsWithMinIsr> {
     let cluster = all_topics(admin, holders).await?;
     let wanted: Vec<&Topic> = cluster.topics.values().filter(|topic| is_wanted(topic)).collect();
     let mut facts = Vec::new();
@@ -44,7 +44,7 @@ pub(super) async fn topics(
 }
 
 /// The brokers that answer.
-pub(super) fn answering(status: &ClusterStatus) -> Vec<i32> {
+pub(super) fn responsive_brokers(status: &ClusterStatus) -> Vec<i32> {
     let answers = |broker: &ottla_client::admin::BrokerStatus| {
         broker.contact == NodeContact::Answers && broker.is_unfenced
     };
@@ -81,7 +81,7 @@ async fn all_topics(admin: &Admin<OsEnv>, holders: &[i32]) -> CommandResult<Arc<
     if held.is_empty() {
         return Ok(before);
     }
-    // The others are being created or deleted.
+    // Topics that are missing for another reason are being created or deleted.
     let asked = admin.client().metadata(Some(&Vec::from_iter(held))).await?;
     let denied = ErrorCode::TopicAuthorizationFailed.code();
     match asked.topics.values().filter(|topic| topic.error_code == denied).count() {
@@ -123,7 +123,7 @@ async fn min_insync(
 
 /// A topic whose partitions have these replicas, all in sync.
 #[cfg(test)]
-pub(super) fn made_up(
+pub(super) fn test_topic(
     name: &'static str,
     replicas: &[&[i32]],
     min_insync: usize,

@@ -28,9 +28,9 @@ pub(super) async fn health(admin: &Admin<OsEnv>, format: Format) -> CommandResul
         match admin.client().env().timeout(ADVICE_MAX, advise::risks(admin, &status)).await {
             Ok(Ok(risks)) if risks.is_empty() => {}
             Ok(Ok(_)) => {
-                output::complain("note: the set-up has risks; `ottla cluster advise` lists them")
+                output::eprint_line("note: the set-up has risks; `ottla cluster advise` lists them")
             }
-            _ => output::complain("note: `ottla cluster advise` checks the set-up for risks"),
+            _ => output::eprint_line("note: `ottla cluster advise` checks the set-up for risks"),
         }
     }
     Ok(if problems.is_empty() { Exit::Done } else { Exit::Failed })

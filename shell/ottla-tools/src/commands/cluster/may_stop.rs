@@ -10,7 +10,7 @@ use ottla_client::cluster::Topic;
 use ottla_env::os::OsEnv;
 use serde_json::json;
 
-use super::facts::{self, TopicFacts};
+use super::facts::{self, TopicsWithMinIsr};
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
 use crate::output;
@@ -28,8 +28,8 @@ pub struct MayStop {
     pub(super) connection: ClusterFlags,
 }
 
-/// One kind of harm, and the partitions or voters concerned.
-type StopHarm = (&'static str, Vec<String>);
+/// One consequence of stopping the node, and the partitions or voters that it affects.
+type StopImpact = (&'static str, Vec<String>);
 
 pub(super) async fn may_stop(admin: &Admin<OsEnv>, flags: &MayStop) -> CommandResult {
     let (id, status) = (flags.id, admin.cluster_status().await?);
@@ -37,21 +37,25 @@ pub(super) async fn may_stop(admin: &Admin<OsEnv>, flags: &MayStop) -> CommandRe
     if node.is_none() && status.quorum.is_some() {
         return Err(Failure::NotFound(format!("the cluster has no node {id}")));
     }
-    let mut harms = Vec::from_iter(harm_to_quorum(&status, id));
+    let mut harms = Vec::from_iter(impact_on_quorum(&status, id));
     // Without a controller, the lists of in-sync replicas may be old.
     if status.quorum.is_some() {
-        let up = BTreeSet::from_iter(facts::answering(&status));
+        let up = BTreeSet::from_iter(facts::responsive_brokers(&status));
         let holders = Vec::from_iter(up.get(&id).copied());
         let is_here = |topic: &Topic| topic.partitions.iter().any(|one| one.isr.contains(&id));
-        harms.extend(harms_to_partitions(&facts::topics(admin, &holders, is_here).await?, &up, id));
+        harms.extend(impacts_on_partitions(
+            &facts::topics(admin, &holders, is_here).await?,
+            &up,
+            id,
+        ));
     }
     let listed: Vec<_> =
-        harms.iter().map(|(harm, places)| json!({ "reason": harm, "of": places })).collect();
+        harms.iter().map(|(impact, places)| json!({ "reason": impact, "of": places })).collect();
     let is_slow = |node: &&NodeStatus| node.broker.as_ref().is_some_and(|broker| broker.is_slow);
     let slow = status.nodes.iter().filter(is_slow).map(|node| node.id);
     let slow: Vec<i32> = slow.filter(|other| *other != id).collect();
     for other in &slow {
-        output::complain(&format!(
+        output::eprint_line(&format!(
             "warning: node {other} runs, but is slow. Without node {id}, producers may have to wait for it; see `ottla cluster health`"
         ));
     }
@@ -60,8 +64,8 @@ pub(super) async fn may_stop(admin: &Admin<OsEnv>, flags: &MayStop) -> CommandRe
         Format::Text if harms.is_empty() => format!("node {id} may stop\n"),
         Format::Text => {
             let mut table = table::table(&["COUNT", "REASON", "WHERE"]);
-            for (harm, places) in &harms {
-                table.add_row([&places.len().to_string(), *harm, &facts::named(places)]);
+            for (impact, places) in &harms {
+                table.add_row([&places.len().to_string(), *impact, &facts::named(places)]);
             }
             format!("node {id} must not stop\n{}", table::text(&table))
         }
@@ -71,7 +75,7 @@ pub(super) async fn may_stop(admin: &Admin<OsEnv>, flags: &MayStop) -> CommandRe
     Ok(if harms.is_empty() { Exit::Done } else { Exit::Failed })
 }
 
-fn harm_to_quorum(status: &ClusterStatus, id: i32) -> Option<StopHarm> {
+fn impact_on_quorum(status: &ClusterStatus, id: i32) -> Option<StopImpact> {
     let Some(quorum) = &status.quorum else {
         let log = vec!["__cluster_metadata-0".to_owned()];
         return Some(("the metadata quorum has no leader that answers", log));
@@ -94,14 +98,18 @@ fn harm_to_quorum(status: &ClusterStatus, id: i32) -> Option<StopHarm> {
 }
 
 /// `up` has the brokers that answer. Node `id` counts as one of them, because it may be running although we cannot reach it.
-fn harms_to_partitions(topics: &TopicFacts, up: &BTreeSet<i32>, id: i32) -> Vec<StopHarm> {
+fn impacts_on_partitions(
+    topics: &TopicsWithMinIsr,
+    up: &BTreeSet<i32>,
+    id: i32,
+) -> Vec<StopImpact> {
     let mut harms = [
         "partitions have no other replica: raise it with `ottla topic alter --replicas`",
         "partitions need all their replicas for min.insync.replicas: see `ottla cluster advise`",
         "partitions would have no leader: wait until their other replicas are in sync",
         "partitions would refuse acks=all: wait until their other replicas are in sync",
     ]
-    .map(|harm| (harm, Vec::new()));
+    .map(|impact| (impact, Vec::new()));
     for (topic, min_insync) in topics {
         for partition in topic.partitions.iter().filter(|one| one.isr.contains(&id)) {
             let in_sync =
@@ -124,7 +132,7 @@ fn harms_to_partitions(topics: &TopicFacts, up: &BTreeSet<i32>, id: i32) -> Vec<
 mod tests {
     use super::*;
 
-    /// Goal: for every small partition, the verdict is that of taking the node away and counting.
+    /// Goal: for every small partition, the result equals that of removing the node and counting the remaining replicas.
     #[test]
     fn a_stop_is_refused_exactly_if_too_few_replicas_stay() {
         for (count, min_insync, bits) in (1..=4).flat_map(|count| {
@@ -134,13 +142,13 @@ mod tests {
             let chosen = |shift: i32| {
                 replicas.iter().copied().filter(move |id| bits >> (id + shift) & 1 == 1)
             };
-            let mut facts = facts::made_up("t", &[&replicas], min_insync);
+            let mut facts = facts::test_topic("t", &[&replicas], min_insync);
             facts.0.partitions[0].isr = chosen(0).collect();
             let up: BTreeSet<i32> = chosen(4).collect();
             let staying = chosen(0).filter(|id| *id != 0 && up.contains(id)).count();
-            let does_harm = bits & 1 == 1 && staying < min_insync.min(replicas.len());
-            let harms = harms_to_partitions(&vec![facts], &up, 0);
-            assert_eq!(!harms.is_empty(), does_harm, "{count} replicas, {min_insync}, {bits:08b}");
+            let has_impact = bits & 1 == 1 && staying < min_insync.min(replicas.len());
+            let harms = impacts_on_partitions(&vec![facts], &up, 0);
+            assert_eq!(!harms.is_empty(), has_impact, "{count} replicas, {min_insync}, {bits:08b}");
         }
     }
 }

@@ -9,7 +9,7 @@ use ottla_env::os::OsEnv;
 use ottla_protocol::ErrorCode;
 use serde_json::Value;
 
-use super::carry_out::carry_out;
+use super::execute::execute;
 use super::plan::{self, MovePlanner};
 use super::{ClusterFlags, CommandResult, Failure, Format};
 use crate::exit::Exit;
@@ -54,7 +54,7 @@ pub(super) async fn rebalance(admin: &Admin<OsEnv>, flags: &Rebalance) -> Comman
     if dry_run {
         return show(&mut planner, output).await;
     }
-    let copied = carry_out(&mut planner, throttle, at_once as usize).await?;
+    let copied = execute(&mut planner, throttle, at_once as usize).await?;
     admin.elect_leaders(Election::Preferred, None).await?;
     if planner.is_partial {
         return Err(Failure::Other(format!(
@@ -84,7 +84,7 @@ pub(super) async fn decommission(admin: &Admin<OsEnv>, flags: &Decommission) -> 
         refuse_if_hindered(&mut planner, id).await?;
         admin.set_broker_closed(id, true).await?;
     }
-    let copied = carry_out(&mut planner, throttle, at_once as usize).await?;
+    let copied = execute(&mut planner, throttle, at_once as usize).await?;
     if holds_replicas(admin, id).await? {
         let text = format!(
             "node {id} still holds replicas, because topics were created or nodes failed meanwhile. Run \
@@ -94,7 +94,7 @@ pub(super) async fn decommission(admin: &Admin<OsEnv>, flags: &Decommission) -> 
     }
     if let Some(voter) = voter {
         remove_voter(admin, voter).await?;
-        output::complain(&format!("node {id} left the metadata quorum"));
+        output::eprint_line(&format!("node {id} left the metadata quorum"));
     }
     if broker.is_some_and(|broker| !broker.fenced) {
         output::print(&format!(
@@ -156,7 +156,7 @@ async fn holds_replicas(admin: &Admin<OsEnv>, id: i32) -> CommandResult<bool> {
 /// Prints all moves that are necessary, without a limit.
 async fn show(planner: &mut MovePlanner<'_>, format: Format) -> CommandResult {
     let proposal = planner.propose().await?;
-    proposal.name_hindrances();
+    proposal.print_blockers();
     let moves = proposal.moves;
     output::print(&match format {
         Format::Text if moves.is_empty() => "nothing to move\n".to_owned(),

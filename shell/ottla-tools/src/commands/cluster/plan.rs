@@ -18,11 +18,11 @@ use ottla_protocol::private_fields::SlowBroker;
 use serde_json::{Value, json};
 
 use super::{CommandResult, Failure, table};
-use crate::commands::census::census;
+use crate::commands::full_status::full_status;
 use crate::output;
 
 /// How often the cluster's state is read again because somebody else moves replicas meanwhile.
-const LOOKS_MAX: usize = 20;
+const POLLS_MAX: usize = 20;
 /// Time between the two readings that give the traffic.
 const TRAFFIC_TIME: Duration = Duration::from_secs(1);
 /// The most obstacles to the plan that are listed. The rest are only counted.
@@ -34,7 +34,7 @@ pub(super) struct MovePlanner<'a> {
     /// The node that the command empties.
     pub(super) leaving: Option<i32>,
     pub(super) goals: PlanGoals,
-    /// Measured once, so that all plans have the same aim.
+    /// Measured only once, so that successive plans work towards the same result.
     traffic: TrafficByPartition,
     /// The figures of the controller's balancer, unless it is off or has not planned yet. They replace the measured ones.
     history: Option<BalanceHistory>,
@@ -49,7 +49,7 @@ pub(super) struct MoveProposal {
     pub(super) moves: Vec<ProposedMove>,
     pub(super) hindrances: Vec<BalanceProblem>,
     /// Moves that the plan counts as finished, and that can finish.
-    pub(super) under_way: Vec<TopicPartition>,
+    pub(super) moves_in_progress: Vec<TopicPartition>,
 }
 
 impl<'a> MovePlanner<'a> {
@@ -104,15 +104,15 @@ impl<'a> MovePlanner<'a> {
         let plan = ottla_balance::plan(&view, &self.goals);
         self.goals.relieved.extend(plan.relieved);
         // A full disk that no move can relieve is a warning: the plan has left nothing out.
-        let is_hindered = plan.hindrances.iter().any(|one| one.partition.is_some());
-        self.is_partial = is_hindered || has_left_out(&view);
-        let under_way = under_way(&view, self.leaving);
-        Ok(MoveProposal { moves: plan.moves, hindrances: plan.hindrances, under_way })
+        let is_blocked = plan.hindrances.iter().any(|one| one.partition.is_some());
+        self.is_partial = is_blocked || has_left_out(&view);
+        let moves_in_progress = moves_in_progress(&view, self.leaving);
+        Ok(MoveProposal { moves: plan.moves, hindrances: plan.hindrances, moves_in_progress })
     }
 
     async fn add_controllers_figures(&mut self, view: &mut BalanceView) -> CommandResult<()> {
-        let history_question = self.history.is_none().then(BalanceHistory::question);
-        let questions = history_question.into_iter().chain([SlowBroker::question()]);
+        let history_request = self.history.is_none().then(BalanceHistory::question);
+        let questions = history_request.into_iter().chain([SlowBroker::question()]);
         let request = ListPartitionReassignmentsRequest {
             topics: Some(Vec::new()),
             unknown_tagged_fields: questions.collect(),
@@ -136,11 +136,11 @@ impl<'a> MovePlanner<'a> {
     async fn brokers(&mut self) -> CommandResult<BTreeMap<i32, BrokerView>> {
         let mut brokers = BTreeMap::new();
         // A node without an address is not registered.
-        for node in census(self.admin).await?.nodes {
+        for node in full_status(self.admin).await?.nodes {
             let Some(broker) = node.broker.filter(|_| node.address.is_some()) else { continue };
             let answers = broker.contact == NodeContact::Answers;
             if !answers {
-                self.name_silent(node.id, "does not answer");
+                self.warn_of_unresponsive(node.id, "does not answer");
             }
             let future = if broker.is_closed { BrokerFuture::Leaves } else { BrokerFuture::Stays };
             let (rack, is_up) = (node.rack.map(Into::into), answers && broker.is_unfenced);
@@ -158,24 +158,24 @@ impl<'a> MovePlanner<'a> {
             match load(self.admin, *id).await {
                 Ok(load) => drop(loads.insert(*id, load)),
                 Err(cause) => {
-                    self.name_silent(*id, &format!("does not report its disks ({cause})"))
+                    self.warn_of_unresponsive(*id, &format!("does not report its disks ({cause})"))
                 }
             }
         }
         loads
     }
 
-    /// Names a broker that the plan leaves out, once.
-    fn name_silent(&mut self, id: i32, cause: &str) {
+    /// Warns once that the plan leaves out this broker.
+    fn warn_of_unresponsive(&mut self, id: i32, cause: &str) {
         if self.leaving != Some(id) && self.named.insert(id) {
-            output::complain(&format!(
+            output::eprint_line(&format!(
                 "broker {id} {cause}, so it keeps its replicas and gets no others; run this again once it answers"
             ));
         }
     }
 
     async fn partitions(&self) -> CommandResult<BalanceView> {
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..POLLS_MAX {
             // Topics and moves come in two responses. If a move began or ended in between, a replica that is being removed
             // would count as one that stays.
             let before = self.admin.list_reassignments().await?;
@@ -190,10 +190,13 @@ impl<'a> MovePlanner<'a> {
 }
 
 impl MoveProposal {
-    pub(super) fn name_hindrances(&self) {
-        self.hindrances.iter().take(NAMED_MAX).for_each(|one| output::complain(&one.to_string()));
+    pub(super) fn print_blockers(&self) {
+        self.hindrances
+            .iter()
+            .take(NAMED_MAX)
+            .for_each(|one| output::eprint_line(&one.to_string()));
         if self.hindrances.len() > NAMED_MAX {
-            output::complain(&format!("and {} more", self.hindrances.len() - NAMED_MAX));
+            output::eprint_line(&format!("and {} more", self.hindrances.len() - NAMED_MAX));
         }
     }
 }
@@ -211,7 +214,7 @@ pub(super) async fn load(admin: &Admin<OsEnv>, broker: i32) -> Result<BrokerLoad
 fn view_of(topics: &Cluster, moving: &BTreeMap<TopicPartition, Reassignment>) -> BalanceView {
     let topics = topics.topics.values().map(|topic| {
         let partitions = topic.partitions.iter().map(|one| {
-            // The controller's list is the newer one.
+            // Prefer the controller's list of reassignments, because it is newer than the metadata.
             match moving.get(&TopicPartition::new(topic.name.clone(), one.index)) {
                 Some(Reassignment { replicas, adding, removing }) => {
                     PartitionView::new(one.index, replicas, &one.isr, adding, removing)
@@ -236,7 +239,7 @@ fn has_left_out(view: &BalanceView) -> bool {
 }
 
 /// The reassignments that empty the leaving node. Without one, those that wait for no broker that is down.
-fn under_way(view: &BalanceView, leaving: Option<i32>) -> Vec<TopicPartition> {
+fn moves_in_progress(view: &BalanceView, leaving: Option<i32>) -> Vec<TopicPartition> {
     let is_up = |id: i32| view.brokers.get(&id).is_some_and(|broker| broker.is_up);
     let counts = |partition: &&PartitionView| {
         let replicas = || partition.replicas.iter();

@@ -24,7 +24,7 @@ const READY_MAX: Duration = Duration::from_secs(60);
 /// Limit for all nodes to stop.
 const STOP_MAX: Duration = Duration::from_secs(30);
 /// Pause between two checks of the nodes.
-const LOOK_PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Lines of its log that are shown if a node does not start.
 const LOG_LINES: usize = 10;
 
@@ -46,7 +46,7 @@ pub struct StartFlags {
 }
 
 /// A node that was started.
-struct Running {
+struct StartedProcess {
     member: LocalNode,
     process: OsProcess,
     ended: bool,
@@ -93,12 +93,12 @@ async fn serve(env: OsEnv, flags: &StartFlags) -> CommandResult {
         }
         None => {}
     }
-    output::complain("stopping all nodes; a second signal kills them");
+    output::eprint_line("stopping all nodes; a second signal kills them");
     Ok(stop(&env, &mut nodes, &mut signals).await)
 }
 
 /// Must run on the first thread: the node ends together with the thread that started it.
-fn start(env: &OsEnv, layout: &Layout, member: &LocalNode) -> CommandResult<Running> {
+fn start(env: &OsEnv, layout: &Layout, member: &LocalNode) -> CommandResult<StartedProcess> {
     let log = layout.log_of(member);
     let config = layout.settings_of(member);
     env.disk().create_dir_all(&layout.dir)?;
@@ -116,14 +116,14 @@ fn start(env: &OsEnv, layout: &Layout, member: &LocalNode) -> CommandResult<Runn
             || name == "CLUSTER_ID"
     };
     let process = OsProcess::again(&arguments, &log, without)?;
-    Ok(Running { member: member.clone(), process, ended: false })
+    Ok(StartedProcess { member: member.clone(), process, ended: false })
 }
 
 /// Waits until every node is unfenced. Returns the cluster's id.
 async fn wait_until_ready(
     env: &OsEnv,
     layout: &Layout,
-    nodes: &mut [Running],
+    nodes: &mut [StartedProcess],
 ) -> CommandResult<String> {
     let deadline = env.now() + READY_MAX;
     let options = ClientOptions {
@@ -157,7 +157,7 @@ async fn wait_until_ready(
             );
             return Err(Failure::Other(text));
         }
-        env.sleep(LOOK_PAUSE).await;
+        env.sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -173,7 +173,7 @@ fn tail(env: &OsEnv, log: &Path) -> String {
 
 fn banner(
     layout: &Layout,
-    nodes: &[Running],
+    nodes: &[StartedProcess],
     cluster_id: &str,
     millis: u128,
 ) -> CommandResult<String> {
@@ -200,12 +200,12 @@ fn banner(
 }
 
 /// Waits for a signal or until no node is left, and reports each node that ends.
-async fn watch(env: &OsEnv, nodes: &mut [Running], signals: &mut ShutdownSignals) {
+async fn watch(env: &OsEnv, nodes: &mut [StartedProcess], signals: &mut ShutdownSignals) {
     loop {
         for node in nodes.iter_mut().filter(|node| !node.ended) {
             if let Some(status) = node.process.ended() {
                 node.ended = true;
-                output::complain(&format!("node {} ended: {status}", node.member.id));
+                output::eprint_line(&format!("node {} ended: {status}", node.member.id));
             }
         }
         if nodes.iter().all(|node| node.ended) {
@@ -214,13 +214,13 @@ async fn watch(env: &OsEnv, nodes: &mut [Running], signals: &mut ShutdownSignals
         tokio::select! {
             biased;
             _signal = signals.next() => return,
-            () = env.sleep(LOOK_PAUSE) => {}
+            () = env.sleep(POLL_INTERVAL) => {}
         }
     }
 }
 
 /// Asks all nodes to stop and waits. Kills them at a second signal, or after [`STOP_MAX`].
-async fn stop(env: &OsEnv, nodes: &mut [Running], signals: &mut ShutdownSignals) -> Exit {
+async fn stop(env: &OsEnv, nodes: &mut [StartedProcess], signals: &mut ShutdownSignals) -> Exit {
     let deadline = env.now() + STOP_MAX;
     nodes.iter().for_each(|node| node.process.terminate());
     loop {
@@ -233,7 +233,7 @@ async fn stop(env: &OsEnv, nodes: &mut [Running], signals: &mut ShutdownSignals)
         let again = tokio::select! {
             biased;
             _signal = signals.next() => true,
-            () = env.sleep(LOOK_PAUSE) => false,
+            () = env.sleep(POLL_INTERVAL) => false,
         };
         if again || env.now() >= deadline {
             nodes.iter_mut().for_each(|node| node.process.kill());

@@ -41,7 +41,7 @@ impl MoveThrottle {
     }
 
     /// Makes sure that the limit holds for moves of these topics, and for those between disks.
-    pub(super) async fn cover(
+    pub(super) async fn apply_to(
         &mut self,
         admin: &Admin<OsEnv>,
         topics: impl Iterator<Item = &Str>,
@@ -79,7 +79,7 @@ impl MoveThrottle {
 /// Apache Kafka and older releases would store the key, and ignore it. A broker that does not answer takes no part in the moves.
 async fn all_have_move_rate(admin: &Admin<OsEnv>) -> CommandResult<bool> {
     let status = admin.cluster_status().await?;
-    for id in super::facts::answering(&status) {
+    for id in super::facts::responsive_brokers(&status) {
         let entries = admin.describe_configs(&Resource::Broker(Some(id))).await?;
         if !entries.iter().any(|entry| entry.name == MOVE_RATE && entry.value.is_some()) {
             return Ok(false);

@@ -51,7 +51,7 @@ pub(super) async fn show(admin: &Admin<OsEnv>, flags: &WhySlow) -> CommandResult
     });
     for (broker, error) in &split.failed {
         let line = format!("error: the waits on broker {broker} are missing: {error}");
-        output::complain(&output::shown(&line));
+        output::eprint_line(&output::escape_control(&line));
     }
     Ok(if split.failed.is_empty() { Exit::Done } else { Exit::Failed })
 }

@@ -1,8 +1,8 @@
 //! Finds the keys that an export would bring back with an old value.
 //!
-//! A key lies in several partitions after partitions were added, or if two clients hash it differently. The output has the partitions
-//! in any order, and a load sends all records of a key to one partition. So an old record can end up after a newer one, or after the
-//! key's tombstone.
+//! A key lies in several partitions after partitions were added, or if two clients hash it differently. The output has the
+//! partitions in any order, and a load sends all records of a key to one partition. So an old record can end up after a newer one,
+//! or after the key's tombstone.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -53,5 +53,5 @@ impl KeyOrder {
     }
 }
 
-/// The check covers the first so many keys.
+/// Only this many keys are checked.
 const KEYS_MAX: usize = 200_000;

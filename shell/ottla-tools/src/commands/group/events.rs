@@ -24,7 +24,7 @@ pub(super) fn text(events: &[GroupEvent]) -> String {
     }
     let mut text = format!("\nlast rebalances and refused joins:\n{}", table::text(&table));
     if let Some(event) = last.iter().rfind(|event| !event.fix.is_empty()) {
-        text.push_str(&format!("likely fix: {}\n", output::shown(&event.fix)));
+        text.push_str(&format!("likely fix: {}\n", output::escape_control(&event.fix)));
     }
     text
 }

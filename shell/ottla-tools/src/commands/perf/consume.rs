@@ -78,7 +78,7 @@ async fn consume(client: Client<OsEnv>, flags: &PerfConsume) -> CommandResult {
     let first = consumer.poll(Duration::ZERO).await?;
     let begin = env.now();
     let meter = Meter::new(begin);
-    let mut reading = Reading { env: &env, flags, meter: &meter, ends, begin };
+    let mut reading = ConsumeBenchmark { env: &env, flags, meter: &meter, ends, begin };
     let work = reading.run(&mut consumer, first);
     let stopped = match watch(&env, &meter, &mut signals, None, work).await {
         WatchedEnd::Done(stopped) => stopped?,
@@ -101,7 +101,7 @@ fn options(flags: &PerfConsume, isolation: Isolation, reset: OffsetSpec) -> Cons
 }
 
 /// The loop: poll, count, check whether to stop.
-struct Reading<'a> {
+struct ConsumeBenchmark<'a> {
     env: &'a OsEnv,
     flags: &'a PerfConsume,
     meter: &'a Meter,
@@ -110,7 +110,7 @@ struct Reading<'a> {
     begin: MonoTime,
 }
 
-impl Reading<'_> {
+impl ConsumeBenchmark<'_> {
     /// Returns the exit code of a timeout, or `None` if the run is complete.
     async fn run(
         &mut self,
@@ -118,7 +118,7 @@ impl Reading<'_> {
         first: Vec<ConsumedRecord>,
     ) -> CommandResult<Option<Exit>> {
         const POLL: Duration = Duration::from_millis(500);
-        let patience = self.flags.connection.timeout;
+        let time_limit = self.flags.connection.timeout;
         let until = self.flags.seconds.map(|seconds| self.begin + seconds);
         let mut last = self.begin;
         let mut records = first;
@@ -133,9 +133,11 @@ impl Reading<'_> {
             if enough || at_end || until.is_some_and(|until| now >= until) {
                 return Ok(None);
             }
-            if until.is_none() && now.since(last) >= patience {
-                let seconds = patience.as_secs();
-                output::complain(&format!("error: no record arrived for {seconds} s (--timeout)"));
+            if until.is_none() && now.since(last) >= time_limit {
+                let seconds = time_limit.as_secs();
+                output::eprint_line(&format!(
+                    "error: no record arrived for {seconds} s (--timeout)"
+                ));
                 return Ok(Some(Exit::TimedOut));
             }
             let longest = until.map_or(POLL, |until| POLL.min(until - now));

@@ -53,9 +53,9 @@ async fn latency(client: Client<OsEnv>, flags: &PerfLatency) -> CommandResult {
     let topic = Str::from(&flags.topic);
     client.topics(std::slice::from_ref(&topic), true).await?;
     let env = client.env().clone();
-    let patience = flags.connection.patience();
+    let time_limit = flags.connection.time_limit();
     let consumer = at_the_end(&client, &topic).await?;
-    let producer = Arc::new(Producer::new(client, options(flags, patience))?);
+    let producer = Arc::new(Producer::new(client, options(flags, time_limit))?);
     let schedule = SendSchedule { rate: flags.rate };
     let (payload, run) = (payload(&env, flags.record_bytes as usize), env.random_u64());
     let begin = env.now();
@@ -64,7 +64,7 @@ async fn latency(client: Client<OsEnv>, flags: &PerfLatency) -> CommandResult {
         payload,
         schedule: Some(schedule),
         records: Some(schedule.count(flags.seconds)),
-        limit: Some(flags.seconds + patience),
+        limit: Some(flags.seconds + time_limit),
         stamp: Some(run),
         begin,
     };
@@ -86,7 +86,7 @@ async fn latency(client: Client<OsEnv>, flags: &PerfLatency) -> CommandResult {
     received.failed(sent.failures, || acknowledged.first_failure().unwrap_or_default());
     expected.store(sent.records, Ordering::Relaxed);
     let stopped = match stopped {
-        None => drain(&env, &received, &mut signals, patience, read).await?,
+        None => drain(&env, &received, &mut signals, time_limit, read).await?,
         stopped => stopped,
     };
     reader.abort();
@@ -98,13 +98,13 @@ async fn latency(client: Client<OsEnv>, flags: &PerfLatency) -> CommandResult {
 }
 
 /// Sends every record at once: waiting for a fuller batch would count as latency.
-fn options(flags: &PerfLatency, patience: Duration) -> ProducerOptions {
+fn options(flags: &PerfLatency, time_limit: Duration) -> ProducerOptions {
     const OVERHEAD: usize = 1024;
     let defaults = ProducerOptions::default();
     let record_bytes = flags.record_bytes as usize + OVERHEAD;
     ProducerOptions {
         linger: Duration::ZERO,
-        delivery_timeout: patience,
+        delivery_timeout: time_limit,
         request_bytes_max: defaults.request_bytes_max.max(record_bytes),
         ..defaults
     }
@@ -152,10 +152,10 @@ async fn drain(
     env: &OsEnv,
     received: &Meter,
     signals: &mut ShutdownSignals,
-    patience: Duration,
+    time_limit: Duration,
     read: oneshot::Receiver<Result<(), Error>>,
 ) -> CommandResult<Option<Exit>> {
-    match watch(env, received, signals, Some(patience), read).await {
+    match watch(env, received, signals, Some(time_limit), read).await {
         WatchedEnd::Done(ended) => {
             ended.unwrap_or(Err(Error::Closed))?;
             Ok(None)

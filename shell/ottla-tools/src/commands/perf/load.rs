@@ -68,7 +68,7 @@ pub(super) async fn send(
     let shared = Arc::new(LoadShared::default());
     let (in_flight, arriving) = mpsc::channel(IN_FLIGHT_MAX);
     let (done, ended) = oneshot::channel();
-    let settling = env.spawn("perf-settle", settle(arriving, meter.clone()));
+    let settling = env.spawn("perf-settle", await_acks(arriving, meter.clone()));
     let sending = {
         let (clock, producer, own) = (env.clone(), producer.clone(), shared.clone());
         let work = async move {
@@ -144,7 +144,7 @@ async fn send_all(
 }
 
 /// Waits for the acknowledgements in order. Each carries its own time, so that waiting in order adds no latency.
-async fn settle(mut arriving: mpsc::Receiver<RecordInFlight>, meter: Arc<Meter>) {
+async fn await_acks(mut arriving: mpsc::Receiver<RecordInFlight>, meter: Arc<Meter>) {
     while let Some(RecordInFlight { due, bytes, delivery }) = arriving.recv().await {
         match delivery.timed().await {
             Ok((_, at)) => meter.done_since(due, bytes, at),

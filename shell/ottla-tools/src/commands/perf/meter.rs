@@ -145,7 +145,7 @@ pub(super) async fn watch<T>(
     let progress = async {
         loop {
             env.sleep(Duration::from_secs(1)).await;
-            output::complain(&meter.recent(env.now()).line());
+            output::eprint_line(&meter.recent(env.now()).line());
         }
     };
     let time_up = async {

@@ -101,7 +101,7 @@ fn options(flags: &PerfProduce) -> ProducerOptions {
         idempotent: flags.acks == Acks::All,
         compression: flags.compression,
         linger: flags.linger,
-        delivery_timeout: flags.connection.patience(),
+        delivery_timeout: flags.connection.time_limit(),
         // Leave it to the broker to reject records that are too large for the topic.
         request_bytes_max: defaults.request_bytes_max.max(flags.record_bytes as usize + OVERHEAD),
         ..defaults

@@ -8,7 +8,7 @@ use ottla_schema::{JsonStyle, ParsedSchema, framing};
 use ottla_table::load::{LoadSchemas, TargetSchema};
 
 use super::Produce;
-use crate::commands::decoding::JsonLook;
+use crate::commands::decoding::JsonStyleFlag;
 use crate::commands::registry::{FetchedSchema, RegistryClient, RegistryFlags, escaped};
 use crate::commands::{ClusterFlags, CommandResult, Failure};
 use crate::output;
@@ -34,7 +34,7 @@ pub(super) struct EncodingFlags {
     key_message: Option<String>,
     /// The look of the JSON for a schema.
     #[arg(long, value_enum, value_name = "STYLE", default_value_t)]
-    json_style: JsonLook,
+    json_style: JsonStyleFlag,
     #[command(flatten)]
     registry: RegistryFlags,
 }
@@ -94,7 +94,7 @@ impl EncodingFlags {
     ) {
         let found = self.of_topic(client.env(), Some(client), cluster, topic, [false, true]).await;
         if let Ok(RecordEncoder([_, Some(PartEncoder { subject, .. })])) = found {
-            output::complain(&format!(
+            output::eprint_line(&format!(
                 "warning: the topic has the schema {subject}, but the values are sent as plain JSON; \
                 --schema encodes them, and --no-schema confirms this"
             ));
@@ -116,7 +116,7 @@ impl PartEncoder {
         registry: &RegistryClient,
         found: &FetchedSchema,
         subject: String,
-        look: JsonLook,
+        style_flag: JsonStyleFlag,
     ) -> CommandResult<PartEncoder> {
         let schema = registry.parsed(found).await?;
         let id = found
@@ -128,7 +128,7 @@ impl PartEncoder {
             is_found: false,
             schema,
             path: Vec::new(),
-            style: look.into(),
+            style: style_flag.into(),
         })
     }
 }
@@ -162,7 +162,7 @@ impl RecordEncoder {
                     "it is unknown whether the topic has a schema, so nothing was sent: {cause}; --no-schema sends plain JSON"
                 )));
             }
-            Err(failure) => output::complain(&format!(
+            Err(failure) => output::eprint_line(&format!(
                 "warning: it is unknown whether the topic has a schema, so the values are plain JSON: {}; \
                 --schema or --no-schema decides",
                 failure.text()
@@ -224,7 +224,7 @@ impl RecordEncoder {
         LoadSchemas { key, value }
     }
 
-    /// A tombstone stays one.
+    /// Encodes key and value with their schemas. A null value stays null.
     pub(super) fn encode(&self, mut record: ProducerRecord) -> Result<ProducerRecord, String> {
         for ((encoder, (part, header)), bytes) in
             self.0.iter().zip(PARTS).zip([&mut record.key, &mut record.value])

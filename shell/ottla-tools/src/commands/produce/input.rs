@@ -37,8 +37,8 @@ pub(super) struct InputRecords<'a> {
     partitions: usize,
     has_shown_plan: bool,
     /// If a pipe has not delivered enough rows by this time, the loader plans the table with the rows that it has.
-    hurry_at: Option<MonoTime>,
-    has_told_unused: bool,
+    stop_sampling_at: Option<MonoTime>,
+    has_warned_of_unused: bool,
     text: TextInput,
     /// It takes the place of `text` for CSV and JSON, and `number` then counts its rows.
     table: Option<TableLoader>,
@@ -91,8 +91,8 @@ impl<'a> InputRecords<'a> {
             source,
             partitions: partitions.unwrap_or(1).max(1),
             has_shown_plan: false,
-            hurry_at: None,
-            has_told_unused: false,
+            stop_sampling_at: None,
+            has_warned_of_unused: false,
             env,
             topic,
             flags,
@@ -117,12 +117,12 @@ impl<'a> InputRecords<'a> {
         let source = self.source.clone();
         let read =
             self.read.get_or_insert_with(|| Box::pin(env.run_blocking(move || source.read_some())));
-        let some = match (self.hurry_at.filter(|_| !self.has_shown_plan), &mut self.table) {
+        let some = match (self.stop_sampling_at.filter(|_| !self.has_shown_plan), &mut self.table) {
             (Some(at), Some(table)) => tokio::select! {
                 biased;
                 () = env.sleep_until(at) => {
-                    table.hurry();
-                    self.hurry_at = None;
+                    table.stop_sampling();
+                    self.stop_sampling_at = None;
                     return Ok(true);
                 }
                 some = read.as_mut() => some,
@@ -135,7 +135,7 @@ impl<'a> InputRecords<'a> {
         if let Some(table) = &mut self.table {
             table.push(&some);
             if !self.has_shown_plan && self.source.bytes.is_none() {
-                self.hurry_at.get_or_insert(env.now() + PLAN_WAIT_MAX);
+                self.stop_sampling_at.get_or_insert(env.now() + PLAN_WAIT_MAX);
             }
             if let Some(progress) = &mut self.progress {
                 progress.advance(some.len(), self.count, env.now());
@@ -208,7 +208,7 @@ impl<'a> InputRecords<'a> {
             lines.push(self.encoder.planned().unwrap_or_else(|| "no schema".to_owned()));
         }
         for line in lines {
-            output::complain(&format!("plan: {}", output::shown(&line)));
+            output::eprint_line(&format!("plan: {}", output::escape_control(&line)));
         }
     }
 
@@ -219,7 +219,7 @@ impl<'a> InputRecords<'a> {
         let is_unkept = flags.keep_partition && partition.is_none()
             || flags.keep_timestamp && timestamp.is_none();
         if is_unkept && flags.input == Input::Csv && self.count == 0 {
-            output::complain(
+            output::eprint_line(
                 "warning: --keep-partition and --keep-timestamp have no effect, because the file is no export",
             );
         }
@@ -249,7 +249,7 @@ impl<'a> InputRecords<'a> {
     pub(super) fn finish(&mut self) {
         self.progress = None;
         for note in self.table.take().iter().flat_map(TableLoader::notes) {
-            output::complain(&format!("note: {note}"));
+            output::eprint_line(&format!("note: {note}"));
         }
     }
 
@@ -310,13 +310,13 @@ impl<'a> InputRecords<'a> {
         let record = record(text, &self.separator, self.topic, self.flags)?;
         // The lines of one file look alike, so a few of them are enough.
         if self.flags.input == Input::Jsonl
-            && !self.has_told_unused
+            && !self.has_warned_of_unused
             && self.count < CHECKED_LINES_MAX
             && let Some(name) =
                 record_json::unused_field(&String::from_utf8_lossy(text), kept(self.flags))
         {
-            self.has_told_unused = true;
-            output::complain(&format!(
+            self.has_warned_of_unused = true;
+            output::eprint_line(&format!(
                 "note: line {}: the field {name} is not sent; --keep-partition and --keep-timestamp keep those two, \
                 and -i json sends each whole line as a value",
                 self.number

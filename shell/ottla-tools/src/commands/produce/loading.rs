@@ -4,7 +4,7 @@ use ottla_client::{Delivery, Producer};
 use ottla_env::os::{OsEnv, shutdown_signal};
 
 use super::input::{self, InputRecords};
-use super::{DELIVERIES_MAX, LARGE_BYTES, Produce, tell_place};
+use super::{DELIVERIES_MAX, LARGE_BYTES, Produce, print_offset};
 use crate::commands::{CommandResult, Failure};
 use crate::exit::Exit;
 use crate::output;
@@ -28,12 +28,12 @@ pub(super) async fn load(
     let mut rows = SentRows::default();
     let outcome = rows.send(producer, &mut input, flags.verbose).await;
     producer.flush().await;
-    rows.settle(flags.verbose).await;
+    rows.await_acks(flags.verbose).await;
     input.finish();
     let outcome = rows.failure.take().map_or(outcome, Err);
     let is_whole = matches!(outcome, Ok(Exit::Done));
     let exit = outcome.unwrap_or_else(|failure| failure.report());
-    output::complain(&rows.account(flags.input.unit(), is_whole));
+    output::eprint_line(&rows.account(flags.input.unit(), is_whole));
     Ok(exit)
 }
 
@@ -60,22 +60,22 @@ impl SentRows {
                 let is_large = input::size(&record) > LARGE_BYTES;
                 self.open.push((row, producer.send(record).await?));
                 if is_large {
-                    self.settle(verbose).await;
+                    self.await_acks(verbose).await;
                 }
             }
             if self.open.len() >= DELIVERIES_MAX || verbose {
-                self.settle(verbose).await;
+                self.await_acks(verbose).await;
             }
         }
         Ok(Exit::Done)
     }
 
-    async fn settle(&mut self, verbose: bool) {
+    async fn await_acks(&mut self, verbose: bool) {
         for (row, delivery) in std::mem::take(&mut self.open) {
             let outcome = delivery.await;
             self.count(row, outcome.is_ok());
             match outcome {
-                Ok(delivered) if verbose => tell_place(&delivered),
+                Ok(delivered) if verbose => print_offset(&delivered),
                 Ok(_) => {}
                 Err(error) => drop(self.failure.get_or_insert(error.into())),
             }

@@ -11,7 +11,7 @@ use ottla_env::{Env, MonoTime};
 use ottla_protocol::Str;
 
 use super::input::InputRecords;
-use super::{Produce, settle};
+use super::{Produce, await_acks};
 use crate::commands::{CommandResult, Failure};
 use crate::exit::Exit;
 use crate::output;
@@ -38,7 +38,7 @@ impl CommitEvery {
 
 /// Why no more records are added to a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Filled {
+enum FillEnd {
     Enough,
     AtEnd,
     Interrupted,
@@ -69,11 +69,11 @@ pub(super) async fn produce(
         let mut deliveries = Vec::new();
         let filled = fill(&env, &transaction, &mut input, &mut signals, &mut deliveries, flags);
         let filled = filled.await;
-        if !matches!(filled, Ok(Filled::Enough)) {
+        if !matches!(filled, Ok(FillEnd::Enough)) {
             input.finish();
         }
         let filled = match filled {
-            Ok(Filled::Interrupted) => {
+            Ok(FillEnd::Interrupted) => {
                 let _ = transaction.abort().await;
                 explain(unit, committed);
                 return Ok(Exit::Interrupted);
@@ -89,8 +89,8 @@ pub(super) async fn produce(
             resolve(&mut writer, error, unit, committed, input.finished_lines()).await?;
         }
         committed = input.finished_lines();
-        settle(&mut deliveries, flags.verbose).await?;
-        if filled == Filled::AtEnd {
+        await_acks(&mut deliveries, flags.verbose).await?;
+        if filled == FillEnd::AtEnd {
             writer.close().await?;
             return Ok(Exit::Done);
         }
@@ -105,7 +105,7 @@ async fn fill(
     signals: &mut ShutdownSignals,
     deliveries: &mut Vec<Delivery>,
     flags: &Produce,
-) -> CommandResult<Filled> {
+) -> CommandResult<FillEnd> {
     let mut count = 0;
     // The time begins with the first record.
     let mut deadline: Option<MonoTime> = None;
@@ -120,11 +120,11 @@ async fn fill(
             match flags.commit_every {
                 // Error messages report progress in lines, so a JSON array is always committed as a whole.
                 _ if input.is_inside_array() => {}
-                Some(CommitEvery::Records(limit)) if count >= limit => return Ok(Filled::Enough),
+                Some(CommitEvery::Records(limit)) if count >= limit => return Ok(FillEnd::Enough),
                 Some(CommitEvery::Time(limit)) => {
                     let deadline = *deadline.get_or_insert_with(|| env.now() + limit);
                     if env.now() >= deadline {
-                        return Ok(Filled::Enough);
+                        return Ok(FillEnd::Enough);
                     }
                 }
                 _ => {}
@@ -138,11 +138,11 @@ async fn fill(
         };
         tokio::select! {
             biased;
-            _ = signals.next() => return Ok(Filled::Interrupted),
+            _ = signals.next() => return Ok(FillEnd::Interrupted),
             more = input.read() => if !more? {
-                return Ok(Filled::AtEnd);
+                return Ok(FillEnd::AtEnd);
             },
-            () = wait => return Ok(Filled::Enough),
+            () = wait => return Ok(FillEnd::Enough),
         }
     }
 }
@@ -161,7 +161,7 @@ async fn resolve(
             Ok(false) => {}
             Err(_) => {
                 let first = committed + 1;
-                output::complain(&format!(
+                output::eprint_line(&format!(
                     "it is unknown whether {unit}s {first} to {last} were committed"
                 ));
                 return Err(ottla_client::Error::from(error).into());
@@ -174,7 +174,7 @@ async fn resolve(
 
 /// Says what consumers will see after a failure.
 fn explain(unit: &str, committed: u64) {
-    output::complain(&match committed {
+    output::eprint_line(&match committed {
         0 => "nothing was committed".to_owned(),
         last => format!("the records up to {unit} {last} were committed, and none after them"),
     });

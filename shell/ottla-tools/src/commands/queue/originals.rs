@@ -20,7 +20,7 @@ pub(super) struct OriginalRecords {
     /// The records of the last poll, in order. Dead letters often point to neighbours.
     recent: Vec<ConsumedRecord>,
     /// The headers of the last fetch of dead letters.
-    letter_batches: Vec<(TopicPartition, BatchHeader)>,
+    dead_letter_batches: Vec<(TopicPartition, BatchHeader)>,
 }
 
 impl OriginalRecords {
@@ -37,7 +37,7 @@ impl OriginalRecords {
             client: client.clone(),
             consumer,
             recent: Vec::new(),
-            letter_batches: Vec::new(),
+            dead_letter_batches: Vec::new(),
         }
     }
 
@@ -47,7 +47,7 @@ impl OriginalRecords {
         partition: &TopicPartition,
         offset: i64,
     ) -> CommandResult<Option<ConsumedRecord>> {
-        if let Some(record) = self.among_recent(partition, offset) {
+        if let Some(record) = self.find_cached(partition, offset) {
             return Ok(Some(record));
         }
         match self.poll_from(partition, offset).await {
@@ -58,40 +58,47 @@ impl OriginalRecords {
             {
                 Ok(None)
             }
-            polled => Ok(polled.map(|()| self.among_recent(partition, offset))?),
+            polled => Ok(polled.map(|()| self.find_cached(partition, offset))?),
         }
     }
 
     /// Whether a mirror has copied this letter, so that its offset is one of another cluster. A mirror writes in
     /// transactions, and a broker never does.
-    pub(super) async fn is_mirrored(&mut self, letter: &ConsumedRecord) -> Result<bool, Error> {
-        let partition = TopicPartition::new(&letter.topic, letter.partition);
+    pub(super) async fn is_mirrored(
+        &mut self,
+        dead_letter: &ConsumedRecord,
+    ) -> Result<bool, Error> {
+        let partition = TopicPartition::new(&dead_letter.topic, dead_letter.partition);
         let has_it = |(of, header): &&(TopicPartition, BatchHeader)| {
-            *of == partition && (header.base_offset..header.next_offset()).contains(&letter.offset)
+            *of == partition
+                && (header.base_offset..header.next_offset()).contains(&dead_letter.offset)
         };
-        if let Some((_, header)) = self.letter_batches.iter().find(has_it) {
+        if let Some((_, header)) = self.dead_letter_batches.iter().find(has_it) {
             return Ok(header.is_transactional());
         }
         self.consumer.assign([partition.clone()]);
-        self.consumer.seek(&partition, letter.offset)?;
+        self.consumer.seek(&partition, dead_letter.offset)?;
         let after = self.client.options().api_timeout;
-        self.letter_batches.clear();
+        self.dead_letter_batches.clear();
         if self.consumer.wait_for_batches(self.client.env().now() + after).await? {
             self.consumer.take_fetched(&mut |header, _| {
-                self.letter_batches.push((partition.clone(), *header));
+                self.dead_letter_batches.push((partition.clone(), *header));
                 Ok(Some(RecordIter::new(
                     &BatchHeader { records_count: 0, ..*header },
                     Bytes::new(),
                 )))
             })?;
         }
-        let found =
-            self.letter_batches.iter().find(has_it).map(|(_, header)| header.is_transactional());
-        let doing = || format!("reading offset {} of {partition}", letter.offset);
+        let found = self
+            .dead_letter_batches
+            .iter()
+            .find(has_it)
+            .map(|(_, header)| header.is_transactional());
+        let doing = || format!("reading offset {} of {partition}", dead_letter.offset);
         found.ok_or_else(|| Error::Timeout { doing: doing(), after })
     }
 
-    fn among_recent(&self, partition: &TopicPartition, offset: i64) -> Option<ConsumedRecord> {
+    fn find_cached(&self, partition: &TopicPartition, offset: i64) -> Option<ConsumedRecord> {
         let record =
             &self.recent[self.recent.binary_search_by_key(&offset, |one| one.offset).ok()?];
         (record.topic == partition.topic && record.partition == partition.partition)

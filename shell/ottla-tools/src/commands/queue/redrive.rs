@@ -17,7 +17,7 @@ use super::super::position::{self, Position};
 use super::super::{ClusterFlags, CommandResult, Failure, consume};
 use super::originals::OriginalRecords;
 use crate::exit::Exit;
-use crate::output::{self, shown};
+use crate::output::{self, escape_control};
 
 #[derive(Debug, Args)]
 pub struct RedriveFlags {
@@ -38,7 +38,7 @@ pub struct RedriveFlags {
 
 /// The broker's headers of a dead letter begin with this (KIP-1191).
 const DEAD_LETTER_HEADER: &str = "__dlq.errors.";
-/// Most origins that are remembered to skip a dead letter that the broker wrote twice.
+/// The broker may write a dead letter twice. At most this many original offsets are remembered to skip such duplicates.
 const ORIGINS_MAX: usize = 1_000_000;
 
 pub(super) async fn run(admin: Admin<OsEnv>, flags: &RedriveFlags) -> CommandResult {
@@ -48,13 +48,13 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &RedriveFlags) -> CommandRes
         let key = super::DEAD_LETTER_KEY;
         return Err(Failure::NotFound(format!(
             "group {} has no dead letters: its {key} is not set",
-            shown(&group)
+            escape_control(&group)
         )));
     };
     let topics = Vec::from_iter([topic].into_iter().chain(flags.topic.as_ref().map(Str::from)));
     client.topics(&topics, false).await?;
     let partitions = consume::partitions(client, &topics[..1], &[])?;
-    // Records that die again meanwhile must not go round for ever.
+    // Stop at the current end offsets, so that records which fail again meanwhile are not resent in an endless loop.
     let ends =
         position::find(&admin, &partitions, Position::End, Isolation::ReadUncommitted, 0).await?;
     let options = ConsumerOptions {
@@ -63,26 +63,26 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &RedriveFlags) -> CommandRes
         auto_commit: None,
         ..ConsumerOptions::default()
     };
-    let mut letters = Consumer::new(client.clone(), options);
-    letters.assign(partitions);
-    // The topics have their own limits, and these records have fitted once.
+    let mut dead_letters = Consumer::new(client.clone(), options);
+    dead_letters.assign(partitions);
+    // Do not limit the size here: the topics have their own limits, and have accepted these records before.
     let options = ProducerOptions { request_bytes_max: usize::MAX, ..ProducerOptions::default() };
     let (producer, originals) =
         (Producer::new(client.clone(), options)?, OriginalRecords::new(client));
-    let mut redrive = Redriving {
+    let mut redrive = Redriver {
         flags,
         admin: &admin,
         ends,
         expiry_header: super::setting(&settings, "ottla.share.ttl.header"),
         producer,
         originals,
-        origins: BTreeSet::new(),
-        begun: BTreeSet::new(),
+        seen_origins: BTreeSet::new(),
+        started_partitions: BTreeSet::new(),
         sent: 0,
         gone: 0,
         mirrored: 0,
     };
-    let ended = redrive.run(&mut letters).await;
+    let ended = redrive.run(&mut dead_letters).await;
     let verb = if flags.dry_run { "to send" } else { "sent" };
     output::print(&format!("dead letters {verb} back: {}\n", redrive.sent));
     match (ended?, redrive.gone) {
@@ -98,37 +98,39 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &RedriveFlags) -> CommandRes
     }
 }
 
-struct Redriving<'a> {
+struct Redriver<'a> {
     flags: &'a RedriveFlags,
     admin: &'a Admin<OsEnv>,
     ends: BTreeMap<TopicPartition, i64>,
-    /// With this header a record would expire again at once.
+    /// The name of the group's TTL header. It is removed from a resent record, which would otherwise expire again at once.
     expiry_header: Option<Str>,
     producer: Producer<OsEnv>,
     originals: OriginalRecords,
-    /// With a hash of the copy, because a new topic of the same name has the same offsets.
-    origins: BTreeSet<(TopicPartition, i64, u64)>,
-    /// The partitions of the dead letters' topic from which a letter was sent.
-    begun: BTreeSet<i32>,
+    /// The original partition and offset of each dead letter so far, to skip duplicates. The third part is a hash of key and value,
+    /// because a topic that was deleted and created again reuses its offsets.
+    seen_origins: BTreeSet<(TopicPartition, i64, u64)>,
+    /// The partitions of the dead-letter topic from which this run has already resent a record.
+    started_partitions: BTreeSet<i32>,
     sent: u64,
     gone: u64,
-    /// Letters without a copy that name offsets of another cluster.
+    /// The number of dead letters that cannot be resent because they were mirrored from another cluster: they contain no copy of
+    /// the record, and their offsets refer to that cluster.
     mirrored: u64,
 }
 
-impl Redriving<'_> {
-    async fn run(&mut self, letters: &mut Consumer<OsEnv>) -> CommandResult {
+impl Redriver<'_> {
+    async fn run(&mut self, dead_letters: &mut Consumer<OsEnv>) -> CommandResult {
         const POLL: Duration = Duration::from_millis(100);
         let mut signals = shutdown_signal()?;
-        while !consume::is_at_end(letters, &self.ends) && self.has_room(0) {
-            // A signal counts only here, where all that was sent is committed.
+        while !consume::is_at_end(dead_letters, &self.ends) && self.has_room(0) {
+            // Signals are handled only here, where the offsets of all resent dead letters are committed.
             let polled = tokio::select! {
                 biased;
                 _ = signals.next() => return Ok(Exit::Interrupted),
-                polled = letters.poll(POLL) => polled?,
+                polled = dead_letters.poll(POLL) => polled?,
             };
-            let sent = self.send(letters, &polled).await;
-            let committed = if self.flags.dry_run { Ok(()) } else { letters.commit().await };
+            let sent = self.send(dead_letters, &polled).await;
+            let committed = if self.flags.dry_run { Ok(()) } else { dead_letters.commit().await };
             sent?;
             committed?;
         }
@@ -139,89 +141,100 @@ impl Redriving<'_> {
         self.flags.num.is_none_or(|most| self.sent + (under_way as u64) < most)
     }
 
-    /// Leaves the consumer before the first letter of each partition that is still to be sent, also after a failure.
+    /// Resends the polled dead letters. Afterwards, also after a failure, the consumer is positioned at the first unsent one of
+    /// each partition.
     async fn send(
         &mut self,
-        letters: &mut Consumer<OsEnv>,
+        dead_letters: &mut Consumer<OsEnv>,
         polled: &[ConsumedRecord],
     ) -> CommandResult<()> {
-        let place = |letter: &ConsumedRecord| TopicPartition::new(&letter.topic, letter.partition);
+        let place = |dead_letter: &ConsumedRecord| {
+            TopicPartition::new(&dead_letter.topic, dead_letter.partition)
+        };
         let (mut deliveries, mut left, mut result) = (Vec::new(), Vec::new(), Ok(()));
-        for letter in polled {
-            let is_due = letter.offset < self.ends[&place(letter)];
+        for dead_letter in polled {
+            let is_due = dead_letter.offset < self.ends[&place(dead_letter)];
             if result.is_err() || !is_due || !self.has_room(deliveries.len()) {
-                left.push(letter);
+                left.push(dead_letter);
                 continue;
             }
-            match self.begin(letter).await {
-                Ok(delivery) => deliveries.extend(delivery.map(|delivery| (letter, delivery))),
+            match self.begin(dead_letter).await {
+                Ok(delivery) => deliveries.extend(delivery.map(|delivery| (dead_letter, delivery))),
                 Err(failure) => {
-                    left.push(letter);
+                    left.push(dead_letter);
                     result = Err(failure);
                 }
             }
         }
-        for (letter, delivery) in deliveries {
+        for (dead_letter, delivery) in deliveries {
             match delivery.await {
                 Ok(_) => self.sent += 1,
                 Err(error) => {
-                    left.push(letter);
+                    left.push(dead_letter);
                     result = result.and(Err(error.into()));
                 }
             }
         }
-        left.sort_by_key(|letter| Reverse(letter.offset));
-        for letter in left {
-            letters.seek(&place(letter), letter.offset)?;
-            letters.pause(&place(letter))?;
+        left.sort_by_key(|dead_letter| Reverse(dead_letter.offset));
+        for dead_letter in left {
+            dead_letters.seek(&place(dead_letter), dead_letter.offset)?;
+            dead_letters.pause(&place(dead_letter))?;
         }
         result
     }
 
-    /// Returns the delivery of the letter's record if it is still under way.
-    async fn begin(&mut self, letter: &ConsumedRecord) -> CommandResult<Option<Delivery>> {
-        let Some(record) = self.revive(letter).await? else { return Ok(None) };
+    /// Starts resending one dead letter. Returns its delivery if that is still in flight.
+    async fn begin(&mut self, dead_letter: &ConsumedRecord) -> CommandResult<Option<Delivery>> {
+        let Some(record) = self.record_to_resend(dead_letter).await? else { return Ok(None) };
         if !self.flags.dry_run {
             let delivery = self.producer.send(record).await?;
-            if !self.begun.insert(letter.partition) {
+            if !self.started_partitions.insert(dead_letter.partition) {
                 return Ok(Some(delivery));
             }
-            // This letter may have stopped the last run. If it fails again, those behind it must not be sent again.
+            // The first dead letter of a partition may be the one on which the last run failed. Wait for its result, so that a
+            // second failure does not resend the later ones once more.
             delivery.await?;
         }
         self.sent += 1;
         Ok(None)
     }
 
-    /// The record to send for a dead letter. `None` for one of another group, a double, or one whose record is not here.
-    async fn revive(&mut self, letter: &ConsumedRecord) -> CommandResult<Option<ProducerRecord>> {
-        let Some((partition, offset)) = origin(letter, &self.flags.group) else { return Ok(None) };
-        if self.origins.len() >= ORIGINS_MAX {
-            self.origins.clear();
+    /// The record to send for a dead letter. `None` if the dead letter belongs to another group or is a duplicate, or if its
+    /// original record is not available.
+    async fn record_to_resend(
+        &mut self,
+        dead_letter: &ConsumedRecord,
+    ) -> CommandResult<Option<ProducerRecord>> {
+        let Some((partition, offset)) = origin(dead_letter, &self.flags.group) else {
+            return Ok(None);
+        };
+        if self.seen_origins.len() >= ORIGINS_MAX {
+            self.seen_origins.clear();
         }
         let mut copy = DefaultHasher::new();
-        (&letter.key, &letter.value).hash(&mut copy);
-        if !self.origins.insert((partition.clone(), offset, copy.finish())) {
+        (&dead_letter.key, &dead_letter.value).hash(&mut copy);
+        if !self.seen_origins.insert((partition.clone(), offset, copy.finish())) {
             return Ok(None);
         }
-        let has_copy = letter.key.is_some() || letter.value.is_some();
-        if !has_copy && self.originals.is_mirrored(letter).await? {
+        let has_copy = dead_letter.key.is_some() || dead_letter.value.is_some();
+        if !has_copy && self.originals.is_mirrored(dead_letter).await? {
             self.mirrored += 1;
             return Ok(None);
         }
         let has_headers =
-            letter.headers.iter().any(|(key, _)| !key.starts_with(DEAD_LETTER_HEADER));
+            dead_letter.headers.iter().any(|(key, _)| !key.starts_with(DEAD_LETTER_HEADER));
         // Kafka copies no headers. An original that differs from the copy is from a new topic of the same name.
         let original = match has_copy && has_headers {
             true => None,
             false => self.originals.read(&partition, offset).await?,
         };
-        let original = original
-            .filter(|one| !has_copy || (&one.key, &one.value) == (&letter.key, &letter.value));
-        let Some(source) = original.or_else(|| has_copy.then(|| letter.clone())) else {
-            output::complain(&format!(
+        let original = original.filter(|one| {
+            !has_copy || (&one.key, &one.value) == (&dead_letter.key, &dead_letter.value)
+        });
+        let Some(source) = original.or_else(|| has_copy.then(|| dead_letter.clone())) else {
+            output::eprint_line(&format!(
                 "warning: offset {offset} of {} is gone",
-                shown(&partition.to_string())
+                escape_control(&partition.to_string())
             ));
             self.gone += 1;
             return Ok(None);
@@ -249,10 +262,10 @@ impl Redriving<'_> {
     }
 }
 
-/// The place of the record that died, if it died in this group.
-fn origin(letter: &ConsumedRecord, group: &str) -> Option<(TopicPartition, i64)> {
+/// The partition and offset of the original record, if this group wrote the dead letter.
+fn origin(dead_letter: &ConsumedRecord, group: &str) -> Option<(TopicPartition, i64)> {
     let header = |name: &str| {
-        let mut headers = letter.headers.iter().rev();
+        let mut headers = dead_letter.headers.iter().rev();
         let (_, value) =
             headers.find(|(key, _)| key.strip_prefix(DEAD_LETTER_HEADER) == Some(name))?;
         std::str::from_utf8(value.as_deref()?).ok()

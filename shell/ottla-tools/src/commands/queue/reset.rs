@@ -11,7 +11,7 @@ use super::super::position::{self, Position};
 use super::super::{ClusterFlags, CommandResult, Failure, Format, group, table};
 use super::show::number;
 use crate::exit::Exit;
-use crate::output::{self, shown};
+use crate::output::{self, escape_control};
 
 #[derive(Debug, Args)]
 pub struct ResetFlags {
@@ -44,7 +44,10 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &ResetFlags) -> CommandResul
         described => described?.members.len(),
     };
     if members > 0 {
-        let text = format!("group {} has {members} members: stop its workers first", shown(&name));
+        let text = format!(
+            "group {} has {members} members: stop its workers first",
+            escape_control(&name)
+        );
         return Err(Failure::Other(text));
     }
     let before = admin.share_group_offsets(&name).await?;
@@ -55,7 +58,7 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &ResetFlags) -> CommandResul
     if partitions.is_empty() {
         return Err(Failure::Input(format!(
             "group {} has no offsets: name topics with --topic",
-            shown(&name)
+            escape_control(&name)
         )));
     }
     let now_ms = admin.client().env().wall_ms();
@@ -82,12 +85,12 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &ResetFlags) -> CommandResul
     if let Position::Offset(asked @ 1..) = flags.to
         && let outside @ 1.. = starts.values().filter(|start| **start != asked).count()
     {
-        output::complain(&format!(
+        output::eprint_line(&format!(
             "warning: {outside} of the partitions lack this offset and got their nearer end; a time begins with @"
         ));
     }
     if flags.dry_run {
-        output::complain("nothing was changed: this was a dry run");
+        output::eprint_line("nothing was changed: this was a dry run");
     }
     Ok(Exit::Done)
 }

@@ -13,7 +13,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::super::{CommandResult, Failure};
 use super::{DEAD_LETTER_KEY, setting};
-use crate::output::{self, shown};
+use crate::output::{self, escape_control};
 
 /// The settings of a group, for a worker that may read them.
 pub(super) struct WorkerSettings {
@@ -22,9 +22,9 @@ pub(super) struct WorkerSettings {
 }
 
 const DELIVERY_LIMIT_KEY: &str = "share.delivery.count.limit";
-const TAKES_LETTERS_KEY: &str = "errors.deadletterqueue.group.enable";
+const TAKES_DEAD_LETTERS_KEY: &str = "errors.deadletterqueue.group.enable";
 const MESSAGE_BYTES_KEY: &str = "max.message.bytes";
-/// A new topic for dead letters takes batches so much larger than its source's, for the headers of a letter.
+/// A new dead-letter topic allows batches this much larger than its source topic does, to leave room for the added headers.
 const HEADER_ROOM: i32 = 64 << 10;
 
 impl WorkerSettings {
@@ -37,9 +37,9 @@ impl WorkerSettings {
             entries => entries?,
         };
         let delivery_limit = number_in(&entries, DELIVERY_LIMIT_KEY);
-        let mut own = super::own_among(entries);
-        // The worker must not call a record kept that the brokers drop.
-        if setting(&own, DEAD_LETTER_KEY).is_some() && !writes_letters(admin).await? {
+        let mut own = super::topic_overrides(entries);
+        // The worker must not report a record as dead-lettered if the brokers drop it.
+        if setting(&own, DEAD_LETTER_KEY).is_some() && !supports_dead_letters(admin).await? {
             own.retain(|(key, _)| *key != DEAD_LETTER_KEY);
         }
         Ok(Some(WorkerSettings { own, delivery_limit }))
@@ -66,9 +66,9 @@ async fn set_usual_backoff(
             set => return Ok(set?),
         },
     };
-    output::complain(&format!(
+    output::eprint_line(&format!(
         "warning: cannot give group {} a back-off, so a failed record may use up its deliveries at once: {cause}",
-        shown(group)
+        escape_control(group)
     ));
     Ok(())
 }
@@ -115,9 +115,9 @@ async fn set_if_missing(
             set => return Ok(set?),
         },
     };
-    output::complain(&format!(
+    output::eprint_line(&format!(
         "warning: cannot set {key}={value} for group {}, so {risk}: {cause}",
-        shown(group)
+        escape_control(group)
     ));
     Ok(())
 }
@@ -148,7 +148,7 @@ pub(super) async fn set_dead_letters(
     named: Option<&str>,
 ) -> CommandResult<()> {
     let known = settings.and_then(WorkerSettings::dead_letter_topic);
-    if !writes_letters(admin).await? {
+    if !supports_dead_letters(admin).await? {
         return Err(Failure::Input(
             "this cluster keeps no dead letters: run `kafka-features upgrade --feature share.version=2`".to_owned(),
         ));
@@ -168,17 +168,18 @@ pub(super) async fn set_dead_letters(
     let source = admin.describe_configs(&Resource::Topic(source.clone())).await?;
     let bytes =
         number_in::<i32>(&source, MESSAGE_BYTES_KEY).map(|bytes| bytes.saturating_add(HEADER_ROOM));
-    // If the brokers' default compacted this topic, it would refuse letters without a key, and keep one letter of each key.
-    let mut configs = vec![pair(TAKES_LETTERS_KEY, "true"), pair("cleanup.policy", "delete")];
+    // If the brokers' default compacted this topic, it would reject dead letters without a key, and keep only the last one of each
+    // key.
+    let mut configs = vec![pair(TAKES_DEAD_LETTERS_KEY, "true"), pair("cleanup.policy", "delete")];
     configs.extend(bytes.map(|bytes| pair(MESSAGE_BYTES_KEY, &bytes.to_string())));
     let set = |(key, value)| ConfigChange::Set(key, value);
     match admin.create_topic(&NewTopic { configs, ..NewTopic::new(&topic) }, false).await {
         Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {
-            let change = set(pair(TAKES_LETTERS_KEY, "true"));
+            let change = set(pair(TAKES_DEAD_LETTERS_KEY, "true"));
             let resource = Resource::Topic(topic.clone());
             // Another group's worker may have made the topic, and this one may lack the right to alter it.
             let entries = admin.describe_configs(&resource).await.unwrap_or_default();
-            if value_in(&entries, TAKES_LETTERS_KEY).is_none_or(|value| *value != "true") {
+            if value_in(&entries, TAKES_DEAD_LETTERS_KEY).is_none_or(|value| *value != "true") {
                 admin.alter_configs(&resource, &[change], false).await?;
             }
         }
@@ -199,8 +200,8 @@ pub(super) async fn set_dead_letters(
     }
 }
 
-/// Below `share.version` 2 the brokers accept the settings, and write no letter.
-async fn writes_letters(admin: &Admin<OsEnv>) -> CommandResult<bool> {
+/// Below `share.version` 2 the brokers accept the settings, but write no dead letters.
+async fn supports_dead_letters(admin: &Admin<OsEnv>) -> CommandResult<bool> {
     let request = ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
@@ -212,7 +213,7 @@ async fn writes_letters(admin: &Admin<OsEnv>) -> CommandResult<bool> {
     Ok(!answer.finalized_features.iter().any(is_low))
 }
 
-/// The brokers accept any name, and then write no letter to a topic without their prefix.
+/// The brokers accept any name, but write no dead letters to a topic that lacks the configured prefix.
 async fn check_prefix(admin: &Admin<OsEnv>, topic: &str) -> CommandResult<()> {
     const PREFIX_KEY: &str = "errors.deadletterqueue.topic.name.prefix";
     let broker = admin.client().cluster().brokers.keys().next().copied();
@@ -223,7 +224,7 @@ async fn check_prefix(admin: &Admin<OsEnv>, topic: &str) -> CommandResult<()> {
     match prefix {
         Some(prefix) if !topic.starts_with(&*prefix) => Err(Failure::Input(format!(
             "the name of a topic for dead letters must begin with {0}: write --dead-letters={0}NAME",
-            shown(&prefix)
+            escape_control(&prefix)
         ))),
         _ => Ok(()),
     }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::super::{ClusterFlags, CommandResult, Failure, Format, consume, table};
 use crate::exit::Exit;
-use crate::output::{self, shown};
+use crate::output::{self, escape_control};
 
 #[derive(Debug, Args)]
 pub struct ListQueues {
@@ -69,7 +69,7 @@ pub(super) async fn list(admin: Admin<OsEnv>, flags: &ListQueues) -> CommandResu
 pub(in super::super) struct QueueReport {
     group: ShareGroupDescription,
     offsets: ShareOffsets,
-    /// Held, waiting and retried records. Only a leader of Ottla tells them.
+    /// The numbers of held, waiting and retried records. Only Ottla's brokers report them.
     live: BTreeMap<TopicPartition, [u64; 3]>,
     settings: Vec<(Str, Str)>,
     /// The topic, and its offsets that no redrive has passed. Other groups may use the topic too.
@@ -93,8 +93,8 @@ pub(in super::super) async fn report(
 ) -> CommandResult<QueueReport> {
     let name = group.group.clone();
     let offsets = admin.share_group_offsets(&name).await?;
-    // The rest needs further rights, and must not hide the group.
-    let warn = |failure: Failure| output::complain(&format!("warning: {}", failure.text()));
+    // The remaining details need further permissions. If they fail, print a warning and still show the group.
+    let warn = |failure: Failure| output::eprint_line(&format!("warning: {}", failure.text()));
     let settings = super::own_settings(admin, &name).await.map_err(warn).unwrap_or_default();
     let mut dead_letters = None;
     if let Some(topic) = super::setting(&settings, super::DEAD_LETTER_KEY) {
@@ -129,11 +129,12 @@ async fn live_counts(
     let mut live = BTreeMap::new();
     for (leader, partitions) in by_leader {
         let answer = admin.client().retry(Target::Broker(leader), &request, |_| Ok(())).await?;
-        let Some(told) = QueueCounts::among(&answer.unknown_tagged_fields) else { continue };
-        let told = BTreeMap::from_iter(told.iter().map(|one| ((one.topic_id, one.partition), one)));
+        let Some(reported) = QueueCounts::among(&answer.unknown_tagged_fields) else { continue };
+        let reported =
+            BTreeMap::from_iter(reported.iter().map(|one| ((one.topic_id, one.partition), one)));
         for (id, one) in partitions {
             // A leader counts only while the group has a session with it.
-            let counts = told.get(&(id, one.partition));
+            let counts = reported.get(&(id, one.partition));
             live.extend(
                 counts.map(|counts| (one.clone(), [counts.held, counts.waiting(), counts.retried])),
             );
@@ -170,17 +171,17 @@ impl QueueReport {
         let ShareGroupDescription { group, state, coordinator, members, .. } = &self.group;
         let mut text = format!(
             "share group {}, state {state}, coordinator {coordinator}, members {}, unfinished {}\n",
-            shown(group),
+            escape_control(group),
             members.len(),
             number(total_lag(&self.offsets)),
         );
         if let Some((topic, count)) = &self.dead_letters {
-            text += &format!("dead letters in {}: {}\n", shown(topic), number(*count));
+            text += &format!("dead letters in {}: {}\n", escape_control(topic), number(*count));
         }
         if let Some(records @ 1..) = total_given_up(&self.offsets) {
-            let fate =
+            let dead_letter_note =
                 if self.dead_letters.is_some() { "" } else { "; the group keeps no dead letters" };
-            text += &format!("records given up: {records}{fate}\n");
+            text += &format!("records given up: {records}{dead_letter_note}\n");
         }
         let mut section = |header: &[&str], rows: Vec<Vec<String>>| {
             if !rows.is_empty() {

@@ -11,7 +11,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 use super::super::position::{self, Position};
 use super::super::{CommandResult, Failure, consume};
 use super::setup::WorkerSettings;
-use crate::output::{self, shown};
+use crate::output::{self, escape_control};
 
 /// Gives the group a start offset in each partition where it has none. Kafka's default would skip the records that wait
 /// already. Returns whether partitions that the broker starts later shall begin at their first record.
@@ -31,10 +31,10 @@ pub(super) async fn set_missing(
     match settings {
         _ if from.is_some() => {}
         None => {
-            output::complain(&format!(
+            output::eprint_line(&format!(
                 "warning: this worker may not read the settings of group {}, so the broker chooses its start in {topic}: \
                  the group's share.auto.offset.reset, or else the beginning in Ottla and the end in Apache Kafka",
-                shown(group)
+                escape_control(group)
             ));
             return Ok(true);
         }
@@ -63,9 +63,9 @@ pub(super) async fn set_missing(
             } else {
                 ""
             };
-            output::complain(&format!(
+            output::eprint_line(&format!(
                 "warning: group {} has members, so it begins in {topic} where its share.auto.offset.reset says{default}",
-                shown(group)
+                escape_control(group)
             ));
             Ok(from == Position::Beginning)
         }
@@ -121,8 +121,10 @@ pub(super) async fn require_topic(
     if is_gone().await? {
         client.env().sleep(Duration::from_secs(1)).await;
         if is_gone().await? {
-            let text =
-                format!("topic {} was deleted, with all jobs that were not finished", shown(topic));
+            let text = format!(
+                "topic {} was deleted, with all jobs that were not finished",
+                escape_control(topic)
+            );
             return Err(Failure::NotFound(text));
         }
     }

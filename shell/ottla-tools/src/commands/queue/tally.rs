@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ottla_client::{AckOutcome, LockedRecord, ShareAck};
 
-use crate::output::{self, shown};
+use crate::output::{self, escape_control};
 
 #[derive(Default)]
 pub(super) struct AckTally {
@@ -14,20 +14,20 @@ pub(super) struct AckTally {
     unconfirmed: u64,
     /// Records that failed at their last delivery.
     pub(super) given_up: u64,
-    /// Partition and offset of those whose release is under way.
-    dying: BTreeSet<(i32, i64)>,
+    /// Partition and offset of the records that are being released after their last delivery attempt.
+    last_attempts: BTreeSet<(i32, i64)>,
 }
 
 impl AckTally {
-    /// The release of this record is its end.
+    /// Notes that this record has had its last delivery attempt, so that the group gives it up when it is released.
     pub(super) fn expect_end(&mut self, record: &LockedRecord) {
-        self.dying.insert((record.partition, record.offset));
+        self.last_attempts.insert((record.partition, record.offset));
     }
 
     pub(super) fn count(&mut self, outcomes: &[AckOutcome]) {
         for AckOutcome { partition, offset, ack, result, .. } in outcomes {
-            let is_last =
-                *ack == ShareAck::Release && self.dying.remove(&(partition.partition, *offset));
+            let is_last = *ack == ShareAck::Release
+                && self.last_attempts.remove(&(partition.partition, *offset));
             match (result, ack) {
                 (Ok(()), ShareAck::Accept) => self.accepted += 1,
                 (Ok(()), ShareAck::Release) if is_last => self.given_up += 1,
@@ -37,9 +37,9 @@ impl AckTally {
                 (Err(error), _) => {
                     self.unconfirmed += u64::from(*ack != ShareAck::Renew);
                     let error = error.to_string();
-                    output::complain(&format!(
+                    output::eprint_line(&format!(
                         "warning: {partition} offset {offset} may be delivered again: {}",
-                        shown(&error)
+                        escape_control(&error)
                     ));
                 }
             }

@@ -1,9 +1,9 @@
 //! The loop of `queue work` and `queue push`: takes records of a share group, runs a job for each, renews their locks, and
 //! acknowledges them.
 //!
-//! A release costs a record one of its deliveries. If the worker released records while the service behind its jobs is down, a short
-//! outage would use up all deliveries of all records. So it keeps those records locked, takes no new ones, and retries one of them
-//! from time to time.
+//! A release costs a record one of its deliveries. If the worker released records while the service behind its jobs is down, a
+//! short outage would use up all deliveries of all records. So it keeps those records locked, takes no new ones, and retries one of
+//! them from time to time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -21,7 +21,7 @@ use super::tally::AckTally;
 use crate::commands::position::Position;
 use crate::commands::{CommandResult, Failure};
 use crate::exit::Exit;
-use crate::output::{self, shown};
+use crate::output::{self, escape_control};
 use crate::units;
 
 mod job;
@@ -169,7 +169,7 @@ impl<J: JobKind> Worker<'_, J> {
                 () = env.sleep_until(self.renew_at), if self.has_records() => self.renew(),
                 stepped = self.step() => match stepped {
                     Err(Failure::Client(error)) if error.is_retriable() => {
-                        output::complain(&format!("warning: {}", shown(&error.to_string())));
+                        output::eprint_line(&format!("warning: {}", escape_control(&error.to_string())));
                     }
                     Err(failure) => self.ending = Some(Err(failure)),
                     Ok(()) => {}
@@ -281,7 +281,7 @@ impl<J: JobKind> Worker<'_, J> {
         self.waiting.extend(records);
     }
 
-    /// Keeps the locks of the records at hand, and gives everything else to the other workers.
+    /// Keeps the locks of the records in progress, and leaves all other records to the other workers.
     async fn drain(&mut self) -> CommandResult<()> {
         if !std::mem::replace(&mut self.has_left, true) {
             self.consumer.unsubscribe();
@@ -303,7 +303,7 @@ impl<J: JobKind> Worker<'_, J> {
             self.ending.get_or_insert(Err(Failure::Other(text)));
         } else if outage.take_report(now) {
             let since = if seconds == 0 { String::new() } else { format!(" for {seconds} s") };
-            output::complain(&format!(
+            output::eprint_line(&format!(
                 "warning: paused{since}: {}; while this worker runs, the records wait and lose no delivery",
                 outage.cause
             ));
@@ -313,7 +313,7 @@ impl<J: JobKind> Worker<'_, J> {
     fn end_outage(&mut self) {
         if let Some(outage) = self.outage.take() {
             let seconds = outage.duration(self.env.now()).as_secs();
-            output::complain(&format!("resumed after {seconds} s"));
+            output::eprint_line(&format!("resumed after {seconds} s"));
         }
     }
 

@@ -85,7 +85,7 @@ impl RegistryClient {
             addresses: Vec::new(),
             tls: None,
             login: RegistryLogin::None,
-            timeout: cluster.patience(),
+            timeout: cluster.time_limit(),
             is_guessed: false,
             bootstrap: profile.bootstrap,
             settings,
@@ -93,7 +93,7 @@ impl RegistryClient {
         let is_guessed = urls.is_none();
         Ok(Self {
             is_guessed,
-            ..named.at(&urls.unwrap_or_else(|| beside_broker(&named.bootstrap)))?
+            ..named.at(&urls.unwrap_or_else(|| url_on_broker_host(&named.bootstrap)))?
         })
     }
 
@@ -199,7 +199,7 @@ fn setting(settings: &BTreeMap<String, String>, key: &str) -> Option<String> {
     own.or(settings.get(key).filter(|_| key != "url")).map(|value| value.trim().to_owned())
 }
 
-fn beside_broker(bootstrap: &str) -> String {
+fn url_on_broker_host(bootstrap: &str) -> String {
     format!("http://{}:{NODE_PORT}", bootstrap_host(bootstrap))
 }
 
@@ -247,7 +247,7 @@ mod tests {
             ("[::1]", "http://[::1]:9404"),
             ("[::1]:5", "http://[::1]:9404"),
         ] {
-            assert_eq!(beside_broker(bootstrap), url);
+            assert_eq!(url_on_broker_host(bootstrap), url);
         }
         for url in ["http://ann:secret@a", "ftp://a", "http://a:99999", "", "a b"] {
             assert!(

@@ -54,7 +54,7 @@ impl RegistryClient {
                 failure.text()
             ))),
             Err(_) => {
-                output::complain(&format!(
+                output::eprint_line(&format!(
                     "warning: {bootstrap} does not answer, so {self} may be another cluster's"
                 ));
                 Ok(self)

@@ -63,7 +63,7 @@ impl SchemaFileCheck {
         match registry.version(subject, None).await {
             // A first version is always compatible, but a misspelled subject must not pass silently.
             Err(Failure::NotFound(_)) => {
-                output::complain(&format!(
+                output::eprint_line(&format!(
                     "note: {subject} has no version yet, so the file only has to be valid"
                 ));
                 return registry.parsed(&schema).await.map(|parsed| flaws(&parsed, None));
@@ -115,8 +115,10 @@ impl SchemaFileCheck {
             (true, false) => "is valid",
             (false, _) => "is refused",
         };
-        let lines: String =
-            reasons.iter().map(|reason| format!("  {}\n", output::shown(reason))).collect();
+        let lines: String = reasons
+            .iter()
+            .map(|reason| format!("  {}\n", output::escape_control(reason)))
+            .collect();
         self.common.print(
             &format!("{file} {verdict}\n{lines}"),
             &json!({ "file": file, "ok": reasons.is_empty(), "reasons": reasons }),

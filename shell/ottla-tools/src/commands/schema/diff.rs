@@ -37,7 +37,7 @@ pub struct SchemaDiff {
     common: SchemaFlags,
 }
 
-/// After this time the diff is right, but may be longer than it has to be.
+/// Time limit for finding the shortest diff. After it, the diff is still correct, but may be longer than necessary.
 const SEARCH_MAX: Duration = Duration::from_secs(2);
 /// Unchanged lines around a change.
 const CONTEXT_LINES: usize = 3;

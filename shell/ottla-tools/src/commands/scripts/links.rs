@@ -83,7 +83,7 @@ fn link(flags: &LinkFlags) -> CommandResult {
         }
         std::os::unix::fs::symlink(&target, path).map_err(|error| failed(path, error))?;
     }
-    output::complain(&format!("made {} links in {}", missing.len(), flags.directory.display()));
+    output::eprint_line(&format!("made {} links in {}", missing.len(), flags.directory.display()));
     Ok(Exit::Done)
 }
 

@@ -2,7 +2,7 @@
 
 /// One state of the cluster.
 #[derive(Debug, Default)]
-pub(super) struct TopBoard {
+pub(super) struct Dashboard {
     pub(super) title: String,
     pub(super) health: String,
     pub(super) tone: TextTone,
@@ -10,21 +10,21 @@ pub(super) struct TopBoard {
     /// Bytes in a second, in and out, the oldest first.
     pub(super) history: Vec<[f64; 2]>,
     pub(super) warnings: Vec<String>,
-    pub(super) lists: Vec<BoardList>,
+    pub(super) lists: Vec<DashboardTable>,
 }
 
 /// A table, with the most important row first.
 #[derive(Debug)]
-pub(super) struct BoardList {
+pub(super) struct DashboardTable {
     pub(super) name: &'static str,
     pub(super) header: &'static [&'static str],
     /// The first columns have texts, the others numbers.
     pub(super) text_columns: usize,
-    pub(super) rows: Vec<BoardRow>,
+    pub(super) rows: Vec<DashboardRow>,
 }
 
 #[derive(Debug)]
-pub(super) struct BoardRow {
+pub(super) struct DashboardRow {
     pub(super) cells: Vec<String>,
     pub(super) tone: TextTone,
 }
@@ -39,7 +39,7 @@ pub(super) enum TextTone {
     Bad,
 }
 
-impl TopBoard {
+impl Dashboard {
     pub(super) fn mark_stale(&mut self, cause: &str) {
         (self.health, self.tone) = (format!("these numbers are old: {cause}"), TextTone::Bad);
     }

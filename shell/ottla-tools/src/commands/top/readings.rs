@@ -9,15 +9,15 @@ use ottla_env::os::OsEnv;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::ErrorCode;
 
-use super::board::{BoardList, BoardRow, TextTone, TopBoard, byte_rate, count, span};
+use super::board::{Dashboard, DashboardRow, DashboardTable, TextTone, byte_rate, count, span};
 
-/// The health costs a new login at each node, so it is asked less often while all nodes answer.
+/// A health check logs in at each node again, so it runs less often while all nodes answer.
 const HEALTH_PAUSE: Duration = Duration::from_secs(10);
 /// The rates are the mean over this many readings.
 const TRAFFIC_MAX: usize = 3;
 const HISTORY_MAX: usize = 400;
 
-pub(super) struct TopReadings {
+pub(super) struct TopSampler {
     admin: Admin<OsEnv>,
     traffic: VecDeque<ClusterTraffic>,
     rates: TrafficRates,
@@ -27,10 +27,10 @@ pub(super) struct TopReadings {
     status: Option<(MonoTime, ottla_client::Result<ClusterStatus>)>,
 }
 
-impl TopReadings {
-    pub(super) fn new(admin: Admin<OsEnv>) -> TopReadings {
+impl TopSampler {
+    pub(super) fn new(admin: Admin<OsEnv>) -> TopSampler {
         let (traffic, rates, history, survey, trends) = Default::default();
-        TopReadings { admin, traffic, rates, history, survey, trends, status: None }
+        TopSampler { admin, traffic, rates, history, survey, trends, status: None }
     }
 
     pub(super) async fn take(&mut self) -> ottla_client::Result<()> {
@@ -58,7 +58,7 @@ impl TopReadings {
         Ok(())
     }
 
-    pub(super) fn board(&self) -> TopBoard {
+    pub(super) fn board(&self) -> Dashboard {
         let cluster = self.admin.client().cluster();
         let id = cluster.cluster_id.as_deref().unwrap_or("-");
         let (health, tone) = self.health();
@@ -75,7 +75,7 @@ impl TopReadings {
         failed.extend(self.traffic.back().iter().flat_map(|last| last.failed.clone()));
         let warnings =
             failed.iter().map(|(id, error)| format!("numbers of broker {id} are missing: {error}"));
-        TopBoard {
+        Dashboard {
             title: format!("cluster {id}"),
             health,
             tone,
@@ -102,7 +102,7 @@ impl TopReadings {
         }
     }
 
-    fn topics(&self) -> BoardList {
+    fn topics(&self) -> DashboardTable {
         let rows =
             self.rates.iter().filter(|(name, _)| !name.starts_with("__")).map(|(name, topic)| {
                 let (written, out) = (topic.written, topic.bytes_out);
@@ -115,10 +115,15 @@ impl TopReadings {
                 (written.bytes + out, cells)
             });
         let header = &["TOPIC", "RECORDS/S", "IN", "OUT"];
-        BoardList { name: "topics", header, text_columns: 1, rows: busiest_first(rows.collect()) }
+        DashboardTable {
+            name: "topics",
+            header,
+            text_columns: 1,
+            rows: busiest_first(rows.collect()),
+        }
     }
 
-    fn writers(&self) -> BoardList {
+    fn writers(&self) -> DashboardTable {
         let mut rows = Vec::new();
         for (name, topic) in &self.rates {
             for ((user, client_id), rate) in &topic.writers {
@@ -131,10 +136,10 @@ impl TopReadings {
             }
         }
         let header = &["PRODUCER", "USER", "TOPIC", "RECORDS/S", "IN"];
-        BoardList { name: "producers", header, text_columns: 3, rows: busiest_first(rows) }
+        DashboardTable { name: "producers", header, text_columns: 3, rows: busiest_first(rows) }
     }
 
-    fn groups(&self) -> BoardList {
+    fn groups(&self) -> DashboardTable {
         let rows = self.survey.worst_first().into_iter().map(|group| {
             let course = self.trends.of(&group.listing.group);
             let verdict = course.and_then(|course| course.verdict());
@@ -152,13 +157,13 @@ impl TopReadings {
                 _ if group.members.is_empty() => TextTone::Idle,
                 _ => TextTone::Plain,
             };
-            BoardRow { cells, tone }
+            DashboardRow { cells, tone }
         });
         let header = &["GROUP", "STATE", "TREND", "MEMBERS", "RECORDS/S", "LAG", "BEHIND"];
-        BoardList { name: "groups", header, text_columns: 3, rows: rows.collect() }
+        DashboardTable { name: "groups", header, text_columns: 3, rows: rows.collect() }
     }
 
-    fn nodes(&self) -> BoardList {
+    fn nodes(&self) -> DashboardTable {
         let status = self.status.iter().flat_map(|(_, status)| status);
         let rows = status.flat_map(|status| &status.nodes).map(|node| {
             let dirs = node.broker.iter().flat_map(|broker| &broker.log_dirs);
@@ -173,10 +178,10 @@ impl TopReadings {
                 or_dash(free.map(|free| format!("{}B", count(free as f64)))),
             ];
             let is_down = matches!(node.state(), "down" | "silent" | "fenced");
-            BoardRow { cells, tone: if is_down { TextTone::Bad } else { TextTone::Plain } }
+            DashboardRow { cells, tone: if is_down { TextTone::Bad } else { TextTone::Plain } }
         });
         let header = &["NODE", "ADDRESS", "ROLE", "STATE", "LEADERS", "REPLICAS", "FREE"];
-        BoardList { name: "nodes", header, text_columns: 4, rows: rows.collect() }
+        DashboardTable { name: "nodes", header, text_columns: 4, rows: rows.collect() }
     }
 }
 
@@ -191,8 +196,8 @@ fn or_dash(text: Option<impl ToString>) -> String {
     text.map_or("-".to_owned(), |text| text.to_string())
 }
 
-fn busiest_first(mut rows: Vec<(f64, Vec<String>)>) -> Vec<BoardRow> {
+fn busiest_first(mut rows: Vec<(f64, Vec<String>)>) -> Vec<DashboardRow> {
     rows.sort_by(|one, other| other.0.total_cmp(&one.0));
     let tone = |bytes| if bytes > 0.0 { TextTone::Plain } else { TextTone::Idle };
-    rows.into_iter().map(|(bytes, cells)| BoardRow { cells, tone: tone(bytes) }).collect()
+    rows.into_iter().map(|(bytes, cells)| DashboardRow { cells, tone: tone(bytes) }).collect()
 }

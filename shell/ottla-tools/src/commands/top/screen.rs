@@ -8,12 +8,12 @@ use ratatui_core::symbols::bar;
 use ratatui_core::text::{Line, Span};
 use ratatui_core::widgets::Widget;
 
-use super::board::{BoardList, TextTone, TopBoard, byte_rate};
-use crate::output::shown;
+use super::board::{Dashboard, DashboardTable, TextTone, byte_rate};
+use crate::output::escape_control;
 
 /// The part of the board that the user has chosen.
 #[derive(Debug, Default)]
-pub(super) struct ScreenChoice {
+pub(super) struct ScreenSelection {
     /// 0 shows the beginning of all lists, another number the list with that number.
     tab: usize,
     first_row: usize,
@@ -28,7 +28,7 @@ const NARROW_COLUMNS_MAX: usize = 5;
 /// Limit for the width of a column.
 const WIDTH_MAX: usize = 60;
 
-impl ScreenChoice {
+impl ScreenSelection {
     /// Handles the typed keys. Returns false if they end the program.
     pub(super) fn press(&mut self, mut typed: &[u8]) -> bool {
         while !typed.is_empty() {
@@ -57,22 +57,22 @@ impl ScreenChoice {
         true
     }
 
-    pub(super) fn draw(&mut self, board: &TopBoard, buffer: &mut Buffer) {
+    pub(super) fn draw(&mut self, board: &Dashboard, buffer: &mut Buffer) {
         let warnings = board.warnings.len().min(3) as u16;
         let heights = [Length(2), Length(warnings), Length(3), Fill(1), Length(1)];
         let [head, warned, plots, body, foot] = Layout::vertical(heights).areas(buffer.area);
-        let title = format!(" {}  ", shown(&board.title));
+        let title = format!(" {}  ", escape_control(&board.title));
         let lines = [
             Line::from_iter([
                 " ottla top ".bold().reversed(),
                 title.dim(),
                 board.totals.as_str().bold(),
             ]),
-            Line::styled(shown(&board.health), style(board.tone)),
+            Line::styled(escape_control(&board.health), style(board.tone)),
         ];
         lines.iter().zip(head.rows()).for_each(|(line, row)| line.render(row, buffer));
         for (text, row) in board.warnings.iter().zip(warned.rows()) {
-            Line::styled(shown(text), style(TextTone::Doubtful)).render(row, buffer);
+            Line::styled(escape_control(text), style(TextTone::Doubtful)).render(row, buffer);
         }
         for (at, row) in (0..2).zip(plots.rows()) {
             plot(board, at, row.width).render(row, buffer);
@@ -95,7 +95,7 @@ impl ScreenChoice {
 }
 
 /// Short lists leave their room to the long ones.
-fn all_lists(board: &TopBoard, mut area: Rect, buffer: &mut Buffer) {
+fn all_lists(board: &Dashboard, mut area: Rect, buffer: &mut Buffer) {
     let heights = |rows_max: usize| {
         board.lists.iter().map(move |list| list.rows.len().clamp(1, rows_max) + 2)
     };
@@ -108,12 +108,12 @@ fn all_lists(board: &TopBoard, mut area: Rect, buffer: &mut Buffer) {
     }
 }
 
-fn table(list: &BoardList, first_row: usize, area: Rect, buffer: &mut Buffer) {
+fn table(list: &DashboardTable, first_row: usize, area: Rect, buffer: &mut Buffer) {
     let rows = list.rows.iter().skip(first_row).take(usize::from(area.height.saturating_sub(1)));
     let header =
         (list.header.iter().map(|name| Span::raw(*name)).collect(), Style::new().cyan().bold());
     let rows = rows.map(|row| {
-        (row.cells.iter().map(|cell| Span::raw(shown(cell))).collect(), style(row.tone))
+        (row.cells.iter().map(|cell| Span::raw(escape_control(cell))).collect(), style(row.tone))
     });
     let lines: Vec<(Vec<Span<'_>>, Style)> = std::iter::once(header).chain(rows).collect();
     let widths = (0..list.header.len()).map(|at| {
@@ -160,7 +160,7 @@ fn fitted(wanted: &[u16], text_columns: usize, room: u16) -> Vec<u16> {
 }
 
 /// One line of bars, with the newest at the right.
-fn plot(board: &TopBoard, at: usize, width: u16) -> Line<'static> {
+fn plot(board: &Dashboard, at: usize, width: u16) -> Line<'static> {
     const LABELS_WIDTH: u16 = 20;
     let bar::Set {
         one_eighth,
@@ -195,18 +195,19 @@ fn style(tone: TextTone) -> Style {
 
 #[cfg(test)]
 mod tests {
-    use super::super::board::BoardRow;
+    use super::super::board::DashboardRow;
     use super::*;
 
-    fn drawn(choice: &mut ScreenChoice, width: u16, height: u16) -> Vec<String> {
-        let row = |at: usize| BoardRow {
+    fn drawn(choice: &mut ScreenSelection, width: u16, height: u16) -> Vec<String> {
+        let row = |at: usize| DashboardRow {
             cells: vec![format!("\u{1b}[2J{at}{}", "-".repeat(99)), at.to_string()],
             tone: TextTone::Plain,
         };
         let rows = (0..100_usize).map(row).collect();
-        let list = BoardList { name: "topics", header: &["TOPIC", "IN"], text_columns: 1, rows };
+        let list =
+            DashboardTable { name: "topics", header: &["TOPIC", "IN"], text_columns: 1, rows };
         let board =
-            TopBoard { lists: vec![list], history: vec![[0.0, 9.0]; 50], ..Default::default() };
+            Dashboard { lists: vec![list], history: vec![[0.0, 9.0]; 50], ..Default::default() };
         let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
         choice.draw(&board, &mut buffer);
         let rows = buffer.content.chunks(usize::from(width.max(1)));
@@ -215,7 +216,7 @@ mod tests {
 
     #[test]
     fn a_name_steers_nothing_and_gives_way_to_numbers() {
-        let mut choice = ScreenChoice::default();
+        let mut choice = ScreenSelection::default();
         assert!(choice.press(b"2\x1b[6~\x1b[Bx"));
         assert_eq!(
             drawn(&mut choice, 26, 9)[6..8],
@@ -229,7 +230,7 @@ mod tests {
     #[test]
     fn every_size_can_be_drawn() {
         for (tab, width, height) in (0..2 * 4 * 9).map(|at| (at % 2, at / 2 % 4 * 7, at / 8)) {
-            let mut choice = ScreenChoice { tab: usize::from(tab), first_row: 0 };
+            let mut choice = ScreenSelection { tab: usize::from(tab), first_row: 0 };
             assert_eq!(drawn(&mut choice, width, height).len(), usize::from(height * width.min(1)));
         }
     }

@@ -11,13 +11,13 @@ use ratatui_core::style::{Color, Modifier};
 
 /// The terminal is as it was before when this is dropped.
 pub(super) struct FullScreen {
-    shown: Buffer,
+    displayed: Buffer,
 }
 
 impl FullScreen {
     pub(super) fn enter() -> io::Result<FullScreen> {
         terminal::enable_raw_mode()?;
-        let screen = FullScreen { shown: Buffer::default() };
+        let screen = FullScreen { displayed: Buffer::default() };
         execute!(io::stdout(), EnterAlternateScreen, cursor::Hide)?;
         Ok(screen)
     }
@@ -26,19 +26,19 @@ impl FullScreen {
     pub(super) fn draw(&mut self, fill: impl FnOnce(&mut Buffer)) -> io::Result<()> {
         let (width, height) = terminal::size()?;
         let (mut next, mut out) = (Buffer::empty(Rect::new(0, 0, width, height)), Vec::new());
-        if next.area != self.shown.area {
+        if next.area != self.displayed.area {
             queue!(out, SetAttribute(Attribute::Reset), Clear(ClearType::All))?;
-            self.shown = next.clone();
+            self.displayed = next.clone();
         }
         fill(&mut next);
-        let mut look = None;
-        for (x, y, cell) in self.shown.diff(&next) {
-            if look.replace((cell.fg, cell.modifier)) != Some((cell.fg, cell.modifier)) {
-                set_look(&mut out, cell)?;
+        let mut current_style = None;
+        for (x, y, cell) in self.displayed.diff(&next) {
+            if current_style.replace((cell.fg, cell.modifier)) != Some((cell.fg, cell.modifier)) {
+                write_style(&mut out, cell)?;
             }
             queue!(out, cursor::MoveTo(x, y), Print(cell.symbol()))?;
         }
-        self.shown = next;
+        self.displayed = next;
         let mut terminal = io::stdout().lock();
         terminal.write_all(&out).and_then(|()| terminal.flush())
     }
@@ -56,7 +56,7 @@ impl Drop for FullScreen {
     }
 }
 
-fn set_look(out: &mut Vec<u8>, cell: &Cell) -> io::Result<()> {
+fn write_style(out: &mut Vec<u8>, cell: &Cell) -> io::Result<()> {
     let color = match cell.fg {
         Color::Red => style::Color::DarkRed,
         Color::Green => style::Color::DarkGreen,

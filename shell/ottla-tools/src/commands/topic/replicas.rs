@@ -11,12 +11,12 @@ use ottla_env::os::OsEnv;
 use ottla_protocol::Str;
 
 use super::{CommandResult, Failure};
-use crate::commands::census::census;
+use crate::commands::full_status::full_status;
 use crate::output;
 
 /// Partitions that are copied at the same time.
 const AT_ONCE: usize = 20;
-const LOOK_PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The brokers of the cluster, and where new replicas fit best.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ pub(super) async fn raise(
     let env = admin.client().env();
     let topic = admin.describe_topic(name).await?;
     let mut placer = ReplicaPlacer::new(admin, &topic).await?;
-    let (mut told, mut last_able) = (None, env.now());
+    let (mut last_printed, mut last_able) = (None, env.now());
     loop {
         // In this order: a move that ends in between then counts as running, and is not planned again.
         let mut moving = admin.list_reassignments().await?;
@@ -43,7 +43,7 @@ pub(super) async fn raise(
         let topic = admin.describe_topic(name).await?;
         let key = |partition: &Partition| TopicPartition::new(name.clone(), partition.index);
         let resting = || topic.partitions.iter().filter(|one| !moving.contains_key(&key(one)));
-        if told.is_none() {
+        if last_printed.is_none() {
             resting().try_for_each(|one| placer.check(&key(one), one, count))?;
         }
         let lacking: Vec<&Partition> = resting().filter(|one| one.replicas.len() < count).collect();
@@ -51,18 +51,22 @@ pub(super) async fn raise(
         if dry_run || left == 0 {
             return Ok(());
         }
-        if told.replace(left) != Some(left) {
-            output::complain(&format!("{name}: {left} partitions are left to copy"));
+        if last_printed.replace(left) != Some(left) {
+            output::eprint_line(&format!("{name}: {left} partitions are left to copy"));
         }
         let mut next = BTreeMap::new();
         for partition in lacking.into_iter().take(AT_ONCE.saturating_sub(moving.len())) {
             next.insert(key(partition), Some(placer.extended(&partition.replicas, count)));
         }
         if !next.is_empty() {
-            admin.alter_reassignments(&next).await?.into_values().try_for_each(|fate| fate)?;
+            admin
+                .alter_reassignments(&next)
+                .await?
+                .into_values()
+                .try_for_each(|outcome| outcome)?;
         }
         let is_stuck = |one: &&Partition| {
-            moving.get(&key(one)).is_some_and(|moving| cannot_end(one, &moving.removing))
+            moving.get(&key(one)).is_some_and(|moving| cannot_complete(one, &moving.removing))
         };
         match topic.partitions.iter().find(is_stuck) {
             None => last_able = env.now(),
@@ -75,19 +79,19 @@ pub(super) async fn raise(
             }
             Some(_) => {}
         }
-        env.sleep(LOOK_PAUSE).await;
+        env.sleep(POLL_INTERVAL).await;
     }
 }
 
 /// A move ends only when all replicas that stay are in sync, the old ones too.
-fn cannot_end(partition: &Partition, removing: &[i32]) -> bool {
+fn cannot_complete(partition: &Partition, removing: &[i32]) -> bool {
     partition.leader < 0 || partition.offline.iter().any(|id| !removing.contains(id))
 }
 
 impl ReplicaPlacer {
     async fn new(admin: &Admin<OsEnv>, topic: &Topic) -> CommandResult<ReplicaPlacer> {
         let mut placer = ReplicaPlacer::default();
-        for node in census(admin).await?.nodes {
+        for node in full_status(admin).await?.nodes {
             if node.state() == "up" {
                 placer.loads.insert(node.id, (0, node.replicas));
             }
@@ -158,8 +162,8 @@ mod tests {
             offline: vec![2],
             error_code: 0,
         };
-        assert!(cannot_end(&partition, &[]));
-        assert!(!cannot_end(&partition, &[2]));
+        assert!(cannot_complete(&partition, &[]));
+        assert!(!cannot_complete(&partition, &[2]));
     }
 
     #[test]

@@ -17,7 +17,7 @@ use crate::scripts::layout::{joined, or};
 use crate::scripts::reading::{ReadScope, ScriptReader};
 use crate::scripts::requests::{self, TopicPattern};
 
-struct CatReading<'a> {
+struct CatConsumer<'a> {
     call: &'a ScriptCall,
     admin: &'a OsAdmin,
     reader: ScriptReader<'a>,
@@ -45,7 +45,7 @@ pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
         }
     }
     let reader = ScriptReader::open(call, admin, scope(flags, admin).await?)?;
-    let mut reading = CatReading {
+    let mut reading = CatConsumer {
         call,
         admin,
         reader,
@@ -84,7 +84,7 @@ async fn scope(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptOutcome<ReadScope>
     Ok(ReadScope::Topics(names))
 }
 
-impl CatReading<'_> {
+impl CatConsumer<'_> {
     async fn copy(&mut self, printer: &CatPrinter) -> ScriptOutcome {
         const POLL: Duration = Duration::from_millis(100);
         let (limit, mut count) = (super::count(&self.call.flags)?, 0);
@@ -94,7 +94,7 @@ impl CatReading<'_> {
             && let Some(records) = self.reader.next(POLL).await?
         {
             if self.reader.following.consumer.assignment().any(|one| !self.ends.contains_key(one)) {
-                self.reader.give_back(&records)?;
+                self.reader.seek_back(&records)?;
                 self.take_new_partitions().await?;
                 continue;
             }
@@ -117,9 +117,9 @@ impl CatReading<'_> {
                 }
             }
             if !self.call.write(&out) {
-                return self.reader.give_back(&records);
+                return self.reader.seek_back(&records);
             }
-            self.reader.give_back(&unwritten)?;
+            self.reader.seek_back(&unwritten)?;
             result?;
         }
         Ok(())

@@ -19,8 +19,8 @@ pub(super) struct CatPrinter {
     record_end: Vec<u8>,
     null: &'static [u8],
     /// The letters of `-s`; a plain `s` copies the bytes.
-    key_letters: String,
-    value_letters: String,
+    key_format: String,
+    value_format: String,
     loss_warning: Once,
 }
 
@@ -54,8 +54,8 @@ impl CatPrinter {
             template,
             record_end,
             null,
-            key_letters: key.to_owned(),
-            value_letters: value.to_owned(),
+            key_format: key.to_owned(),
+            value_format: value.to_owned(),
             loss_warning: Once::new(),
         })
     }
@@ -77,8 +77,8 @@ impl CatPrinter {
             _ => Ok(bytes.clone()),
         };
         let (key, value) = (
-            unpacked(&record.key, &self.key_letters)?,
-            unpacked(&record.value, &self.value_letters)?,
+            unpacked(&record.key, &self.key_format)?,
+            unpacked(&record.value, &self.value_format)?,
         );
         if let Some(template) = &self.template {
             let texts = [&key, &value].map(|bytes| {

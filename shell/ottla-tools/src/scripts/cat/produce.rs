@@ -11,7 +11,7 @@ use crate::scripts::call::{OsAdmin, ScriptCall, note};
 use crate::scripts::error::{ScriptError, ScriptOutcome, fail, usage};
 use crate::scripts::files;
 use crate::scripts::sending::split_once;
-use crate::scripts::sending::{self, RecordOutlet};
+use crate::scripts::sending::{self, RecordSender};
 use crate::text_input::LINE_BYTES_MAX;
 
 pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
@@ -21,7 +21,7 @@ pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     if flags.has("l") && flags.words.len() > 1 {
         return usage("-l takes one file");
     }
-    let feed = async |outlet: &RecordOutlet<'_>| {
+    let feed = async |outlet: &RecordSender<'_>| {
         if !flags.has("l") && !flags.words.is_empty() {
             for path in &flags.words {
                 match &files::bytes(path, LINE_BYTES_MAX as u64)?[..] {
@@ -53,8 +53,8 @@ pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
         Ok(false)
     };
     let mut result = Ok(());
-    let sent = sending::send_all(call, admin, feed, |fate| {
-        if let Err(error) = fate {
+    let sent = sending::send_all(call, admin, feed, |outcome| {
+        if let Err(error) = outcome {
             note(&format!("% Delivery failed for message: {error}"));
             result = Err(ScriptError::Exit(1));
         }

@@ -14,7 +14,7 @@ use super::{ChosenEntity, EntityChoice, KeyChanges};
 use crate::scripts::call::{OsAdmin, ScriptCall};
 use crate::scripts::error::{ScriptOutcome, fail};
 use crate::scripts::java;
-use crate::scripts::layout::{joined, shown};
+use crate::scripts::layout::{escape_control, joined};
 use crate::scripts::requests;
 
 pub(super) async fn describe(
@@ -28,9 +28,9 @@ pub(super) async fn describe(
         let parts = entry.entity.iter().map(|part| {
             let kind =
                 if part.entity_type == "user" { "user-principal" } else { &part.entity_type };
-            part.entity_name
-                .as_ref()
-                .map_or(format!("the default {kind}"), |name| format!("{kind} '{}'", shown(name)))
+            part.entity_name.as_ref().map_or(format!("the default {kind}"), |name| {
+                format!("{kind} '{}'", escape_control(name))
+            })
         });
         // Emulate Kafka's order: its values pass through a `HashMap` in the broker, and a smaller one in the client.
         java::hash_order(&mut entry.values, 16, |one| &one.key);

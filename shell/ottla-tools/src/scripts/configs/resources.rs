@@ -9,7 +9,7 @@ use ottla_protocol::messages::ListConfigResourcesRequest;
 use super::{EntityChoice, KeyChanges};
 use crate::scripts::call::{OsAdmin, ScriptCall, say};
 use crate::scripts::error::ScriptOutcome;
-use crate::scripts::layout::{joined, shown};
+use crate::scripts::layout::{escape_control, joined};
 use crate::scripts::requests;
 
 pub(super) struct ConfiguredKind {
@@ -80,7 +80,7 @@ impl ConfiguredKind {
                     call,
                     "{} configs for {kind} {} are:",
                     if shows_all { "All" } else { "Dynamic" },
-                    shown(name)
+                    escape_control(name)
                 ),
             }
             let source = if name.is_empty() { BROKER_DEFAULT } else { self.source };
@@ -90,7 +90,7 @@ impl ConfiguredKind {
             settings.sort_by(|a, b| a.name.cmp(&b.name));
             for one in settings.iter().filter(|one| shows_all || one.config_source == source) {
                 let pair = |key: &str, value: &Option<Str>| {
-                    shown(&format!("{key}={}", value.as_deref().unwrap_or("null")))
+                    escape_control(&format!("{key}={}", value.as_deref().unwrap_or("null")))
                 };
                 let synonyms = one.synonyms.iter().map(|synonym| {
                     let source = SOURCES.get(synonym.source as usize).unwrap_or(&SOURCES[0]);

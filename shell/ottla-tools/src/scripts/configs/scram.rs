@@ -14,7 +14,7 @@ use ottla_sasl::scram::{ITERATIONS, ScramKeys, ScramMechanism};
 use super::KeyChanges;
 use crate::scripts::call::{OsAdmin, ScriptCall, say};
 use crate::scripts::error::{ScriptOutcome, fail};
-use crate::scripts::layout::{joined, shown};
+use crate::scripts::layout::{escape_control, joined};
 use crate::scripts::requests;
 
 pub(super) async fn describe(
@@ -40,7 +40,7 @@ pub(super) async fn describe(
         say!(
             call,
             "SCRAM credential configs for user-principal '{}' are {}",
-            shown(&found.user),
+            escape_control(&found.user),
             joined(credentials, ", ")
         );
     }

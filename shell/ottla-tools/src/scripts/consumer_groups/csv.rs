@@ -3,7 +3,7 @@
 use ottla_client::TopicPartition;
 
 use crate::scripts::error::ScriptOutcome;
-use crate::scripts::layout::{joined, shown};
+use crate::scripts::layout::{escape_control, joined};
 
 /// An offset for a partition, of one group or of any.
 pub(super) type PlannedOffset = (Option<String>, TopicPartition, i64);
@@ -14,7 +14,11 @@ pub(super) fn line(cells: &[String]) -> String {
     let cells = cells.iter().map(|cell| {
         let is_plain =
             cell.chars().count() <= PLAIN_MAX && cell.chars().all(|character| character > ',');
-        if is_plain { shown(cell) } else { format!("\"{}\"", shown(cell).replace('"', "\"\"")) }
+        if is_plain {
+            escape_control(cell)
+        } else {
+            format!("\"{}\"", escape_control(cell).replace('"', "\"\""))
+        }
     });
     joined(cells, ",") + "\n"
 }

@@ -12,7 +12,7 @@ use crate::output;
 use crate::scripts::call::{OsAdmin, ScriptCall, note, say};
 use crate::scripts::error::ScriptOutcome;
 use crate::scripts::layout::ColumnWidth::{AtLeast, Fixed};
-use crate::scripts::layout::{joined, or, row, shown, table};
+use crate::scripts::layout::{escape_control, joined, or, row, table};
 use crate::scripts::requests;
 
 pub(super) async fn run(
@@ -44,14 +44,18 @@ async fn print(
     let name = &group.group;
     match &*group.state {
         "Stable" => {}
-        "Empty" => {
-            note(&format!("\nConsumer group '{}' has no active members.", output::shown(name)))
-        }
+        "Empty" => note(&format!(
+            "\nConsumer group '{}' has no active members.",
+            output::escape_control(name)
+        )),
         "Dead" => {
-            say!(call, "\nError: Consumer group '{}' does not exist.", shown(name));
+            say!(call, "\nError: Consumer group '{}' does not exist.", escape_control(name));
             return Ok(());
         }
-        _ => note(&format!("\nWarning: Consumer group '{}' is rebalancing.", output::shown(name))),
+        _ => note(&format!(
+            "\nWarning: Consumer group '{}' is rebalancing.",
+            output::escape_control(name)
+        )),
     }
     let is_verbose = call.flags.has("verbose");
     // Only groups of KIP-848 have epochs and target assignments.

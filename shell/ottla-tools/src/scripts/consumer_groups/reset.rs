@@ -14,10 +14,10 @@ use crate::scripts::error::{ScriptOutcome, fail, usage};
 use crate::scripts::files;
 use crate::scripts::java;
 use crate::scripts::layout::ColumnWidth::{AtLeast, Fixed};
-use crate::scripts::layout::{ColumnWidth, joined, row, shown, table};
+use crate::scripts::layout::{ColumnWidth, escape_control, joined, row, table};
 
-/// The place to move to.
-pub(crate) enum ResetGoal {
+/// The position to which the offsets are reset.
+pub(crate) enum ResetTarget {
     Everywhere(OffsetGoal),
     /// The offsets of a file by their group. Those without one apply to all groups.
     File(BTreeMap<Option<String>, Vec<(TopicPartition, OffsetGoal)>>),
@@ -42,7 +42,7 @@ pub(super) async fn run(
     for group in groups {
         match admin.describe_group(group).await.map(|described| described.state) {
             Ok(state) if state != "Empty" && state != "Dead" => {
-                let group = shown(group);
+                let group = escape_control(group);
                 say!(
                     call,
                     "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
@@ -87,7 +87,7 @@ pub(crate) fn print_in(call: &ScriptCall, columns: &[(&str, ColumnWidth)], rows:
     }
 }
 
-pub(crate) fn goal(call: &ScriptCall) -> ScriptOutcome<ResetGoal> {
+pub(crate) fn goal(call: &ScriptCall) -> ScriptOutcome<ResetTarget> {
     let goals = [
         "to-earliest",
         "to-latest",
@@ -118,10 +118,10 @@ pub(crate) fn goal(call: &ScriptCall) -> ScriptOutcome<ResetGoal> {
             for (group, partition, offset) in planned.or_else(|error| usage(error.to_string()))? {
                 lines.entry(group).or_default().push((partition, OffsetGoal::Offset(offset)));
             }
-            return Ok(ResetGoal::File(lines));
+            return Ok(ResetTarget::File(lines));
         }
     };
-    Ok(ResetGoal::Everywhere(
+    Ok(ResetTarget::Everywhere(
         goal.ok_or_else(|| format!("Cannot parse argument '{text}' of option {flag}"))?,
     ))
 }
@@ -131,11 +131,11 @@ pub(crate) async fn plan(
     call: &ScriptCall,
     admin: &OsAdmin,
     group: &Str,
-    goal: &ResetGoal,
+    goal: &ResetTarget,
     shared: Option<&BTreeMap<TopicPartition, ShareGroupOffset>>,
 ) -> ScriptOutcome<BTreeMap<TopicPartition, i64>> {
     let partitions = match (goal, call.flags.has("all-topics"), shared) {
-        (ResetGoal::File(_), ..) => Vec::new(),
+        (ResetTarget::File(_), ..) => Vec::new(),
         (_, true, Some(shared)) => shared.keys().cloned().collect(),
         (_, true, None) => admin.group_offsets(group).await?.into_keys().collect(),
         (_, false, _) => super::named_partitions(&call.flags, admin, "topic").await?,
@@ -148,19 +148,19 @@ pub(crate) async fn plan_for(
     call: &ScriptCall,
     admin: &OsAdmin,
     group: &Str,
-    goal: &ResetGoal,
+    goal: &ResetTarget,
     partitions: Vec<TopicPartition>,
     shared: Option<&BTreeMap<TopicPartition, ShareGroupOffset>>,
 ) -> ScriptOutcome<BTreeMap<TopicPartition, i64>> {
     let goals: BTreeMap<TopicPartition, OffsetGoal> = match goal {
-        ResetGoal::File(lines) => {
+        ResetTarget::File(lines) => {
             let own = [None, Some(group.to_string())].map(|of| lines.get(&of));
             if own == [None, None] {
-                say!(call, "\nError: No reset plan for {} found", shown(group));
+                say!(call, "\nError: No reset plan for {} found", escape_control(group));
             }
             own.into_iter().flatten().flatten().cloned().collect()
         }
-        ResetGoal::Everywhere(goal) => partitions.into_iter().map(|one| (one, *goal)).collect(),
+        ResetTarget::Everywhere(goal) => partitions.into_iter().map(|one| (one, *goal)).collect(),
     };
     let cluster = admin.client().cluster();
     if let Some(one) = goals.keys().find(|one| cluster.leader(&one.topic, one.partition).is_none())
@@ -178,7 +178,7 @@ pub(crate) async fn plan_for(
         Err(Error::Invalid(text)) => return usage(text),
         moves => moves?,
     };
-    let is_time = matches!(goal, ResetGoal::Everywhere(OffsetGoal::Time(_)));
+    let is_time = matches!(goal, ResetTarget::Everywhere(OffsetGoal::Time(_)));
     for (TopicPartition { topic, partition }, _) in
         moves.iter().filter(|(_, one)| is_time && one.is_clamped)
     {

@@ -9,7 +9,7 @@ use ottla_protocol::Str;
 use crate::scripts::call::{OsAdmin, ScriptCall, say};
 use crate::scripts::error::{ScriptError, ScriptOutcome};
 use crate::scripts::layout::ColumnWidth::{AtLeast, Fixed};
-use crate::scripts::layout::{joined, or, row, shown, table};
+use crate::scripts::layout::{escape_control, joined, or, row, table};
 use crate::scripts::requests;
 
 pub(super) async fn run(
@@ -21,16 +21,20 @@ pub(super) async fn run(
     for name in names {
         let group = admin.describe_streams_group(name).await?;
         if call.flags.has("topology") {
-            let name = shown(name);
+            let name = escape_control(name);
             say!(call, "\nError: No topology description is available for streams group '{name}'.");
             return Err(ScriptError::Exit(1));
         } else if call.flags.has("state") {
             if group.members.is_empty() {
-                say!(call, "\nError: Streams group '{}' has no active members.", shown(name));
+                say!(
+                    call,
+                    "\nError: Streams group '{}' has no active members.",
+                    escape_control(name)
+                );
             }
             call.line(&state(admin, &group, is_verbose));
         } else if group.members.is_empty() {
-            // The original prints nothing either.
+            // Kafka's script prints nothing either.
         } else if call.flags.has("members") {
             call.line(&members(&group, is_verbose));
         } else {

@@ -11,7 +11,7 @@ use ottla_protocol::messages::describe_topic_partitions_request::{Cursor, TopicR
 
 use crate::scripts::call::{OsAdmin, ScriptCall, say};
 use crate::scripts::error::{ScriptError, ScriptOutcome};
-use crate::scripts::layout::{joined, or, shown};
+use crate::scripts::layout::{escape_control, joined, or};
 use crate::scripts::{java, requests};
 
 /// Flags that choose partitions, in the order of [`conditions`].
@@ -47,7 +47,7 @@ pub(super) async fn print(call: &ScriptCall, admin: &OsAdmin, topics: &[Topic]) 
                 .map(|one| format!("{}={}", one.name, one.value.as_deref().unwrap_or("null")));
             let factor =
                 topic.partitions.first().map_or(0, |first| factor(first, moves.get(&key(first))));
-            let (count, pairs) = (topic.partitions.len(), shown(&joined(pairs, ",")));
+            let (count, pairs) = (topic.partitions.len(), escape_control(&joined(pairs, ",")));
             say!(
                 call,
                 "Topic: {}\tTopicId: {}\tPartitionCount: {count}\tReplicationFactor: {factor}\tConfigs: {pairs}",

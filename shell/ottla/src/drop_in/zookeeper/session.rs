@@ -7,7 +7,7 @@ use ottla_env::os::{OsEnv, OsStream};
 
 use super::wire::{self, JuteReader, JuteWriter, SESSION_MS};
 
-/// Everybody may read our nodes, and nobody may change them.
+/// The ACL of our znodes: everybody may read them, and nobody may change them.
 const READ: i32 = 1;
 
 /// An open session. After an error it is of no use.
@@ -16,7 +16,7 @@ pub(super) struct ZooKeeperSession {
     pub(super) stream: OsStream,
     /// The path at the end of `zookeeper.connect`, which keeps several clusters apart.
     chroot: String,
-    /// The names of the nodes that this session has created.
+    /// The names of the znodes that this session has created.
     held: Vec<String>,
 }
 
@@ -38,7 +38,7 @@ impl ZooKeeperSession {
         Err(last)
     }
 
-    /// Creates our node `name`. Returns false if another session has it.
+    /// Creates the ephemeral znode `name`. Returns false if another session has it.
     pub(super) async fn hold(&mut self, name: &str, text: &str) -> io::Result<bool> {
         if self.held.iter().any(|held| held == name) {
             return Ok(true);
@@ -50,7 +50,7 @@ impl ZooKeeperSession {
         Ok(is_created)
     }
 
-    /// The text of our node `name`, if some session holds it.
+    /// The text of the znode `name`, if some session holds it.
     pub(super) async fn read(&mut self, name: &str) -> io::Result<Option<String>> {
         self.get(self.path(name)).await
     }
@@ -65,7 +65,7 @@ impl ZooKeeperSession {
         let _expires_anyway = self.call(request(wire::CLOSE), wire::NO_NODE).await;
     }
 
-    /// Our nodes are at the top, because a parent cannot be ephemeral.
+    /// Our znodes are directly below the root, because they would otherwise need a parent, and a parent cannot be ephemeral.
     fn path(&self, name: &str) -> String {
         format!("{}{}-{name}", wire::PREFIX, self.chroot.replace('/', ":"))
     }
@@ -89,7 +89,7 @@ impl ZooKeeperSession {
     }
 }
 
-/// One request is on its way at a time, so all have the same id.
+/// Only one request is in flight at a time, so all requests can have the same id.
 fn request(operation: i32) -> JuteWriter {
     JuteWriter::default().int(1).int(operation)
 }

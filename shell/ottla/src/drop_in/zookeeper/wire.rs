@@ -15,11 +15,11 @@ pub(super) const UNIMPLEMENTED: i32 = -6;
 pub(super) const NO_NODE: i32 = -101;
 pub(super) const NODE_EXISTS: i32 = -110;
 
-/// Flag of a node that ends with its session.
+/// The flag of an ephemeral znode, which is deleted with its session.
 pub(super) const EPHEMERAL: i32 = 1;
 /// A session ends after this time without a request.
 pub(super) const SESSION_MS: u16 = 6_000;
-/// The names of all our nodes begin with this.
+/// The names of all our znodes begin with this.
 pub(super) const PREFIX: &str = "/ottla";
 pub(super) const CLIENT_PORT: u16 = 2181;
 const FRAME_BYTES_MAX: usize = 4096;

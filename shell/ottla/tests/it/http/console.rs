@@ -25,7 +25,7 @@ fn records_of_aborted_and_open_transactions_are_left_out_or_marked() {
             match value {
                 "commit" => transaction.commit().await.unwrap(),
                 "abort" => transaction.abort().await.unwrap(),
-                // Dropping would abort it.
+                // Leave the transaction open: dropping it would abort it.
                 _ => std::mem::forget(transaction),
             }
         }

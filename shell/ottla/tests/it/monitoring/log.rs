@@ -5,7 +5,7 @@ use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::{ErrorCode, Str};
 use serde_json::Value;
 
-use super::{ON_FREE_PORTS, Watched};
+use super::{MonitoredNode, ON_FREE_PORTS};
 use crate::node::{Folder, Node, finish, ottla};
 
 const LOGGER: i8 = 8;
@@ -14,7 +14,7 @@ const APIS: &str = "kafka.server.KafkaApis";
 /// Each change logs a line of the logger `APIS`, at the level in force before it.
 #[test]
 fn levels_change_while_the_node_runs() {
-    let node = Watched::start("JSON");
+    let node = MonitoredNode::start("JSON");
     let set = |setting: &str| node.alter(&[(LOGGER, "1", setting)])[0];
     assert_eq!(
         ["root=info", "other=INFO", "root"].map(set),
@@ -67,10 +67,13 @@ fn no_text_forges_a_line() {
 
 #[test]
 fn the_version_that_kafbat_ui_reads_is_the_metadata_version() {
-    assert_eq!(describe(&Watched::start("text"), 4, "inter.broker.protocol.version"), "4.4-IV2");
+    assert_eq!(
+        describe(&MonitoredNode::start("text"), 4, "inter.broker.protocol.version"),
+        "4.4-IV2"
+    );
 }
 
-fn describe(node: &Watched, resource_type: i8, key: &str) -> String {
+fn describe(node: &MonitoredNode, resource_type: i8, key: &str) -> String {
     let configuration_keys = Some(vec![Str::copy_from(key)]);
     let resource = DescribeConfigsResource {
         resource_type,

@@ -6,13 +6,13 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::records::{Compression, compress};
 
-use super::{Watched, value};
+use super::{MonitoredNode, value};
 
 const SUBSCRIPTION: i8 = 16;
 
 #[test]
 fn subscribed_metrics_are_shown_and_their_text_stays_text() {
-    let node = Watched::start("text");
+    let node = MonitoredNode::start("text");
     let is_listed =
         || node.call(&ApiVersionsRequest::default()).api_keys.iter().any(|api| api.api_key == 71);
     assert_eq!(
@@ -53,7 +53,7 @@ fn subscribed_metrics_are_shown_and_their_text_stays_text() {
 
 #[test]
 fn damaged_and_large_payloads_cost_no_more_than_the_limits() {
-    let node = Watched::start("text");
+    let node = MonitoredNode::start("text");
     node.alter(&[(SUBSCRIPTION, "all", "metrics=*")]);
     let send = |payload: &[u8], compression_type| {
         push(&node, &PushTelemetryRequest { compression_type, ..first_push(&node, payload.into()) })
@@ -75,7 +75,7 @@ fn damaged_and_large_payloads_cost_no_more_than_the_limits() {
 }
 
 /// The first push of a new client.
-fn first_push(node: &Watched, payload: Vec<u8>) -> PushTelemetryRequest {
+fn first_push(node: &MonitoredNode, payload: Vec<u8>) -> PushTelemetryRequest {
     let terms = node.call(&GetTelemetrySubscriptionsRequest::default());
     PushTelemetryRequest {
         client_instance_id: terms.client_instance_id,
@@ -85,7 +85,7 @@ fn first_push(node: &Watched, payload: Vec<u8>) -> PushTelemetryRequest {
     }
 }
 
-fn push(node: &Watched, request: &PushTelemetryRequest) -> ErrorCode {
+fn push(node: &MonitoredNode, request: &PushTelemetryRequest) -> ErrorCode {
     ErrorCode::from_code_or_unknown(node.call(request).error_code)
 }
 

@@ -63,7 +63,7 @@ pub(super) async fn confirm<E: Env>(
     transactional_id: &Str,
     topics: &[TopicProduceData],
 ) -> Confirmed {
-    let mut patience = node.coordinators.membership.patience();
+    let mut patience = node.coordinators.membership.retry_backoff();
     loop {
         let confirmed = confirm_once(node, context, transactional_id, topics).await;
         let mut errors = confirmed.outcomes.values().filter_map(|outcome| outcome.as_ref().err());

@@ -26,7 +26,7 @@ const LONG_WAIT: Duration = Duration::from_millis(400);
 const STUCK_PAUSE: Duration = Duration::from_millis(100);
 /// A fetch waits this long for the tier, even beyond its deadline, because consumers conclude from an empty response that the queue
 /// is empty.
-const TIER_PATIENCE: Duration = Duration::from_secs(2);
+const TIER_TIME_LIMIT: Duration = Duration::from_secs(2);
 const TIER_SILENT: QueueRefusal =
     QueueRefusal::new(ErrorCode::KafkaStorageError, "The tier does not return the next records.");
 /// A fetch waits this long for the share coordinator to confirm that its queues' state is current. After that the queues deliver
@@ -163,7 +163,7 @@ pub(super) async fn gather<E: Env>(
             false => take_all(&mut fetched, turn.holder, wants.limits, gives_up).await,
         };
         if pass == SharePass::AwaitsTier {
-            tier_deadline = tier_deadline.or(Some(node.env.now() + TIER_PATIENCE));
+            tier_deadline = tier_deadline.or(Some(node.env.now() + TIER_TIME_LIMIT));
         } else if pass == SharePass::News || is_late {
             return fetched;
         }

@@ -22,7 +22,7 @@ pub(super) enum DamagedFile {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Harm {
+pub(super) enum Damage {
     HeaderBit,
     BodyBit,
     ZeroedPage,
@@ -49,7 +49,7 @@ pub(super) enum Moment {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Cell {
     pub(super) file: DamagedFile,
-    pub(super) harm: Harm,
+    pub(super) harm: Damage,
     pub(super) place: DamagedPlace,
     pub(super) moment: Moment,
 }
@@ -80,7 +80,7 @@ const PAGE: usize = 4096;
 
 impl Cell {
     pub(super) fn all() -> impl Iterator<Item = Cell> {
-        use Harm::{BodyBit, CutShort, Gone, HeaderBit, Unreadable, ZeroedPage};
+        use Damage::{BodyBit, CutShort, Gone, HeaderBit, Unreadable, ZeroedPage};
         let harms = [HeaderBit, BodyBit, ZeroedPage, CutShort, Gone, Unreadable];
         let places = [DamagedPlace::Leader, DamagedPlace::Follower, DamagedPlace::OnlyCopy];
         let moments = [Moment::Running, Moment::Stopped, Moment::Killed];
@@ -131,15 +131,15 @@ impl Cell {
         };
         let flip = |byte: usize| disk.flip_bit(&path, byte as u64, 1).map(|()| byte..byte + 1);
         let harmed = match self.harm {
-            Harm::HeaderBit => flip(7.min(len - 1)),
-            Harm::BodyBit => flip(middle + len / 30),
-            Harm::ZeroedPage => zero(page..len.min(page + PAGE)),
-            Harm::CutShort => file.set_len(middle as u64).map(|()| middle..len),
-            Harm::Gone => disk.remove_file(&path).map(|()| 0..len),
-            Harm::Unreadable => zero(0..len),
+            Damage::HeaderBit => flip(7.min(len - 1)),
+            Damage::BodyBit => flip(middle + len / 30),
+            Damage::ZeroedPage => zero(page..len.min(page + PAGE)),
+            Damage::CutShort => file.set_len(middle as u64).map(|()| middle..len),
+            Damage::Gone => disk.remove_file(&path).map(|()| 0..len),
+            Damage::Unreadable => zero(0..len),
         };
         let (harmed, mut offsets, mut start) = (harmed.unwrap(), BTreeSet::new(), 0);
-        if self.harm == Harm::Unreadable {
+        if self.harm == Damage::Unreadable {
             fail_reads_until_written(env, disk, &path);
         }
         if matches!(self.file, DamagedFile::SealedSegment | DamagedFile::ActiveSegment) {

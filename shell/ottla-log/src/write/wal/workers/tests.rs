@@ -17,7 +17,7 @@ use crate::options::DataDirOptions;
 
 const STORED: DirectAppendResult = DirectAppendResult::Written { direct_append_lsn: 0 };
 /// A timeout that only a failing test reaches.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIME_LIMIT: Duration = Duration::from_secs(60);
 
 /// A fake that plays all partitions of a step. A sync returns only once `together` syncs have begun.
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl Staged for Partitions {
         self.begun.notify_all();
         if self
             .begun
-            .wait_while_for(&mut syncs, |syncs| *syncs < self.together, PATIENCE)
+            .wait_while_for(&mut syncs, |syncs| *syncs < self.together, TIME_LIMIT)
             .timed_out()
         {
             return Err(DiskError::at(SYNC, Path::new("alone"))(io::ErrorKind::TimedOut.into()));

@@ -9,8 +9,8 @@ use super::*;
 
 const ID: Uuid = Uuid([7; 16]);
 const HOME: Uuid = Uuid([8; 16]);
-const DELETED: Option<StrayFate> = Some(StrayFate::Delete(RemovalReason::ReplicaRemoved));
-const KEPT: Option<StrayFate> = Some(StrayFate::SetAside(AsideReason::NotAssigned));
+const DELETED: Option<StrayDecision> = Some(StrayDecision::Delete(RemovalReason::ReplicaRemoved));
+const KEPT: Option<StrayDecision> = Some(StrayDecision::SetAside(AsideReason::NotAssigned));
 
 #[derive(Debug, Clone, Copy)]
 enum Step {
@@ -79,7 +79,7 @@ fn first_state() -> PartitionRecord {
     }
 }
 
-fn fate(history: &[Step], last_epoch: i32) -> Option<StrayFate> {
+fn decision(history: &[Step], last_epoch: i32) -> Option<StrayDecision> {
     let topic = TopicRecord { name: "t".into(), topic_id: ID, ..Default::default() };
     let mut machine = Controller::from_snapshot(&[topic.into(), first_state().into()], 9).unwrap();
     let mut proofs = RemovalProofs::new(2);
@@ -92,13 +92,13 @@ fn fate(history: &[Step], last_epoch: i32) -> Option<StrayFate> {
             proofs.note_snapshot(machine.image(), (ID, 0), HOME);
         }
     }
-    proofs.fate(machine.image(), (ID, 0), Some(last_epoch), HOME)
+    proofs.decision(machine.image(), (ID, 0), Some(last_epoch), HOME)
 }
 
 #[test]
 fn a_log_is_deleted_only_on_proof() {
     use Step::{Clean, Later, Rejoins, Removed, Snapshot, TopicDeleted, Unclean, UncleanAgain};
-    let rows: [(&[Step], i32, Option<StrayFate>); 24] = [
+    let rows: [(&[Step], i32, Option<StrayDecision>); 24] = [
         (&[], 5, None),
         (&[Unclean(1)], 5, None),
         (&[Removed], 5, DELETED),
@@ -121,10 +121,14 @@ fn a_log_is_deleted_only_on_proof() {
         (&[Later(2), Clean(1), Removed], 12, DELETED),
         (&[Removed, Snapshot], 5, KEPT),
         (&[Removed, Snapshot, Removed], 5, KEPT),
-        (&[Unclean(1), TopicDeleted], 5, Some(StrayFate::Delete(RemovalReason::TopicDeleted))),
-        (&[TopicDeleted, Snapshot], 5, Some(StrayFate::SetAside(AsideReason::NotInMetadata))),
+        (&[Unclean(1), TopicDeleted], 5, Some(StrayDecision::Delete(RemovalReason::TopicDeleted))),
+        (&[TopicDeleted, Snapshot], 5, Some(StrayDecision::SetAside(AsideReason::NotInMetadata))),
     ];
     for (history, last_epoch, expected) in rows {
-        assert_eq!(fate(history, last_epoch), expected, "{history:?}, log of epoch {last_epoch}");
+        assert_eq!(
+            decision(history, last_epoch),
+            expected,
+            "{history:?}, log of epoch {last_epoch}"
+        );
     }
 }

@@ -7,7 +7,7 @@ use ottla_replica::leader::{
 };
 use ottla_replica::{FetchPoint, Follower, IsrMember, Leader, follower, leader};
 
-use super::super::controller::{IsrRuling, ModelState};
+use super::super::controller::{AlterIsrResult, ModelState};
 use super::super::node::SimRole;
 use super::{LAG_MS, PartitionMessage, PartitionWorld};
 
@@ -45,7 +45,7 @@ impl PartitionWorld {
                     return;
                 }
                 let decision = self.controller.alter(from, &proposal);
-                if matches!(decision, IsrRuling::Stored(_)) {
+                if matches!(decision, AlterIsrResult::Stored(_)) {
                     self.check_in_sync();
                     self.announce();
                 }
@@ -108,7 +108,9 @@ impl PartitionWorld {
             PartitionMessage::Altered { to, boot, proposal, decision } if self.lives(to, boot) => {
                 self.altered(to, &proposal, &decision);
             }
-            PartitionMessage::Synced { node: id, life, end } => self.synced(id, life, end),
+            PartitionMessage::Synced { node: id, log_generation, end } => {
+                self.synced(id, log_generation, end)
+            }
             PartitionMessage::FetchDue { node, boot } if self.lives(node, boot) => {
                 self.fetch_if_due(node);
             }
@@ -127,13 +129,13 @@ impl PartitionWorld {
         node.up && node.boot == boot
     }
 
-    fn synced(&mut self, id: i32, life: u64, end: i64) {
+    fn synced(&mut self, id: i32, log_generation: u64, end: i64) {
         let node = self.node(id);
-        if node.life != life {
+        if node.log_generation != log_generation {
             return;
         }
         node.disk.synced = node.disk.synced.max(end.min(node.disk.end()));
-        node.disk.written_mark = node.disk.high_watermark.min(node.disk.synced);
+        node.disk.stored_high_watermark = node.disk.high_watermark.min(node.disk.synced);
         let (durable_end, log_end) = (node.disk.synced, node.disk.end());
         self.lead(id, leader::LeaderEvent::Durable { durable_end, log_end });
         self.fetch_if_due(id);
@@ -247,16 +249,16 @@ impl PartitionWorld {
         &mut self,
         id: i32,
         proposal: &ottla_replica::leader::Proposal,
-        decision: &IsrRuling,
+        decision: &AlterIsrResult,
     ) {
         let outcome = match decision {
-            IsrRuling::Stored(state) => AlterOutcome::Stored {
+            AlterIsrResult::Stored(state) => AlterOutcome::Stored {
                 leader_epoch: state.leader_epoch,
                 partition_epoch: state.partition_epoch,
                 isr: &state.isr,
             },
-            IsrRuling::Refused => AlterOutcome::Refused,
-            IsrRuling::Unknown => AlterOutcome::Unknown,
+            AlterIsrResult::Refused => AlterOutcome::Refused,
+            AlterIsrResult::Unknown => AlterOutcome::Unknown,
         };
         let (leader_epoch, partition_epoch) = (proposal.leader_epoch, proposal.partition_epoch);
         let altered = Altered { leader_epoch, partition_epoch, outcome };

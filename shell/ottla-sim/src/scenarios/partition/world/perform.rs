@@ -3,7 +3,7 @@
 use ottla_judge::watch::LogEntry;
 use ottla_replica::{follower, leader};
 
-use super::super::controller::IsrRuling;
+use super::super::controller::AlterIsrResult;
 use super::super::node::SimRole;
 use super::{LOST_MS, PartitionMessage, PartitionWorld, WAIT_MS};
 
@@ -23,7 +23,7 @@ impl PartitionWorld {
                         proposal: proposal.clone(),
                     });
                     // If no response arrives, the outcome is unknown.
-                    let decision = IsrRuling::Unknown;
+                    let decision = AlterIsrResult::Unknown;
                     let lost = PartitionMessage::Altered { to: id, boot, proposal, decision };
                     self.post(lost, LOST_MS);
                 }
@@ -41,7 +41,7 @@ impl PartitionWorld {
         // A new leader does not answer consumers until it knows which records of earlier epochs are committed.
         if leader.knows_committed_end() {
             let term = u64::from(epoch.unsigned_abs()) << 32 | node.boot;
-            let from = node.disk.written_mark.min(mark);
+            let from = node.disk.stored_high_watermark.min(mark);
             self.watchers.commits(id, term, from, mark, &node.disk);
         }
         let node = self.node(id);
@@ -78,7 +78,7 @@ impl PartitionWorld {
                     self.sync_later(id);
                 }
                 follower::FollowerAction::Truncate { to, below_high_watermark } => {
-                    node.life += 1;
+                    node.log_generation += 1;
                     node.disk.truncate(to);
                     changed = true;
                     // Truncation does not change which entries are synced. But it invalidates the syncs in progress, so
@@ -92,7 +92,7 @@ impl PartitionWorld {
                     self.check_in_sync();
                 }
                 follower::FollowerAction::Restart { at } => {
-                    node.life += 1;
+                    node.log_generation += 1;
                     node.disk.truncate(at);
                     changed = true;
                     self.check_in_sync();
@@ -101,7 +101,7 @@ impl PartitionWorld {
                     node.disk.raise(mark);
                     let (boot, mark) = (node.boot, node.disk.high_watermark);
                     let term = 1 << 62 | boot;
-                    let from = node.disk.written_mark.min(mark);
+                    let from = node.disk.stored_high_watermark.min(mark);
                     let disk = node.disk.clone();
                     self.watchers.commits(id, term, from, mark, &disk);
                 }

@@ -26,15 +26,15 @@ impl QuorumWorld {
                     self.answer(from, to, correlation, &response);
                 }
             }
-            QuorumMessage::Synced { node: id, life, at } => {
+            QuorumMessage::Synced { node: id, log_generation, at } => {
                 let node = self.node(id);
-                if node.life == life {
+                if node.log_generation == log_generation {
                     node.disk.synced = node.disk.synced.max(at.offset);
                     self.event(id, RaftEvent::Durable { at });
                 }
             }
-            QuorumMessage::Installed { node: id, life, snapshot } => {
-                if self.nodes[&id].life == life {
+            QuorumMessage::Installed { node: id, log_generation, snapshot } => {
+                if self.nodes[&id].log_generation == log_generation {
                     self.event(id, RaftEvent::SnapshotInstalled { snapshot, voters: None });
                 }
             }

@@ -39,7 +39,7 @@ impl QuorumWorld {
             }
             RaftAction::Truncate(to) => {
                 let node = self.node(id);
-                node.life += 1;
+                node.log_generation += 1;
                 node.disk.truncate(to);
                 // A truncation invalidates the syncs in progress, so schedule a new one.
                 self.sync_later(id);
@@ -49,14 +49,17 @@ impl QuorumWorld {
                 let node = self.node(id);
                 node.disk.write_copy(position, &bytes);
                 if last {
-                    let life = node.life;
+                    let log_generation = node.log_generation;
                     let delay_ms = self.conditions.sync_ms;
-                    self.post(QuorumMessage::Installed { node: id, life, snapshot }, delay_ms);
+                    self.post(
+                        QuorumMessage::Installed { node: id, log_generation, snapshot },
+                        delay_ms,
+                    );
                 }
             }
             RaftAction::RestartAt(at) => {
                 let node = self.node(id);
-                node.life += 1;
+                node.log_generation += 1;
                 node.disk.install(at);
                 self.check_stable();
             }

@@ -10,21 +10,21 @@ use ottla_judge::watch::Kept;
 use super::super::SwarmRun;
 use super::super::operator_actions::{FileMistake, RiskyAction};
 use super::super::work::STEADY;
-use super::{Takedown, disks};
+use super::{StopMode, disks};
 
 impl SwarmRun<'_> {
-    pub(super) async fn gamble(&mut self, gamble: RiskyAction) -> Result<(), String> {
+    pub(super) async fn perform_risky(&mut self, risky_action: RiskyAction) -> Result<(), String> {
         let nodes = self.shuffled(0..self.setup.choice.nodes);
-        if !matches!(gamble, RiskyAction::LastCopy(_)) {
-            self.widen(3).await?;
+        if !matches!(risky_action, RiskyAction::LastCopy(_)) {
+            self.raise_replication_factor(3).await?;
         }
         let (mut since, mut destroyed) = (self.sim.now().0, BTreeSet::new());
         self.losses = Some(Kept::default());
-        match gamble {
+        match risky_action {
             RiskyAction::HotBackupAfterKill => self.restore_after_kill(&nodes).await?,
             RiskyAction::UncleanElection => self.elect_uncleanly(&nodes).await?,
             RiskyAction::LastCopy(mistake) => {
-                destroyed = self.harm_last_copy(nodes[0], mistake).await?;
+                destroyed = self.damage_last_copy(nodes[0], mistake).await?;
                 // If only the oldest segment is removed, all later segments are still served, so no other record is at risk.
                 since = if mistake == FileMistake::RemoveOldestSegment { u64::MAX } else { 0 };
             }
@@ -39,7 +39,7 @@ impl SwarmRun<'_> {
         let backup = disks::back_up(&self.cluster, nodes[0]);
         self.write_everywhere().await?;
         self.stop_once_all_know(&nodes[1..]).await;
-        self.take_down(nodes[0], Takedown::Kill).await;
+        self.take_down(nodes[0], StopMode::Kill).await;
         let (disk, all) = (self.cluster.disk(nodes[0]), self.cluster.directories(nodes[0]));
         disks::restore(&disk, &backup, all).map_err(|error| error.to_string())?;
         self.start(nodes[0]);
@@ -49,8 +49,8 @@ impl SwarmRun<'_> {
     /// Forces an unclean election between the first node, which lags, and the second, which has lost its disks. The third node
     /// is down.
     async fn elect_uncleanly(&mut self, nodes: &[usize]) -> Result<(), String> {
-        let partitions = self.until_whole().await?;
-        self.take_down(nodes[0], Takedown::Stop).await;
+        let partitions = self.until_healthy().await?;
+        self.take_down(nodes[0], StopMode::Stop).await;
         self.probe(&self.clients[0].clone(), &partitions).await?;
         self.stop_once_all_know(&nodes[1..]).await;
         let (disk, all) = (self.cluster.disk(nodes[1]), self.cluster.directories(nodes[1]));
@@ -66,19 +66,19 @@ impl SwarmRun<'_> {
     async fn stop_once_all_know(&mut self, nodes: &[usize]) {
         self.pause(1_000, 1_500).await;
         for node in nodes {
-            self.take_down(*node, Takedown::Stop).await;
+            self.take_down(*node, StopMode::Stop).await;
         }
     }
 
     /// Makes a mistake in the files of a partition's only replica. Returns the values that are lost.
-    async fn harm_last_copy(
+    async fn damage_last_copy(
         &mut self,
         node: usize,
         mistake: FileMistake,
     ) -> Result<BTreeSet<String>, String> {
         self.reassign(0, Some(vec![node as i32 + 1])).await?;
         self.write_everywhere().await?;
-        self.take_down(node, Takedown::Stop).await;
+        self.take_down(node, StopMode::Stop).await;
         let folders = disks::partition_folders(&self.cluster, node);
         let folders = folders.map_err(|error| error.to_string())?;
         let folder = folders.iter().find(|folder| folder.ends_with(format!("{STEADY}-0")));

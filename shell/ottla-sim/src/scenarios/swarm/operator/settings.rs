@@ -14,7 +14,7 @@ const EXTRA_PORT: u16 = 9094;
 impl SwarmRun<'_> {
     /// The cluster keeps records for ever, and the node's file says one millisecond. The file also gets a listener that
     /// contradicts the node's dynamic `listeners`.
-    pub(super) async fn set_badly(&mut self, node: usize) -> Result<(), String> {
+    pub(super) async fn misconfigure(&mut self, node: usize) -> Result<(), String> {
         let own = Resource::Broker(Some(node as i32 + 1));
         let listeners = self.cluster.setting(node, LISTENERS);
         self.set(Resource::Broker(None), RETENTION, Some("-1")).await?;
@@ -40,7 +40,7 @@ impl SwarmRun<'_> {
             self.cluster.edit(node, key, None);
         }
         self.start(node);
-        self.until_whole().await?;
+        self.until_healthy().await?;
         self.set(own, LISTENERS, None).await
     }
 }

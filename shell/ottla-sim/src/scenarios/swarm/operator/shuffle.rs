@@ -35,7 +35,7 @@ impl SwarmRun<'_> {
         }
         self.set(Resource::Broker(None), MIN_ISR, Some("2")).await?;
         self.start_the_rest().await;
-        self.until_whole().await?;
+        self.until_healthy().await?;
         let found = self.replicas(index).await?;
         match wanted {
             Some(wanted) if wanted != found => {
@@ -65,7 +65,7 @@ impl SwarmRun<'_> {
         if down < if is_voter { (brokers - 1) / 2 } else { brokers - 1 } {
             let exit = self.any_exit();
             self.take_down(node, exit).await;
-            self.until_missed(node).await?;
+            self.until_seen_down(node).await?;
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use super::super::operator_actions::Maintenance;
 use super::super::settled::directory_id;
 use super::super::work::{STEADY, admin};
 use super::super::{SwarmRun, directories, files};
-use super::{START_CHECK_INTERVAL, Takedown, disks};
+use super::{START_CHECK_INTERVAL, StopMode, disks};
 
 const LOG_DIRS: &str = "log.dirs";
 /// The setting that names the log directories that are permanently lost.
@@ -30,11 +30,11 @@ impl SwarmRun<'_> {
         maintenance: Maintenance,
     ) -> Result<(), String> {
         if maintenance.destroys() {
-            self.widen(2).await?;
+            self.raise_replication_factor(2).await?;
         }
         let mut exit = self.any_exit();
         let backup = self.take_backup(node, maintenance, &mut exit).await?;
-        self.go_away(node, exit).await?;
+        self.stop_node(node, exit).await?;
         let worked = self.work_on(node, maintenance, backup).await;
         worked.map_err(|error| format!("the operator's work on the disk failed: {error}"))?;
         self.start_and_maybe_crash(node).await;
@@ -70,7 +70,7 @@ impl SwarmRun<'_> {
         &mut self,
         node: usize,
         maintenance: Maintenance,
-        exit: &mut Takedown,
+        exit: &mut StopMode,
     ) -> Result<Option<SimDisk>, String> {
         let is_hot = match maintenance {
             Maintenance::RestoreHot => true,
@@ -79,7 +79,7 @@ impl SwarmRun<'_> {
             _ => return Ok(None),
         };
         if !is_hot {
-            self.take_down(node, Takedown::Stop).await;
+            self.take_down(node, StopMode::Stop).await;
         }
         let backup = disks::back_up(&self.cluster, node);
         if maintenance == Maintenance::UnmountAll {
@@ -90,7 +90,7 @@ impl SwarmRun<'_> {
         if is_hot && self.focused.chance(50) {
             // Stop the node cleanly. A crash of the process that was backed up could lose records, which only a `RiskyAction`
             // may do.
-            *exit = Takedown::Stop;
+            *exit = StopMode::Stop;
         } else {
             self.start(node);
         }
@@ -99,7 +99,7 @@ impl SwarmRun<'_> {
     }
 
     /// Takes the node down, and perhaps all other brokers before or after it.
-    async fn go_away(&mut self, node: usize, exit: Takedown) -> Result<(), String> {
+    async fn stop_node(&mut self, node: usize, exit: StopMode) -> Result<(), String> {
         let brokers = self.setup.choice.nodes;
         let has_outage = self.focused.chance(60);
         let others = self.shuffled((0..brokers).filter(|other| has_outage && *other != node));
@@ -126,7 +126,7 @@ impl SwarmRun<'_> {
     /// Waits until the quorum has committed a record without the node. Otherwise some metadata records could be on a bare
     /// majority that includes the node, and no quorum can keep those if the node loses its disk.
     async fn until_quorum_goes_on(&mut self, node: usize) -> Result<(), String> {
-        self.until_missed(node).await?;
+        self.until_seen_down(node).await?;
         let bytes = ((1 << 20) + self.sim.now().as_millis()).to_string();
         self.set(Resource::Topic(STEADY.into()), "max.message.bytes", Some(&bytes)).await
     }

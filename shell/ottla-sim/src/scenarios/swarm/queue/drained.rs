@@ -18,11 +18,11 @@ use super::super::SwarmRun;
 use super::super::choice::SwarmFault;
 use super::super::closing::CHECK_INTERVAL;
 use super::super::recorder::name_of;
-use super::super::work::caller::{Caller, Coordinates};
+use super::super::work::caller::{CoordinatorType, RawClient};
 use super::history::StoredJob;
 use super::options::QueueWork;
 use super::session::{JobAcks, QueueMember};
-use super::{DEAD_LETTERS, DUE_HEADER, EXPIRY_HEADER, JOBS, WORKERS, promises};
+use super::{DEAD_LETTERS, DUE_HEADER, EXPIRY_HEADER, JOBS, WORKERS, invariants};
 
 /// The state of a partition in the share coordinator.
 #[derive(Debug, PartialEq, Eq)]
@@ -55,13 +55,13 @@ impl SwarmRun<'_> {
     ) -> Result<MonoTime, String> {
         let Some(queue) = self.setup.choice.queue else { return Ok(calm_since) };
         self.setup.queue.lock().agreed_since = Some(self.sim.now());
-        let mut caller = Caller::new(&self.clients[0], &self.setup, &mut self.focused);
+        let mut caller = RawClient::new(&self.clients[0], &self.setup, &mut self.focused);
         // Restart only in some runs, because a restart would release the locks of hung workers.
         if self.focused.chance(50) {
             let live = self.until_at_rest(&mut caller, queue).await?;
             self.cluster.stop_all().await;
             (0..self.cluster.len()).for_each(|node| self.cluster.start(node));
-            self.until_whole().await.map_err(|text| format!("after the last restart: {text}"))?;
+            self.until_healthy().await.map_err(|text| format!("after the last restart: {text}"))?;
             let rebuilt = self.until_at_rest(&mut caller, queue).await?;
             if live != rebuilt {
                 return Err(format!(
@@ -73,14 +73,14 @@ impl SwarmRun<'_> {
         let drained = self.drain(&mut caller).await;
         self.read_jobs(queue).await?;
         let mut history = self.setup.queue.lock();
-        history.violations = promises::check(&history, queue, drained.is_ok());
+        history.violations = invariants::check(&history, queue, drained.is_ok());
         drained.map(|()| self.sim.now())
     }
 
     /// Waits until the stored state has not changed for longer than a lock lasts.
     async fn until_at_rest(
         &self,
-        caller: &mut Caller<SimEnv>,
+        caller: &mut RawClient<SimEnv>,
         queue: QueueWork,
     ) -> Result<Vec<Option<ReadBackState>>, String> {
         let (began, admin) = (self.sim.now(), self.admin());
@@ -99,7 +99,7 @@ impl SwarmRun<'_> {
     }
 
     /// A new member must get all partitions, and finish all records.
-    async fn drain(&mut self, caller: &mut Caller<SimEnv>) -> Result<(), String> {
+    async fn drain(&mut self, caller: &mut RawClient<SimEnv>) -> Result<(), String> {
         let mut member = QueueMember::new(&self.clients[0], &self.setup, &mut self.focused);
         let (began, admin) = (self.sim.now(), self.admin());
         let mut sessions = BTreeMap::new();
@@ -187,7 +187,7 @@ impl SwarmRun<'_> {
 
 /// The state of each partition, if it has one.
 async fn stored_states(
-    caller: &mut Caller<SimEnv>,
+    caller: &mut RawClient<SimEnv>,
     admin: &Admin<SimEnv>,
 ) -> Result<Vec<Option<ReadBackState>>, String> {
     let group = Str::from(WORKERS);
@@ -209,7 +209,7 @@ async fn stored_states(
             ReadShareGroupStateRequest { group_id: group.clone(), topics, ..Default::default() };
         let key = Str::from(format!("{WORKERS}:{}:{}", topic.id, one.index));
         let coordinator =
-            caller.coordinator(Coordinates::Share, &key).await.ok_or("no share coordinator")?;
+            caller.coordinator(CoordinatorType::Share, &key).await.ok_or("no share coordinator")?;
         let answer =
             caller.call(coordinator, &request, 0).await.ok_or("the share coordinator is silent")?;
         let found = answer

@@ -45,7 +45,7 @@ pub(super) async fn run<E: Env>(
             for delivery in deliveries {
                 is_fine &= delivery.await.is_ok();
             }
-            pause(&env, &mut random, 2 * setup.choice.trouble_ms / BURSTS).await;
+            pause(&env, &mut random, 2 * setup.choice.faults_ms / BURSTS).await;
         }
         producer.close().await;
     }

@@ -9,24 +9,24 @@ use ottla_env::MonoTime;
 use ottla_judge::Violation;
 
 /// A partition and an offset.
-pub(super) type JobPlace = (i32, i64);
+pub(super) type JobPosition = (i32, i64);
 
 #[derive(Default)]
 pub(in super::super) struct QueueHistory {
     /// The deliveries of each record, in the order of their responses.
-    pub(super) deliveries: BTreeMap<JobPlace, Vec<JobDelivery>>,
+    pub(super) deliveries: BTreeMap<JobPosition, Vec<JobDelivery>>,
     /// For each share session, the time at which its last successful request was sent. The session was open at least until
     /// then.
     pub(super) open_until: Vec<MonoTime>,
     /// The times of the fetches that failed. They may have acquired records that nobody saw.
-    pub(super) blind_fetches: Vec<(MonoTime, MonoTime)>,
+    pub(super) failed_fetches: Vec<(MonoTime, MonoTime)>,
     /// For each broker and partition, the start and end times of the requests whose response said that the broker was not the
     /// leader.
     pub(super) followed: BTreeMap<(i32, i32), Vec<(MonoTime, MonoTime)>>,
     /// From this time on all brokers agree on the leaders.
     pub(super) agreed_since: Option<MonoTime>,
     /// The records of the topic at the end of the run.
-    pub(super) jobs: BTreeMap<JobPlace, StoredJob>,
+    pub(super) jobs: BTreeMap<JobPosition, StoredJob>,
     pub(in super::super) violations: Vec<Violation>,
 }
 
@@ -46,11 +46,11 @@ pub(super) struct JobDelivery {
 pub(super) struct SentAck {
     pub(super) kind: ShareAck,
     pub(super) sent: MonoTime,
-    pub(super) fate: AckFate,
+    pub(super) outcome: AckOutcome,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum AckFate {
+pub(super) enum AckOutcome {
     Confirmed(MonoTime),
     /// The acknowledgement was rejected, and had no effect.
     Refused,
@@ -86,11 +86,12 @@ impl QueueHistory {
 
 impl SentAck {
     pub(super) fn confirmed(&self) -> Option<MonoTime> {
-        if let AckFate::Confirmed(at) = self.fate { Some(at) } else { None }
+        if let AckOutcome::Confirmed(at) = self.outcome { Some(at) } else { None }
     }
 
     /// Whether this is an accept or a reject that may have taken effect.
     pub(super) fn may_finish(&self) -> bool {
-        matches!(self.kind, ShareAck::Accept | ShareAck::Reject) && self.fate != AckFate::Refused
+        matches!(self.kind, ShareAck::Accept | ShareAck::Reject)
+            && self.outcome != AckOutcome::Refused
     }
 }

@@ -17,8 +17,8 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::super::recorder::name_of;
 use super::super::work::SwarmSetup;
-use super::super::work::caller::{Caller, Coordinates};
-use super::history::{AckFate, JobDelivery, JobPlace, SentAck};
+use super::super::work::caller::{CoordinatorType, RawClient};
+use super::history::{AckOutcome, JobDelivery, JobPosition, SentAck};
 use super::{JOBS, WORKERS};
 use crate::wire::RawConnection;
 
@@ -26,10 +26,10 @@ const NEWEST: i16 = 2;
 const BEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The acknowledgements of one request.
-pub(super) type JobAcks = BTreeMap<JobPlace, ShareAck>;
+pub(super) type JobAcks = BTreeMap<JobPosition, ShareAck>;
 
 pub(super) struct QueueMember<E: Env> {
-    pub(super) caller: Caller<E>,
+    pub(super) caller: RawClient<E>,
     setup: Arc<SwarmSetup>,
     id: Str,
     epoch: i32,
@@ -40,7 +40,7 @@ pub(super) struct QueueMember<E: Env> {
 impl<E: Env> QueueMember<E> {
     pub(super) fn new(env: &E, setup: &Arc<SwarmSetup>, random: &mut Random) -> Self {
         let (caller, id) =
-            (Caller::new(env, setup, random), format!("w{:x}", random.next_u64()).into());
+            (RawClient::new(env, setup, random), format!("w{:x}", random.next_u64()).into());
         QueueMember {
             caller,
             setup: setup.clone(),
@@ -72,7 +72,8 @@ impl<E: Env> QueueMember<E> {
             subscribed_topic_names: Some(vec![JOBS.into()]),
             ..Default::default()
         };
-        let coordinator = self.caller.coordinator(Coordinates::Group, &request.group_id).await?;
+        let coordinator =
+            self.caller.coordinator(CoordinatorType::Group, &request.group_id).await?;
         let answer = self.caller.call(coordinator, &request, 1).await?;
         match ErrorCode::from_code_or_unknown(answer.error_code) {
             ErrorCode::None => self.epoch = answer.member_epoch,
@@ -127,11 +128,11 @@ pub(super) struct WorkerSession<E: Env> {
     partitions: Vec<i32>,
     epoch: i32,
     /// Records that are not acknowledged, each with its index among the record's deliveries.
-    pub(super) held: BTreeMap<JobPlace, usize>,
+    pub(super) held: BTreeMap<JobPosition, usize>,
 }
 
 /// An acknowledgement under way: its record, and the index of its delivery.
-type OpenAck = (JobPlace, usize);
+type OpenAck = (JobPosition, usize);
 
 impl<E: Env> WorkerSession<E> {
     /// Acknowledges records and asks for more. `shape` has the sizes, the wait and the mode.
@@ -190,7 +191,7 @@ impl<E: Env> WorkerSession<E> {
         }
         let has_failed = answer.is_none() || partitions.iter().any(|one| one.error_code != 0);
         if has_failed {
-            self.setup.queue.lock().blind_fetches.push((asked, self.env.now()));
+            self.setup.queue.lock().failed_fetches.push((asked, self.env.now()));
         }
         (!has_failed).then_some(())
     }
@@ -254,7 +255,11 @@ impl<E: Env> WorkerSession<E> {
                 self.held.remove(place)
             };
             if let (Some(index), Some(deliveries)) = (held, history.deliveries.get_mut(place)) {
-                deliveries[index].acks.push(SentAck { kind: *kind, sent, fate: AckFate::Unknown });
+                deliveries[index].acks.push(SentAck {
+                    kind: *kind,
+                    sent,
+                    outcome: AckOutcome::Unknown,
+                });
                 open.push((*place, index));
             }
         }
@@ -266,16 +271,18 @@ impl<E: Env> WorkerSession<E> {
         let (now, mut history) = (self.env.now(), self.setup.queue.lock());
         history.open_until[self.number] = asked;
         for (place, index) in open {
-            let fate = match codes.get(&place.0).map(|code| ErrorCode::from_code_or_unknown(*code))
-            {
-                Some(ErrorCode::None) => AckFate::Confirmed(now),
-                Some(ErrorCode::InvalidRecordState | ErrorCode::InvalidRequest) => AckFate::Refused,
-                _ => AckFate::Unknown,
-            };
+            let outcome =
+                match codes.get(&place.0).map(|code| ErrorCode::from_code_or_unknown(*code)) {
+                    Some(ErrorCode::None) => AckOutcome::Confirmed(now),
+                    Some(ErrorCode::InvalidRecordState | ErrorCode::InvalidRequest) => {
+                        AckOutcome::Refused
+                    }
+                    _ => AckOutcome::Unknown,
+                };
             if let Some(ack) =
                 history.deliveries.get_mut(place).and_then(|all| all[*index].acks.last_mut())
             {
-                ack.fate = fate;
+                ack.outcome = outcome;
             }
         }
     }

@@ -31,7 +31,7 @@ struct FailingWorker<E: Env> {
 }
 
 impl<E: Env> FailingWorker<E> {
-    /// One member, from its join to its end.
+    /// Runs one member of the share group, from joining until it leaves or dies.
     async fn live(&mut self) {
         let mut member = QueueMember::new(&self.env, &self.setup, &mut self.random);
         while !self.setup.is_stopping() && !self.random.chance(10) {

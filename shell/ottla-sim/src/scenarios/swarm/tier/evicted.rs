@@ -8,11 +8,11 @@ use ottla_client::{Consumer, ConsumerOptions, OffsetSpec, TopicPartition};
 use ottla_env::sim::{Random, SimEnv};
 
 use super::super::closing::CHECK_INTERVAL;
-use super::super::work::caller::Caller;
+use super::super::work::caller::RawClient;
 use super::super::work::{SHORT, STEADY};
 use super::super::{SwarmRun, files, replicas};
-use super::archivist::{EARLIEST, EARLIEST_LOCAL, LATEST, list_offset};
 use super::objects::ServedLog;
+use super::tier_reader::{EARLIEST, EARLIEST_LOCAL, LATEST, list_offset};
 
 const WARM_UP_MAX: Duration = Duration::from_secs(6);
 
@@ -45,9 +45,9 @@ impl SwarmRun<'_> {
         self.judge_searches().await?;
         self.until_swept().await?;
         self.until_tier_is(async || {
-            self.check_objects_went(&served)?;
+            self.check_objects_deleted(&served)?;
             if work.evicts_all {
-                self.check_records_went()?;
+                self.check_local_records_deleted()?;
             }
             let status = self.admin().cluster_status().await.map_err(|error| error.to_string())?;
             match status.problems().into_iter().find(|one| one.problem.contains("tier")) {
@@ -63,7 +63,7 @@ impl SwarmRun<'_> {
         &self,
         mut in_order: impl AsyncFnMut() -> Result<(), String>,
     ) -> Result<(), String> {
-        let count = || self.store.as_ref().map_or(0, |troubled| troubled.store.objects().len());
+        let count = || self.store.as_ref().map_or(0, |faulty| faulty.store.objects().len());
         let (mut began, mut most) = (self.sim.now(), count());
         while let Err(text) = in_order().await {
             // Restart the time limit while uploads make progress: a leader with hundreds of tiny segments needs a long time for
@@ -79,8 +79,8 @@ impl SwarmRun<'_> {
         Ok(())
     }
 
-    fn caller(&self) -> Caller<SimEnv> {
-        Caller::new(&self.clients[0], &self.setup, &mut Random::new(0))
+    fn caller(&self) -> RawClient<SimEnv> {
+        RawClient::new(&self.clients[0], &self.setup, &mut Random::new(0))
     }
 
     async fn served_logs(&self) -> Result<Vec<ServedLog>, String> {
@@ -107,13 +107,13 @@ impl SwarmRun<'_> {
 
     /// Waits until the objects of deleted topics are gone.
     ///
-    /// `docs/reference/tiered-storage.md` has one exception: objects stay if the topic's deletion marker has not reached the bucket, and
-    /// every broker has restarted from a later metadata snapshot. Only runs with an operator have snapshots, so they also call
-    /// this before their last restart.
+    /// `docs/reference/tiered-storage.md` has one exception: objects stay if the topic's deletion marker has not reached the
+    /// bucket, and every broker has restarted from a later metadata snapshot. Only runs with an operator have snapshots, so they
+    /// also call this before their last restart.
     pub(in super::super) async fn until_swept(&self) -> Result<(), String> {
-        let Some(troubled) = &self.store else { return Ok(()) };
+        let Some(faulty) = &self.store else { return Ok(()) };
         let mut deleted = self.setup.tier.lock().deleted.clone();
-        let names: Vec<String> = troubled.store.objects().into_keys().collect();
+        let names: Vec<String> = faulty.store.objects().into_keys().collect();
         deleted.retain(|(id, at)| {
             self.setup.choice.operator.is_none()
                 || self.cluster.has_broker_since(*at)
@@ -131,7 +131,7 @@ impl SwarmRun<'_> {
     }
 
     /// The bucket must keep no object below the log start offset.
-    fn check_objects_went(&self, served: &[ServedLog]) -> Result<(), String> {
+    fn check_objects_deleted(&self, served: &[ServedLog]) -> Result<(), String> {
         // After a loss, the bucket may keep the only copy of records that the log has given up.
         let is_exact = |log: &&ServedLog| &*log.partition.topic != SHORT && self.losses.is_none();
         for ServedLog { partition, id, kept, .. } in served.iter().filter(is_exact) {
@@ -148,7 +148,7 @@ impl SwarmRun<'_> {
     }
 
     /// No replica may keep records of `STEADY` that are older than its local retention.
-    fn check_records_went(&self) -> Result<(), String> {
+    fn check_local_records_deleted(&self) -> Result<(), String> {
         for (id, node) in (1..).zip(0..self.setup.choice.nodes) {
             for directory in self.cluster.directories(node) {
                 for (name, found) in files::read(&self.cluster.disk(node), Path::new(directory))? {
@@ -208,7 +208,7 @@ impl SwarmRun<'_> {
 }
 
 /// Fails unless each leader of `STEADY` has some records only in the tier.
-async fn evicts(caller: &mut Caller<SimEnv>) -> Result<(), String> {
+async fn evicts(caller: &mut RawClient<SimEnv>) -> Result<(), String> {
     let (_, leaders) = caller.topic(STEADY).await.ok_or("no node names the leaders")?;
     for (index, leader) in (0..).zip(leaders) {
         let partition = TopicPartition::new(STEADY, index);
@@ -222,7 +222,7 @@ async fn evicts(caller: &mut Caller<SimEnv>) -> Result<(), String> {
 
 /// The log start offset, the local log start offset and the end offset of a log.
 async fn bounds(
-    caller: &mut Caller<SimEnv>,
+    caller: &mut RawClient<SimEnv>,
     leader: i32,
     partition: &TopicPartition,
 ) -> Result<[i64; 3], String> {

@@ -30,7 +30,7 @@ impl SwarmRun<'_> {
     /// The objects of a topic, with the index of their partition and their bytes.
     pub(super) fn objects_of(&self, id: Uuid) -> Vec<(i32, TierObject, Bytes)> {
         let id = id.to_string();
-        let all = self.store.iter().flat_map(|troubled| troubled.store.objects());
+        let all = self.store.iter().flat_map(|faulty| faulty.store.objects());
         let parsed =
             all.filter_map(|(name, bytes)| match name.split('/').collect::<Vec<_>>()[..] {
                 [_, topic, index, file] if topic == id => {

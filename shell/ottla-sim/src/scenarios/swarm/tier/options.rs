@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ottla_env::sim::Random;
 
-use super::super::choice::Choice;
+use super::super::choice::SwarmOptions;
 
 #[derive(Debug, Clone, Copy)]
 pub(in super::super) struct TierWork {
@@ -24,13 +24,13 @@ pub(in super::super) struct TierWork {
 }
 
 impl TierWork {
-    pub(in super::super) fn new(choice: &Choice, random: &mut Random) -> TierWork {
+    pub(in super::super) fn new(choice: &SwarmOptions, random: &mut Random) -> TierWork {
         let segment_bytes = choice.segment_bytes;
         TierWork {
             local_ms: [100, 1_000, 3_000][random.index(3)],
             local_bytes: [-2, 1, 2 * segment_bytes.cast_signed()][random.index(3)],
             scrub_interval: random.chance(75).then_some(Duration::from_millis(1_500)),
-            // No hangs with an operator, because his time limits are shorter than several hanging calls in a row.
+            // Calls do not hang in runs with an operator, whose time limits are shorter than several hanging calls in a row.
             has_hangs: choice.operator.is_none() && random.chance(25),
             lasts_ms: [300, 2_000, 7_000][random.index(3)],
             calm_ms: [2_000, 8_000][random.index(2)],

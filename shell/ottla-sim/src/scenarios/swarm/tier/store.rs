@@ -16,7 +16,7 @@ const HANG: Duration = Duration::from_secs(31);
 
 /// The object store and the state of its faults. Clones share the same store.
 #[derive(Clone)]
-pub(in super::super) struct TroubledStore<'a> {
+pub(in super::super) struct FaultyStore<'a> {
     pub(in super::super) store: SimStore,
     sim: &'a Sim,
     work: TierWork,
@@ -25,11 +25,11 @@ pub(in super::super) struct TroubledStore<'a> {
     hung_until: Rc<Cell<Option<MonoTime>>>,
 }
 
-impl<'a> TroubledStore<'a> {
+impl<'a> FaultyStore<'a> {
     pub(in super::super) fn new(sim: &'a Sim, work: TierWork, random: &mut Random) -> Self {
         let random = Rc::new(RefCell::new(Random::new(random.next_u64())));
         let store = SimStore::new(sim.node(MACHINE));
-        TroubledStore { store, sim, work, random, hung_until: Rc::default() }
+        FaultyStore { store, sim, work, random, hung_until: Rc::default() }
     }
 
     /// Injects faults into the object store, if there is one, until `work` is done.
@@ -41,7 +41,7 @@ impl<'a> TroubledStore<'a> {
         let done = tokio::select! {
             biased;
             done = work => done,
-            never = store.trouble() => match never {},
+            never = store.inject_fault() => match never {},
         };
         store.end_fault();
         done
@@ -54,7 +54,7 @@ impl<'a> TroubledStore<'a> {
         }
     }
 
-    async fn trouble(&self) -> Infallible {
+    async fn inject_fault(&self) -> Infallible {
         loop {
             let calm_ms = self.random.borrow_mut().below(self.work.calm_ms);
             self.sim.sleep(Duration::from_millis(calm_ms)).await;

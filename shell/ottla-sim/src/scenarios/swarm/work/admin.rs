@@ -57,7 +57,7 @@ pub(in super::super) async fn recreate_once<E: Env>(setup: &SwarmSetup, admin: &
     let (env, who, topic) = (admin.client().env(), "remaker", FLEETING);
     let former = setup.fleeting_ids.lock().clone();
     let Some(&current) = former.last() else { return };
-    setup.lives.fetch_add(1, Ordering::Relaxed);
+    setup.topic_generation.fetch_add(1, Ordering::Relaxed);
     setup.recorder.note(env.now(), who, What::TryDeleteTopic { topic, id: "" });
     setup.tier.lock().deleted.push((current, env.now()));
     let new = NewTopic { configs: setup.tier_settings(), ..NewTopic::new(topic).partitions(1) };
@@ -80,7 +80,7 @@ pub(in super::super) async fn recreate_once<E: Env>(setup: &SwarmSetup, admin: &
     setup.fleeting_ids.lock().push(id);
     setup.recorder.note(env.now(), who, What::TopicDeleted { topic, id: "" });
     setup.recorder.note(env.now(), who, What::TopicCreated { topic, id: &format!("{id:?}") });
-    setup.lives.fetch_add(1, Ordering::Relaxed);
+    setup.topic_generation.fetch_add(1, Ordering::Relaxed);
 }
 
 /// Deletes the topic with this id. Returns whether the controller says that it is gone.

@@ -22,21 +22,21 @@ const API_VERSIONS_NEWEST: i16 = 4;
 
 /// A kind of coordinator, as FindCoordinator numbers it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in super::super) enum Coordinates {
+pub(in super::super) enum CoordinatorType {
     Group = 0,
     Transaction = 1,
     Share = 2,
 }
 
 /// Connections to the nodes, by node id. A broken one is opened again.
-pub(in super::super) struct Caller<E: Env> {
+pub(in super::super) struct RawClient<E: Env> {
     pub(in super::super) env: E,
     nodes: Vec<SocketAddr>,
     open: BTreeMap<i32, RawConnection<E>>,
     random: Random,
 }
 
-impl<E: Env> Caller<E> {
+impl<E: Env> RawClient<E> {
     pub(in super::super) fn new(env: &E, setup: &Arc<SwarmSetup>, random: &mut Random) -> Self {
         let random = Random::new(random.next_u64());
         Self { env: env.clone(), nodes: setup.nodes.clone(), open: BTreeMap::new(), random }
@@ -77,7 +77,7 @@ impl<E: Env> Caller<E> {
     /// The node that coordinates a group or a transactional id, as any node says.
     pub(in super::super) async fn coordinator(
         &mut self,
-        kind: Coordinates,
+        kind: CoordinatorType,
         key: &Str,
     ) -> Option<i32> {
         let request = FindCoordinatorRequest {
@@ -86,7 +86,7 @@ impl<E: Env> Caller<E> {
             ..FindCoordinatorRequest::default()
         };
         let node = self.any_node();
-        let newest = if kind == Coordinates::Share {
+        let newest = if kind == CoordinatorType::Share {
             FIND_SHARE_COORDINATOR
         } else {
             FIND_COORDINATOR_NEWEST

@@ -20,7 +20,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Str};
 
-use super::caller::{Caller, Coordinates};
+use super::caller::{CoordinatorType, RawClient};
 use super::offsets::committed;
 use super::{CONSUMERS, RETRY, STEADY, SwarmSetup, pause, place};
 
@@ -36,7 +36,7 @@ const GOES_AWAY: i32 = -2;
 
 /// The result of a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in super::super) enum Beat {
+pub(in super::super) enum HeartbeatOutcome {
     Done,
     NoAnswer,
     Failed(ErrorCode),
@@ -44,7 +44,7 @@ pub(in super::super) enum Beat {
 
 /// A member, and the partitions of `STEADY` that it owns.
 pub(in super::super) struct HeartbeatClient<E: Env> {
-    pub(in super::super) caller: Caller<E>,
+    pub(in super::super) caller: RawClient<E>,
     id: Str,
     instance: Option<Str>,
     pub(in super::super) epoch: i32,
@@ -95,7 +95,7 @@ impl<E: Env> HeartbeatClient<E> {
         instance: Option<Str>,
     ) -> Self {
         Self {
-            caller: Caller::new(env, setup, random),
+            caller: RawClient::new(env, setup, random),
             id: Str::copy_from(id),
             instance,
             epoch: 0,
@@ -106,8 +106,10 @@ impl<E: Env> HeartbeatClient<E> {
     }
 
     /// Sends a heartbeat and applies the response.
-    pub(in super::super) async fn beat(&mut self) -> Beat {
-        let Some((topic_id, _)) = self.caller.topic(STEADY).await else { return Beat::NoAnswer };
+    pub(in super::super) async fn beat(&mut self) -> HeartbeatOutcome {
+        let Some((topic_id, _)) = self.caller.topic(STEADY).await else {
+            return HeartbeatOutcome::NoAnswer;
+        };
         let is_full = self.is_full || self.owned != self.target || self.epoch == 0;
         let owned = TopicPartitions {
             topic_id,
@@ -123,11 +125,11 @@ impl<E: Env> HeartbeatClient<E> {
         };
         let Some(answer) = self.send(&request).await else {
             self.is_full = true;
-            return Beat::NoAnswer;
+            return HeartbeatOutcome::NoAnswer;
         };
         let code = ErrorCode::from_code_or_unknown(answer.error_code);
         if code != ErrorCode::None {
-            return Beat::Failed(code);
+            return HeartbeatOutcome::Failed(code);
         }
         self.epoch = answer.member_epoch;
         self.is_full = false;
@@ -136,7 +138,7 @@ impl<E: Env> HeartbeatClient<E> {
             // Send all fields in the next heartbeat, to confirm the new assignment.
             self.is_full = true;
         }
-        Beat::Done
+        HeartbeatOutcome::Done
     }
 
     fn request(&self, member_epoch: i32) -> ConsumerGroupHeartbeatRequest {
@@ -153,7 +155,7 @@ impl<E: Env> HeartbeatClient<E> {
         &mut self,
         request: &ConsumerGroupHeartbeatRequest,
     ) -> Option<ConsumerGroupHeartbeatResponse> {
-        let node = self.caller.coordinator(Coordinates::Group, &CONSUMERS.into()).await?;
+        let node = self.caller.coordinator(CoordinatorType::Group, &CONSUMERS.into()).await?;
         self.caller.call(node, request, HEARTBEAT_NEWEST).await
     }
 
@@ -183,18 +185,24 @@ impl<E: Env> HeartbeatSession<E> {
                 self.commit().await;
             }
             match self.member.beat().await {
-                Beat::Done => self.reconcile().await,
-                Beat::NoAnswer => {}
-                Beat::Failed(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) => {
+                HeartbeatOutcome::Done => self.reconcile().await,
+                HeartbeatOutcome::NoAnswer => {}
+                HeartbeatOutcome::Failed(
+                    ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId,
+                ) => {
                     self.member.start_over();
                     self.positions.clear();
                 }
                 // The former member with this instance id has not left yet, or another one has taken its place.
-                Beat::Failed(ErrorCode::UnreleasedInstanceId | ErrorCode::FencedInstanceId) => {
+                HeartbeatOutcome::Failed(
+                    ErrorCode::UnreleasedInstanceId | ErrorCode::FencedInstanceId,
+                ) => {
                     return;
                 }
-                Beat::Failed(code) if code.is_retriable() => self.env.sleep(RETRY).await,
-                Beat::Failed(code) => {
+                HeartbeatOutcome::Failed(code) if code.is_retriable() => {
+                    self.env.sleep(RETRY).await
+                }
+                HeartbeatOutcome::Failed(code) => {
                     let text = format!("a heartbeat was answered with {code}");
                     return self.setup.recorder.wrong(self.env.now(), &self.who, &text);
                 }
@@ -229,7 +237,9 @@ impl<E: Env> HeartbeatSession<E> {
             let since = self.env.now().0;
             let (partition, group) = (TopicPartition::new(STEADY, index), Str::from(CONSUMERS));
             let caller = &mut self.member.caller;
-            let Some(node) = caller.coordinator(Coordinates::Group, &group).await else { return };
+            let Some(node) = caller.coordinator(CoordinatorType::Group, &group).await else {
+                return;
+            };
             let Some(o) = committed(caller, node, &group, &partition).await else { return };
             let (now, at, who) = (self.env.now(), place(STEADY, index), &*self.who);
             let what = What::Committed { group: CONSUMERS, at, o, since };
@@ -274,7 +284,7 @@ impl<E: Env> HeartbeatSession<E> {
             ..OffsetCommitRequest::default()
         };
         let caller = &mut self.member.caller;
-        let Some(node) = caller.coordinator(Coordinates::Group, &CONSUMERS.into()).await else {
+        let Some(node) = caller.coordinator(CoordinatorType::Group, &CONSUMERS.into()).await else {
             return;
         };
         let Some(answer) = caller.call(node, &request, OFFSET_COMMIT_NEWEST).await else { return };

@@ -17,7 +17,7 @@ use ottla_judge::watch::COPY_SIGN;
 use ottla_protocol::Str;
 
 use super::super::recorder::name_of;
-use super::caller::{Caller, Coordinates};
+use super::caller::{CoordinatorType, RawClient};
 use super::offsets::committed;
 use super::transactional::{CommittingMember, KnownOutcome, TransactionalClient};
 use super::transactions::{SentPart, note_end};
@@ -178,13 +178,13 @@ impl<E: Env> CopySession<E> {
 
 /// The offset that the copiers have committed, once no open transaction can change it. -1 if there is none.
 pub(in super::super) async fn until_stable<E: Env>(
-    caller: &mut Caller<E>,
+    caller: &mut RawClient<E>,
     partition: &TopicPartition,
     deadline: MonoTime,
 ) -> Option<i64> {
     let group = Str::from(COPIERS);
     while caller.env.now() < deadline {
-        if let Some(node) = caller.coordinator(Coordinates::Group, &group).await
+        if let Some(node) = caller.coordinator(CoordinatorType::Group, &group).await
             && let Some(offset) = committed(caller, node, &group, partition).await
         {
             return Some(offset);

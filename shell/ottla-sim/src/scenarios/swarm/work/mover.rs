@@ -12,12 +12,12 @@ use ottla_judge::watch::OnePlace;
 use ottla_protocol::Str;
 
 use super::super::choice::Moves;
-use super::super::directories::{Named, alter, describe};
+use super::super::directories::{PartitionName, alter, describe};
 use super::{SwarmSetup, pause};
 use crate::wire::WireError;
 
 /// Limit for one node, which may be unreachable.
-const PATIENCE: Duration = Duration::from_millis(1_500);
+const TIME_LIMIT: Duration = Duration::from_millis(1_500);
 /// Percentage of moves to the other directory. The rest name the current directory, which cancels a move.
 const AWAY_PERCENT: u64 = 85;
 
@@ -27,7 +27,7 @@ pub(super) async fn run(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Random,
         pause(&env, &mut random, moves.pause_ms).await;
         let at = random.index(setup.nodes.len());
         let asked = move_one(&env, &setup, setup.nodes[at], at as i32 + 1, random.next_u64());
-        let _answered = env.timeout(PATIENCE, asked).await;
+        let _answered = env.timeout(TIME_LIMIT, asked).await;
     }
 }
 
@@ -54,6 +54,6 @@ async fn move_one<E: Env>(
     let goes_away = random.chance(AWAY_PERCENT);
     let wanted = |path: &&Str| places.contains(*path) != goes_away;
     let Some(path) = found.online.iter().find(wanted) else { return Ok(()) };
-    let named: Named = (*named).clone();
+    let named: PartitionName = (*named).clone();
     alter(env, address, named, path.clone()).await.map(|_code| ())
 }

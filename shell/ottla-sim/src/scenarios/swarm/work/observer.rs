@@ -19,7 +19,7 @@ const METADATA_NEWEST: i16 = 12;
 /// Longest pause between two requests.
 const PAUSE_MS: u64 = 1_000;
 /// Limit for one node, which may be unreachable.
-const PATIENCE: Duration = Duration::from_millis(800);
+const TIME_LIMIT: Duration = Duration::from_millis(800);
 
 /// Leaders that were reported so far.
 #[derive(Default)]
@@ -33,9 +33,9 @@ pub(super) async fn run(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Random)
     while !setup.is_stopping() {
         pause(&env, &mut random, PAUSE_MS).await;
         let address = setup.nodes[random.index(setup.nodes.len())];
-        let asked = env.timeout(PATIENCE, ask(&env, address)).await;
+        let asked = env.timeout(TIME_LIMIT, ask(&env, address)).await;
         let Ok(Some(response)) = asked else { continue };
-        for text in setup.seen.lock().take_in(response) {
+        for text in setup.seen.lock().check_metadata(response) {
             setup.recorder.wrong(env.now(), "observer", &text);
         }
     }
@@ -48,7 +48,7 @@ async fn ask<E: Env>(env: &E, address: SocketAddr) -> Option<MetadataResponse> {
 }
 
 impl ObservedLogs {
-    fn take_in(&mut self, response: MetadataResponse) -> Vec<String> {
+    fn check_metadata(&mut self, response: MetadataResponse) -> Vec<String> {
         let mut found = Vec::new();
         for topic in response.topics {
             for partition in topic.partitions.iter().filter(|partition| partition.leader_id >= 0) {

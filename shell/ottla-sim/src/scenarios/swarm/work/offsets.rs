@@ -8,14 +8,14 @@ use ottla_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
 
-use super::caller::Caller;
+use super::caller::RawClient;
 
 /// The newest version that names topics by name.
 const OFFSET_FETCH_NEWEST: i16 = 9;
 
 /// The committed offset, or -1. `None` if an open transaction may change it, or the node does not know it.
 pub(super) async fn committed<E: Env>(
-    caller: &mut Caller<E>,
+    caller: &mut RawClient<E>,
     node: i32,
     group: &Str,
     partition: &TopicPartition,

@@ -28,8 +28,8 @@ struct SentRecord {
     topic: &'static str,
     partition: i32,
     value: String,
-    /// Value of `lives` when the record was sent.
-    life: u64,
+    /// Value of `topic_generation` when the record was sent.
+    generation_at_send: u64,
 }
 
 struct ProducerSession<E: Env> {
@@ -118,8 +118,8 @@ impl<E: Env> ProducerSession<E> {
     }
 
     async fn send(&mut self, producer: &Producer<E>) -> bool {
-        let life = self.setup.lives.load(Ordering::Relaxed);
-        let Some((topic, partition)) = self.target(life) else { return true };
+        let generation_at_send = self.setup.topic_generation.load(Ordering::Relaxed);
+        let Some((topic, partition)) = self.target(generation_at_send) else { return true };
         let name = format!("{}:{}", self.who, self.next);
         self.next += 1;
         let padding = "x".repeat(self.random.index(self.setup.choice.padding));
@@ -130,7 +130,13 @@ impl<E: Env> ProducerSession<E> {
             ProducerRecord { partition: Some(partition), ..ProducerRecord::new(topic, value) };
         match producer.send(record).await {
             Ok(delivery) => {
-                self.sent.push_back(SentRecord { delivery, topic, partition, value: name, life });
+                self.sent.push_back(SentRecord {
+                    delivery,
+                    topic,
+                    partition,
+                    value: name,
+                    generation_at_send,
+                });
                 true
             }
             Err(_) => {
@@ -144,11 +150,12 @@ impl<E: Env> ProducerSession<E> {
     /// Waits for the outcome of the oldest record. Returns whether it was delivered.
     async fn settle_oldest(&mut self) -> bool {
         let Some(sent) = self.sent.pop_front() else { return true };
-        let SentRecord { delivery, topic, partition, value, life } = sent;
+        let SentRecord { delivery, topic, partition, value, generation_at_send } = sent;
         let at = place(topic, partition);
         let outcome = delivery.timed().await;
-        // If the topic was recreated meanwhile, either of the two may have the record.
-        let same = topic != FLEETING || life == self.setup.lives.load(Ordering::Relaxed);
+        // If the topic was recreated meanwhile, the record may be in the old topic or in the new one.
+        let same = topic != FLEETING
+            || generation_at_send == self.setup.topic_generation.load(Ordering::Relaxed);
         // With acks=1, the record is safe only if no other replica can become the leader.
         let promised =
             self.acks == Acks::All || self.acks == Acks::Leader && self.setup.choice.nodes == 1;
@@ -168,13 +175,13 @@ impl<E: Env> ProducerSession<E> {
     }
 
     /// Chooses a partition for the next record.
-    fn target(&mut self, life: u64) -> Option<(&'static str, i32)> {
+    fn target(&mut self, generation_at_send: u64) -> Option<(&'static str, i32)> {
         let choice = &self.setup.choice;
         Some(match self.random.below(8) {
             0 if choice.has(ClientWork::Trim) => (TRIMMED, 0),
             1 if choice.has(ClientWork::Retention) => (SHORT, 0),
             2 if choice.has(ClientWork::Fleeting) => {
-                if life % 2 == 1 {
+                if generation_at_send % 2 == 1 {
                     return None;
                 }
                 (FLEETING, 0)
@@ -183,7 +190,7 @@ impl<E: Env> ProducerSession<E> {
                 let grown = self.setup.grown.load(Ordering::Relaxed);
                 (GROWING, self.random.below(grown as u64) as i32)
             }
-            // Records without a transaction, among those of transactions.
+            // Write non-transactional records to a topic that also gets transactional ones.
             4 if choice.transactions.is_some() => {
                 (LEDGER, self.random.below(choice.partitions as u64) as i32)
             }

@@ -24,7 +24,7 @@ use ottla_protocol::records::{BatchBuilder, BatchOptions};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::SwarmSetup;
-use super::caller::{Caller, Coordinates};
+use super::caller::{CoordinatorType, RawClient};
 
 /// Limit for the leader to collect acknowledgements, in milliseconds.
 const ACKS_MS: i32 = 3_000;
@@ -70,7 +70,7 @@ pub(super) struct CommittingMember {
 }
 
 pub(super) struct TransactionalClient<E: Env> {
-    pub(super) caller: Caller<E>,
+    pub(super) caller: RawClient<E>,
     id: Str,
     timeout_ms: i32,
     producer_id: i64,
@@ -95,7 +95,7 @@ impl<E: Env> TransactionalClient<E> {
         timeout: Duration,
     ) -> Self {
         Self {
-            caller: Caller::new(env, setup, random),
+            caller: RawClient::new(env, setup, random),
             id: Str::copy_from(id),
             timeout_ms: timeout.as_millis() as i32,
             producer_id: -1,
@@ -144,7 +144,7 @@ impl<E: Env> TransactionalClient<E> {
     }
 
     async fn coordinator(&mut self) -> Option<i32> {
-        self.caller.coordinator(Coordinates::Transaction, &self.id).await
+        self.caller.coordinator(CoordinatorType::Transaction, &self.id).await
     }
 
     /// Appends records without keys to a partition. Returns the offset of the first.
@@ -293,7 +293,7 @@ impl<E: Env> TransactionalClient<E> {
             ..TxnOffsetCommitRequest::default()
         };
         while self.caller.env.now() < deadline {
-            let node = self.caller.coordinator(Coordinates::Group, &member.group).await;
+            let node = self.caller.coordinator(CoordinatorType::Group, &member.group).await;
             if let Some(node) = node {
                 let answer = self.caller.call(node, &request, self.versions.offset_commit).await;
                 let partitions = answer.iter().flat_map(|a| &a.topics).flat_map(|t| &t.partitions);

@@ -6,7 +6,7 @@ use ottla_client::cluster::Partition;
 use ottla_config::secured::{self, PeerListener};
 use ottla_config::{HostPort, Layers, SecurityProtocol, http_addresses, is_loopback, list};
 
-use super::facts::TopicFacts;
+use super::facts::TopicsWithMinIsr;
 
 /// A node, as far as the rules need it.
 #[derive(Debug, Default)]
@@ -24,13 +24,13 @@ pub(super) struct AdvisedNode {
 pub(in crate::commands::cluster) struct SetupRisk {
     pub(super) risk: &'static str,
     pub(super) places: Vec<String>,
-    pub(super) cure: String,
+    pub(super) fix: String,
 }
 
 type AdvisedNodes = BTreeMap<i32, AdvisedNode>;
 
 /// The risks, the worst first.
-pub(super) fn risks(nodes: &AdvisedNodes, topics: &TopicFacts) -> Vec<SetupRisk> {
+pub(super) fn risks(nodes: &AdvisedNodes, topics: &TopicsWithMinIsr) -> Vec<SetupRisk> {
     let mut all = of_topics(nodes, topics);
     all.extend(of_quorum(nodes));
     all.extend(of_racks(nodes, topics));
@@ -40,7 +40,7 @@ pub(super) fn risks(nodes: &AdvisedNodes, topics: &TopicFacts) -> Vec<SetupRisk>
     all
 }
 
-fn of_topics(nodes: &AdvisedNodes, topics: &TopicFacts) -> Vec<SetupRisk> {
+fn of_topics(nodes: &AdvisedNodes, topics: &TopicsWithMinIsr) -> Vec<SetupRisk> {
     let having = |has: fn(usize, usize) -> bool| {
         topics_with(topics, |one, least| has(one.replicas.len(), least))
     };
@@ -48,22 +48,22 @@ fn of_topics(nodes: &AdvisedNodes, topics: &TopicFacts) -> Vec<SetupRisk> {
         ..3 => "run three brokers, then ",
         _ => "",
     };
-    let cure = format!("{first}`ottla topic alter TOPIC --replicas 3 -c min.insync.replicas=2`");
+    let fix = format!("{first}`ottla topic alter TOPIC --replicas 3 -c min.insync.replicas=2`");
     vec![
         SetupRisk {
             risk: "topics have one replica, and are lost with its disk",
             places: having(|replicas, _| replicas == 1),
-            cure: cure.clone(),
+            fix: fix.clone(),
         },
         SetupRisk {
             risk: "topics have min.insync.replicas=1, so an acknowledged record may be on one disk only",
             places: having(|replicas, least| replicas > 1 && least <= 1),
-            cure: cure.clone(),
+            fix: fix.clone(),
         },
         SetupRisk {
             risk: "topics need all their replicas for min.insync.replicas, so one failure stops acks=all",
             places: having(|replicas, least| replicas > 1 && least >= replicas),
-            cure,
+            fix,
         },
     ]
 }
@@ -79,18 +79,18 @@ fn of_quorum(nodes: &AdvisedNodes) -> [SetupRisk; 2] {
             risk: "controllers do not vote",
             // Without any voter, the quorum has not answered.
             places: nodes_with(nodes, |node| !voters.is_empty() && !node.is_voter && is_controller(node)),
-            cure: "restart them with controller.quorum.auto.join.enable=true".to_owned(),
+            fix: "restart them with controller.quorum.auto.join.enable=true".to_owned(),
         },
         SetupRisk {
             risk: "the metadata quorum has fewer than three voters, and stops with any of them",
             places: if voters.len() < 3 { voters } else { Vec::new() },
-            cure: "run three controllers that vote; see \"Change the voters\" in the reference on clusters".to_owned(),
+            fix: "run three controllers that vote; see \"Change the voters\" in the reference on clusters".to_owned(),
         },
     ]
 }
 
 /// Brokers without a rack may be anywhere, so they cause no advice.
-fn of_racks(nodes: &AdvisedNodes, topics: &TopicFacts) -> [SetupRisk; 2] {
+fn of_racks(nodes: &AdvisedNodes, topics: &TopicsWithMinIsr) -> [SetupRisk; 2] {
     let rack_of = |id: &i32| nodes.get(id)?.rack.as_ref();
     let is_in_one = |partition: &Partition, _| match &partition.replicas[..] {
         [first, others @ ..] if !others.is_empty() && rack_of(first).is_some() => {
@@ -109,12 +109,12 @@ fn of_racks(nodes: &AdvisedNodes, topics: &TopicFacts) -> [SetupRisk; 2] {
         SetupRisk {
             risk: "topics have all replicas of a partition in one rack",
             places: topics_with(topics, is_in_one),
-            cure: format!("{first}`ottla cluster rebalance`"),
+            fix: format!("{first}`ottla cluster rebalance`"),
         },
         SetupRisk {
             risk: "voters share a rack, and the metadata quorum stops with it",
             places: crowded.unwrap_or_default(),
-            cure: "run the controllers in three racks".to_owned(),
+            fix: "run the controllers in three racks".to_owned(),
         },
     ]
 }
@@ -135,7 +135,7 @@ fn of_defaults(nodes: &AdvisedNodes) -> Option<SetupRisk> {
     (nodes.values().filter(|node| node.is_broker).count() > 1).then(|| SetupRisk {
         risk: "new topics will rely on one replica",
         places: KEYS.into_iter().filter(is_one).map(|key| format!("{key}=1")).collect(),
-        cure: "set the replication factors to 3 and the others to 2, on every node".to_owned(),
+        fix: "set the replication factors to 3 and the others to 2, on every node".to_owned(),
     })
 }
 
@@ -163,12 +163,12 @@ fn of_listeners(nodes: &AdvisedNodes) -> [SetupRisk; 2] {
         SetupRisk {
             risk: "listeners let other machines in without a login",
             places: open,
-            cure: "use SASL_SSL, or SSL with ssl.client.auth=required, or close the port by a firewall".to_owned(),
+            fix: "use SASL_SSL, or SSL with ssl.client.auth=required, or close the port by a firewall".to_owned(),
         },
         SetupRisk {
             risk: "nodes serve records over HTTP to other machines without a login",
             places: anonymous,
-            cure: "set ottla.http.anonymous.enable=false, and give the callers users".to_owned(),
+            fix: "set ottla.http.anonymous.enable=false, and give the callers users".to_owned(),
         },
     ]
 }
@@ -196,7 +196,7 @@ fn has_open_http(settings: &Layers) -> bool {
 }
 
 /// The topics with a partition for which `has` holds. It also gets `min.insync.replicas`.
-fn topics_with(topics: &TopicFacts, has: impl Fn(&Partition, usize) -> bool) -> Vec<String> {
+fn topics_with(topics: &TopicsWithMinIsr, has: impl Fn(&Partition, usize) -> bool) -> Vec<String> {
     let found =
         topics.iter().filter(|(topic, least)| topic.partitions.iter().any(|one| has(one, *least)));
     found.map(|(topic, _)| topic.name.to_string()).collect()
@@ -210,7 +210,7 @@ fn nodes_with(nodes: &AdvisedNodes, has: impl Fn(&AdvisedNode) -> bool) -> Vec<S
 mod tests {
     use ottla_config::Setting;
 
-    use super::super::facts::made_up;
+    use super::super::facts::test_topic;
     use super::*;
 
     /// Three voters in three racks, with logins. `more` are further settings of each.
@@ -232,7 +232,7 @@ mod tests {
     }
 
     /// The first four words of each risk, and its places.
-    fn found(nodes: &AdvisedNodes, topics: &TopicFacts) -> Vec<String> {
+    fn found(nodes: &AdvisedNodes, topics: &TopicsWithMinIsr) -> Vec<String> {
         let line = |one: SetupRisk| {
             format!(
                 "{}: {}",
@@ -246,10 +246,10 @@ mod tests {
     #[test]
     fn only_topics_that_one_failure_harms_are_named() {
         let topics = vec![
-            made_up("safe", &[&[1, 2, 3]], 2),
-            made_up("one", &[&[1, 2, 3], &[2]], 2),
-            made_up("lax", &[&[1, 2, 3]], 1),
-            made_up("tight", &[&[1, 2]], 2),
+            test_topic("safe", &[&[1, 2, 3]], 2),
+            test_topic("one", &[&[1, 2, 3], &[2]], 2),
+            test_topic("lax", &[&[1, 2, 3]], 1),
+            test_topic("tight", &[&[1, 2]], 2),
         ];
         let expected = [
             "topics have one replica,: one",
@@ -270,7 +270,7 @@ mod tests {
         );
         let mut nodes = safe_nodes(&[]);
         nodes.values_mut().for_each(|node| node.rack = Some("a".to_owned()));
-        let topics = vec![made_up("t", &[&[1, 2, 3]], 2)];
+        let topics = vec![test_topic("t", &[&[1, 2, 3]], 2)];
         assert_eq!(
             found(&nodes, &topics),
             ["topics have all replicas: t", "voters share a rack,: 1 2 3"]

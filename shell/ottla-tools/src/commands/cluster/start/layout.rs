@@ -66,7 +66,7 @@ impl Layout {
         let other_port =
             |port: u16| port != 0 && !layout.members[0].address.ends_with(&format!(":{port}"));
         if flags.port.is_some_and(other_port) || !flags.settings.is_empty() {
-            output::complain(&format!(
+            output::eprint_line(&format!(
                 "{} already holds a cluster: --port and --set have no effect on it. Change the settings of its \
                  nodes there, or choose another --dir",
                 layout.dir.display()

@@ -12,12 +12,12 @@ use parking_lot::Mutex;
 use serde::de::IgnoredAny;
 
 use super::PushFlags;
-use crate::commands::decoding::{DecodedPart, JsonLook, RecordDecoder};
-use crate::commands::filtering::viewed;
+use crate::commands::decoding::{DecodedPart, JsonStyleFlag, RecordDecoder};
+use crate::commands::filtering::with_view;
 use crate::commands::queue::worker::JobOutcome;
 use crate::commands::registry::{RegistryClient, RegistryFlags};
 use crate::commands::{ClusterFlags, CommandResult, Format, record_json};
-use crate::output::{self, shown};
+use crate::output::{self, escape_control};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
 pub(super) enum PayloadForm {
@@ -38,7 +38,7 @@ pub(super) struct PayloadBuilder {
     filter: Option<RecordFilter>,
     /// Whether the key and the value need their schemas.
     decoded_parts: [bool; 2],
-    /// A decoder forgets its registry at some failures, so the next job makes a new one. Until then this is `None`.
+    /// After some failures a decoder stops using its registry. It is then set to `None`, and the next job creates a new one.
     decoder: tokio::sync::Mutex<Option<RecordDecoder>>,
     /// A worker runs for months, and a schema may be registered after a record has named its id.
     forgets_unknown_at: Mutex<MonoTime>,
@@ -85,7 +85,7 @@ impl PayloadBuilder {
             retry_after: None,
         })?;
         if let Some(filter) = &self.filter {
-            let verdict = viewed(record, &parts, |view| filter.judge(view));
+            let verdict = with_view(record, &parts, |view| filter.judge(view));
             let verdict = verdict.map_err(JobOutcome::Reject)?;
             if verdict != FilterVerdict::Match {
                 self.count_filtered(record, &verdict);
@@ -118,7 +118,7 @@ impl PayloadBuilder {
             (counts.failed, "the filter fails"),
         ] {
             if count > 0 {
-                output::complain(&format!("note: {count} accepted unsent: {reason}"));
+                output::eprint_line(&format!("note: {count} accepted unsent: {reason}"));
             }
         }
     }
@@ -126,7 +126,7 @@ impl PayloadBuilder {
     fn new_decoder(&self) -> CommandResult<RecordDecoder> {
         let env = self.client.env().clone();
         let registry = RegistryClient::new(env, &self.registry, &self.connection)?;
-        Ok(RecordDecoder::new(registry, self.client.clone(), JsonLook::Plain, true))
+        Ok(RecordDecoder::new(registry, self.client.clone(), JsonStyleFlag::Plain, true))
     }
 
     async fn decode(&self, record: &ConsumedRecord) -> CommandResult<[Option<DecodedPart>; 2]> {
@@ -148,20 +148,20 @@ impl PayloadBuilder {
         Ok(parts)
     }
 
-    /// The first record of each kind that the filter cannot judge is reported at once, because a worker may run for months.
+    /// The first record of each kind that the filter cannot evaluate is reported at once, because a worker may run for months.
     fn count_filtered(&self, record: &ConsumedRecord, verdict: &FilterVerdict) {
         let mut counts = self.filtered.lock();
         let (count, reason) = match verdict {
-            FilterVerdict::Lacking => (&mut counts.missing_field, Some(MISSING_FIELD)),
-            FilterVerdict::Unfit(reason) => (&mut counts.failed, Some(reason.as_str())),
+            FilterVerdict::MissingField => (&mut counts.missing_field, Some(MISSING_FIELD)),
+            FilterVerdict::EvalError(reason) => (&mut counts.failed, Some(reason.as_str())),
             FilterVerdict::Match | FilterVerdict::NoMatch => (&mut counts.no_match, None),
         };
         *count += 1;
         if let (1, Some(reason)) = (*count, reason) {
             let ConsumedRecord { topic, partition, offset, .. } = record;
-            output::complain(&format!(
+            output::eprint_line(&format!(
                 "warning: {topic}-{partition} offset {offset} is accepted unsent: {}; further such records are only counted",
-                shown(reason)
+                escape_control(reason)
             ));
         }
     }

@@ -7,7 +7,7 @@ use ottla_env::Env;
 
 use super::outage::Outage;
 use super::{JobKind, JobOutcome, OPTIONAL_REQUEST_MAX, Worker, WorkerSettings};
-use crate::output::{self, shown};
+use crate::output::{self, escape_control};
 
 impl<J: JobKind> Worker<'_, J> {
     pub(super) async fn complete(&mut self, number: usize, outcome: JobOutcome) {
@@ -20,7 +20,11 @@ impl<J: JobKind> Worker<'_, J> {
             JobOutcome::Accept => self.consumer.accept(record),
             JobOutcome::Reject(cause) => {
                 self.refresh_settings().await;
-                output::complain(&format!("{}: {cause}; rejected{}", place(&record), self.fate()));
+                output::eprint_line(&format!(
+                    "{}: {cause}; rejected{}",
+                    describe_record(&record),
+                    self.dead_letter_note()
+                ));
                 self.consumer.reject(record);
             }
             JobOutcome::Release(cause) => {
@@ -60,12 +64,12 @@ impl<J: JobKind> Worker<'_, J> {
         let verdict = match self.settings.as_ref().and_then(|settings| settings.delivery_limit) {
             Some(limit) if record.delivery_count() >= limit => {
                 self.tally.expect_end(&record);
-                &format!("given up after its last delivery{}", self.fate())
+                &format!("given up after its last delivery{}", self.dead_letter_note())
             }
             Some(_) => "released",
             None => "released, or given up if this was its last delivery",
         };
-        output::complain(&format!("{}: {cause}; {verdict}", place(&record)));
+        output::eprint_line(&format!("{}: {cause}; {verdict}", describe_record(&record)));
         self.consumer.release(record);
     }
 
@@ -76,9 +80,11 @@ impl<J: JobKind> Worker<'_, J> {
     }
 
     /// The end of a sentence about a record that is given up.
-    fn fate(&self) -> String {
+    fn dead_letter_note(&self) -> String {
         match self.settings.as_ref().map(WorkerSettings::dead_letter_topic) {
-            Some(Some(topic)) => format!(", and kept as a dead letter in {}", shown(&topic)),
+            Some(Some(topic)) => {
+                format!(", and kept as a dead letter in {}", escape_control(&topic))
+            }
             Some(None) => ", and dropped: --dead-letters would keep it".to_owned(),
             None => String::new(),
         }
@@ -95,7 +101,7 @@ impl<J: JobKind> Worker<'_, J> {
     }
 }
 
-fn place(record: &LockedRecord) -> String {
+fn describe_record(record: &LockedRecord) -> String {
     let delivery = record.delivery_count();
     format!("{}-{} offset {}, delivery {delivery}", record.topic, record.partition, record.offset)
 }

@@ -8,12 +8,12 @@ use ottla_protocol::Str;
 use super::{JobKind, OPTIONAL_REQUEST_MAX, Worker};
 use crate::commands::{CommandResult, Failure};
 use crate::exit::Exit;
-use crate::output::{self, shown};
+use crate::output::{self, escape_control};
 
 impl<J: JobKind> Worker<'_, J> {
     pub(super) fn stop(&mut self, signal: Signal) {
         if !self.running.is_empty() {
-            output::complain(&format!(
+            output::eprint_line(&format!(
                 "waiting for the running {}; a second signal kills them",
                 J::NAME
             ));
@@ -43,15 +43,15 @@ impl<J: JobKind> Worker<'_, J> {
         self.release_waiting();
         let Worker { flags, admin, group, topic, settings, consumer, mut tally, ending, .. } = self;
         tally.count(&consumer.close().await);
-        output::complain(&tally.summary());
+        output::eprint_line(&tally.summary());
         let in_group = given_up(&admin, &group, &topic).await.zip(given_up_before);
         let others = in_group.map_or(0, |(now, before)| {
             now.saturating_sub(before + tally.rejected + tally.given_up)
         });
         if others > 0 {
-            output::complain(&format!(
+            output::eprint_line(&format!(
                 "warning: group {} has given up {others} further records meanwhile",
-                shown(&group)
+                escape_control(&group)
             ));
         }
         let dropped = match &settings {

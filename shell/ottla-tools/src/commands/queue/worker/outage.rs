@@ -29,7 +29,8 @@ impl Outage {
         }
     }
 
-    /// Notes a job that has found the service unavailable. Only a failed probe doubles the back-off, however many jobs were running.
+    /// Notes a job that has found the service unavailable. Only a failed probe doubles the back-off, however many jobs were
+    /// running.
     pub(super) fn note_failure(
         &mut self,
         now: MonoTime,
@@ -61,7 +62,7 @@ impl Outage {
 
     /// Whether a worker with `--exit` has waited long enough.
     pub(super) fn is_too_long(&self, now: MonoTime) -> bool {
-        self.duration(now) >= PATIENCE
+        self.duration(now) >= TIME_LIMIT
     }
 }
 
@@ -69,7 +70,7 @@ const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(15 * 60);
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
-const PATIENCE: Duration = Duration::from_secs(5 * 60);
+const TIME_LIMIT: Duration = Duration::from_secs(5 * 60);
 
 #[cfg(test)]
 mod tests {

@@ -12,7 +12,7 @@ const PATTERN_BYTES_MAX: usize = 2 << 20;
 const JSON_SIGNS: &str = "{}[]:,";
 const ANY_SPACE: &str = r"(?-u:\s)*";
 
-pub(super) struct SoughtText {
+pub(super) struct SearchText {
     pattern: Regex,
     is_regex: bool,
     /// Whether the text may be in the digits of an integer, in an indented line, or in a header with its name.
@@ -20,12 +20,12 @@ pub(super) struct SoughtText {
     may_be_indented: bool,
     may_be_pair: bool,
     /// The bytes that the text spells in hex.
-    spelled: Option<Regex>,
+    hex_pattern: Option<Regex>,
 }
 
-impl SoughtText {
-    /// A plain text is found in any case.
-    pub(super) fn new(text: &str, is_regex: bool) -> HttpResult<SoughtText> {
+impl SearchText {
+    /// The search for a plain text is case-insensitive.
+    pub(super) fn new(text: &str, is_regex: bool) -> HttpResult<SearchText> {
         let source = if is_regex { text.to_owned() } else { pattern_of(text) };
         let pattern = RegexBuilder::new(&source)
             .case_insensitive(!is_regex)
@@ -38,14 +38,14 @@ impl SoughtText {
                 if is_regex { "this is not a regular expression" } else { "the text is too long" };
             HttpError::new(422, format!("{refusal}: {reason}"))
         })?;
-        Ok(SoughtText {
+        Ok(SearchText {
             pattern,
             is_regex,
             may_be_number: is_regex
                 || text.bytes().all(|byte| byte.is_ascii_digit() || b"-()".contains(&byte)),
             may_be_indented: is_regex && text.contains("\": "),
             may_be_pair: text.contains('='),
-            spelled: spelled(text).filter(|_| !is_regex),
+            hex_pattern: hex_pattern(text).filter(|_| !is_regex),
         })
     }
 
@@ -82,7 +82,7 @@ impl SoughtText {
         };
         may_be_in && self.pattern.is_match(bytes)
             || self.may_be_number && as_integer()
-            || self.spelled.as_ref().is_some_and(|spelled| spelled.is_match(bytes))
+            || self.hex_pattern.as_ref().is_some_and(|hex_pattern| hex_pattern.is_match(bytes))
             || self.is_regex && (self.may_be_indented || bytes.contains(&b'\\')) && as_json()
     }
 
@@ -121,7 +121,7 @@ fn pattern_of(text: &str) -> String {
                 continue;
             }
         }
-        let (shown, length) = shown_escape(rest).unwrap_or((one, one.len_utf8()));
+        let (shown, length) = parse_escape(rest).unwrap_or((one, one.len_utf8()));
         let mut forms = vec![regex::escape(&rest[..length])];
         if !shown.is_ascii_alphanumeric() && shown != ' ' {
             forms.extend(escapes_of(shown));
@@ -132,8 +132,8 @@ fn pattern_of(text: &str) -> String {
     pattern
 }
 
-/// The character for which a page shows the escape at the start of the text, and the length of that.
-fn shown_escape(text: &str) -> Option<(char, usize)> {
+/// Parses an escape, as pages display them, at the start of the text. Returns its character and the escape's length.
+fn parse_escape(text: &str) -> Option<(char, usize)> {
     let rest = text.strip_prefix('\\')?;
     match rest.chars().next()? {
         'n' => Some(('\n', 2)),
@@ -167,7 +167,7 @@ fn escapes_of(one: char) -> Vec<String> {
 }
 
 /// A pattern for the bytes of `00 ff 1a`, or of a line of a dump.
-fn spelled(text: &str) -> Option<Regex> {
+fn hex_pattern(text: &str) -> Option<Regex> {
     let columns: Vec<&str> = text.trim().splitn(3, "  ").collect();
     let pairs = if columns.len() > 1 && columns[0].len() == 4 { columns[1] } else { columns[0] };
     let bytes = payload::from_hex(pairs)
@@ -189,13 +189,13 @@ fn unescaped(json: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ottla_console::payload::{PayloadView, ShownPayload};
+    use ottla_console::payload::{DisplayPayload, PayloadView};
 
     use super::*;
 
     fn finds(text: &str, is_regex: bool, bytes: &[u8]) -> bool {
-        let sought = SoughtText::new(text, is_regex).unwrap();
-        sought.is_in(bytes, sought.may_be_in(bytes), false)
+        let search_text = SearchText::new(text, is_regex).unwrap();
+        search_text.is_in(bytes, search_text.may_be_in(bytes), false)
     }
 
     #[test]
@@ -203,7 +203,7 @@ mod tests {
         let json =
             r#"{"city" :"K\u00f6ln","say":"a, b: \"c\"","list":[1,true,null,{"x":[]}],"n":-1.50}"#;
         for bytes in [json.as_bytes(), &(0..40).collect::<Vec<u8>>(), b"two\nlines"] {
-            let page = ShownPayload::whole(Some(bytes), None, PayloadView::Auto).text;
+            let page = DisplayPayload::whole(Some(bytes), None, PayloadView::Auto).text;
             for line in page.lines() {
                 assert!(finds(line, false, bytes) && finds(line.trim(), false, bytes), "{line}");
             }
@@ -235,7 +235,7 @@ mod tests {
             assert_eq!(finds(text, is_regex, bytes), is_found, "{text}");
         }
         assert!(
-            SoughtText::new("trace=ab", false)
+            SearchText::new("trace=ab", false)
                 .unwrap()
                 .is_in_header((b"trace", Some(b"abc")), false)
         );

@@ -7,7 +7,7 @@ use ottla_env::MonoTime;
 use ottla_env::sim::{LossPlan, Op, Random, Sim};
 
 use super::bit_flips::FlippedBatches;
-use super::choice::{Choice, SwarmFault};
+use super::choice::{SwarmFault, SwarmOptions};
 use super::cluster::{MORE, SwarmCluster, client_name};
 use crate::temporary_faults::TemporaryFault;
 
@@ -43,12 +43,12 @@ enum FaultEnd {
 }
 
 /// Current faults, and when they end.
-pub(super) struct SwarmTrouble<'a> {
+pub(super) struct SwarmFaults<'a> {
     sim: &'a Sim,
     random: Random,
     /// Random numbers for temporary faults.
     temporary: Random,
-    choice: Choice,
+    choice: SwarmOptions,
     /// Names of all machines, including those of clients.
     machines: Vec<String>,
     fault_ends: Vec<(MonoTime, FaultEnd)>,
@@ -62,17 +62,17 @@ pub(super) struct SwarmTrouble<'a> {
     pub(super) count: u32,
 }
 
-impl<'a> SwarmTrouble<'a> {
+impl<'a> SwarmFaults<'a> {
     pub(super) fn new(
         sim: &'a Sim,
-        choice: &Choice,
+        choice: &SwarmOptions,
         cluster: &SwarmCluster<'_>,
         clients: usize,
         [random, temporary]: [Random; 2],
-    ) -> SwarmTrouble<'a> {
+    ) -> SwarmFaults<'a> {
         let nodes = (0..cluster.len()).map(|index| cluster.name(index).to_owned());
         let machines = nodes.chain((1..=clients).map(client_name)).collect();
-        SwarmTrouble {
+        SwarmFaults {
             sim,
             random,
             temporary,
@@ -89,7 +89,7 @@ impl<'a> SwarmTrouble<'a> {
 
     /// Injects faults for the chosen time.
     pub(super) async fn make(&mut self, cluster: &mut SwarmCluster<'_>) {
-        let end = self.sim.now() + Duration::from_millis(self.choice.trouble_ms);
+        let end = self.sim.now() + Duration::from_millis(self.choice.faults_ms);
         let mut next = self.sim.now();
         while self.sim.now() < end {
             let next_end = self.fault_ends.iter().map(|(at, _)| *at).min().unwrap_or(end);
@@ -269,7 +269,7 @@ impl<'a> SwarmTrouble<'a> {
             }
             SwarmFault::DiskError if self.loses_directory(index, cluster) => {}
             SwarmFault::DiskError | SwarmFault::DiskFull | SwarmFault::SlowDisk => {
-                self.spoil_disk(fault, index, cluster);
+                self.inject_disk_fault(fault, index, cluster);
             }
             SwarmFault::Pause => {
                 if cluster.is_up(index) {
@@ -317,7 +317,7 @@ impl<'a> SwarmTrouble<'a> {
         true
     }
 
-    fn spoil_disk(&mut self, fault: SwarmFault, index: usize, cluster: &SwarmCluster<'_>) {
+    fn inject_disk_fault(&mut self, fault: SwarmFault, index: usize, cluster: &SwarmCluster<'_>) {
         let disk = self.sim.disk(cluster.name(index));
         match fault {
             SwarmFault::DiskError => {

@@ -8,14 +8,14 @@ use ottla_env::Env;
 use ottla_env::os::OsEnv;
 
 /// Longer than a broker's usual session: by then the controller has fenced one that stays silent.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIME_LIMIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A single status query omits a node that answers a second late. A plan without that node would move data needlessly, so this
 /// repeats the query. `admin` must already have connected.
-pub(crate) async fn census(admin: &Admin<OsEnv>) -> Result<ClusterStatus, Error> {
+pub(crate) async fn full_status(admin: &Admin<OsEnv>) -> Result<ClusterStatus, Error> {
     let env = admin.client().env();
-    let deadline = env.now() + PATIENCE;
+    let deadline = env.now() + TIME_LIMIT;
     loop {
         let status = admin.cluster_status().await;
         let may_be_late = match &status {

@@ -41,67 +41,67 @@ const TRY_EVERY: Duration = Duration::from_millis(100);
 const RENEW_EVERY: Duration = Duration::from_secs(1);
 
 /// This broker's role among the brokers that use the same ZooKeeper.
-pub(crate) struct Meeting {
+pub(crate) struct Discovery {
     env: OsEnv,
     config: BrokerConfig,
     connect: Setting,
     session: Option<ZooKeeperSession>,
-    past: PastRole,
+    past: PreviousRole,
     id: Option<i32>,
-    role: Option<MeetingRole>,
+    role: Option<DiscoveredRole>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum PastRole {
+enum PreviousRole {
     Nothing,
     Member,
     Controller,
 }
 
-enum MeetingRole {
+enum DiscoveredRole {
     /// With the addresses at which other brokers may reach this one.
     Controller(Vec<VoterAddress>),
     Member(VoterAddress),
 }
 
-impl Meeting {
+impl Discovery {
     /// Discovers the other brokers in ZooKeeper, and returns the settings with this one's role. `connect` is `zookeeper.connect`.
-    pub(crate) async fn attend(
+    pub(crate) async fn discover(
         env: &OsEnv,
         config: &BrokerConfig,
         connect: &Setting,
-    ) -> Result<(Meeting, BrokerConfig), String> {
+    ) -> Result<(Discovery, BrokerConfig), String> {
         let on_disk = |error: io::Error| {
             let advice = OsDisk.advice(Path::new(&config.data_dir), &error).unwrap_or_default();
             format!("cannot use the data directory {}: {error}; {advice}", config.data_dir)
         };
         let (past, id) = remembered(config).map_err(on_disk)?;
         let (env, connect) = (env.clone(), connect.clone());
-        let mut meeting =
-            Meeting { env, config: config.clone(), connect, session: None, past, id, role: None };
-        let role = meeting.wait_for_role().await?;
-        if past == PastRole::Nothing {
+        let mut discovery =
+            Discovery { env, config: config.clone(), connect, session: None, past, id, role: None };
+        let role = discovery.wait_for_role().await?;
+        if past == PreviousRole::Nothing {
             remember(config, &role).map_err(on_disk)?;
         }
         match &role {
-            MeetingRole::Controller(_) => tracing::info!(
+            DiscoveredRole::Controller(_) => tracing::info!(
                 "this broker is the controller of all that name ZooKeeper at {}, and keeps the metadata itself",
-                meeting.connect.value
+                discovery.connect.value
             ),
-            MeetingRole::Member(controller) => tracing::warn!(
+            DiscoveredRole::Member(controller) => tracing::warn!(
                 "this broker joins {controller}, the only controller: while that broker is down, no leader is \
                  elected. For a new cluster that survives the loss of any broker, {}",
-                quorum_lines(config, &meeting.connect)
+                quorum_lines(config, &discovery.connect)
             ),
         }
-        let config = BrokerConfig::build(meeting.settings(&role));
+        let config = BrokerConfig::build(discovery.settings(&role));
         let config = config.map_err(|errors| StartError::Config(errors).to_string())?;
-        meeting.role = Some(role);
-        Ok((meeting, config))
+        discovery.role = Some(role);
+        Ok((discovery, config))
     }
 
     /// Keeps this broker's znodes in ZooKeeper, so that brokers which start later find the cluster.
-    pub(crate) async fn stay(&mut self) -> Infallible {
+    pub(crate) async fn keep_registered(&mut self) -> Infallible {
         let mut was_agreed = true;
         loop {
             match self.renew().await {
@@ -128,7 +128,7 @@ impl Meeting {
         }
     }
 
-    async fn wait_for_role(&mut self) -> Result<MeetingRole, String> {
+    async fn wait_for_role(&mut self) -> Result<DiscoveredRole, String> {
         let limit_ms =
             self.config.node.initial_broker_registration_timeout_ms.try_into().unwrap_or(0);
         let deadline = self.env.now() + Duration::from_millis(limit_ms);
@@ -173,7 +173,7 @@ impl Meeting {
     async fn find_role(
         &mut self,
         session: &mut ZooKeeperSession,
-    ) -> io::Result<Result<MeetingRole, String>> {
+    ) -> io::Result<Result<DiscoveredRole, String>> {
         let wait = |reason: &str| Ok(Err(reason.to_owned()));
         if session.has_kafka().await? {
             return wait(
@@ -185,19 +185,19 @@ impl Meeting {
         };
         let Some(text) = session.read(CONTROLLER).await? else {
             let is_awaited =
-                self.past == PastRole::Nothing && session.read(MEMBER).await?.is_some();
-            if is_awaited || self.past == PastRole::Member {
+                self.past == PreviousRole::Nothing && session.read(MEMBER).await?.is_some();
+            if is_awaited || self.past == PreviousRole::Member {
                 return wait(
                     "the broker that has this cluster's metadata is not running; start it with its volume",
                 );
             }
             let own = self.own_addresses(id, session).await?;
             if session.hold(CONTROLLER, &listed(id, &own)).await? {
-                return Ok(Ok(MeetingRole::Controller(own)));
+                return Ok(Ok(DiscoveredRole::Controller(own)));
             }
             return wait("another broker has just become the controller");
         };
-        if self.past == PastRole::Controller {
+        if self.past == PreviousRole::Controller {
             return wait(
                 "this broker's data directory has a cluster of its own, but another broker is the controller; \
                  two clusters cannot be merged. If the other broker is new, start this one first, and then the other \
@@ -211,7 +211,7 @@ impl Meeting {
         }
         for address in text.split(',').filter_map(VoterAddress::parse) {
             if wire::connect(&self.env, &address.host, address.port).await.is_ok() {
-                return Ok(Ok(MeetingRole::Member(address)));
+                return Ok(Ok(DiscoveredRole::Member(address)));
             }
         }
         wait(&format!("the controller does not accept connections at {text:?}"))
@@ -276,12 +276,12 @@ impl Meeting {
         let mut session = self.take_session().await?;
         self.claim_id(&mut session).await?;
         let known = match &self.role {
-            Some(MeetingRole::Controller(own)) => {
+            Some(DiscoveredRole::Controller(own)) => {
                 let text = listed(self.id.unwrap_or_default(), own);
                 session.hold(CONTROLLER, &text).await?;
                 text.split(',').next().map(str::to_owned)
             }
-            Some(MeetingRole::Member(controller)) => {
+            Some(DiscoveredRole::Member(controller)) => {
                 session.hold(MEMBER, "").await?;
                 Some(controller.to_string())
             }
@@ -292,21 +292,21 @@ impl Meeting {
         Ok(named.is_none_or(|text| text.split(',').any(|address| address == known)))
     }
 
-    fn settings(&self, role: &MeetingRole) -> Layers {
+    fn settings(&self, role: &DiscoveredRole) -> Layers {
         let layers = &self.config.layers;
         let extended = |key, more: String| {
             (key, format!("{},{more}", resolve::broker_text(layers, key).unwrap_or_default()))
         };
         let mut added = vec![("node.id", self.id.unwrap_or(self.config.node_id).to_string())];
         let voter = match role {
-            MeetingRole::Controller(own) => own.first().inspect(|own| {
+            DiscoveredRole::Controller(own) => own.first().inspect(|own| {
                 let host =
                     self.config.inter_broker_listener().map(|listener| listener.host.clone());
                 let bound =
                     ottla_config::HostPort { host: host.unwrap_or_default(), port: own.port };
                 added.push(extended("listeners", format!("{LISTENER}://{bound}")));
             }),
-            MeetingRole::Member(controller) => {
+            DiscoveredRole::Member(controller) => {
                 added.push(("process.roles", "broker".to_owned()));
                 Some(controller)
             }
@@ -358,37 +358,37 @@ fn member_file(config: &BrokerConfig) -> PathBuf {
 }
 
 /// The role of the last start, and the id from the settings or else from the data directory.
-fn remembered(config: &BrokerConfig) -> io::Result<(PastRole, Option<i32>)> {
+fn remembered(config: &BrokerConfig) -> io::Result<(PreviousRole, Option<i32>)> {
     let given =
         (config.layers.is_set("node.id") || config.node.broker_id >= 0).then_some(config.node_id);
     let Some(stored) = container::stored_identity(&config.data_dir)? else {
-        return Ok((PastRole::Nothing, given));
+        return Ok((PreviousRole::Nothing, given));
     };
     let id = stored.set_value("node.id");
     let past = if OsDisk.try_exists(&member_file(config))? {
-        PastRole::Member
+        PreviousRole::Member
     } else {
-        PastRole::Controller
+        PreviousRole::Controller
     };
     Ok((past, given.or(id.and_then(|id| id.trim().parse().ok()))))
 }
 
 /// Writes the role down before the data directory is formatted.
-fn remember(config: &BrokerConfig, role: &MeetingRole) -> io::Result<()> {
+fn remember(config: &BrokerConfig, role: &DiscoveredRole) -> io::Result<()> {
     let (folder, file) = (Path::new(&config.data_dir), member_file(config));
     match role {
-        MeetingRole::Member(_) => {
+        DiscoveredRole::Member(_) => {
             OsDisk.create_dir_all(folder)?;
             OsDisk.replace_file(
                 &file,
                 b"# This broker finds its controller through zookeeper.connect.\n",
             )
         }
-        MeetingRole::Controller(_) if OsDisk.try_exists(&file)? => {
+        DiscoveredRole::Controller(_) if OsDisk.try_exists(&file)? => {
             OsDisk.remove_file(&file)?;
             OsDisk.sync_dir(folder)
         }
-        MeetingRole::Controller(_) => Ok(()),
+        DiscoveredRole::Controller(_) => Ok(()),
     }
 }
 

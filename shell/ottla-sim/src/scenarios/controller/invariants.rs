@@ -10,7 +10,7 @@ use ottla_metadata::image::{
 
 /// The violations so far, and the state that is needed to detect more.
 #[derive(Debug, Default)]
-pub(super) struct Promises {
+pub(super) struct Invariants {
     pub(super) found: Vec<Violation>,
     /// Leader of each partition and leader epoch.
     leaders: BTreeMap<(PartitionId, i32), i32>,
@@ -23,7 +23,7 @@ pub(super) struct Promises {
     pub(super) being_fenced: Vec<i32>,
 }
 
-impl Promises {
+impl Invariants {
     pub(super) fn has_no_violations(&self) -> bool {
         self.found.is_empty()
     }

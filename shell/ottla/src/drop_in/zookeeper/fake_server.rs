@@ -24,7 +24,7 @@ const NODES_PER_SESSION_MAX: usize = 8;
 const STAT_BYTES: usize = 68;
 
 /// The znodes of all sessions, by path.
-type Board = Arc<Mutex<BTreeMap<String, String>>>;
+type Znodes = Arc<Mutex<BTreeMap<String, String>>>;
 
 /// Serves until a signal comes. `file` has the entries of zookeeper.properties.
 pub(crate) async fn run(env: OsEnv, file: &Layers) -> Result<(), String> {
@@ -49,7 +49,7 @@ pub(crate) async fn run(env: OsEnv, file: &Layers) -> Result<(), String> {
     announce(&format!(
         "Ottla stands in for ZooKeeper, binding to port {port}: brokers meet here, nothing is stored\n"
     ));
-    let board = Board::default();
+    let board = Znodes::default();
     tokio::select! {
         biased;
         _ = signals.next() => Ok(()),
@@ -117,7 +117,7 @@ async fn listen(env: &OsEnv, host: Option<&str>, port: u16) -> Result<OsListener
 async fn accept(
     env: &OsEnv,
     listener: Option<OsListener>,
-    board: &Board,
+    board: &Znodes,
     keeper: Option<HostPort>,
 ) -> Infallible {
     let Some(listener) = listener else { return std::future::pending().await };
@@ -129,7 +129,7 @@ async fn accept(
             env.sleep(Duration::from_millis(100)).await;
             continue;
         };
-        let visit = ZooKeeperVisit { env: env.clone(), board: Arc::clone(board), held: Vec::new() };
+        let visit = FakeSession { env: env.clone(), board: Arc::clone(board), held: Vec::new() };
         let keeper = keeper.clone();
         drop(env.spawn("zookeeper", async move {
             let _the_client_left = visit.serve(stream, keeper).await;
@@ -138,14 +138,14 @@ async fn accept(
     }
 }
 
-/// One connection. Its nodes end with it.
-struct ZooKeeperVisit {
+/// One client connection. Its znodes are ephemeral: they are deleted when it closes.
+struct FakeSession {
     env: OsEnv,
-    board: Board,
+    board: Znodes,
     held: Vec<String>,
 }
 
-impl ZooKeeperVisit {
+impl FakeSession {
     async fn serve(mut self, mut stream: OsStream, keeper: Option<HostPort>) -> io::Result<()> {
         let env = self.env.clone();
         let length = wire::within(&env, SESSION_MS, stream.read_u32()).await?;
@@ -195,7 +195,7 @@ impl ZooKeeperVisit {
     }
 }
 
-impl Drop for ZooKeeperVisit {
+impl Drop for FakeSession {
     fn drop(&mut self) {
         self.board.lock().retain(|path, _| !self.held.contains(path));
     }

@@ -17,11 +17,11 @@ use crate::temporary_faults::{TemporaryFault, is_chosen};
 const RUNS_PERCENT: u64 = 40;
 const LIVES_PERCENT: u64 = 60;
 /// Longest duration of a fault.
-const TROUBLE_MS_MAX: u64 = 400;
+const FAULT_MS_MAX: u64 = 400;
 /// Longest time that a failed process still runs.
 const DYING_US_MAX: u64 = 20_000;
 /// After the fault, every topic must accept a batch within this time.
-const CALM_LIMIT: Duration = Duration::from_secs(60);
+const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 /// Pause between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 /// Time without faults after the log works again. Any error in this time is a violation.
@@ -38,16 +38,16 @@ pub(super) struct WorkerProgress {
 }
 
 /// Decides which process runs have temporary faults. It has its own random numbers, so that other decisions do not change.
-pub(super) struct LivingOnChance(Option<Random>);
+pub(super) struct TemporaryFaultRandom(Option<Random>);
 
-impl LivingOnChance {
-    pub(super) fn new(seed: u64) -> LivingOnChance {
+impl TemporaryFaultRandom {
+    pub(super) fn new(seed: u64) -> TemporaryFaultRandom {
         let mut random = Random::new(seed.rotate_left(16) ^ 0x7061_7373);
-        LivingOnChance(is_chosen(&mut random, RUNS_PERCENT).then_some(random))
+        TemporaryFaultRandom(is_chosen(&mut random, RUNS_PERCENT).then_some(random))
     }
 
     /// The random numbers for the next process run, if that run has a temporary fault.
-    pub(super) fn next_life(&mut self) -> Option<&mut Random> {
+    pub(super) fn next_process_run(&mut self) -> Option<&mut Random> {
         let random = self.0.as_mut()?;
         random.chance(LIVES_PERCENT).then_some(random)
     }
@@ -61,7 +61,7 @@ enum ProcessEnd {
 }
 
 /// Runs the process once, with a temporary fault.
-pub(super) async fn live_on(
+pub(super) async fn run_with_temporary_fault(
     sim: &Sim,
     job: &Arc<LogLifeJob>,
     random: &mut Random,
@@ -69,7 +69,7 @@ pub(super) async fn live_on(
     env: &SimEnv,
 ) -> Result<(), String> {
     job.is_faulty.store(true, Ordering::Relaxed);
-    *job.progress.lock() = vec![WorkerProgress::default(); job.lives.len()];
+    *job.progress.lock() = vec![WorkerProgress::default(); job.models.len()];
     let kind = TemporaryFault::ALL[random.index(TemporaryFault::ALL.len())];
     let is_in_start = random.chance(40);
     let mut text = String::new();
@@ -79,13 +79,13 @@ pub(super) async fn live_on(
     let (refused, mut refusal) = oneshot::channel();
     let (_close, closing) = watch::channel(false);
     let (closed, _never) = oneshot::channel();
-    env.spawn("life", work::live(env.clone(), job.clone(), refused, closing, closed));
+    env.spawn("life", work::run_process(env.clone(), job.clone(), refused, closing, closed));
     if !is_in_start {
         sim.sleep(Duration::from_millis(random.below(100))).await;
         text = kind.begin(sim, BROKER, random);
     }
     tracing::info!(text, is_in_start, "fault begins");
-    let lasts = Duration::from_millis(random.below(TROUBLE_MS_MAX));
+    let lasts = Duration::from_millis(random.below(FAULT_MS_MAX));
     let has_failed = tokio::select! {
         biased;
         _reason = env.node_failed() => true,
@@ -128,7 +128,7 @@ async fn until_it_works(
         if now.iter().zip(&before).all(|(now, before)| now.acknowledged > before.acknowledged) {
             return Ok(ProcessEnd::WorksOn);
         }
-        if sim.now().since(began) > CALM_LIMIT {
+        if sim.now().since(began) > RECOVERY_LIMIT {
             return Err(format!("liveness: the log neither works nor reports a failure, {now:?}"));
         }
         sim.sleep(CHECK_INTERVAL).await;

@@ -4,5 +4,5 @@
 use crate::history::{ClientHistory, FinalState};
 
 pub(super) fn check(history: &ClientHistory, _ending: &FinalState) -> Vec<String> {
-    history.surprises.clone()
+    history.unexpected.clone()
 }

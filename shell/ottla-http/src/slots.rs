@@ -29,45 +29,45 @@ pub(crate) struct PendingConnections(Mutex<PendingOrder>);
 struct PendingOrder {
     /// The order of eviction: oldest first, except that connections which are receiving a metrics page come last.
     order: BTreeMap<(bool, u64), Arc<Notify>>,
-    places: Vec<LentPlace>,
+    slots: Vec<LentPlace>,
     arrivals: u64,
 }
 
 /// One connection's slot, or its entry among the pending connections.
-pub(crate) struct ConnectionPlace {
+pub(crate) struct ConnectionSlot {
     pending: Arc<PendingConnections>,
     arrival: u64,
-    displaced: Arc<Notify>,
+    evicted: Arc<Notify>,
     own: Mutex<Option<(Option<LentPlace>, HeldMemory)>>,
 }
 
 impl PendingConnections {
     /// Registers a new connection as pending. `node` is `None` while the node starts.
-    pub(crate) fn enter(self: &Arc<Self>, node: Option<&StartedNode>) -> ConnectionPlace {
+    pub(crate) fn enter(self: &Arc<Self>, node: Option<&StartedNode>) -> ConnectionSlot {
         let mut table = self.0.lock();
-        if table.order.len() >= SPARE + table.places.len() {
+        if table.order.len() >= SPARE + table.slots.len() {
             let most = |node: &StartedNode| {
                 let for_memory = node.memory.limit_bytes / 8 / CONNECTION_BYTES;
                 PENDING_MAX.min(node.gateway.places_max() / 2).min(for_memory)
             };
-            let place = node.filter(|node| table.places.len() < most(node));
+            let place = node.filter(|node| table.slots.len() < most(node));
             match place.and_then(|node| node.gateway.lend_place()) {
-                Some(place) => table.places.push(place),
+                Some(place) => table.slots.push(place),
                 None => table.order.pop_first().iter().for_each(|(_, oldest)| oldest.notify_one()),
             }
         }
         let arrival = table.arrivals;
-        let displaced = Arc::new(Notify::new());
+        let evicted = Arc::new(Notify::new());
         table.arrivals += 1;
-        table.order.insert((false, arrival), Arc::clone(&displaced));
-        ConnectionPlace { pending: Arc::clone(self), arrival, displaced, own: Mutex::default() }
+        table.order.insert((false, arrival), Arc::clone(&evicted));
+        ConnectionSlot { pending: Arc::clone(self), arrival, evicted, own: Mutex::default() }
     }
 }
 
-impl ConnectionPlace {
+impl ConnectionSlot {
     /// Completes when the connection is evicted for a newer one.
-    pub(crate) async fn displaced(&self) {
-        self.displaced.notified().await;
+    pub(crate) async fn evicted(&self) {
+        self.evicted.notified().await;
     }
 
     /// A pending connection that is receiving a metrics page is evicted last.
@@ -79,7 +79,7 @@ impl ConnectionPlace {
     }
 
     /// Gives the connection its own slot, so that it cannot be evicted.
-    pub(crate) fn settle(&self, node: &StartedNode) -> HttpResult<()> {
+    pub(crate) fn promote(&self, node: &StartedNode) -> HttpResult<()> {
         let mut own = self.own.lock();
         if own.is_none() {
             let full = "the node has too many HTTP connections; try again, or raise its limit of open files";
@@ -92,7 +92,7 @@ impl ConnectionPlace {
 
     /// The same in a process without a broker, where all open files are for HTTP. If no memory is left, the connection stays
     /// pending.
-    pub(crate) fn settle_alone(&self, memory: &Arc<HttpMemory>) {
+    pub(crate) fn promote_standalone(&self, memory: &Arc<HttpMemory>) {
         if let Ok(memory) = memory.hold(CONNECTION_BYTES) {
             *self.own.lock() = Some((None, memory));
             self.leave();
@@ -104,11 +104,11 @@ impl ConnectionPlace {
         table.order.remove(&(false, self.arrival));
         table.order.remove(&(true, self.arrival));
         let needed = table.order.len().saturating_sub(SPARE);
-        table.places.truncate(needed);
+        table.slots.truncate(needed);
     }
 }
 
-impl Drop for ConnectionPlace {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.leave();
     }

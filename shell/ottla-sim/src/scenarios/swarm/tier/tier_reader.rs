@@ -15,7 +15,7 @@ use ottla_protocol::records::{batches, records};
 use super::super::files::SEGMENT_MAX;
 use super::super::recorder::name_of;
 use super::super::replicas;
-use super::super::work::caller::Caller;
+use super::super::work::caller::RawClient;
 use super::super::work::{STEADY, SwarmSetup, pause, place};
 use super::history::TimeSearch;
 
@@ -28,8 +28,8 @@ const FETCH_NEWEST: i16 = 12;
 /// Longest pause between two reads.
 const PAUSE_MS: u64 = 400;
 
-struct Archivist<E: Env> {
-    caller: Caller<E>,
+struct TierReader<E: Env> {
+    caller: RawClient<E>,
     setup: Arc<SwarmSetup>,
     random: Random,
     /// The first offset of the topic.
@@ -37,17 +37,17 @@ struct Archivist<E: Env> {
 }
 
 pub(super) async fn run<E: Env>(env: E, setup: Arc<SwarmSetup>, first: i64, mut random: Random) {
-    let caller = Caller::new(&env, &setup, &mut random);
-    let mut archivist = Archivist { caller, setup, random, first };
-    while !archivist.setup.is_stopping() {
-        pause(&env, &mut archivist.random, PAUSE_MS).await;
-        let _no_answer = archivist.visit().await;
+    let caller = RawClient::new(&env, &setup, &mut random);
+    let mut tier_reader = TierReader { caller, setup, random, first };
+    while !tier_reader.setup.is_stopping() {
+        pause(&env, &mut tier_reader.random, PAUSE_MS).await;
+        let _no_answer = tier_reader.visit().await;
     }
 }
 
 /// Asks a node for an offset. `None` after any error.
 pub(super) async fn list_offset<E: Env>(
-    caller: &mut Caller<E>,
+    caller: &mut RawClient<E>,
     node: i32,
     partition: &TopicPartition,
     timestamp: i64,
@@ -63,7 +63,7 @@ pub(super) async fn list_offset<E: Env>(
     (found.error_code == 0).then_some(found.offset)
 }
 
-impl<E: Env> Archivist<E> {
+impl<E: Env> TierReader<E> {
     async fn visit(&mut self) -> Option<()> {
         let index = self.random.below(self.setup.choice.partitions as u64) as i32;
         let partition = TopicPartition::new(STEADY, index);

@@ -81,7 +81,7 @@ fn eight_scrapes_at_once_all_get_their_page() {
         (stream, request)
     };
     let asked: Vec<_> = (0..8).map(ask).collect();
-    // The pages come in an order of the node's choice.
+    // The node may answer the scrapes in any order, so read them in parallel.
     std::thread::scope(|scope| {
         for (stream, request) in asked {
             scope.spawn(|| WebResponse::read(stream, request).expect(200));

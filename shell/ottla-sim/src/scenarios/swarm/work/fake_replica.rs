@@ -17,7 +17,7 @@ use crate::wire::{RawConnection, WireError};
 
 /// Longest pause between two attempts.
 const PAUSE_MS: u64 = 400;
-const PATIENCE: Duration = Duration::from_millis(800);
+const TIME_LIMIT: Duration = Duration::from_millis(800);
 const METADATA_NEWEST: i16 = 12;
 const LIST_OFFSETS_NEWEST: i16 = 7;
 /// A version that names topics by id and has broker epochs.
@@ -33,14 +33,14 @@ pub(super) async fn run(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Random)
         let leader = random.index(setup.nodes.len());
         let index = random.below(setup.choice.partitions as u64) as i32;
         for other in (0..setup.nodes.len()).filter(|other| *other != leader) {
-            let attempt = pretend(&env, setup.nodes[leader], other as i32 + 1, index);
-            let _answered = env.timeout(PATIENCE, attempt).await;
+            let attempt = send_fake_fetch(&env, setup.nodes[leader], other as i32 + 1, index);
+            let _answered = env.timeout(TIME_LIMIT, attempt).await;
         }
     }
 }
 
 /// Sends a node a Fetch that claims that the replica `id` has the partition's complete log.
-async fn pretend<E: Env>(
+async fn send_fake_fetch<E: Env>(
     env: &E,
     address: SocketAddr,
     id: i32,

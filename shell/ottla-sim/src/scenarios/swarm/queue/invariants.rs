@@ -10,13 +10,13 @@ use ottla_client::ShareAck;
 use ottla_env::MonoTime;
 use ottla_judge::Violation;
 
-use super::history::{JobDelivery, JobPlace, QueueHistory, StoredJob};
+use super::history::{JobDelivery, JobPosition, QueueHistory, StoredJob};
 use super::options::QueueWork;
 
 /// Returns the violated invariants. With `is_drained`, every record must be finished.
 pub(super) fn check(history: &QueueHistory, queue: QueueWork, is_drained: bool) -> Vec<Violation> {
     let (mut found, judge) = (Vec::new(), QueueJudge { history, queue });
-    let mut report = |place: &JobPlace, promise, text: Option<String>| {
+    let mut report = |place: &JobPosition, promise, text: Option<String>| {
         let text = text.map(|text| format!("offset {} of partition {}: {text}", place.1, place.0));
         found.extend(text.map(|text| Violation { promise, text }));
     };
@@ -29,13 +29,13 @@ pub(super) fn check(history: &QueueHistory, queue: QueueWork, is_drained: bool) 
         report(place, "redelivered", judge.after_finish(place.0, deliveries));
         let beyond = deliveries.iter().find(|one| !(1..=queue.delivery_limit).contains(&one.count));
         report(place, "redelivered", beyond.map(|one| format!("{one:?} is beyond the limit")));
-        if let Some((promise, text)) = judge.too_soon(deliveries) {
+        if let Some((promise, text)) = judge.check_not_early(deliveries) {
             report(place, promise, Some(text));
         }
     }
     // The records that the group must process, by partition and key.
-    let mut by_key: BTreeMap<_, Vec<&JobPlace>> = BTreeMap::new();
-    for (place, job) in history.jobs.iter().filter(|(place, _)| judge.is_owed(place)) {
+    let mut by_key: BTreeMap<_, Vec<&JobPosition>> = BTreeMap::new();
+    for (place, job) in history.jobs.iter().filter(|(place, _)| judge.must_be_processed(place)) {
         let deliveries = judge.deliveries(place);
         let early =
             deliveries.iter().find(|one| job.due.is_some_and(|due| one.got + ROUNDING < due));
@@ -53,7 +53,7 @@ pub(super) fn check(history: &QueueHistory, queue: QueueWork, is_drained: bool) 
             report(
                 place,
                 "key_order",
-                deliveries.first().and_then(|first| judge.overtaken(earlier, first)),
+                deliveries.first().and_then(|first| judge.check_key_order(earlier, first)),
             );
             earlier.push(place);
         }
@@ -72,20 +72,20 @@ struct QueueJudge<'a> {
 }
 
 impl QueueJudge<'_> {
-    fn deliveries(&self, place: &JobPlace) -> &[JobDelivery] {
+    fn deliveries(&self, place: &JobPosition) -> &[JobDelivery] {
         self.history.deliveries.get(place).map_or(&[], Vec::as_slice)
     }
 
     /// Whether the group must process this record. A group that begins at the latest offset must process all from its first
     /// delivery on.
-    fn is_owed(&self, place: &JobPlace) -> bool {
+    fn must_be_processed(&self, place: &JobPosition) -> bool {
         !self.queue.begins_at_latest
             || self.history.deliveries.range((place.0, 0)..=*place).next().is_some()
     }
 
     /// Number of failed fetches in this period. They may have acquired records that no worker saw.
-    fn blind_fetches(&self, from: MonoTime, to: MonoTime) -> usize {
-        let all = self.history.blind_fetches.iter();
+    fn failed_fetches(&self, from: MonoTime, to: MonoTime) -> usize {
+        let all = self.history.failed_fetches.iter();
         all.filter(|(sent, _)| from <= *sent + STRAY_MAX && *sent <= to).count()
     }
 
@@ -108,12 +108,12 @@ impl QueueJudge<'_> {
     }
 
     /// A record is not delivered while it is locked, nor during its back-off.
-    fn too_soon(&self, deliveries: &[JobDelivery]) -> Option<(&'static str, String)> {
+    fn check_not_early(&self, deliveries: &[JobDelivery]) -> Option<(&'static str, String)> {
         let of_one_broker = deliveries.chunk_by(|one, next| one.broker == next.broker).next()?;
         of_one_broker.iter().zip(&of_one_broker[1..]).find_map(|(one, next)| {
             // Compare only deliveries whose counts are consecutive. A leader that has reloaded its state does not count the
             // earlier delivery, but it may count a delivery to a fetch that failed.
-            let mut blind = self.history.blind_fetches.iter();
+            let mut blind = self.history.failed_fetches.iter();
             if next.count != one.count + 1
                 || blind.any(|(sent, end)| one.asked <= *end && *sent <= next.got)
             {
@@ -145,16 +145,16 @@ impl QueueJudge<'_> {
     }
 
     /// Whether the broker may have given up a record by then, because it reached its delivery limit or expired.
-    fn may_have_died(&self, place: &JobPlace, job: &StoredJob, by: MonoTime) -> bool {
+    fn may_be_given_up(&self, place: &JobPosition, job: &StoredJob, by: MonoTime) -> bool {
         let counts =
             self.deliveries(place).iter().filter(|one| one.asked <= by).map(|one| one.count);
         let seen = usize::try_from(counts.max().unwrap_or(0)).unwrap_or(0);
-        seen + self.blind_fetches(job.made, by) >= self.queue.delivery_limit.unsigned_abs().into()
+        seen + self.failed_fetches(job.made, by) >= self.queue.delivery_limit.unsigned_abs().into()
             || job.expires.is_some_and(|expires| expires <= by + ROUNDING)
     }
 
     /// Every record is accepted or is a dead letter, and every dead letter has a cause.
-    fn unaccounted(&self, place: &JobPlace, job: &StoredJob) -> Option<String> {
+    fn unaccounted(&self, place: &JobPosition, job: &StoredJob) -> Option<String> {
         const END: MonoTime = MonoTime(u64::MAX / 2);
         let deliveries = self.deliveries(place);
         let was_sent = |kind| {
@@ -167,7 +167,7 @@ impl QueueJudge<'_> {
             None if was_sent(ShareAck::Accept) => return None,
             None => "was not accepted and is no dead letter",
             Some(name) if *name != job.name => "has the dead letter of another record",
-            Some(_) if was_sent(ShareAck::Reject) || self.may_have_died(place, job, END) => {
+            Some(_) if was_sent(ShareAck::Reject) || self.may_be_given_up(place, job, END) => {
                 return None;
             }
             Some(_) => "is a dead letter without a cause",
@@ -176,11 +176,11 @@ impl QueueJudge<'_> {
     }
 
     /// Checks key order: a record is first delivered only when all earlier records with its key may be finished.
-    fn overtaken(&self, earlier: &[&JobPlace], first: &JobDelivery) -> Option<String> {
-        let is_open = |place: &JobPlace| {
+    fn check_key_order(&self, earlier: &[&JobPosition], first: &JobDelivery) -> Option<String> {
+        let is_open = |place: &JobPosition| {
             let mut acks = self.deliveries(place).iter().flat_map(|one| &one.acks);
             !acks.any(|ack| ack.may_finish() && ack.sent <= first.got)
-                && !self.may_have_died(place, &self.history.jobs[place], first.got)
+                && !self.may_be_given_up(place, &self.history.jobs[place], first.got)
         };
         let open = earlier.iter().find(|place| is_open(place))?;
         Some(format!("{first:?} overtakes offset {}: {:?}", open.1, self.deliveries(open)))

@@ -5,7 +5,7 @@ use std::fmt;
 use cel::{ExecutionError, ParseErrors};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FilterMistake {
+pub struct FilterSyntaxError {
     /// In characters, from 1. A line break counts as one.
     pub column: usize,
     pub reason: String,
@@ -13,15 +13,19 @@ pub struct FilterMistake {
     line: String,
 }
 
-impl FilterMistake {
+impl FilterSyntaxError {
     /// `at` counts bytes.
-    pub(super) fn new(text: &str, at: usize, reason: impl Into<String>) -> FilterMistake {
+    pub(super) fn new(text: &str, at: usize, reason: impl Into<String>) -> FilterSyntaxError {
         let column = text[..text.floor_char_boundary(at)].chars().count() + 1;
-        FilterMistake { column, reason: reason.into(), line: text.replace(char::is_control, " ") }
+        FilterSyntaxError {
+            column,
+            reason: reason.into(),
+            line: text.replace(char::is_control, " "),
+        }
     }
 
     /// The parser lists the tokens of its grammar. A person needs the character that is wrong, and the usual fix.
-    pub(super) fn of_syntax(text: &str, errors: &ParseErrors) -> FilterMistake {
+    pub(super) fn of_syntax(text: &str, errors: &ParseErrors) -> FilterSyntaxError {
         let Some(first) = errors.errors.first() else {
             return Self::new(text, 0, "this is not CEL");
         };
@@ -66,13 +70,13 @@ impl FilterMistake {
     }
 }
 
-impl fmt::Display for FilterMistake {
+impl fmt::Display for FilterSyntaxError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "the filter has a mistake at column {}: {}", self.column, self.reason)
     }
 }
 
-impl std::error::Error for FilterMistake {}
+impl std::error::Error for FilterSyntaxError {}
 
 /// The reason why a filter fails on a record, without the record's data.
 pub(super) fn reason(error: &ExecutionError) -> String {

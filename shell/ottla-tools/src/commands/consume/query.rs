@@ -4,16 +4,16 @@
 use clap::Args;
 use ottla_client::{ConsumedRecord, TopicPartition};
 use ottla_table::export::{BYTE_ORDER_MARK, ExportColumns};
-use ottla_table::filter::{FilterMisses, FilterVerdict, RecordFilter};
+use ottla_table::filter::{FilterFailures, FilterVerdict, RecordFilter};
 
 use super::last_offsets::LastOffsets;
 use crate::commands::decoding::DecodedPart;
-use crate::commands::filtering::{FilterParser, viewed};
+use crate::commands::filtering::{FilterParser, with_view};
 use crate::commands::{CommandResult, Failure};
 use crate::output;
 
 #[derive(Debug, Args)]
-pub(super) struct QuestionFlags {
+pub(super) struct QueryFlags {
     /// Only records for which this CEL expression is true: 'value.city == "Köln" && value.total > 100'. It sees key,
     /// value, headers, partition, offset and timestamp.
     #[arg(long = "where", value_name = "FILTER", value_parser = FilterParser, allow_hyphen_values = true)]
@@ -33,37 +33,33 @@ pub(super) struct QuestionFlags {
     no_formula_guard: bool,
 }
 
-/// One pass over the offsets.
+/// One pass over the offsets: to find the last offset of each key, to collect the CSV columns, or to write the output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ReadingPass {
+pub(super) enum QueryPass {
     Keys,
     Columns,
-    Answer,
+    Output,
 }
 
-pub(super) struct RecordQuestion<'a> {
-    flags: &'a QuestionFlags,
-    pub(super) pass: ReadingPass,
+pub(super) struct RecordQuery<'a> {
+    flags: &'a QueryFlags,
+    pub(super) pass: QueryPass,
     last: Option<LastOffsets>,
     /// `None` unless the output is CSV.
     columns: Option<ExportColumns>,
     /// Counters of the current pass: records that were the last of their key, and records on which the filter could not be
     /// evaluated.
     last_seen: u64,
-    misses: FilterMisses,
-    first_unfit: Option<String>,
+    misses: FilterFailures,
+    first_eval_error: Option<String>,
     /// The number of records in the pass that determined the CSV columns.
     rows: Option<u64>,
 }
 
 type DecodedParts = [Option<DecodedPart>; 2];
 
-impl<'a> RecordQuestion<'a> {
-    pub(super) fn new(
-        flags: &'a QuestionFlags,
-        is_csv: bool,
-        has_topic: bool,
-    ) -> CommandResult<Self> {
+impl<'a> RecordQuery<'a> {
+    pub(super) fn new(flags: &'a QueryFlags, is_csv: bool, has_topic: bool) -> CommandResult<Self> {
         if flags.no_formula_guard && !is_csv {
             return Err(Failure::Input("--no-formula-guard needs -o csv".to_owned()));
         }
@@ -75,14 +71,14 @@ impl<'a> RecordQuestion<'a> {
         if let Some(columns) = &mut columns {
             columns.guard.is_off = flags.no_formula_guard;
         }
-        Ok(RecordQuestion {
+        Ok(RecordQuery {
             flags,
-            pass: ReadingPass::Answer,
+            pass: QueryPass::Output,
             last: flags.last_by_key.then(LastOffsets::default),
             columns,
             last_seen: 0,
-            misses: FilterMisses::default(),
-            first_unfit: None,
+            misses: FilterFailures::default(),
+            first_eval_error: None,
             rows: None,
         })
     }
@@ -93,11 +89,11 @@ impl<'a> RecordQuestion<'a> {
         }
     }
 
-    pub(super) fn passes(&self) -> Vec<ReadingPass> {
-        let keys = self.flags.last_by_key.then_some(ReadingPass::Keys);
-        let columns = (self.columns.is_some() && self.flags.columns.is_empty())
-            .then_some(ReadingPass::Columns);
-        keys.into_iter().chain(columns).chain([ReadingPass::Answer]).collect()
+    pub(super) fn passes(&self) -> Vec<QueryPass> {
+        let keys = self.flags.last_by_key.then_some(QueryPass::Keys);
+        let columns =
+            (self.columns.is_some() && self.flags.columns.is_empty()).then_some(QueryPass::Columns);
+        keys.into_iter().chain(columns).chain([QueryPass::Output]).collect()
     }
 
     /// Whether the result covers all records up to an end offset, so that a partial result would be wrong.
@@ -105,23 +101,24 @@ impl<'a> RecordQuestion<'a> {
         self.flags.count || self.passes().len() > 1
     }
 
-    pub(super) fn begin(&mut self, pass: ReadingPass) {
-        (self.pass, self.last_seen, self.misses) = (pass, 0, FilterMisses::default());
-        if let Some(columns) = self.columns.as_ref().filter(|_| pass == ReadingPass::Answer) {
+    pub(super) fn begin(&mut self, pass: QueryPass) {
+        (self.pass, self.last_seen, self.misses) = (pass, 0, FilterFailures::default());
+        if let Some(columns) = self.columns.as_ref().filter(|_| pass == QueryPass::Output) {
             let mark =
                 if columns.needs_mark && !*output::IS_TERMINAL { BYTE_ORDER_MARK } else { "" };
             output::print(&format!("{mark}{}", columns.header().replace("\r\n", line_end())));
         }
     }
 
-    /// Whether a record needs more than its key and its offset.
+    /// Whether the record must be decoded and filtered. With `--last-by-key`, the first pass only notes the offset of each key, and
+    /// later passes skip all records but the last of each key.
     pub(super) fn is_candidate(
         &mut self,
         partition: &TopicPartition,
         record: &ConsumedRecord,
     ) -> CommandResult<bool> {
         let Some(last) = &mut self.last else { return Ok(true) };
-        if self.pass == ReadingPass::Keys {
+        if self.pass == QueryPass::Keys {
             return last.add(partition, record).map(|()| false);
         }
         let is_last = last.has(partition, record);
@@ -135,17 +132,18 @@ impl<'a> RecordQuestion<'a> {
         parts: &DecodedParts,
     ) -> CommandResult<bool> {
         let Some(filter) = &self.flags.filter else { return Ok(true) };
-        let verdict = viewed(record, parts, |view| filter.judge(view)).map_err(Failure::Input)?;
+        let verdict =
+            with_view(record, parts, |view| filter.judge(view)).map_err(Failure::Input)?;
         self.misses.count(&verdict);
-        if let (FilterVerdict::Unfit(reason), None) = (&verdict, &self.first_unfit) {
+        if let (FilterVerdict::EvalError(reason), None) = (&verdict, &self.first_eval_error) {
             let ConsumedRecord { topic, partition, offset, .. } = record;
-            self.first_unfit =
-                Some(format!("{topic}/{partition}@{offset}: {}", output::shown(reason)));
+            self.first_eval_error =
+                Some(format!("{topic}/{partition}@{offset}: {}", output::escape_control(reason)));
         }
         Ok(verdict == FilterVerdict::Match)
     }
 
-    /// Returns false if the caller has to write the record.
+    /// Handles a matching record for `--count` and CSV. Returns false for other outputs, where the caller writes the record.
     pub(super) fn take(
         &mut self,
         record: &ConsumedRecord,
@@ -153,49 +151,49 @@ impl<'a> RecordQuestion<'a> {
         out: &mut Vec<u8>,
     ) -> CommandResult<bool> {
         let Some(columns) = &mut self.columns else { return Ok(self.flags.count) };
-        let taken = viewed(record, parts, |view| match self.pass {
-            ReadingPass::Answer => {
-                columns.meet(view);
+        let taken = with_view(record, parts, |view| match self.pass {
+            QueryPass::Output => {
+                columns.note_fields(view);
                 columns.row(view).map(|row| out.extend_from_slice(row.as_bytes()))
             }
-            _ => columns.learn(view),
+            _ => columns.add_columns(view),
         });
         taken.map(|()| true).map_err(Failure::Other)
     }
 
-    /// Ends a pass that has `taken` so many records. `is_limited` says that it has stopped before the end.
+    /// Ends a pass in which `taken` records matched. `is_limited` says that `--num` has stopped it before the end offsets.
     pub(super) fn end(&mut self, taken: u64, is_limited: bool) -> CommandResult<()> {
-        let is_state_whole = self.pass == ReadingPass::Keys
+        let is_state_complete = self.pass == QueryPass::Keys
             || is_limited
             || self.last.as_ref().is_none_or(|last| last.count() == self.last_seen);
-        if !is_state_whole || self.rows.is_some_and(|rows| rows != taken) {
+        if !is_state_complete || self.rows.is_some_and(|rows| rows != taken) {
             let text = "retention or compaction has removed records during the reading, so the output is not whole; try again";
             return Err(Failure::Other(text.to_owned()));
         }
-        if let Some(last) = self.last.as_mut().filter(|_| self.pass == ReadingPass::Keys) {
+        if let Some(last) = self.last.as_mut().filter(|_| self.pass == QueryPass::Keys) {
             last.choose_among_partitions()?;
         }
         match (self.pass, &mut self.columns) {
-            (ReadingPass::Columns, Some(columns)) => {
+            (QueryPass::Columns, Some(columns)) => {
                 columns.sort();
                 self.rows = Some(taken);
             }
-            (ReadingPass::Answer, _) if self.flags.count => output::print(&format!("{taken}\n")),
+            (QueryPass::Output, _) if self.flags.count => output::print(&format!("{taken}\n")),
             _ => {}
         }
         Ok(())
     }
 
-    /// Reports the records that were left out because the filter could not be evaluated on them.
-    pub(super) fn tell(&self) {
-        for name in self.columns.iter().flat_map(ExportColumns::unmet) {
-            output::complain(&format!(
+    /// Prints notes to standard error: empty columns, escaped cells, keys in several partitions, and records that were left out.
+    pub(super) fn print_notes(&self) {
+        for name in self.columns.iter().flat_map(ExportColumns::unseen_fields) {
+            output::eprint_line(&format!(
                 "note: the column {name} is empty: no record has that field"
             ));
         }
         match self.columns.as_ref().map_or(0, |columns| columns.guard.changed()) {
             0 => {}
-            count => output::complain(&format!(
+            count => output::eprint_line(&format!(
                 "note: {count} {} an apostrophe, so that no spreadsheet computes a text; \
                 `ottla produce{}` takes it off again, and --no-formula-guard leaves it out",
                 if count == 1 { "cell has got" } else { "cells have got" },
@@ -204,7 +202,7 @@ impl<'a> RecordQuestion<'a> {
         }
         match self.last.as_ref().map_or(0, |last| last.scattered) {
             0 => {}
-            count => output::complain(&format!(
+            count => output::eprint_line(&format!(
                 "note: {count} {} in several partitions, and the latest timestamp has decided; \
                 -p reads one partition alone",
                 if count == 1 { "key lies" } else { "keys lie" }
@@ -213,7 +211,7 @@ impl<'a> RecordQuestion<'a> {
         let keyless = self.last.as_ref().map_or(0, |last| last.keyless);
         let unfit = format!(
             "the filter fails, first on {}",
-            self.first_unfit.as_deref().unwrap_or_default()
+            self.first_eval_error.as_deref().unwrap_or_default()
         );
         for (count, reason) in [
             (keyless, "--last-by-key needs a key"),
@@ -222,8 +220,8 @@ impl<'a> RecordQuestion<'a> {
         ] {
             match count {
                 0 => {}
-                1 => output::complain(&format!("note: 1 record was left out: {reason}")),
-                _ => output::complain(&format!("note: {count} records were left out: {reason}")),
+                1 => output::eprint_line(&format!("note: 1 record was left out: {reason}")),
+                _ => output::eprint_line(&format!("note: {count} records were left out: {reason}")),
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use ottla_client::ShareAck::{self, Accept, Release, Renew};
 
-use super::super::history::{AckFate, SentAck};
+use super::super::history::{AckOutcome, SentAck};
 use super::*;
 
 fn at(ms: u64) -> MonoTime {
@@ -15,7 +15,7 @@ fn delivery(broker: i32, count: i16, ms: u64, acks: &[(ShareAck, u64)]) -> JobDe
     let acks = acks.iter().map(|&(kind, ms)| SentAck {
         kind,
         sent: at(ms),
-        fate: AckFate::Confirmed(at(ms + 1)),
+        outcome: AckOutcome::Confirmed(at(ms + 1)),
     });
     let (asked, got, name) = (at(ms), at(ms + 1), Some(String::new()));
     JobDelivery { session: 0, broker, count, asked, got, name, acks: acks.collect() }

@@ -20,15 +20,15 @@ use super::{CommandResult, Failure};
 use crate::output;
 
 /// Pause between two checks of the moves in progress.
-const LOOK_PAUSE: Duration = Duration::from_millis(500);
-/// Limit of changes of leaders in a round. A request may have 10,000 changes.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The most changes of preferred leaders in one round. A request may have up to 10,000 changes.
 const REORDERS_MAX: usize = 5_000;
 
 /// Returns the number of copied replicas.
 ///
 /// An interrupted command leaves its reassignments running, and its throttle applies until they end. The next command waits for
 /// those reassignments if it has a throttle for them, or if they drain the node that is being decommissioned.
-pub(super) async fn carry_out(
+pub(super) async fn execute(
     planner: &mut MovePlanner<'_>,
     rate: Option<u64>,
     at_once: usize,
@@ -41,7 +41,7 @@ pub(super) async fn carry_out(
     let begun: Vec<TopicPartition> = moving.map(|(partition, _)| partition).collect();
     let moved = async {
         if !begun.is_empty() {
-            throttle.cover(admin, begun.iter().map(|one| &one.topic)).await?;
+            throttle.apply_to(admin, begun.iter().map(|one| &one.topic)).await?;
             until_earlier_done(admin, &begun).await?;
         }
         move_all(planner, &mut throttle, at_once).await
@@ -61,34 +61,34 @@ async fn move_all(
     let mut has_just_moved = false;
     loop {
         let proposal = planner.propose().await?;
-        let MoveProposal { moves, under_way, .. } = &proposal;
+        let MoveProposal { moves, moves_in_progress, .. } = &proposal;
         let round = first_moves(moves, at_once);
-        if round.is_empty() && under_way.is_empty() {
+        if round.is_empty() && moves_in_progress.is_empty() {
             // A broker learns of the end of a move after the controller, and shows the new replica as out of sync until then.
             if std::mem::take(&mut has_just_moved) && planner.is_partial {
-                admin.client().env().sleep(2 * LOOK_PAUSE).await;
+                admin.client().env().sleep(2 * POLL_INTERVAL).await;
                 continue;
             }
-            proposal.name_hindrances();
+            proposal.print_blockers();
             return Ok(copied);
         }
         has_just_moved = true;
         let copies: usize = round.iter().map(|one| one.copies()).sum();
         // The balancer or another command moves replicas too. The rest of the plan builds on their result.
-        if copies == 0 && !under_way.is_empty() {
-            until_earlier_done(admin, under_way).await?;
+        if copies == 0 && !moves_in_progress.is_empty() {
+            until_earlier_done(admin, moves_in_progress).await?;
             continue;
         }
         let total = copied + moves.iter().map(ProposedMove::copies).sum::<usize>();
         let topics = moves.iter().filter(|one| one.copies() > 0).map(|one| &one.topic);
-        throttle.cover(admin, topics).await?;
+        throttle.apply_to(admin, topics).await?;
         begin(admin, &round).await?;
         round.iter().for_each(|one| planner.goals.note_begun(one));
         let begun: Vec<TopicPartition> = round.iter().map(|one| partition_of(one)).collect();
         until_on_disks(admin, &round, throttle).await?;
         until_done(admin, &begun, |left| {
             let done = copied + copies.saturating_sub(left);
-            output::complain(&format!("copied {done} of {total} replicas"));
+            output::eprint_line(&format!("copied {done} of {total} replicas"));
         })
         .await?;
         copied += copies;
@@ -119,23 +119,23 @@ fn changes_disks(proposed: &ProposedMove) -> impl Iterator<Item = &(i32, Str)> {
 async fn begin(admin: &Admin<OsEnv>, round: &[&ProposedMove]) -> CommandResult<()> {
     for proposed in round {
         for (broker, path) in &proposed.directories {
-            name_directory(admin, proposed, *broker, path).await?;
+            assign_log_dir(admin, proposed, *broker, path).await?;
         }
     }
     let changed = round.iter().filter(|proposed| proposed.from != proposed.to);
     let wanted: BTreeMap<_, _> = changed.map(|one| (partition_of(one), one.to.clone())).collect();
-    for fate in admin.move_replicas(&wanted).await?.into_values() {
-        match fate {
+    for outcome in admin.move_replicas(&wanted).await?.into_values() {
+        match outcome {
             // Somebody changed the number of replicas meanwhile: the next round plans with the new number.
             Err(error) if error.code() == Some(ErrorCode::InvalidReplicationFactor) => {}
-            fate => fate?,
+            outcome => outcome?,
         }
     }
     Ok(())
 }
 
 /// A broker that has the replica begins to move it. One that has none yet remembers the directory.
-async fn name_directory(
+async fn assign_log_dir(
     admin: &Admin<OsEnv>,
     proposed: &ProposedMove,
     broker: i32,
@@ -169,8 +169,8 @@ async fn until_on_disks(
         for (broker, path) in changes_disks(proposed) {
             while !is_on_disk(admin, proposed, *broker, path).await? {
                 // The controller does not know of moves between disks, and may have removed the throttle. So set it again.
-                throttle.cover(admin, std::iter::empty()).await?;
-                admin.client().env().sleep(LOOK_PAUSE).await;
+                throttle.apply_to(admin, std::iter::empty()).await?;
+                admin.client().env().sleep(POLL_INTERVAL).await;
             }
         }
     }
@@ -200,7 +200,7 @@ async fn until_earlier_done(
     partitions: &[TopicPartition],
 ) -> CommandResult<()> {
     let report =
-        |left| output::complain(&format!("{left} replicas of earlier moves are left to copy"));
+        |left| output::eprint_line(&format!("{left} replicas of earlier moves are left to copy"));
     until_done(admin, partitions, report).await
 }
 
@@ -214,16 +214,16 @@ async fn until_done(
     loop {
         let moving = admin.list_reassignments().await?;
         let mine = partitions.iter().filter_map(|partition| moving.get(partition));
-        let (mut under_way, mut left) = (false, 0);
+        let (mut moves_in_progress, mut left) = (false, 0);
         for reassignment in mine.clone() {
-            under_way = true;
+            moves_in_progress = true;
             left += reassignment.adding.len();
         }
         if left != before {
             before = left;
             report(left);
         }
-        if !under_way {
+        if !moves_in_progress {
             return Ok(());
         }
         // The wait goes on, because the broker may only be restarting.
@@ -232,13 +232,13 @@ async fn until_done(
             brokers.iter().filter(|one| !one.fenced).map(|one| one.id).collect();
         let down = awaited_brokers(mine, &up);
         for id in down.difference(&named) {
-            output::complain(&format!(
+            output::eprint_line(&format!(
                 "moves wait for broker {id}, which is down. Start it; if it is gone for good, run `ottla cluster \
                  decommission {id}`"
             ));
         }
         named = down;
-        admin.client().env().sleep(LOOK_PAUSE).await;
+        admin.client().env().sleep(POLL_INTERVAL).await;
     }
 }
 
