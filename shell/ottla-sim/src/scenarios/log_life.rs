@@ -2,9 +2,10 @@
 //! time, topics that are deleted and created again, clean shutdowns, power cuts, failing disks, flipped bits. After each start,
 //! the log is compared with a model.
 
+mod batches;
 mod files;
-mod surviving_faults;
 mod model;
+mod surviving_faults;
 mod work;
 
 use std::path::{Path, PathBuf};

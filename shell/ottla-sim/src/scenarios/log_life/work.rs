@@ -11,12 +11,11 @@ use ottla_log::{
     AppendError, AppendOptions, BatchOrigin, DataDir, OpenError, PartitionLog, ReadError,
     ReadOptions, TopicIdPartition,
 };
-use ottla_protocol::records::{
-    BATCH_HEADER_SIZE, BatchBuilder, BatchOptions, batches, records, set_base_offset, verify_crc,
-};
+use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchBuilder, BatchOptions, set_base_offset};
 use ottla_protocol::{ErrorCode, Uuid};
 use tokio::sync::{oneshot, watch};
 
+use super::batches::unpack;
 use super::model::{ReadLog, RecordNumber, TopicModel, violation};
 use super::{LogLifeJob, files};
 
@@ -26,11 +25,9 @@ const AHEAD_MAX: usize = 5;
 const DYING: Duration = Duration::from_millis(1);
 /// Pause before a retry on a failing disk.
 const TRY_AGAIN: Duration = Duration::from_millis(5);
-/// Limit for the size of a decompressed batch.
-const UNPACKED_MAX: usize = 1 << 20;
 
 /// The operation was not carried out, because the log or the machine is shutting down.
-struct ShuttingDown;
+struct Stopped;
 
 type WorkTopic<E> = (usize, Arc<PartitionLog<E>>);
 
@@ -212,29 +209,6 @@ fn read<E: Env>(
     }
 }
 
-/// Offset, timestamp and number of each record from `from` on. Fails if a checksum is wrong.
-fn unpack(bytes: &Bytes, from: i64) -> Result<Vec<(i64, i64, RecordNumber)>, String> {
-    let mut found = Vec::new();
-    for batch in batches(bytes) {
-        let (header, batch) = batch.map_err(|error| error.to_string())?;
-        verify_crc(&batch).map_err(|error| error.to_string())?;
-        let read = records(&header, &batch, UNPACKED_MAX).map_err(|error| error.to_string())?;
-        for record in read {
-            let record = record.map_err(|error| error.to_string())?;
-            let value = record.value.unwrap_or_default();
-            let number = std::str::from_utf8(&value).ok().and_then(|text| text.split(' ').next());
-            let number = number.and_then(|number| number.parse().ok());
-            let number = number.ok_or_else(|| {
-                format!("the record at {} was not written by this scenario", record.offset)
-            })?;
-            if record.offset >= from {
-                found.push((record.offset, record.timestamp, RecordNumber(number)));
-            }
-        }
-    }
-    Ok(found)
-}
-
 fn read_all<E: Env>(job: &LogLifeJob, log: &Arc<PartitionLog<E>>) -> Result<ReadLog, ReadFault> {
     let offsets = log.offsets();
     let (log_start, high_watermark) =
@@ -281,7 +255,7 @@ impl<E: Env> Worker<E> {
         progress[index].is_offline = self.data_dir.failed().is_some();
     }
 
-    async fn run(&self, (index, mut partition): WorkTopic<E>) -> Result<(), ShuttingDown> {
+    async fn run(&self, (index, mut partition): WorkTopic<E>) -> Result<(), Stopped> {
         // Batches that were pending before the restart are sent first.
         self.produce(index, &partition, 0).await?;
         loop {
@@ -307,7 +281,7 @@ impl<E: Env> Worker<E> {
     }
 
     /// Reports a violation, unless the machine is going down or its disk is damaged.
-    async fn report_violation(&self, text: String) {
+    async fn report(&self, text: String) {
         self.env.sleep(DYING).await;
         if self.job.is_damaged() {
             tracing::info!(text, "excused because of a damaged disk");
@@ -320,7 +294,7 @@ impl<E: Env> Worker<E> {
         &self,
         partition: &Arc<PartitionLog<E>>,
         bytes: Bytes,
-    ) -> Result<AppendResult, ShuttingDown> {
+    ) -> Result<AppendResult, Stopped> {
         loop {
             let options = AppendOptions::client(0, self.env.wall_ms());
             match partition.append(bytes.clone(), &options) {
@@ -330,7 +304,7 @@ impl<E: Env> Worker<E> {
                 Err(AppendError::Refused { code: ErrorCode::KafkaStorageError, .. }) => {
                     self.env.sleep(TRY_AGAIN).await;
                 }
-                Err(AppendError::Failed(_)) => return Err(ShuttingDown),
+                Err(AppendError::Failed(_)) => return Err(Stopped),
                 Err(error) => return Ok(Err(error)),
             }
         }
@@ -342,7 +316,7 @@ impl<E: Env> Worker<E> {
         index: usize,
         partition: &Arc<PartitionLog<E>>,
         fresh: usize,
-    ) -> Result<(), ShuttingDown> {
+    ) -> Result<(), Stopped> {
         let batches: Vec<Bytes> = {
             let mut life = self.job.models[index].lock();
             let now_ms = self.env.wall_ms();
@@ -364,13 +338,13 @@ impl<E: Env> Worker<E> {
             match answer {
                 Ok(answer) => answers.push(answer),
                 Err(error) => {
-                    self.report_violation(format!("topic {index} rejected a batch: {error}")).await;
-                    return Err(ShuttingDown);
+                    self.report(format!("topic {index} rejected a batch: {error}")).await;
+                    return Err(Stopped);
                 }
             }
         }
         for (base_offset, lsn) in answers {
-            self.data_dir.wait_durable(lsn).await.map_err(|_| ShuttingDown)?;
+            self.data_dir.wait_durable(lsn).await.map_err(|_| Stopped)?;
             self.job.models[index].lock().acknowledge(base_offset);
             self.job.progress.lock()[index].acknowledged += 1;
         }
@@ -378,11 +352,7 @@ impl<E: Env> Worker<E> {
     }
 
     /// Sends an acknowledged batch again. The log must answer with the batch's original base offset.
-    async fn repeat(
-        &self,
-        index: usize,
-        partition: &Arc<PartitionLog<E>>,
-    ) -> Result<(), ShuttingDown> {
+    async fn repeat(&self, index: usize, partition: &Arc<PartitionLog<E>>) -> Result<(), Stopped> {
         let known = {
             let life = self.job.models[index].lock();
             if life.recent.is_empty() {
@@ -397,7 +367,7 @@ impl<E: Env> Worker<E> {
                     "a repeated batch, first appended at {:?}, got {answer:?}",
                     known.base_offset
                 );
-                self.report_violation(text).await;
+                self.report(text).await;
             }
         }
         Ok(())
@@ -409,7 +379,7 @@ impl<E: Env> Worker<E> {
         &self,
         index: usize,
         partition: &Arc<PartitionLog<E>>,
-    ) -> Result<(), ShuttingDown> {
+    ) -> Result<(), Stopped> {
         let batch = {
             let mut life = self.job.models[index].lock();
             if !life.pending.is_empty() {
@@ -422,7 +392,7 @@ impl<E: Env> Worker<E> {
             && partition.offsets().high_watermark <= base_offset
             && partition.truncate_to(base_offset).is_err()
         {
-            return Err(ShuttingDown);
+            return Err(Stopped);
         }
         self.produce(index, partition, 1).await
     }
@@ -446,7 +416,7 @@ impl<E: Env> Worker<E> {
         &self,
         index: usize,
         partition: &Arc<PartitionLog<E>>,
-    ) -> Result<(), ShuttingDown> {
+    ) -> Result<(), Stopped> {
         if self.job.models[index].lock().recent.is_empty() {
             return Ok(());
         }
@@ -454,19 +424,14 @@ impl<E: Env> Worker<E> {
         match self.append(partition, bytes).await? {
             Err(AppendError::Refused { code: ErrorCode::OutOfOrderSequenceNumber, .. }) => {}
             answer => {
-                self.report_violation(format!("a batch with a gap in its sequence got {answer:?}"))
-                    .await
+                self.report(format!("a batch with a gap in its sequence got {answer:?}")).await
             }
         }
         Ok(())
     }
 
     /// DeleteRecords. Offsets above the high watermark must be rejected.
-    async fn trim(
-        &self,
-        index: usize,
-        partition: &Arc<PartitionLog<E>>,
-    ) -> Result<(), ShuttingDown> {
+    async fn trim(&self, index: usize, partition: &Arc<PartitionLog<E>>) -> Result<(), Stopped> {
         let batch = {
             let mut life = self.job.models[index].lock();
             let now_ms = self.env.wall_ms();
@@ -483,7 +448,7 @@ impl<E: Env> Worker<E> {
                 self.job.note_unexpected("uncommitted records were deleted".to_owned());
             }
             if let Ok((base_offset, lsn)) = answer {
-                self.data_dir.wait_durable(lsn).await.map_err(|_| ShuttingDown)?;
+                self.data_dir.wait_durable(lsn).await.map_err(|_| Stopped)?;
                 self.job.models[index].lock().acknowledge(base_offset);
             }
         }
@@ -496,8 +461,8 @@ impl<E: Env> Worker<E> {
             life.start_tried = life.start_tried.max(to).max(offsets.local_log_start_offset.get());
             life.start_tried
         };
-        let Ok(deleted) = partition.delete_records_before(to) else { return Err(ShuttingDown) };
-        self.data_dir.wait_durable(deleted.lsn).await.map_err(|_| ShuttingDown)?;
+        let Ok(deleted) = partition.delete_records_before(to) else { return Err(Stopped) };
+        self.data_dir.wait_durable(deleted.lsn).await.map_err(|_| Stopped)?;
         let mut life = self.job.models[index].lock();
         life.start_acked = life.start_acked.max(deleted.log_start_offset.min(start_tried));
         Ok(())
@@ -508,20 +473,20 @@ impl<E: Env> Worker<E> {
         &self,
         index: usize,
         partition: &Arc<PartitionLog<E>>,
-    ) -> Result<Arc<PartitionLog<E>>, ShuttingDown> {
+    ) -> Result<Arc<PartitionLog<E>>, Stopped> {
         let topic_id = partition.id().topic_id;
         self.job.models[index].lock().delete_tried = true;
         let Ok(Some(lsn)) =
             self.data_dir.delete_partition(topic_id, 0, ottla_log::RemovalReason::TopicDeleted)
         else {
-            return Err(ShuttingDown);
+            return Err(Stopped);
         };
-        self.data_dir.wait_durable(lsn).await.map_err(|_| ShuttingDown)?;
+        self.data_dir.wait_durable(lsn).await.map_err(|_| Stopped)?;
         self.job.deleted.lock().push(topic_id);
         *self.job.models[index].lock() = TopicModel::new(self.random(new_id));
-        let Ok(made) = make(&self.job, &self.data_dir, index) else { return Err(ShuttingDown) };
+        let Ok(made) = make(&self.job, &self.data_dir, index) else { return Err(Stopped) };
         let staged = self.data_dir.staged();
-        self.data_dir.wait_durable(staged).await.map_err(|_| ShuttingDown)?;
+        self.data_dir.wait_durable(staged).await.map_err(|_| Stopped)?;
         self.job.models[index].lock().created = true;
         let found = made.offsets();
         if (found.local_log_start_offset.get(), found.log_end) != (0, 0) {
@@ -550,7 +515,7 @@ impl<E: Env> Worker<E> {
                 self.job.wrong.lock().extend(wrong);
             }
             Err(ReadFault::Wrong(text)) => self.job.note_unexpected(text),
-            Err(fault) => self.report_violation(fault.text()).await,
+            Err(fault) => self.report(fault.text()).await,
         }
     }
 
@@ -581,7 +546,7 @@ impl<E: Env> Worker<E> {
                 );
                 self.job.wrong.lock().push(violation("time", text));
             }
-            Err(error) => self.report_violation(format!("a lookup by time failed: {error}")).await,
+            Err(error) => self.report(format!("a lookup by time failed: {error}")).await,
         }
     }
 

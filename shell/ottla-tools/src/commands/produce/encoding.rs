@@ -134,8 +134,8 @@ impl PartEncoder {
 }
 
 impl RecordEncoder {
-    /// Adds the topic's own schemas for the parts of a table's records that have none from a flag. Plain JSON in a topic with a schema
-    /// would break its consumers, and cannot be undone. The key's schema is used only if the table provides the keys.
+    /// Adds the topic's own schemas for the parts of a table's records that have none from a flag. Plain JSON in a topic with a
+    /// schema would break its consumers, and cannot be undone. The key's schema is used only if the table provides the keys.
     ///
     /// # Errors
     /// If the cluster has a registry, and that does not answer. A user who may not ask it gets only a warning.
