@@ -9,7 +9,7 @@ use ottla_http::route::{BodySchema, HttpRoute, RouteRight};
 use ottla_registry::SchemaRegistry;
 use serde_json::{Value, json};
 
-mod shown;
+mod schema_response;
 
 mod extras;
 
@@ -203,9 +203,11 @@ impl RouteBuilder {
                 handle,
             );
             let status = if *pattern == "/contexts/{context}" { 204 } else { 200 };
-            let route = route.query(query).answers(status, shown::MEDIA_TYPE);
+            let route = route.query(query).answers(status, schema_response::MEDIA_TYPE);
             self.routes.push(match body {
-                Some(schema) => route.takes(&[shown::MEDIA_TYPE, ottla_http::answer::JSON], schema),
+                Some(schema) => {
+                    route.takes(&[schema_response::MEDIA_TYPE, ottla_http::answer::JSON], schema)
+                }
                 None => route,
             });
         }
