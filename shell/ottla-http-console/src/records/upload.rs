@@ -23,7 +23,7 @@ use ottla_table::load::{
 };
 use serde_json::json;
 
-use super::send::{self, TypedFormat, wrong};
+use super::send::{self, TypedFormat, invalid_input};
 use crate::change::{ActionForm, ChangeDone, ConsoleChange};
 use crate::{frame, leaders};
 
@@ -67,19 +67,19 @@ const PHRASES: [(&str, &str); 7] = [
 /// The text of a file in any encoding, for a field of a form.
 pub(super) async fn text(call: HttpCall) -> HttpResult<HttpResponse> {
     let form = frame::form_of(&call)?;
-    let decoding = async { ottla_table::text::decoded(&file_of(&form)?).map_err(wrong) };
+    let decoding = async { ottla_table::text::decoded(&file_of(&form)?).map_err(invalid_input) };
     answer::json(JSON, &json!({"text": call.work(true)?.run(decoding).await?}))
 }
 
 fn file_of(form: &ActionForm) -> HttpResult<Bytes> {
-    payload::from_base64(form.text("file")).map_err(wrong)
+    payload::from_base64(form.text("file")).map_err(invalid_input)
 }
 
 pub(super) async fn plan(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<ConsoleChange> {
     let topic = leaders::topic_of(&call)?;
     let name = form.text("file_name");
     if name.is_empty() {
-        return Err(wrong("choose a file".to_owned()));
+        return Err(invalid_input("choose a file".to_owned()));
     }
     let work = call.work(true)?;
     let options = options_of(&form)?;
@@ -184,10 +184,10 @@ fn given<'a>(form: &'a ActionForm, flag: &str) -> Option<&'a str> {
 
 fn options_of(form: &ActionForm) -> HttpResult<LoadOptions> {
     fn parsed<T: FromStr<Err = String>>(form: &ActionForm, flag: &str) -> HttpResult<Option<T>> {
-        given(form, flag).map(str::parse).transpose().map_err(wrong)
+        given(form, flag).map(str::parse).transpose().map_err(invalid_input)
     }
     fn all_parsed<T: FromStr<Err = String>>(form: &ActionForm, flag: &str) -> HttpResult<Vec<T>> {
-        listed(form, flag).map(|one| one.parse().map_err(wrong)).collect()
+        listed(form, flag).map(|one| one.parse().map_err(invalid_input)).collect()
     }
     let names = given(form, "--columns").into_iter().flat_map(|names| names.split(','));
     Ok(LoadOptions {
@@ -238,7 +238,7 @@ impl LoadedTable {
             TypedFormat::Schema(schema, _) => Some(TargetSchema(&schema.parsed, &[0])),
             _ => None,
         });
-        let refused = |problem: String| wrong(format!("{problem}. Nothing was sent."));
+        let refused = |problem: String| invalid_input(format!("{problem}. Nothing was sent."));
         for piece in file.chunks(PIECE_BYTES).chain([&[][..]]) {
             loader.push(piece);
             while let Some(row) = loader.next_row(LoadSchemas { key, value }) {
@@ -274,7 +274,11 @@ impl LoadedTable {
             TypedFormat::Schema(_, subject) => format!("values with the schema {subject}"),
             _ => "no schema".to_owned(),
         });
-        if self.rows.is_empty() { Err(wrong("the file has no records".to_owned())) } else { Ok(()) }
+        if self.rows.is_empty() {
+            Err(invalid_input("the file has no records".to_owned()))
+        } else {
+            Ok(())
+        }
     }
 
     fn add(&mut self, row: LoadedRow, formats: [&TypedFormat; 2]) -> HttpResult<()> {
@@ -302,8 +306,8 @@ impl LoadedTable {
 fn encoded(part: &str, json: Option<Vec<u8>>, format: &TypedFormat) -> HttpResult<Option<Bytes>> {
     match (json, format) {
         (Some(json), TypedFormat::Schema(..)) => {
-            let json =
-                String::from_utf8(json).map_err(|_| wrong(format!("the {part} is not JSON")))?;
+            let json = String::from_utf8(json)
+                .map_err(|_| invalid_input(format!("the {part} is not JSON")))?;
             Ok(format.read(part, &json)?.sent)
         }
         (bytes, _) => Ok(bytes.map(Bytes::from)),
