@@ -187,7 +187,7 @@ impl JobAcquisition<'_> {
                     if !taken.records.is_empty() {
                         return Ok(AcquireRound::Jobs(Box::new((lease, taken))));
                     }
-                    taken.last_error
+                    taken.trouble
                 }
                 Ok(Err(error)) => Some(error),
                 Err(_) => {
