@@ -85,7 +85,7 @@ fn owner(given: &Layers) -> Result<Option<MetaProperties>, String> {
     let main = data_dir(given);
     for folder in std::iter::once(&*main).chain(list::elements(listed.unwrap_or_default())) {
         let found = read_identity(&os::OsDisk, Path::new(folder));
-        let found = found.map_err(|error| error.explain_start_error(&os::OsDisk).to_string())?;
+        let found = found.map_err(|error| error.advised(&os::OsDisk).to_string())?;
         let Some(found) = found else { continue };
         let MetaProperties { node_id, cluster_id, .. } = &found;
         if given.set_value("node.id").and_then(|id| id.trim().parse().ok()) == Some(*node_id) {
@@ -109,7 +109,7 @@ pub(crate) fn origin(given: &Layers) -> String {
 /// Names the failed call and the file, and gives advice.
 fn failed(doing: &'static str, path: &Path, error: io::Error) -> Vec<String> {
     let error = OpenError::from(DiskError::at(doing, path)(error));
-    vec![error.explain_start_error(&os::OsDisk).to_string()]
+    vec![error.advised(&os::OsDisk).to_string()]
 }
 
 fn read(path: &Path) -> Result<Vec<Setting>, Vec<String>> {
