@@ -118,8 +118,8 @@ fn print(report: &MirrorReport, format: Format, failure: &str) -> Result<(), (Ex
     let width =
         report.lines.iter().map(|line| line.name.len()).max().unwrap_or(0).min(NAME_WIDTH_MAX);
     let text = |line: &MirrorLine| {
-        let name = output::shown(&line.name);
-        let detail = output::shown(&line.detail);
+        let name = output::escape_control(&line.name);
+        let detail = output::escape_control(&line.detail);
         format!("{:8}  {:6}  {name:width$}  {detail}\n", line.verdict.word(), line.kind)
     };
     output::print(&match format {
