@@ -136,6 +136,7 @@ fn nothing_is_replaced_while_over_a_third_is_missing() {
     assert_eq!(line.pass(100), []);
     assert!(line.round().report.waits[0].contains("over a third"));
     line.start(3);
+    assert_eq!(line.pass(29), []);
     assert_eq!(line.pass(1)[0].reason, MoveReason::Absent { broker: 4 });
 }
 

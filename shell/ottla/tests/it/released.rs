@@ -47,7 +47,9 @@ fn opens_and_opens_again(archive: &Path) {
     node.produce("orders", "new\n");
     node.run(&["topic", "delete", "latest"]);
     node.run(&["consume", "orders", "-g", "billing", "-n", "30"]);
-    let group = node.describe("group", "billing");
+    let mut group = node.describe("group", "billing");
+    // A node keeps the causes of rebalances only in memory.
+    group["events"] = Value::Array(Vec::new());
     records.retain(|line| json(line)["topic"] != "latest");
     let used = node.records(&records);
     assert_eq!(used.len(), records.len() + 1);

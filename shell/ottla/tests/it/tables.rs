@@ -197,9 +197,9 @@ fn tables_keep_their_columns_and_their_numbers() {
     let sparse = format!("a,b\n{}1,6.5\n", "1,NA\n".repeat(1200));
     for (text, flags, last) in [
         (
-            "topic,partition,offset,timestamp\nt,0,5,7\n",
+            "topic,partition,offset,timestamp\nx,0,5,7\n",
             "",
-            r#"{"topic":"t","partition":0,"offset":5,"timestamp":7}"#,
+            r#"{"topic":"x","partition":0,"offset":5,"timestamp":7}"#,
         ),
         ("timestamp,value.min\n7,1\n", "", r#""timestamp":7"#),
         ("a;b\n1;\"15\"\n", "--decimal comma", r#"{"a":1,"b":15}"#),

@@ -50,8 +50,7 @@ pub(super) fn live<E: Env>(
     closed: oneshot::Sender<()>,
 ) -> impl Future<Output = ()> + Send {
     async move {
-        let opened = open(&env, &job);
-        let opened = match opened {
+        let opened = match open(&env, &job) {
             Ok(data_dir) => begin(&env, &job, &data_dir).await.map(|topics| (data_dir, topics)),
             Err(text) => Err(text),
         };
@@ -96,8 +95,7 @@ pub(super) fn read_back<E: Env>(
 }
 
 fn open<E: Env>(env: &E, job: &LogLifeJob) -> Result<DataDir<E>, String> {
-    let opened = DataDir::open(env.clone(), job.options.clone());
-    Ok(opened.map_err(|error| unopened(&error))?.0)
+    Ok(DataDir::open(env.clone(), job.options.clone()).map_err(|error| unopened(&error))?.0)
 }
 
 fn unopened(error: &OpenError) -> String {

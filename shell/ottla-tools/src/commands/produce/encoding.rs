@@ -11,6 +11,7 @@ use super::Produce;
 use crate::commands::decoding::JsonLook;
 use crate::commands::registry::{FetchedSchema, RegistryClient, RegistryFlags, escaped};
 use crate::commands::{ClusterFlags, CommandResult, Failure};
+use crate::exit::Exit;
 use crate::output;
 
 /// The schemas of the records to send.
@@ -157,7 +158,8 @@ impl RecordEncoder {
                     *own = own.take().or(found);
                 }
             }
-            Err(Failure::Unreachable(cause) | Failure::TimedOut(cause)) if !flags.dry_run => {
+            Err(failure) if !flags.dry_run && failure.exit() != Exit::Denied => {
+                let cause = failure.text();
                 return Err(Failure::Unreachable(format!(
                     "it is unknown whether the topic has a schema, so nothing was sent: {cause}; --no-schema sends plain JSON"
                 )));

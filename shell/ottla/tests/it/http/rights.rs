@@ -307,6 +307,9 @@ fn check_route(node: &WebNode, case: &RouteCase, right: &Value) {
         || pattern.contains("/lags/")
     {
         404..405
+    } else if pattern.contains("/keys") {
+        // The topic is not compacted, which only a caller with the right learns.
+        422..423
     } else {
         200..208
     };
@@ -357,6 +360,9 @@ impl RouteCase {
         let last = pattern.rsplit('/').next().unwrap();
         if last == "acls" {
             path.push_str("?resource_type=ANY&pattern_type=ANY&operation=ANY&permission=ANY&principal=User:other");
+        }
+        if pattern == "/events" {
+            path.push_str("?topics=secret");
         }
         let body = match (method, last) {
             ("GET" | "DELETE", _) => String::new(),
