@@ -40,7 +40,7 @@ pub struct TopicChain {
 pub struct InheritedSetting {
     pub key: Str,
     pub value: Str,
-    /// The value comes from one node's static configuration, which a restore does not bring back.
+    /// A restored cluster would have another value, because a restore does not bring the configuration of a node back.
     pub is_of_node: bool,
 }
 

@@ -27,6 +27,19 @@ pub struct BackupPoint {
     pub deleted: Vec<StoredTopic>,
     /// `deleted` has each topic whose last restore point has at least this number. `None` in a point of release 0.4.0.
     pub deleted_since: Option<u64>,
+    /// The incarnation ids of the brokers' processes, if the source tells them.
+    pub incarnations: Vec<Uuid>,
+    /// The offset of the next record in the source's metadata log. It is valid only with `incarnations`.
+    pub metadata_offset: i64,
+    /// A recent loss of objects in the store. It is kept here, so that the next writer goes on reporting it.
+    pub loss: Option<StoreLoss>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoreLoss {
+    /// The time of the restore point whose writer has noticed the loss.
+    pub time_ms: i64,
+    pub text: Str,
 }
 
 /// A topic, and the last restore point that has it. Topics of one name differ in their ids.
@@ -185,6 +198,12 @@ impl BackupPoint {
             ]);
         });
         out.numbers(&[self.deleted_since.map_or(-1, u64::cast_signed)]);
+        out.list(&self.incarnations, |out, id| out.id(*id));
+        out.numbers(&[self.metadata_offset]);
+        out.list(self.loss.as_slice(), |out, loss| {
+            out.numbers(&[loss.time_ms]);
+            out.bytes(loss.text.as_bytes());
+        });
     }
 
     fn read_additions(&mut self, input: &mut FieldReader) -> Readable<()> {
@@ -209,6 +228,14 @@ impl BackupPoint {
             })
         })?;
         self.deleted_since = u64::try_from(input.number::<i64>()?).ok();
+        if !input.0.is_empty() {
+            self.incarnations = input.list(FieldReader::id)?;
+            self.metadata_offset = input.number()?;
+            let loss = |input: &mut FieldReader| {
+                Ok(StoreLoss { time_ms: input.number()?, text: input.text()? })
+            };
+            self.loss = input.list(loss)?.pop();
+        }
         Ok(())
     }
 }

@@ -106,7 +106,11 @@ fn the_fields_that_release_0_5_adds_stay_readable() {
     point.note_deleted(Some(&earlier));
     assert_eq!(point.deleted, [earlier.stored(&earlier.topics[0])]);
     assert_eq!(BackupPoint::decode(&point.encode().unwrap()), Ok(point.clone()));
-    assert_eq!(BackupPoint::decode(&POINT_OF_0_5.into()), Ok(point));
+    assert_eq!(BackupPoint::decode(&POINT_OF_0_5.into()), Ok(point.clone()));
+    point.incarnations = vec![Uuid::from_u128(10)];
+    point.metadata_offset = 11;
+    point.loss = Some(crate::point::StoreLoss { time_ms: 12, text: "lost".into() });
+    assert_eq!(BackupPoint::decode(&point.encode().unwrap()), Ok(point));
 }
 
 #[test]

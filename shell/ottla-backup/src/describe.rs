@@ -4,11 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_archive::chain::InheritedSetting;
-use ottla_archive::point::settings_in;
+use ottla_archive::point::{BackupPoint, settings_in};
 use ottla_client::admin::{AclFilter, ConfigSource, Resource};
-use ottla_client::backup_call::BackupCall;
-use ottla_client::copying::description::{DescribedSettings, FOLLOWED, TOPICS, describe};
+use ottla_client::backup_call::{BackupCall, BrokerProcesses};
+use ottla_client::copying::description::{DescribedSettings, TOPICS, compared_keys, describe};
 use ottla_client::{Admin, Client, Lane};
+use ottla_config::Layers;
+use ottla_config::resolve::{Overrides, topic_key};
 use ottla_env::Env;
 use ottla_metadata::MetadataRecord;
 use ottla_metadata::image::ResourceType;
@@ -24,9 +26,7 @@ pub(crate) async fn retentions<E: Env>(
     client: &Client<E>,
     layout: &SourceLayout,
 ) -> BackupResult<BTreeMap<Str, DescribedSettings>> {
-    // Leave out the segment size, which each cluster chooses for itself.
-    let keys = Vec::from_iter(FOLLOWED.into_iter().filter(|key| !key.starts_with("segment.")));
-    of_topics(client, layout, Some(&keys)).await
+    of_topics(client, layout, Some(&compared_keys())).await
 }
 
 /// Those of the settings that the topic has from its broker.
@@ -35,9 +35,44 @@ pub(crate) fn inherited(settings: &DescribedSettings) -> Vec<InheritedSetting> {
     let setting = |(key, value): (&String, &String)| InheritedSetting {
         key: key.into(),
         value: value.into(),
-        is_of_node: settings.of_node.contains(key),
+        is_of_node: false,
     };
     inherited.map(setting).collect()
+}
+
+/// Marks the inherited settings whose value a restored cluster would not have by itself.
+///
+/// It compares values, because the source that DescribeConfigs names is not reliable: a broker reports `retention.ms` as the
+/// built-in default even if `log.retention.hours` has set it. The restored cluster would then delete records that the source has
+/// kept.
+pub(crate) fn mark_node_defaults(point: &mut BackupPoint) {
+    let shared = point.settings.iter().filter_map(|record| match record {
+        MetadataRecord::Config(one)
+            if one.resource_type == ResourceType::Broker.code() && one.resource_name.is_empty() =>
+        {
+            Some((one.name.to_string(), one.value.as_ref()?.to_string()))
+        }
+        _ => None,
+    });
+    let layers = Layers::default().with_dynamic(BTreeMap::new(), shared.collect());
+    let default = |key| Some((key, topic_key(&layers, &Overrides::new(), key)?.value?));
+    let defaults = BTreeMap::from_iter(compared_keys().into_iter().filter_map(default));
+    for setting in point.topics.iter_mut().flat_map(|topic| &mut topic.inherited) {
+        setting.is_of_node =
+            defaults.get(setting.key.as_str()).map(String::as_str) != Some(setting.value.as_str());
+    }
+}
+
+/// The brokers' processes. Apache Kafka and release 0.4.0 tell none.
+pub(crate) async fn processes<E: Env>(
+    client: &Client<E>,
+    layout: &SourceLayout,
+) -> BackupResult<BrokerProcesses> {
+    let Some(id) = layout.cluster.brokers.keys().next() else {
+        return Ok(BrokerProcesses::default());
+    };
+    let answer = source::call(client, (*id, Lane::default()), &BackupCall::Processes).await?;
+    Ok(answer.and_then(BrokerProcesses::decode).unwrap_or_default())
 }
 
 /// The ids of the brokers' data directories. Apache Kafka and release 0.4.0 tell none.

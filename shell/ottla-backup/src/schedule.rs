@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::error::{BackupError, BackupResult};
 use crate::progress::BackupProgress;
-use crate::writer::{BackupWriter, CreatedPoint, LOST_POINTS};
+use crate::writer::{BackupWriter, CreatedPoint};
 use crate::{full_request, source};
 
 pub struct BackupSchedule<E: Env> {
@@ -60,7 +60,7 @@ impl<E: Env> BackupSchedule<E> {
                 head.missed
             )
         });
-        Ok(Some(CreatedPoint { head, pause: Duration::ZERO, fault, has_lost_objects: false }))
+        Ok(Some(CreatedPoint { head, pause: Duration::ZERO, fault }))
     }
 
     /// Adds one restore point.
@@ -71,6 +71,10 @@ impl<E: Env> BackupSchedule<E> {
         if let Some(created) = self.delegate_full_point().await? {
             return Ok(created);
         }
+        self.reporter.send().await;
+        if self.reporter.status.borrow().has_point {
+            self.writer.expect_point();
+        }
         let created = match self.writer.create().await {
             // A broker that has just started learns of the scheduled writer with its next report.
             Err(BackupError::Overtaken) => {
@@ -78,7 +82,7 @@ impl<E: Env> BackupSchedule<E> {
             }
             created => created?,
         };
-        self.reporter.state.lock().1 = Some(created.head.time_ms);
+        self.reporter.note_point(created.head.time_ms, self.writer.recent_loss());
         self.reporter.send().await;
         Ok(created)
     }
@@ -128,22 +132,16 @@ async fn make_points<E: Env>(
 ) -> Infallible {
     let env = reporter.client.env();
     let mut due = env.now();
-    match writer.newest_ms().await {
-        Ok(Some(newest_ms)) => {
-            reporter.state.lock().1 = Some(newest_ms);
-            due = env.now() + every.saturating_sub(age(env, newest_ms));
-            reporter.send().await;
-        }
-        Ok(None) if reporter.status.borrow().has_point => {
-            writer.loss = Some(LOST_POINTS.to_owned())
-        }
-        Ok(None) | Err(_) => {}
+    if reporter.status.borrow().has_point {
+        writer.expect_point();
+    }
+    if let Ok(Some(newest_ms)) = writer.newest_ms().await {
+        reporter.note_point(newest_ms, writer.recent_loss());
+        due = env.now() + every.saturating_sub(age(env, newest_ms));
+        reporter.send().await;
     }
     let mut statuses = reporter.status.subscribe();
     let mut last_full_point = 0;
-    // Keep reporting a loss for a while. The next restore point does not bring lost ones back, so an operator must have time to see
-    // it.
-    let mut loss = None;
     loop {
         let is_requested =
             |status: &BackupStatus| status.full_after.is_some_and(|after| after >= last_full_point);
@@ -165,13 +163,8 @@ async fn make_points<E: Env>(
                 }
                 if is_full {
                     last_full_point = created.head.number;
-                    loss = None;
                 }
-                if created.has_lost_objects {
-                    loss = created.fault.clone().map(|text| (text, env.now() + LOSS_SHOWN_FOR));
-                }
-                loss = loss.filter(|(_, until)| env.now() < *until);
-                loss.as_ref().map(|(text, _)| text.clone()).or(created.fault)
+                writer.recent_loss().or(created.fault)
             }
             Err(error) => {
                 due = env.now() + every.min(RETRY_AFTER);
@@ -189,6 +182,12 @@ async fn make_points<E: Env>(
 }
 
 impl<E: Env> BackupReporter<E> {
+    fn note_point(&self, time_ms: i64, loss: Option<String>) {
+        let (report, point_ms) = &mut *self.state.lock();
+        report.fault = loss.unwrap_or_default().into();
+        *point_ms = Some(time_ms);
+    }
+
     async fn while_chosen_is(&self, is_chosen: bool) {
         loop {
             self.client.env().sleep(REPORT_EVERY).await;
@@ -241,4 +240,3 @@ const REPORT_LANE: Lane = Lane(4);
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 const REPORT_MAX: Duration = Duration::from_secs(2);
 const RETRY_AFTER: Duration = Duration::from_secs(30);
-const LOSS_SHOWN_FOR: Duration = Duration::from_secs(24 * 3600);

@@ -2,6 +2,7 @@
 
 use ottla_archive::expiry::{self, RetentionWish};
 use ottla_archive::point::BackupPoint;
+use ottla_client::backup_call::BrokerProcesses;
 use ottla_client::cluster::Cluster;
 use ottla_env::Env;
 use ottla_protocol::Uuid;
@@ -39,6 +40,31 @@ pub(crate) fn check_cluster(
         )));
     }
     Ok(())
+}
+
+/// Fails if the newest restore point is not from this cluster's own past.
+///
+/// A copy of a cluster's files, and a second restore of one restore point, have all ids of their original. Their restore points
+/// would mix with the original's, and a restore could bring back the records of a test. In one history, a broker's process either
+/// was registered at the newest restore point, or has registered later in the metadata log. A process that has registered earlier,
+/// and that the restore point does not know, belongs to another history.
+pub(crate) fn check_history(
+    url: &str,
+    newest: Option<&BackupPoint>,
+    processes: &BrokerProcesses,
+) -> BackupResult {
+    let Some(newest) = newest.filter(|point| !point.incarnations.is_empty()) else { return Ok(()) };
+    let mut running = processes.all.iter().filter(|one| !one.is_fenced);
+    if running.clone().any(|one| newest.incarnations.contains(&one.incarnation_id))
+        || running.all(|one| one.epoch >= newest.metadata_offset)
+    {
+        return Ok(());
+    }
+    Err(BackupError::Refused(format!(
+        "the newest point of {url} is from another copy of this cluster: one of the two was started on copied or restored files. \
+         Give a copy for tests a URL of its own. If this cluster is the one to back up, stop the other's backup, and run \
+         `ottla backup create --full` once"
+    )))
 }
 
 /// The retention for the next restore point, in milliseconds.

@@ -5,13 +5,13 @@
 //! at the target's end offsets. While the topic is unfinished, a marker group whose name contains the new topic's id exists, so a
 //! resumed restore never writes to any other topic.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_archive::names;
 use ottla_archive::point::{BackupPoint, PointHead, StoredTopic};
 use ottla_client::cluster::Topic;
-use ottla_client::{Admin, Client, TopicPartition};
+use ottla_client::copying::append::new_producer_id;
+use ottla_client::{Admin, Client};
 use ottla_env::Env;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
@@ -23,11 +23,14 @@ use crate::reader::PackAccess;
 use crate::vault::{BackupVault, PointChoice};
 
 mod groups;
+mod mark;
 mod records;
+mod rights;
 mod schemas;
 mod settings;
 
 use groups::StoredGroups;
+use mark::{MARK_PREFIX, RestoreNotes, mark};
 use records::TopicLoader;
 use schemas::UsedSchemas;
 use settings::CopyPlan;
@@ -98,27 +101,42 @@ pub async fn restore_topic<E: Env>(
         }
     };
     let chain = point.topic(&wanted.topic).expect("the point was chosen for this topic");
-    let plan = CopyPlan::new(client, (&point, chain), wanted, unfinished.is_some()).await?;
     let groups = match wanted.with_groups {
         true => StoredGroups::read(&access, (&point, chain), &mut restored.losses).await?,
         false => StoredGroups::default(),
     };
+    rights::check(client, &wanted.name, groups.names()).await?;
+    let notes = match &unfinished {
+        Some(topic) => RestoreNotes::read(&admin, &mark(topic.id, &point, &wanted.topic)).await?,
+        None => None,
+    };
+    let same_defaults = notes.as_ref().map(|notes| &notes.same_defaults);
+    let plan =
+        CopyPlan::new(client, (&point, chain), wanted, unfinished.is_some(), same_defaults).await?;
     groups.check_idle(&admin).await?;
     let mut schemas = match wanted.checks_schemas {
         true => UsedSchemas::read(&access, &point, &mut restored.losses).await?,
         false => UsedSchemas::default(),
     };
     let mut reader = OutcomeReader::open(&access, chain).await?;
+    let producer_id = match &notes {
+        Some(notes) => notes.producer_id,
+        None => new_producer_id(client).await?,
+    };
+    if unfinished.is_some() && notes.is_none() {
+        // Release 0.4.0 has used a producer id of its own, so nothing rejects its last requests.
+        vault.env.sleep(SETTLE).await;
+    }
     let topic = match unfinished {
         Some(topic) => topic,
-        None => {
-            let topic = plan.create(client).await?;
-            let first = BTreeMap::from([(TopicPartition::new(&topic.name, 0), 0)]);
-            admin.set_group_offsets(&mark(topic.id, &point, wanted), &first).await?;
-            topic
-        }
+        None => plan.create(client).await?,
     };
-    let mut loader = TopicLoader::open(client, &topic.name, groups.translations(chain)).await?;
+    let group = mark(topic.id, &point, &wanted.topic);
+    RestoreNotes { producer_id, same_defaults: plan.same_defaults.clone() }
+        .write(&admin, &group, &topic)
+        .await?;
+    let mut loader =
+        TopicLoader::open(client, &topic.name, producer_id, groups.translations(chain)).await?;
     loader.load(&mut reader, &mut schemas).await?;
     restored.losses.extend(reader.packs.losses());
     groups.set(client, (&point, &topic), &loader.translations, &mut restored).await?;
@@ -126,7 +144,7 @@ pub async fn restore_topic<E: Env>(
     loader.compare(&mut restored).await?;
     plan.finish(client, &mut restored).await?;
     schemas.compare(client, &mut restored).await?;
-    admin.delete_group(&mark(topic.id, &point, wanted)).await?;
+    admin.delete_group(&group).await?;
     Ok(RestoredTopic { head: point.head.clone(), ..restored })
 }
 
@@ -151,25 +169,25 @@ async fn find_unfinished<E: Env>(
             "the cluster has a topic \"{name}\"; restore under another name with --as, or delete it first"
         )));
     };
-    let point = vault.choose(PointChoice::Number(number)).await?;
+    let point = vault.point(number).await?.ok_or_else(|| {
+        BackupError::NotFound(format!(
+            "topic \"{name}\" has an unfinished restore from point {number}, which has expired or is not in {}; delete the \
+             topic, and restore it from another point",
+            vault.url()
+        ))
+    })?;
     let is_meant =
         wanted.topic_id.is_none_or(|id| point.topic(&wanted.topic).is_some_and(|one| one.id == id));
-    if !is_meant || !wanted.choice.agrees_with(number) || mark(topic.id, &point, wanted) != group {
+    if !is_meant
+        || !wanted.choice.agrees_with(number)
+        || mark(topic.id, &point, &wanted.topic) != group
+    {
         return Err(BackupError::Refused(format!(
             "topic \"{name}\" has an unfinished restore of another topic or point, from point {number}; repeat that \
              command, or delete the topic first"
         )));
     }
-    // The last requests of a killed restore may still be on their way.
-    vault.env.sleep(SETTLE).await;
     Ok(Some((point, topic)))
 }
 
-/// The name of the group that marks the topic with this id as unfinished.
-fn mark(id: Uuid, point: &BackupPoint, wanted: &RestoreTopic) -> Str {
-    let source = point.topic(&wanted.topic).map_or(Uuid::ZERO, |chain| chain.id);
-    format!("{MARK_PREFIX}{id}-{}.{source}", point.head.number).into()
-}
-
-const MARK_PREFIX: &str = "ottla-restore-";
 const SETTLE: Duration = Duration::from_secs(1);

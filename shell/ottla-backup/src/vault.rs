@@ -84,10 +84,11 @@ impl<E: Env> BackupVault<E> {
             None => None,
         };
         point.ok_or_else(|| {
-            BackupError::NotFound(format!(
-                "{} has no such point; see `ottla backup list`",
-                self.url()
-            ))
+            let point = match choice {
+                PointChoice::Number(number) => format!("point {number}"),
+                PointChoice::Newest | PointChoice::At(_) => "such point".to_owned(),
+            };
+            BackupError::NotFound(format!("{} has no {point}; see `ottla backup list`", self.url()))
         })
     }
 

@@ -9,8 +9,9 @@ use std::time::Duration;
 use ottla_archive::chain::TopicChain;
 use ottla_archive::expiry::RetentionWish;
 use ottla_archive::names::{self, TRANSACTIONS_TOPIC};
-use ottla_archive::point::{BackupPoint, PointHead};
+use ottla_archive::point::{BackupPoint, PointHead, StoreLoss};
 use ottla_client::Client;
+use ottla_client::backup_call::BACKUP_LOSS_SHOWN_FOR;
 use ottla_client::copying::description::{DescribedSettings, LeavingReplicas};
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
@@ -45,7 +46,7 @@ pub struct BackupWriter<E: Env> {
     /// The highest number of a restore point that this writer has seen.
     highest_number: u64,
     /// Says that the store has lost objects, until a restore point has reported it.
-    pub(crate) loss: Option<String>,
+    loss: Option<String>,
 }
 
 #[derive(Debug, Clone)]
@@ -55,8 +56,6 @@ pub struct CreatedPoint {
     pub pause: Duration,
     /// The restore point is stored, but the backup has missed records, or could not delete old objects.
     pub fault: Option<String>,
-    /// The fault is that the store has lost or damaged objects of earlier restore points.
-    pub has_lost_objects: bool,
 }
 
 struct WriterSession<E: Env> {
@@ -109,6 +108,29 @@ impl<E: Env> BackupWriter<E> {
         Ok(self.session.insert(session).newest.as_ref().map(|point| point.head.time_ms))
     }
 
+    /// Notes that the store has had a restore point, so that an empty store is a loss. A full restore point is a deliberate new
+    /// start.
+    pub(crate) fn expect_point(&mut self) {
+        let is_empty = self.session.as_ref().is_none_or(|session| session.last_number == 0);
+        if is_empty && !self.options.is_full {
+            self.highest_number = self.highest_number.max(1);
+            self.session = None;
+        }
+    }
+
+    /// What the store has lost recently, according to the newest restore point.
+    pub(crate) fn recent_loss(&self) -> Option<String> {
+        Some(self.loss_in(self.session.as_ref()?.newest.as_ref())?.text.to_string())
+    }
+
+    fn loss_in(&self, point: Option<&BackupPoint>) -> Option<StoreLoss> {
+        let shown_ms = BACKUP_LOSS_SHOWN_FOR.as_secs().cast_signed() * 1000;
+        point?
+            .loss
+            .clone()
+            .filter(|loss| self.vault.env.wall_ms().saturating_sub(loss.time_ms) < shown_ms)
+    }
+
     /// Lets the next restore point copy every topic again, or go on with the chains of the store.
     pub(crate) fn set_full(&mut self, is_full: bool) {
         self.options.is_full = is_full;
@@ -126,7 +148,6 @@ impl<E: Env> BackupWriter<E> {
             match self.add_point(&mut session).await {
                 Ok(mut created) => {
                     let loss = self.loss.take().or(session.loss.take());
-                    created.has_lost_objects = loss.is_some();
                     created.fault = loss.or(created.fault);
                     self.highest_number = created.head.number;
                     self.session = Some(session);
@@ -218,6 +239,11 @@ impl<E: Env> BackupWriter<E> {
         let (mut point, pause) = self.take_point_with_retries(session).await?;
         point.head.keep_ms = Some(keep_ms);
         point.note_deleted(session.newest.as_ref());
+        point.loss = match self.loss.as_ref().or(session.loss.as_ref()) {
+            Some(text) => Some(StoreLoss { time_ms: point.head.time_ms, text: text.into() }),
+            None if self.options.is_full => None,
+            None => self.loss_in(session.newest.as_ref()),
+        };
         let name = names::point(point.head.number);
         let bytes = point.encode().map_err(|why| self.vault.damaged(&name, &why))?;
         self.vault.create(&name, bytes).await?;
@@ -235,7 +261,7 @@ impl<E: Env> BackupWriter<E> {
         session.copier.topics.retain(|id, _| point.topic_by_id(*id).is_some());
         session.copier.topics.values_mut().for_each(|topic| topic.compared.clear());
         (session.last_number, session.newest) = (head.number, Some(point));
-        Ok(CreatedPoint { head, pause, fault, has_lost_objects: false })
+        Ok(CreatedPoint { head, pause, fault })
     }
 
     /// Only attempts without progress count against the limits. An attempt that has copied much, or has found further topics that
@@ -302,7 +328,7 @@ impl<E: Env> BackupWriter<E> {
         session: &mut WriterSession<E>,
     ) -> BackupResult<(BackupPoint, Duration)> {
         let mut rounds = 0;
-        let (layout, places, directories) = loop {
+        let (layout, places, directories, processes) = loop {
             let layout = SourceLayout::read(&self.client).await?;
             let directories = describe::directories(&self.client, &layout).await?;
             succession::check_cluster(
@@ -311,12 +337,17 @@ impl<E: Env> BackupWriter<E> {
                 &layout.cluster,
                 &directories,
             )?;
+            let processes = describe::processes(&self.client, &layout).await?;
+            // A full restore point shares no pack with earlier ones, and is the operator's way to choose this cluster.
+            if !self.options.is_full {
+                succession::check_history(self.vault.url(), session.newest.as_ref(), &processes)?;
+            }
             let places = layout.select(|topic| topic != TRANSACTIONS_TOPIC);
             rounds += 1;
             if self.catch_up(session, &layout, &places).await? < CAUGHT_UP_BYTES
                 || rounds == ROUNDS_MAX
             {
-                break (layout, places, directories);
+                break (layout, places, directories, processes);
             }
         };
         let cut = session.finder.find(&self.client, &layout).await?;
@@ -336,6 +367,9 @@ impl<E: Env> BackupWriter<E> {
         merge::merge_small_packs(&self.vault, &mut session.copier, &mut session.loss).await?;
         let topics = self.finish_chains(session, &layout, &cut).await?;
         let mut point = BackupPoint { topics, settings, directories, ..BackupPoint::default() };
+        point.incarnations = processes.all.iter().map(|one| one.incarnation_id).collect();
+        point.metadata_offset = processes.next_offset;
+        describe::mark_node_defaults(&mut point);
         point.head = PointHead {
             number: session.last_number + 1,
             time_ms: cut.time_ms,
@@ -507,8 +541,8 @@ fn missed_text(missed: &[(String, u64)]) -> Option<String> {
     ))
 }
 
-pub(crate) const LOST_POINTS: &str = "the store has lost its newest points or all of them. Look for a rule or a person that \
-                                      deletes objects, or a folder that is not mounted, and run `ottla backup verify`";
+const LOST_POINTS: &str = "the store has lost its newest points or all of them. Look for a rule or a person that \
+                           deletes objects, or a folder that is not mounted, and run `ottla backup verify`";
 const OVERTAKEN_MAX: u32 = 4;
 const UNSETTLED_MAX: u32 = 20;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::admin::health::NOTE_PREFIX;
-use ottla_client::backup_call::{BACKUP_HOLD_MAX, BACKUP_NOTE, BackupReport, BackupStatus};
+use ottla_client::backup_call::{
+    BACKUP_HOLD_MAX, BACKUP_LOSS_SHOWN_FOR, BACKUP_NOTE, BackupReport, BackupStatus,
+};
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
@@ -40,6 +42,8 @@ struct KnownBackup {
     /// The age of the newest restore point, and the time at which it had that age.
     point: Option<(Duration, MonoTime)>,
     fault: Str,
+    /// What the store has lost, as the last single run has reported it, and the time of that report.
+    loss: Option<(Str, MonoTime)>,
     copied_bytes: u64,
     failures: u64,
     /// A command has asked for a full restore point with a number above this one, most recently at this time.
@@ -88,6 +92,9 @@ impl NodeBackups {
             known.fault = report.fault;
             known.copied_bytes = report.copied_bytes;
             known.failures = report.failures;
+            known.loss = None;
+        } else if report.age.is_some() {
+            known.loss = (!report.fault.is_empty()).then_some((report.fault, now));
         }
         let is_newer = |age: &Duration| known.age(now).is_none_or(|known| *age < known);
         known.point = report.age.filter(is_newer).map(|age| (age, now)).or(known.point);
@@ -121,6 +128,10 @@ impl NodeBackups {
             let late_after = known.every.saturating_mul(2).saturating_add(LATE_AFTER);
             if is_regular && !known.fault.is_empty() {
                 add("a backup has failed", format!("{url}: {}", known.fault));
+            } else if let Some((loss, at)) = &known.loss
+                && now.since(*at) < BACKUP_LOSS_SHOWN_FOR
+            {
+                add("a backup has failed", format!("{url}: {loss}"));
             } else if is_regular && age.unwrap_or(now.since(known.heard_at)) > late_after {
                 add("a backup is late: check that its writer runs", url.to_string());
             }

@@ -5,10 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_protocol::private_fields::BackupBytes;
-use ottla_protocol::{DecodeError, Decoder, Encoder, RawTaggedField, Str};
+use ottla_protocol::{DecodeError, Decoder, Encoder, RawTaggedField, Str, Uuid};
 
 /// The longest time for which a broker delays transaction commits for a backup.
 pub const BACKUP_HOLD_MAX: Duration = Duration::from_secs(1);
+
+/// How long health checks report that a store has lost objects. The next restore point does not bring lost ones back, so an
+/// operator must have time to see the report.
+pub const BACKUP_LOSS_SHOWN_FOR: Duration = Duration::from_secs(24 * 3600);
 
 /// The beginning of the note in which a node names the age of a backup.
 pub const BACKUP_NOTE: &str = "the newest backup is ";
@@ -28,6 +32,24 @@ pub enum BackupCall {
     /// Asks the scheduled backup process of a URL for a full restore point with a number above `after`. The request expires unless
     /// it is repeated. The answer is a [`BackupStatus`].
     FullPoint { url: Str, after: u64 },
+    /// Asks for the [`BrokerProcesses`].
+    Processes,
+}
+
+/// The registered processes of all brokers, in one broker's metadata.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BrokerProcesses {
+    /// The offset of the next record in the metadata log.
+    pub next_offset: i64,
+    pub all: Vec<BrokerProcess>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BrokerProcess {
+    pub incarnation_id: Uuid,
+    /// The offset of its registration in the metadata log.
+    pub epoch: i64,
+    pub is_fenced: bool,
 }
 
 /// The state of a backup, for health checks and metrics.
@@ -42,7 +64,7 @@ pub struct BackupReport {
     pub every: Duration,
     /// The age of the newest restore point.
     pub age: Option<Duration>,
-    /// The reason why the last attempt has failed, or empty.
+    /// The reason why the last attempt has failed, or empty. After a single restore point it only says what the store has lost.
     pub fault: Str,
     /// The bytes that this writer has copied, and the number of its attempts that have failed.
     pub copied_bytes: u64,
@@ -92,6 +114,34 @@ impl BackupStatus {
     }
 }
 
+impl BrokerProcesses {
+    pub fn encode(&self) -> Bytes {
+        let mut out = Encoder::new();
+        out.put_i64(self.next_offset);
+        out.put_i64(self.all.len() as i64);
+        for process in &self.all {
+            out.put_slice(&process.incarnation_id.0);
+            out.put_i64(process.epoch);
+            out.put_bool(process.is_fenced);
+        }
+        out.into_bytes()
+    }
+
+    pub fn decode(answer: Bytes) -> Option<BrokerProcesses> {
+        let mut input = Decoder::new(answer);
+        let next_offset = input.i64("next offset").ok()?;
+        let mut all = Vec::new();
+        for _ in 0..input.i64("count").ok()? {
+            all.push(BrokerProcess {
+                incarnation_id: input.uuid("incarnation id").ok()?,
+                epoch: input.i64("epoch").ok()?,
+                is_fenced: input.bool("is fenced").ok()?,
+            });
+        }
+        Some(BrokerProcesses { next_offset, all })
+    }
+}
+
 impl BackupCall {
     pub fn field(&self) -> RawTaggedField {
         let mut out = Encoder::new();
@@ -114,6 +164,7 @@ impl BackupCall {
                 out.put_i64(report.failures.cast_signed());
             }
             BackupCall::Directories => out.put_i8(3),
+            BackupCall::Processes => out.put_i8(5),
             BackupCall::FullPoint { url, after } => {
                 out.put_i8(4);
                 put_text(&mut out, url);
@@ -160,6 +211,7 @@ impl BackupCall {
                 url: input.string("url", false)?.detach(),
                 after: input.i64("after")?.cast_unsigned(),
             }),
+            5 => Some(BackupCall::Processes),
             _ => None,
         })
     }

@@ -8,5 +8,7 @@ pub mod walk;
 pub mod description;
 pub mod schemas;
 pub mod queues;
+pub mod rights;
 pub mod creation;
+pub mod append;
 pub mod comparison;

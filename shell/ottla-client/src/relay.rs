@@ -43,10 +43,19 @@ pub struct RelayFailure {
 }
 
 /// A batch with its place in the caller's list.
-struct NumberedBatch {
-    index: usize,
-    partition: TopicPartition,
-    bytes: Bytes,
+pub(crate) struct NumberedBatch {
+    pub(crate) index: usize,
+    pub(crate) partition: TopicPartition,
+    pub(crate) bytes: Bytes,
+}
+
+/// Sends waves of batches. A wave has at most one batch of each partition, and only partitions of the first wave.
+pub(crate) struct WaveSender<'a, E: Env> {
+    pub(crate) client: &'a Client<E>,
+    pub(crate) lane: Lane,
+    /// `None` outside of transactions.
+    pub(crate) link: Option<&'a TransactionLink<E>>,
+    pub(crate) patience: Duration,
 }
 
 impl<E: Env> BatchRelay<E> {
@@ -102,7 +111,7 @@ impl<E: Env> BatchRelay<E> {
             *depth += 1;
         }
         self.join(first, &mut offsets).await?;
-        self.send(&waves, &mut offsets).await?;
+        self.sender().send(&waves, &mut offsets).await?;
         Ok(offsets)
     }
 
@@ -174,7 +183,7 @@ impl<E: Env> BatchRelay<E> {
         while !batches.is_empty() {
             let partitions: Vec<_> = batches.iter().map(|batch| batch.partition.clone()).collect();
             let sent = match self.link.add(partitions.iter()).await {
-                Ok(()) => self.send(std::slice::from_ref(&batches), offsets).await,
+                Ok(()) => self.sender().send(std::slice::from_ref(&batches), offsets).await,
                 Err(error) => Err(error.into()),
             };
             let Err(RelayFailure { partition, error }) = sent else { break };
@@ -187,8 +196,19 @@ impl<E: Env> BatchRelay<E> {
         Ok(())
     }
 
+    fn sender(&self) -> WaveSender<'_, E> {
+        WaveSender {
+            client: &self.client,
+            lane: self.lane,
+            link: Some(&self.link),
+            patience: self.patience,
+        }
+    }
+}
+
+impl<E: Env> WaveSender<'_, E> {
     /// Sends one request for each wave and leader, without waiting for the answers in between.
-    async fn send(
+    pub(crate) async fn send(
         &self,
         waves: &[Vec<NumberedBatch>],
         offsets: &mut [i64],
@@ -216,7 +236,10 @@ impl<E: Env> BatchRelay<E> {
                 connections.insert(*leader, opened);
             }
             let (connection, request) = (connections[leader].clone(), self.request(batches));
-            let version = self.link.produce_version(&connection)?;
+            let version = match self.link {
+                Some(link) => link.produce_version(&connection)?,
+                None => connection.version_of::<ProduceRequest>()?,
+            };
             calls.push(async move {
                 connection.call_in_turn(&request, version, self.patience, None).await
             });
@@ -246,7 +269,7 @@ impl<E: Env> BatchRelay<E> {
         };
         let timeout = self.client.options().request_timeout;
         ProduceRequest {
-            transactional_id: Some(self.link.id().clone()),
+            transactional_id: self.link.map(|link| link.id().clone()),
             acks: -1,
             timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
             topic_data: topics.into_iter().map(topic).collect(),

@@ -6,14 +6,17 @@ use std::ops::Range;
 
 use ottla_client::cluster::Topic;
 use ottla_client::copying::comparison::{setting_differences, shape_differences};
-use ottla_client::copying::description::{DescribedSettings, FOLLOWED, TIERED, TopicDescription};
-use ottla_client::copying::walk::{RecordWalk, offsets};
+use ottla_client::copying::description::{
+    DescribedSettings, TIERED, TopicDescription, compared_keys,
+};
+use ottla_client::copying::walk::{RecordWalk, first_record, offsets};
 use ottla_client::{Client, Isolation, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
 
 use crate::context::MirrorContext;
 use crate::error::MirrorError::{Source, Target};
 use crate::error::MirrorResult;
+use crate::foreign::ForeignOffsets;
 use crate::offset_map::OffsetMap;
 use crate::report::MirrorVerdict::{self, Differs, Fault};
 use crate::report::{MirrorLine, counted};
@@ -26,7 +29,7 @@ pub(crate) async fn audit<E: Env>(context: &MirrorContext<E>) -> MirrorResult<Ve
     let mut copied = BTreeMap::<_, Vec<_>>::new();
     for (source, one) in &context.progress.lock().partitions {
         let topic = copied.entry(source.topic.clone()).or_default();
-        topic.push((CopyRoute::clone(&one.route), one.copy.map.clone()));
+        topic.push((CopyRoute::clone(&one.route), one.copy.map.clone(), one.copy.foreign.clone()));
     }
     let names = Vec::from_iter(copied.keys().cloned());
     let source = context.source.metadata(Some(&names)).await.map_err(Source)?;
@@ -51,16 +54,20 @@ pub(crate) async fn audit<E: Env>(context: &MirrorContext<E>) -> MirrorResult<Ve
         let name = original.name.as_str();
         let mut found = Vec::new();
         let settings = sides.as_ref().map(|(_, copy)| copy.settings.clone()).unwrap_or_default();
-        for (route, map) in &copied[name] {
+        let mut has_others = false;
+        for (route, map, foreign) in &copied[name] {
             let logs = (&in_source, &in_target);
             found.extend(missing_copies(context, (route, map), logs, &settings).await?);
             found.extend(earlier_offsets(route, map, &in_target));
+            let others = later_records(&context.target, (route, map, foreign), &in_target).await;
+            has_others |= others.is_some();
+            found.extend(others.map(|detail| (Differs, detail)));
         }
         match &sides {
             Ok(sides) => found.extend(differences(sides).into_iter().map(|one| (Differs, one))),
             Err(fault) => found.push((Differs, format!("its settings are unknown: {fault}"))),
         }
-        if found.iter().all(|(verdict, _)| *verdict != Fault) {
+        if !has_others && found.iter().all(|(verdict, _)| *verdict != Fault) {
             let replicas = sides.map_or(0, |(_, copy)| copy.replicas).max(1);
             let partitions = counted(copy.partitions.len() as u64, "partition");
             let replicas = counted(replicas as u64, "replica");
@@ -81,7 +88,7 @@ pub(crate) async fn describe_pairs<E: Env>(
     pairs: &[(&Topic, &Topic)],
 ) -> MirrorResult<Vec<MirrorResult<(TopicDescription, TopicDescription)>>> {
     let (originals, copies): (Vec<_>, Vec<_>) = pairs.iter().copied().unzip();
-    let keys = [&FOLLOWED[..], &[TIERED]].concat();
+    let keys = [compared_keys(), vec![TIERED]].concat();
     let originals = TopicDescription::of_topics(&context.source, &originals, Some(&keys)).await;
     let copies = TopicDescription::of_topics(&context.target, &copies, Some(&keys)).await;
     let sides = originals.map_err(Source)?.into_iter().zip(copies.map_err(Target)?);
@@ -91,8 +98,7 @@ pub(crate) async fn describe_pairs<E: Env>(
 }
 
 fn differences((original, copy): &(TopicDescription, TopicDescription)) -> Vec<String> {
-    // Leave out the segment size, which each cluster chooses for itself.
-    let keys = BTreeSet::from_iter(FOLLOWED.into_iter().filter(|key| !key.starts_with("segment.")));
+    let keys = BTreeSet::from_iter(compared_keys());
     [shape_differences(original, copy), setting_differences(original, copy, &keys)].concat()
 }
 
@@ -168,6 +174,33 @@ fn earlier_offsets(
         counted(count, "offset")
     );
     (count > 0).then_some((Differs, detail))
+}
+
+/// Says so if another writer has put records among or after the copies, as a test after a trial run does.
+async fn later_records<E: Env>(
+    target: &Client<E>,
+    (route, map, foreign): (&CopyRoute, &OffsetMap, &ForeignOffsets),
+    in_target: &PartitionLogs,
+) -> Option<String> {
+    let (copy, log) = (&route.target, in_target.get(&route.target)?);
+    let mut gaps = foreign.within(&(map.first_target()?.max(log.start)..log.end));
+    // The marker of the last transaction follows the last copy.
+    let tail = map.last()?.target_end().max(log.start)..log.end;
+    gaps.extend((log.end > map.last()?.target_end() + 1).then_some(tail));
+    for gap in gaps {
+        match first_record(target, copy, gap).await {
+            Ok(None) => {}
+            Ok(Some(_)) => {
+                return Some(format!(
+                    "{copy} has records of another writer after this mirror's first copy"
+                ));
+            }
+            Err(error) => {
+                return Some(format!("{copy} may have records of another writer: {error}"));
+            }
+        }
+    }
+    None
 }
 
 /// The offsets that each partition has, from its log start offset to its high watermark.

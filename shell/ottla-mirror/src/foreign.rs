@@ -52,6 +52,18 @@ impl ForeignOffsets {
         parts
     }
 
+    /// The parts of `way` that have no records of other writers.
+    pub(crate) fn outside(&self, way: &Range<i64>) -> Vec<Range<i64>> {
+        let mut parts = Vec::new();
+        let mut start = way.start;
+        for gap in self.within(way) {
+            parts.push(start..gap.start);
+            start = start.max(gap.end);
+        }
+        parts.push(start..way.end);
+        parts
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.known.is_none() && self.doubtful.is_empty()
     }

@@ -25,6 +25,7 @@ mod state_topic;
 mod lease;
 mod positions;
 mod loops;
+mod earlier_copies;
 mod retention;
 mod settings;
 mod topics;
@@ -41,6 +42,7 @@ mod access;
 mod plan;
 mod session;
 mod audit;
+mod removals;
 mod inspect;
 mod mirror;
 

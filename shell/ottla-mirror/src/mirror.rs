@@ -20,7 +20,7 @@ use crate::report::{MirrorLine, MirrorVerdict};
 use crate::session::MirrorInstance;
 use crate::state_topic::state_topic;
 use crate::survey::{self, SourceView};
-use crate::{access, audit, lease};
+use crate::{access, audit, lease, removals};
 
 /// A running mirror. Dropping it ends it at once, as a kill would.
 pub struct Mirror {
@@ -146,6 +146,7 @@ async fn take_turns<E: Env>(
                 copied = Box::pin(copy(instance)) => copied?,
                 never = Box::pin(groups::watch(context, &state)) => match never {},
                 never = Box::pin(access::watch(context)) => match never {},
+                never = Box::pin(removals::watch(context)) => match never {},
             }
             let is_stopped = *stop.borrow();
             if is_stopped { Ok(()) } else { Box::pin(finish(context)).await }

@@ -21,7 +21,7 @@ use crate::schemas::SchemaCopier;
 use crate::settings::{self, SettingsReview};
 use crate::state_topic::{StateEntry, StateTable};
 use crate::survey::SourceView;
-use crate::topics;
+use crate::{earlier_copies, topics};
 
 /// The planning state that is kept from one copy session to the next.
 #[derive(Default)]
@@ -101,6 +101,10 @@ impl RoutePlanner {
                 }
                 Err(fault) => return Err(fault),
             }
+        }
+        for (name, reason) in earlier_copies::find(context, &pairs, book).await.map_err(Target)? {
+            pairs.retain(|(source, _)| source.name != name);
+            self.hold(context, Obstacle::Topic(name), reason);
         }
         let (mut routes, mut news) = (Vec::new(), Vec::new());
         let reviews = settings::review(context, &pairs, (notes, book)).await?;

@@ -98,6 +98,8 @@ pub(crate) enum Obstacle {
     Named(Str),
     /// A topic that was deleted and created again. Only a one-off mirror reports this, and it is never cleared.
     Replaced(Str),
+    /// The target has removed copies of records that the source still has.
+    Removed(TopicPartition),
     Group(Str),
     /// All groups at once.
     Groups,

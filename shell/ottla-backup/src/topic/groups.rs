@@ -20,7 +20,8 @@ use ottla_env::Env;
 use ottla_metadata::image::ResourceType;
 use ottla_protocol::{ErrorCode, Str};
 
-use super::{MARK_PREFIX, RestoredTopic};
+use super::RestoredTopic;
+use super::mark::MARK_PREFIX;
 use crate::committed_reader::replay;
 use crate::error::{BackupError, BackupResult};
 use crate::reader::PackAccess;
@@ -162,7 +163,7 @@ impl StoredGroups {
         Ok(())
     }
 
-    fn names(&self) -> BTreeSet<&Str> {
+    pub(super) fn names(&self) -> BTreeSet<&Str> {
         self.consumers.keys().chain(self.queues.keys()).collect()
     }
 }

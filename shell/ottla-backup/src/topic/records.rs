@@ -1,14 +1,12 @@
 //! Produces the records of a restored topic, and reads them back.
 
-use std::collections::VecDeque;
+use std::time::Duration;
 
 use ottla_archive::groups::OffsetTranslation;
+use ottla_client::copying::append::{AppendFailure, OffsetAppender, record_bytes};
 use ottla_client::copying::comparison::PartitionDigest;
 use ottla_client::copying::walk::{RecordWalk, offsets};
-use ottla_client::{
-    Client, Delivery, Isolation, OffsetSpec, Producer, ProducerOptions, ProducerRecord,
-    TopicPartition,
-};
+use ottla_client::{Client, Isolation, OffsetSpec, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::Str;
 use ottla_protocol::records::{Compression, Record};
@@ -23,45 +21,41 @@ pub(super) struct TopicLoader<'a, E: Env> {
     name: Str,
     partitions: Vec<LoadedPartition>,
     pub(super) translations: Vec<OffsetTranslation>,
-    /// A producer has one codec, so there is one for each codec of the topic.
-    producers: Vec<(Compression, Producer<E>)>,
-    /// The records whose offsets are not checked yet, each with the offset that it must get.
-    sent: VecDeque<(Delivery, i64)>,
+    appender: OffsetAppender<E>,
 }
 
 struct LoadedPartition {
     place: TopicPartition,
-    /// The offset up to which an earlier restore has produced.
+    /// The end offset when it was last read. An earlier restore or an earlier attempt has produced the records below it.
     end: i64,
-    /// The codec of the last batch.
-    codec: Option<Compression>,
+    /// The next records, with the offsets that they must get.
+    waiting: Vec<(Compression, Record)>,
     digest: PartitionDigest,
 }
 
 impl<'a, E: Env> TopicLoader<'a, E> {
-    /// `translations` has one entry for each partition.
+    /// `translations` has one entry for each partition. All restores into one topic must have the same `producer_id`.
     pub(super) async fn open(
         client: &'a Client<E>,
         name: &Str,
+        producer_id: i64,
         translations: Vec<OffsetTranslation>,
     ) -> BackupResult<Self> {
-        let places =
-            Vec::from_iter((0..).take(translations.len()).map(|at| TopicPartition::new(name, at)));
-        let ends = offsets(client, &places, OffsetSpec::Latest, Isolation::ReadUncommitted).await?;
-        let partitions = places.into_iter().map(|place| LoadedPartition {
-            end: ends[&place],
-            place,
-            codec: None,
+        let partitions = (0..).take(translations.len()).map(|at| LoadedPartition {
+            place: TopicPartition::new(name, at),
+            end: 0,
+            waiting: Vec::new(),
             digest: PartitionDigest::default(),
         });
-        Ok(TopicLoader {
+        let mut loader = TopicLoader {
             client,
             name: name.clone(),
             partitions: partitions.collect(),
             translations,
-            producers: Vec::new(),
-            sent: VecDeque::new(),
-        })
+            appender: OffsetAppender::new(client.clone(), producer_id),
+        };
+        loader.read_ends().await?;
+        Ok(loader)
     }
 
     pub(super) async fn load(
@@ -69,23 +63,26 @@ impl<'a, E: Env> TopicLoader<'a, E> {
         reader: &mut OutcomeReader<'_, E>,
         schemas: &mut UsedSchemas,
     ) -> BackupResult {
+        let mut waiting_bytes = 0;
         while let Some((index, codec, records)) = reader.next().await? {
-            // Two producers do not keep the order between their records, so wait for the previous one when the codec changes.
-            let is_switch =
-                self.partitions[index].codec.replace(codec).is_some_and(|last| last != codec);
-            self.confirm(if is_switch { 0 } else { SENT_MAX }).await?;
-            let producer = self.producer(codec)?;
             for record in records {
                 schemas.note(&record);
-                self.send(producer, index, record).await?;
+                waiting_bytes += record_bytes(&record);
+                let offset = self.translations[index].next(record.offset);
+                self.partitions[index].digest.add(&record);
+                self.partitions[index].waiting.push((codec, Record { offset, ..record }));
+                if waiting_bytes >= WAITING_BYTES_MAX {
+                    self.flush().await?;
+                    waiting_bytes = 0;
+                }
             }
         }
-        self.confirm(0).await?;
+        self.flush().await?;
         let mut counts = self.translations.iter().zip(&self.partitions);
         if counts.all(|(one, partition)| partition.end <= one.count()) {
             Ok(())
         } else {
-            Err(self.foreign())
+            Err(foreign(&self.name))
         }
     }
 
@@ -101,73 +98,74 @@ impl<'a, E: Env> TopicLoader<'a, E> {
         Ok(())
     }
 
-    /// The index of the producer with this codec.
-    fn producer(&mut self, compression: Compression) -> BackupResult<usize> {
-        if let Some(known) = self.producers.iter().position(|(codec, _)| *codec == compression) {
-            return Ok(known);
-        }
-        let options = ProducerOptions {
-            compression,
-            request_bytes_max: RECORD_BYTES_MAX,
-            ..Default::default()
-        };
-        self.producers.push((compression, Producer::new(self.client.clone(), options)?));
-        Ok(self.producers.len() - 1)
-    }
-
-    async fn send(&mut self, producer: usize, index: usize, record: Record) -> BackupResult {
-        let offset = self.translations[index].next(record.offset);
-        let LoadedPartition { place, end, digest, .. } = &mut self.partitions[index];
-        digest.add(&record);
-        // Check the last record of the earlier restore. If another producer had written to the topic, it would be at another
-        // offset.
-        if offset + 1 == *end {
-            let stored = RecordWalk::new(self.client, place, offset..*end).next().await?;
-            if stored != Some(Record { offset, ..record }) {
-                return Err(self.foreign());
+    /// Returns once the topic has all waiting records. Only attempts without progress count against the time limit.
+    async fn flush(&mut self) -> BackupResult {
+        let env = self.client.env();
+        let mut failing_since = None;
+        loop {
+            for partition in &mut self.partitions {
+                partition.skip_stored(self.client).await?;
             }
-        } else if offset >= *end {
-            let Record { timestamp, key, value, headers, .. } = record;
-            let record = ProducerRecord {
-                topic: place.topic.clone(),
-                partition: Some(place.partition),
-                key,
-                value,
-                headers,
-                timestamp: Some(timestamp),
+            let waiting =
+                Vec::from_iter(self.partitions.iter().map(|one| (&one.place, &one.waiting[..])));
+            let error = match self.appender.append(&waiting).await {
+                Ok(()) => break,
+                Err(AppendFailure::Misplaced) => return Err(foreign(&self.name)),
+                Err(AppendFailure::Rejected(error)) => return Err(error.into()),
+                Err(AppendFailure::Unsettled(error)) => error,
             };
-            self.sent.push_back((self.producers[producer].1.send(record).await?, offset));
+            env.sleep(RETRY_PAUSE).await;
+            match self.read_ends().await {
+                Ok(true) => failing_since = None,
+                Err(error) if !error.is_retriable() => return Err(error.into()),
+                Ok(false) | Err(_) => {}
+            }
+            if env.now().since(*failing_since.get_or_insert(env.now())) > STANDSTILL_MAX {
+                return Err(error.into());
+            }
         }
+        self.partitions.iter_mut().for_each(|one| one.waiting = Vec::new());
         Ok(())
     }
 
-    /// Waits until at most `left` records are unconfirmed.
-    async fn confirm(&mut self, left: usize) -> BackupResult {
-        if left == 0 {
-            for (_, producer) in &self.producers {
-                producer.flush().await;
-            }
+    /// Returns whether an end offset has risen.
+    async fn read_ends(&mut self) -> ottla_client::Result<bool> {
+        let places = Vec::from_iter(self.partitions.iter().map(|one| one.place.clone()));
+        let ends =
+            offsets(self.client, &places, OffsetSpec::Latest, Isolation::ReadUncommitted).await?;
+        let mut has_risen = false;
+        for partition in &mut self.partitions {
+            has_risen |= ends[&partition.place] > partition.end;
+            partition.end = ends[&partition.place];
         }
-        while self.sent.len() > left
-            && let Some((delivery, offset)) = self.sent.pop_front()
-        {
-            // A broker may not remember the offset of a batch that was retried.
-            if ![offset, -1].contains(&delivery.await?.offset) {
-                return Err(self.foreign());
-            }
-        }
-        Ok(())
-    }
-
-    fn foreign(&self) -> BackupError {
-        BackupError::Refused(format!(
-            "another producer has written to \"{}\"; stop it, delete the topic, and restore it again",
-            self.name
-        ))
+        Ok(has_risen)
     }
 }
 
-/// Below the brokers' usual limit for a request.
-const RECORD_BYTES_MAX: usize = 96 << 20;
-/// Records whose offsets are not checked yet.
-const SENT_MAX: usize = 100_000;
+impl LoadedPartition {
+    /// Drops the waiting records that the topic has, and checks the last of all such records. If another producer had written to
+    /// the topic, that record would be at another offset.
+    async fn skip_stored<E: Env>(&mut self, client: &Client<E>) -> BackupResult {
+        let count = self.waiting.partition_point(|(_, record)| record.offset < self.end);
+        let last = self.waiting.drain(..count).next_back();
+        if let Some((_, record)) = last.filter(|(_, record)| record.offset + 1 == self.end) {
+            let stored =
+                RecordWalk::new(client, &self.place, record.offset..self.end).next().await?;
+            if stored != Some(record) {
+                return Err(foreign(&self.place.topic));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn foreign(topic: &str) -> BackupError {
+    BackupError::Refused(format!(
+        "another producer has written to \"{topic}\"; stop it, delete the topic, and restore it again"
+    ))
+}
+
+const WAITING_BYTES_MAX: usize = 8 << 20;
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// A producer's usual `delivery.timeout.ms`.
+const STANDSTILL_MAX: Duration = Duration::from_secs(120);

@@ -12,8 +12,8 @@ use ottla_client::cluster::Topic;
 use ottla_client::copying::comparison::{setting_differences, shape_differences};
 use ottla_client::copying::creation::{check, count_brokers, create_exactly};
 use ottla_client::copying::description::{
-    BATCH_BYTES, DescribedSettings, MIN_IN_SYNC, POLICY, SettingValues, TIMESTAMP_TYPE,
-    TopicDescription, is_tier_key, replication_factor,
+    BATCH_BYTES, COMPRESSION, DescribedSettings, MIN_IN_SYNC, POLICY, SettingValues,
+    TIMESTAMP_TYPE, TopicDescription, is_tier_key, replication_factor,
 };
 use ottla_client::{Admin, Client, NewTopic};
 use ottla_env::Env;
@@ -32,16 +32,20 @@ pub(super) struct CopyPlan {
     settings: SettingValues,
     /// The keys of the original that the copy cannot have.
     left_out: BTreeSet<String>,
+    /// The inherited keys for which the target has the same default.
+    pub(super) same_defaults: BTreeSet<String>,
     differences: Vec<String>,
 }
 
 impl CopyPlan {
-    /// Asks the target whether it would take the topic with its final settings, unless it `exists` already.
+    /// Asks the target whether it would take the topic with its final settings, unless it `exists` already. In that case an earlier
+    /// plan has found the `same_defaults`.
     pub(super) async fn new<E: Env>(
         target: &Client<E>,
         (point, chain): (&BackupPoint, &TopicChain),
         wanted: &RestoreTopic,
         exists: bool,
+        same_defaults: Option<&BTreeSet<String>>,
     ) -> BackupResult<CopyPlan> {
         let original = description(point, chain);
         let replicas = original.replicas.min(count_brokers(target).await?).max(1);
@@ -68,13 +72,19 @@ impl CopyPlan {
             differences.push(OLD_POINT.to_owned());
         }
         let name = wanted.name.clone();
-        let mut plan = CopyPlan { original, name, replicas, settings, left_out, differences };
+        let same_defaults = same_defaults.cloned().unwrap_or_default();
+        let mut plan =
+            CopyPlan { original, name, replicas, settings, left_out, same_defaults, differences };
         // A default of the source becomes the topic's own, unless the target is known to have the same.
         let defaults = check(target, &plan.new_topic(&plan.settings)).await.unwrap_or_default();
         let inherited =
             chain.inherited.iter().map(|one| (one.key.to_string(), one.value.to_string()));
-        for (key, value) in inherited.filter(|(key, value)| defaults.get(key) != Some(value)) {
-            plan.settings.entry(key).or_insert(value);
+        for (key, value) in inherited {
+            if defaults.get(&key) == Some(&value) || plan.same_defaults.contains(&key) {
+                plan.same_defaults.insert(key);
+            } else {
+                plan.settings.entry(key).or_insert(value);
+            }
         }
         match check(target, &plan.new_topic(&plan.settings)).await {
             Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) && exists => Ok(plan),
@@ -177,7 +187,7 @@ const LOADING: [(&str, &str); 8] = [
     (POLICY, "delete"),
     (RETENTION, "-1"),
     ("retention.bytes", "-1"),
-    ("compression.type", "producer"),
+    (COMPRESSION, "producer"),
     (BATCH_BYTES, "2147483647"),
     (TIMESTAMP_TYPE, "CreateTime"),
     ("message.timestamp.before.max.ms", "9223372036854775807"),

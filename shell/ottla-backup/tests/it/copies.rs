@@ -8,6 +8,7 @@ use ottla_client::{
     Consumer, ConsumerOptions, Producer, ProducerOptions, ProducerRecord, ShareConsumer,
     ShareConsumerOptions, TopicPartition, TransactionOptions, TransactionWriter,
 };
+use ottla_env::Env;
 use ottla_env::store::Store;
 use ottla_protocol::records::{Compression, batches};
 
@@ -48,6 +49,49 @@ fn a_topic_that_its_broker_compacts_returns_compacted() {
         assert_eq!(site.setting("t", "cleanup.policy").await, "compact");
         let cluster = site.restored("r", 1, PointChoice::Newest).await;
         assert_eq!(cluster.setting("t", "cleanup.policy").await, "compact");
+    });
+}
+
+#[test]
+fn a_default_in_another_unit_and_the_default_compression_come_back() {
+    run(9, 1, async |site| {
+        let mut source = site.sibling("monthly", 1);
+        source.settings.extend([("log.retention.hours", "720"), ("compression.type", "zstd")]);
+        source.start().await;
+        source.write("t", 0..10).await;
+        source.set(Resource::Broker(None), "log.retention.bytes", "5000000000").await;
+        source.back_up().await;
+        site.restore(&wanted("t", "t")).await.unwrap();
+        assert_eq!(site.setting("t", "compression.type").await, "zstd");
+        let cluster = site.sibling("r", 1);
+        let progress = BackupProgress::default();
+        let restored =
+            cluster.restore_node_with(0, (PointChoice::Newest, false), &progress).await.unwrap();
+        let expected = "the topics have these defaults of the source's nodes as their own: compression.type=zstd, \
+                        retention.ms=2592000000";
+        assert_eq!(restored.differences, [expected]);
+        cluster.start().await;
+        assert_eq!(cluster.setting("t", "retention.ms").await, "2592000000");
+        assert_eq!(cluster.setting("t", "retention.bytes").await, "5000000000");
+    });
+}
+
+#[test]
+fn a_change_of_codec_costs_no_wait() {
+    run(10, 1, async |site| {
+        let producers = [Compression::None, Compression::Lz4].map(|compression| {
+            Producer::new(site.client(), ProducerOptions { compression, ..Default::default() })
+                .unwrap()
+        });
+        for (number, producer) in (0..400).zip(producers.iter().cycle()) {
+            producer.send_and_wait(record("t", number)).await.unwrap();
+        }
+        site.back_up().await;
+        let began = site.env.now();
+        assert_eq!(site.restore(&wanted("t", "u")).await.unwrap().faults, [""; 0]);
+        let took = site.env.now().since(began);
+        assert!(took < Duration::from_secs(1), "{took:?}");
+        assert_eq!(batches(&site.bytes("u").await).count(), 400);
     });
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use ottla_archive::point::BackupPoint;
 use ottla_backup::{BackupError, BackupOptions, BackupSchedule, PointChoice, RestoreTopic};
 use ottla_env::Env;
+use ottla_env::sim::LossPlan;
 use ottla_env::store::Store;
 
 use crate::site::{Site, options, run, wanted};
@@ -93,4 +94,70 @@ fn health_stays_red_after_the_store_was_emptied_until_a_full_point() {
         assert!(site.env.now().since(began) < Duration::from_secs(10));
         assert_eq!(site.admin().cluster_status().await.unwrap().problems(), []);
     });
+}
+
+#[test]
+fn a_copy_of_the_files_adds_no_point_until_a_full_point_chooses_it() {
+    run(4, 1, async |site| {
+        site.write("t", 0..5).await;
+        site.sim.node_on("copy0", site.sim.disk("s0").after(&LossPlan::kill()));
+        site.sim.sleep(Duration::from_secs(10)).await;
+        site.back_up().await;
+        site.sim.kill("s0");
+        let copy = site.sibling("copy", 1);
+        copy.start().await;
+        copy.start_schedule(Duration::from_secs(2));
+        site.sim.sleep(Duration::from_secs(10)).await;
+        let problems = copy.admin().cluster_status().await.unwrap().problems();
+        assert!(problems[0].places[0].contains("another copy of this cluster"), "{problems:?}");
+        let writer = copy.writer_on(&site.env, BackupOptions { is_full: true, ..options() });
+        assert_eq!(BackupSchedule::new(writer).once().await.unwrap().head.number, 2);
+        site.until_points(4).await;
+        assert_eq!(copy.admin().cluster_status().await.unwrap().problems(), []);
+    });
+}
+
+#[test]
+fn two_restores_of_one_point_share_no_url_but_a_restart_goes_on() {
+    run(5, 1, async |site| {
+        site.write("t", 0..5).await;
+        site.back_up().await;
+        let test = site.restored("test", 1, PointChoice::Newest).await;
+        let real = site.restored("real", 1, PointChoice::Newest).await;
+        site.store.delete(&Vec::from_iter(site.store.objects().into_keys())).await.unwrap();
+        test.back_up().await;
+        let refusal = real.writer_on(&site.env, options()).create().await.unwrap_err();
+        assert!(refusal.to_string().contains("another copy of this cluster"), "{refusal}");
+        site.sim.power_cut("test0");
+        test.restart(0).await;
+        assert_eq!(test.back_up().await.number, 2);
+    });
+}
+
+#[test]
+fn a_loss_outlasts_the_process_that_has_noticed_it() {
+    for lost in ["packs/", ""] {
+        run(6, 1, async |site| {
+            let once = async || {
+                BackupSchedule::new(site.writer_on(&site.env, options())).once().await.unwrap()
+            };
+            let is_reported = async || {
+                let problems = site.admin().cluster_status().await.unwrap().problems();
+                problems.iter().any(|one| one.places[0].contains("the store has lost"))
+            };
+            site.write("t", 0..5).await;
+            once().await;
+            assert!(!is_reported().await);
+            let names = site.store.objects().into_keys().filter(|name| name.starts_with(lost));
+            site.store.delete(&Vec::from_iter(names)).await.unwrap();
+            assert!(once().await.fault.is_some());
+            once().await;
+            assert!(is_reported().await);
+            site.sim.kill("s0");
+            site.restart(0).await;
+            site.start_schedule(Duration::from_secs(3600));
+            site.sim.sleep(Duration::from_secs(10)).await;
+            assert!(is_reported().await);
+        });
+    }
 }

@@ -7,6 +7,7 @@ mod identity;
 mod keeping;
 mod lessons;
 mod ordinary;
+mod repeats;
 mod site;
 mod transfers;
 mod writers;

@@ -17,17 +17,13 @@ use crate::site::{Site, options, record, run};
 const COMPACTED: [(&str, &str); 3] =
     [("cleanup.policy", "compact"), ("segment.ms", "100"), ("min.cleanable.dirty.ratio", "0")];
 
-async fn limit_consumers(site: &Site<'_>, bytes_per_second: f64) {
+pub(crate) async fn limit_clients(site: &Site<'_>, key: &'static str, bytes_per_second: f64) {
     let entity = vec![EntityData {
         entity_type: "client-id".into(),
         entity_name: None,
         ..Default::default()
     }];
-    let ops = vec![OpData {
-        key: "consumer_byte_rate".into(),
-        value: bytes_per_second,
-        ..Default::default()
-    }];
+    let ops = vec![OpData { key: key.into(), value: bytes_per_second, ..Default::default() }];
     let entries = vec![EntryData { entity, ops, ..Default::default() }];
     let request = AlterClientQuotasRequest { entries, ..Default::default() };
     let answer = site.client().call(Target::Any, Lane::default(), &request, Duration::ZERO).await;
@@ -38,13 +34,13 @@ async fn limit_consumers(site: &Site<'_>, bytes_per_second: f64) {
 fn a_quota_only_slows_the_backup() {
     run(1, 1, async |site| {
         site.write("t", 0..600).await;
-        limit_consumers(site, 1_000.0).await;
+        limit_clients(site, "consumer_byte_rate", 1_000.0).await;
         let began = site.env.now();
         let patience = Duration::from_secs(5);
         let mut writer = site.writer_on(&site.env, BackupOptions { patience, ..options() });
         assert_eq!(writer.create().await.unwrap().fault, None);
         assert!(site.env.now().since(began) > 10 * patience);
-        limit_consumers(site, 1e9).await;
+        limit_clients(site, "consumer_byte_rate", 1e9).await;
         assert_eq!(site.restore_topic("t", "u", PointChoice::Newest).await.unwrap().records, 600);
     });
 }
@@ -191,7 +187,7 @@ fn a_damaged_pack_that_a_merge_meets_begins_a_new_copy() {
         }
         site.store.put(&site.packs()[6], "damage".into()).await.unwrap();
         site.write("t", 7..8).await;
-        assert!(writer.create().await.unwrap().has_lost_objects);
+        assert!(writer.create().await.unwrap().fault.is_some());
         assert_eq!(verified(site).await, (vec![1, 2, 3, 4, 5, 6, 8], vec![7]));
     });
 }

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use crate::site::{Site, options, record, run};
 
 /// Runs `work` until `is_due`, and then drops it. It must not end before.
-async fn interrupt<T>(
+pub(crate) async fn interrupt<T>(
     site: &Site<'_>,
     work: impl Future<Output = T>,
     is_due: impl AsyncFn() -> bool,

@@ -2,7 +2,7 @@
 //! DescribeCluster.
 
 use bytes::Bytes;
-use ottla_client::backup_call::BackupCall;
+use ottla_client::backup_call::{BackupCall, BrokerProcess, BrokerProcesses};
 use ottla_env::Env;
 use ottla_metadata::image::{MetadataImage, ResourceType};
 use ottla_metadata::{MetadataRecord, snapshot};
@@ -47,6 +47,15 @@ pub(super) async fn answer<E: Env>(
             let image = node.metadata.image();
             let ids = image.brokers.iter().flat_map(|broker| &broker.log_dirs);
             ids.flat_map(|id| id.0).collect()
+        }
+        BackupCall::Processes => {
+            let image = node.metadata.image();
+            let all = image.brokers.iter().map(|broker| BrokerProcess {
+                incarnation_id: broker.incarnation_id,
+                epoch: broker.epoch,
+                is_fenced: broker.fenced,
+            });
+            BrokerProcesses { next_offset: image.next_offset, all: all.collect() }.encode()
         }
         BackupCall::FullPoint { url, after } => {
             node.backups.request_full_point(&url, after, node.env.now()).encode()

@@ -22,6 +22,10 @@ pub struct PartitionComparison<'a, E: Env> {
     start: i64,
     /// The source's end when the comparison began. The target must have all records below it, and may have later records.
     due: i64,
+    /// Offsets in the target that are known to hold copies of records that the source has deleted.
+    pub deleted_copies: Vec<Range<i64>>,
+    /// The time of the source's first record, once it is read.
+    first_timestamp: Option<i64>,
     /// Gets each schema that a record of the source names.
     note_schema: &'a mut (dyn FnMut(NamedSchema) + Send),
 }
@@ -51,7 +55,15 @@ impl<'a, E: Env> PartitionComparison<'a, E> {
         due: i64,
         note_schema: &'a mut (dyn FnMut(NamedSchema) + Send),
     ) -> Self {
-        PartitionComparison { start: originals.rest.start, originals, copies, due, note_schema }
+        PartitionComparison {
+            start: originals.rest.start,
+            originals,
+            copies,
+            due,
+            deleted_copies: Vec::new(),
+            first_timestamp: None,
+            note_schema,
+        }
     }
 
     /// Each record of the source must be in the target, once and in order. The target may begin with records that the
@@ -68,6 +80,7 @@ impl<'a, E: Env> PartitionComparison<'a, E> {
             while older_left > 0
                 && copy.as_ref().is_some_and(|copy| {
                     difference(&original, copy).is_some()
+                        && self.may_be_deleted(copy.offset, copy.timestamp)
                         && (count == 0 || leading == Some(digest(copy)))
                 })
             {
@@ -94,7 +107,10 @@ impl<'a, E: Env> PartitionComparison<'a, E> {
             return Ok(Err(fault));
         }
         while let Some(extra) = self.next_copy().await? {
-            if older_left == 0 || count > 0 && leading != Some(digest(&extra)) {
+            if older_left == 0
+                || !self.may_be_deleted(extra.offset, extra.timestamp)
+                || count > 0 && leading != Some(digest(&extra))
+            {
                 return Ok(Err(self.surplus(extra.offset)));
             }
             older_left -= 1;
@@ -107,7 +123,7 @@ impl<'a, E: Env> PartitionComparison<'a, E> {
     pub async fn by_key(mut self, deletes: bool) -> Result<ComparedRecords, UnreadableSide> {
         let mut found = BTreeMap::new();
         while let Some(copy) = self.next_copy().await? {
-            found.insert(digest_of(&copy.key), (state(&copy), copy.offset));
+            found.insert(digest_of(&copy.key), (state(&copy), copy.offset, copy.timestamp));
         }
         // The keys whose last record differs so far. The source may have received more records since the comparison began, so a
         // later record either resolves the difference or is ignored.
@@ -115,7 +131,7 @@ impl<'a, E: Env> PartitionComparison<'a, E> {
         let mut right = BTreeMap::new();
         while let Some(original) = self.next_original().await? {
             let key = digest_of(&original.key);
-            if found.get(&key).and_then(|(state, _)| *state) == state(&original) {
+            if found.get(&key).and_then(|(state, ..)| *state) == state(&original) {
                 wrong.remove(&key);
                 right.insert(key, original.value.is_some());
             } else if original.offset < self.due {
@@ -131,17 +147,27 @@ impl<'a, E: Env> PartitionComparison<'a, E> {
                 self.originals.partition
             )));
         }
-        let may_have_more = deletes && self.start > 0;
-        let extra =
-            found.iter().filter(|(key, (state, _))| state.is_some() && !right.contains_key(key));
-        Ok(match extra.map(|(_, (_, at))| at).min().filter(|_| !may_have_more) {
+        let extra = found.iter().filter(|(key, (state, at, timestamp))| {
+            let is_explained = deletes && self.may_be_deleted(*at, *timestamp);
+            state.is_some() && !right.contains_key(key) && !is_explained
+        });
+        Ok(match extra.map(|(_, (_, at, _))| at).min() {
             Some(at) => Err(self.surplus(*at)),
             None => Ok(right.values().filter(|has_value| **has_value).count() as u64),
         })
     }
 
+    /// Whether the source may have had and deleted a record that only the target has. Any other such record is a difference, also
+    /// if the source is empty and so has no time to compare with.
+    fn may_be_deleted(&self, offset: i64, timestamp: i64) -> bool {
+        self.start > 0
+            && (self.first_timestamp.is_some_and(|first| timestamp <= first)
+                || self.deleted_copies.iter().any(|copies| copies.contains(&offset)))
+    }
+
     async fn next_original(&mut self) -> Result<Option<Record>, UnreadableSide> {
         let record = self.originals.next().await.map_err(UnreadableSide::Source)?;
+        self.first_timestamp = self.first_timestamp.or(record.as_ref().map(|one| one.timestamp));
         record.iter().flat_map(NamedSchema::in_record).for_each(&mut *self.note_schema);
         Ok(record)
     }

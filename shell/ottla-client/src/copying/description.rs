@@ -33,8 +33,6 @@ pub struct DescribedSettings {
     pub values: SettingValues,
     /// The keys that were set for it. The others have the broker's defaults.
     pub own: BTreeSet<String>,
-    /// The keys whose default comes from the configuration of one broker.
-    pub of_node: BTreeSet<String>,
 }
 
 pub type SettingValues = BTreeMap<String, String>;
@@ -113,6 +111,13 @@ pub fn replication_factor(counts: impl Iterator<Item = usize>) -> usize {
     counts.min().unwrap_or(1)
 }
 
+/// The keys whose effective values a copy must share with its original, even if they are a broker's defaults. Each cluster chooses
+/// its segment size for itself.
+pub fn compared_keys() -> Vec<&'static str> {
+    let followed = FOLLOWED.into_iter().filter(|key| !key.starts_with("segment."));
+    followed.chain([COMPRESSION]).collect()
+}
+
 /// Whether a key of a topic belongs to tiered storage.
 pub fn is_tier_key(key: &str) -> bool {
     key.starts_with("remote.") || key.starts_with("local.retention.")
@@ -165,8 +170,6 @@ fn read(name: &Str, result: Option<&DescribeConfigsResult>) -> Result<DescribedS
             settings.values.insert(entry.name.to_string(), value.to_string());
             let is_own = OWN_SOURCES.contains(&entry.config_source);
             settings.own.extend(is_own.then(|| entry.name.to_string()));
-            let is_of_node = NODE_SOURCES.contains(&entry.config_source);
-            settings.of_node.extend(is_of_node.then(|| entry.name.to_string()));
         }
     }
     Ok(settings)
@@ -177,11 +180,10 @@ pub const TOPICS: i8 = 2;
 pub const GROUPS: i8 = 32;
 /// The sources of a value that was set for a topic, and for a group.
 const OWN_SOURCES: [i8; 2] = [1, 8];
-/// The sources of a value that was set for one broker, dynamically or in its file.
-const NODE_SOURCES: [i8; 2] = [2, 4];
 pub const POLICY: &str = "cleanup.policy";
 pub const BATCH_BYTES: &str = "max.message.bytes";
 pub const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+pub const COMPRESSION: &str = "compression.type";
 pub const MIN_IN_SYNC: &str = "min.insync.replicas";
 pub const TIERED: &str = "remote.storage.enable";
 /// These decide which records a topic keeps, and how long. The policy comes first: the others depend on it.

@@ -1,6 +1,7 @@
 //! Compares the records for `verify`. It also works while a mirror runs: the target must then get all records that the source had
 //! when `verify` began.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use crate::error::MirrorError::{Source, Target};
 use crate::error::MirrorResult;
 use crate::lease::ALIVE;
 use crate::positions::PositionBook;
+use crate::progress::CommittedCopy;
 use crate::report::MirrorVerdict;
 use crate::route::CopyRoute;
 use crate::state_topic::{NOTES, StateTable};
@@ -45,7 +47,8 @@ impl<E: Env> MirrorInspection<'_, E> {
             let mut total = Some(0);
             for route in routes {
                 let logs = [&due, &in_source, &in_target];
-                let count = self.compare(route, logs, &sides.0.settings).await?;
+                let count =
+                    self.compare((route, &book.open(route).1), logs, &sides.0.settings).await?;
                 total = total.zip(count).map(|(total, count)| total + count);
             }
             for added in
@@ -84,7 +87,7 @@ impl<E: Env> MirrorInspection<'_, E> {
     /// Returns the number of equal records or keys, unless the partition has a fault.
     async fn compare(
         &mut self,
-        route: &CopyRoute,
+        (route, copied): (&CopyRoute, &CommittedCopy),
         [due, in_source, in_target]: [&PartitionLogs; 3],
         settings: &DescribedSettings,
     ) -> MirrorResult<Option<u64>> {
@@ -96,8 +99,9 @@ impl<E: Env> MirrorInspection<'_, E> {
         let mut note_schema = |named| {
             copier.note_named(named);
         };
-        let comparison =
+        let mut comparison =
             PartitionComparison::new(originals, copies, due[source].end, &mut note_schema);
+        comparison.deleted_copies = copies_below(copied, in_source[source].start);
         let compared = match settings.has_policy("compact") {
             true => comparison.by_key(settings.has_policy("delete")).await,
             false => comparison.in_order().await,
@@ -141,6 +145,12 @@ impl<E: Env> MirrorInspection<'_, E> {
             context.env.sleep(LOOK_EVERY).await;
         }
     }
+}
+
+/// The offsets at which the mirror has put the copies of the source's offsets below `start`.
+fn copies_below(CommittedCopy { map, foreign, .. }: &CommittedCopy, start: i64) -> Vec<Range<i64>> {
+    let end = map.forgotten_at(start).map(|gap| gap.target.end).or(map.translate(start));
+    map.first_target().zip(end).map_or_else(Vec::new, |(first, end)| foreign.outside(&(first..end)))
 }
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -1,12 +1,12 @@
 //! Checks the permissions that the mirror needs for writing, without changing anything. The other requests of a dry run prove the
 //! remaining permissions.
 
+use ottla_client::Admin;
 use ottla_client::admin::{AclOperation, ConfigChange, Resource};
 use ottla_client::cluster::Topic;
-use ottla_client::{Admin, Client, Result};
+use ottla_client::copying::rights::{denied_on_topics, may_read_group};
 use ottla_env::Env;
-use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla_protocol::messages::{EndTxnRequest, HeartbeatRequest, MetadataRequest};
+use ottla_protocol::messages::EndTxnRequest;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::MirrorInspection;
@@ -28,7 +28,9 @@ impl<E: Env> MirrorInspection<'_, E> {
         let sources = missing.iter().chain(pairs.iter().map(|(source, _)| source));
         let originals = Vec::from_iter(sources.map(|one| one.name.clone()));
         let copies = originals.iter().map(|name| context.options.target_name(name)).collect();
-        for (name, _) in denied(&context.source, originals, &[Read]).await.map_err(Source)? {
+        for (name, _) in
+            denied_on_topics(&context.source, originals, &[Read]).await.map_err(Source)?
+        {
             self.add(Fault, ("topic", &name), "the mirror may not read it in the source");
         }
         let reads_copies = !context.options.groups.is_empty();
@@ -67,7 +69,9 @@ impl<E: Env> MirrorInspection<'_, E> {
         if self.verifies {
             return Ok(());
         }
-        for (name, right) in denied(&self.context.target, topics, rights).await.map_err(Target)? {
+        for (name, right) in
+            denied_on_topics(&self.context.target, topics, rights).await.map_err(Target)?
+        {
             let verb = match right {
                 AclOperation::Read => "read it",
                 AclOperation::Write => "write it",
@@ -88,12 +92,7 @@ impl<E: Env> MirrorInspection<'_, E> {
     ) -> MirrorResult<bool> {
         let target = &self.context.target;
         group.offsets(target).await.map_err(Target)?;
-        // Brokers list authorized operations only for a group that exists. So send a heartbeat for a nonexistent member, which
-        // needs the same permission as a commit.
-        let group_id = group.name.clone();
-        let request = HeartbeatRequest { group_id, generation_id: -1, ..Default::default() };
-        let answer = target.retry(ottla_client::Target::Any, &request, |_| Ok(())).await;
-        if answer.map_err(Target)?.error_code == ErrorCode::GroupAuthorizationFailed.code() {
+        if !may_read_group(target, &group.name).await.map_err(Target)? {
             self.add(
                 Fault,
                 thing,
@@ -112,31 +111,4 @@ impl<E: Env> MirrorInspection<'_, E> {
         }
         Ok(true)
     }
-}
-
-/// Each topic with the first of these rights that the client lacks on it.
-async fn denied<E: Env>(
-    client: &Client<E>,
-    names: Vec<Str>,
-    rights: &[AclOperation],
-) -> Result<Vec<(Str, AclOperation)>> {
-    if names.is_empty() {
-        return Ok(Vec::new());
-    }
-    let any = ottla_client::Target::Any;
-    let topic = |name| MetadataRequestTopic { name: Some(name), ..Default::default() };
-    let request = MetadataRequest {
-        topics: Some(names.into_iter().map(topic).collect()),
-        allow_auto_topic_creation: false,
-        include_topic_authorized_operations: client.version::<MetadataRequest>(any).await? >= 8,
-        ..Default::default()
-    };
-    let topics = client.retry(any, &request, |_| Ok(())).await?.topics.into_iter();
-    let lacking = topics.filter_map(|one| {
-        // A negative value means that the broker does not report authorized operations.
-        let allowed = one.topic_authorized_operations;
-        let right = rights.iter().find(|right| allowed >= 0 && allowed & (1 << right.code()) == 0);
-        one.name.zip(right.copied())
-    });
-    Ok(lacking.collect())
 }

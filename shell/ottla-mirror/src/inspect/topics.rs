@@ -16,7 +16,7 @@ use crate::report::MirrorVerdict::{self, Copy, Fault, LeftOut};
 use crate::route::CopyRoute;
 use crate::state_topic::{POSITIONS, StateTable};
 use crate::survey::SourceView;
-use crate::{settings, topics};
+use crate::{earlier_copies, settings, topics};
 
 impl<E: Env> MirrorInspection<'_, E> {
     pub(super) async fn topics(&mut self, notes: &StateTable) -> MirrorResult {
@@ -47,6 +47,12 @@ impl<E: Env> MirrorInspection<'_, E> {
         if self.verifies {
             self.records(&pairs).await?;
         } else {
+            for (name, reason) in
+                earlier_copies::find(context, &pairs, &book).await.map_err(Target)?
+            {
+                pairs.retain(|(source, _)| source.name != name);
+                self.add(Fault, ("topic", &name), reason);
+            }
             self.new_topics(&missing).await?;
             self.existing_topics(&pairs, &book).await?;
             self.copy_rights(&missing, &pairs).await?;

@@ -3,7 +3,7 @@
 use ottla_client::{ProducerRecord, TopicPartition};
 use ottla_mirror::{MirrorOptions, MirrorReport, MirrorVerdict, dry_run, verify};
 
-use crate::site::{Site, all_topics, catch_up, choice, mirror, record, refusal, run};
+use crate::site::{Site, all_topics, catch_up, choice, mirror, record, refusal, run, until};
 
 #[test]
 fn a_dry_run_lists_what_is_copied_and_left_out_and_changes_nothing() {
@@ -115,6 +115,7 @@ fn a_topic_that_two_mirrors_have_copied_is_a_difference() {
         source.admin().delete_records(&TopicPartition::new("t", 0), 1).await.unwrap();
         catch_up((source, target), MirrorOptions { name: Some("trial".into()), ..all_topics() })
             .await;
+        target.admin().delete_topic(&"__ottla_mirror_trial".into()).await.unwrap();
         catch_up((source, target), all_topics()).await;
         let expected = ["the source lacks the record at offset 10 of the copy of t-0"];
         assert_eq!(faults((source, target)).await, expected);
@@ -169,6 +170,99 @@ fn a_migration_ends_with_its_topics_and_the_groups_that_it_has_left_out() {
         ];
         let lines = lines.map(|one| format!("{} {}: {}", one.verdict.word(), one.name, one.detail));
         assert_eq!(Vec::from_iter(lines), expected);
+    });
+}
+
+#[test]
+fn a_source_with_a_new_name_doubles_no_record() {
+    run(9, 1, async |_, source, target| {
+        let named = || MirrorOptions { name: Some("old".into()), ..all_topics() };
+        source.write("t", 0..10).await;
+        catch_up((source, target), named()).await;
+        source.write("t", 10..12).await;
+        assert_eq!(
+            dry_run(source.client(), target.client(), all_topics()).await.unwrap().faults(),
+            1
+        );
+        let reason = refusal((source, target), all_topics()).await;
+        assert!(reason.contains("set ottla.mirror.name or --name to old"), "{reason}");
+        assert_eq!(catch_up((source, target), named()).await.records, 2);
+        assert_eq!(target.numbers("t").await, Vec::from_iter(0..12));
+        target.admin().delete_topic(&"t".into()).await.unwrap();
+        assert_eq!(catch_up((source, target), all_topics()).await.records, 12);
+    });
+}
+
+#[test]
+fn a_migration_names_test_records_among_and_after_its_copies() {
+    run(10, 1, async |_, source, target| {
+        for topic in ["after", "among", "clean"] {
+            source.write(topic, 0..5).await;
+        }
+        catch_up((source, target), all_topics()).await;
+        for (in_target, in_source) in [("after", "clean"), ("among", "among")] {
+            target.write(in_target, 99..100).await;
+            source.write(in_source, 5..6).await;
+        }
+        let options = MirrorOptions { until_caught_up: true, ..all_topics() };
+        let mut migration = mirror(&source.env, (source, target), options);
+        migration.ended().await.unwrap();
+        let lines = migration.progress().outcome().lines.into_iter();
+        let expected = [
+            "differs: after-0 has records of another writer after this mirror's first copy",
+            "differs: among-0 has records of another writer after this mirror's first copy",
+            "ok: in clean with 1 partition and 1 replica",
+        ];
+        assert_eq!(
+            Vec::from_iter(lines.map(|one| format!("{}: {}", one.verdict.word(), one.detail))),
+            expected
+        );
+    });
+}
+
+#[test]
+fn deleted_records_of_the_source_explain_only_their_own_copies() {
+    run(11, 1, async |sim, source, target| {
+        let delete = async |topic, offset| {
+            source.admin().delete_records(&TopicPartition::new(topic, 0), offset).await.unwrap();
+        };
+        source.create("keys", 1, &[("cleanup.policy", "compact,delete")]).await;
+        for topic in ["aged", "emptied", "keys"] {
+            source.write(topic, 1..6).await;
+        }
+        // The times of these records fall, so the deleted ones are newer than the first that remains.
+        let now_ms = ottla_env::Env::wall_ms(&source.env);
+        let falling = |number| ProducerRecord {
+            timestamp: Some(now_ms - number),
+            ..record("falling", number)
+        };
+        source.send((0..5).map(falling).collect()).await;
+        delete("aged", 3).await;
+        sim.sleep(std::time::Duration::from_secs(1)).await;
+        target.write("aged", 99..100).await;
+        catch_up((source, target), all_topics()).await;
+        for (topic, offset) in [("emptied", 5), ("falling", 3), ("keys", 2)] {
+            delete(topic, offset).await;
+        }
+        target.write("keys", 99..100).await;
+        let expected = [
+            "offset 3 of aged-0 and offset 0 of its copy differ in their key",
+            "the source lacks the record at offset 6 of the copy of keys-0",
+        ];
+        assert_eq!(faults((source, target)).await, expected);
+    });
+}
+
+#[test]
+fn a_running_mirror_reports_an_emptied_target_until_its_topic_is_deleted() {
+    run(12, 1, async |sim, source, target| {
+        source.write("t", 0..10).await;
+        let running = mirror(&sim.node("m"), (source, target), all_topics());
+        until(&source.env, &running, |all| all.records == 10).await;
+        target.admin().delete_records(&TopicPartition::new("t", 0), 10).await.unwrap();
+        until(&source.env, &running, |all| all.blocked == 1).await;
+        target.admin().delete_topic(&"t".into()).await.unwrap();
+        until(&source.env, &running, |all| all.records == 20 && all.blocked == 0).await;
     });
 }
 
