@@ -106,8 +106,8 @@ impl RecordShape {
             }
         }
         // A load does not send the columns of a record's position. In a table that only looks like an export, they would vanish.
-        let has_content =
-            shape.names.iter().any(|name| PARTS.iter().any(|part| name.starts_with(part)));
+        let is_position = |name: &String| PLACE.contains(&name.as_str()) || name == "topic";
+        let has_content = !shape.names.iter().all(is_position);
         let has_other = PLACE.iter().chain(&["topic"]).any(|name| shape.whole.contains_key(*name));
         let keeps_place = options.keeps_partition || options.keeps_timestamp;
         let is_export = has_place && has_content || has_fields && (keeps_place || !has_other);

@@ -100,8 +100,9 @@ fn health_stays_red_after_the_store_was_emptied_until_a_full_point() {
 fn a_copy_of_the_files_adds_no_point_until_a_full_point_chooses_it() {
     run(4, 1, async |site| {
         site.write("t", 0..5).await;
+        site.sim.kill("s0");
         site.sim.node_on("copy0", site.sim.disk("s0").after(&LossPlan::kill()));
-        site.sim.sleep(Duration::from_secs(10)).await;
+        site.restart(0).await;
         site.back_up().await;
         site.sim.kill("s0");
         let copy = site.sibling("copy", 1);

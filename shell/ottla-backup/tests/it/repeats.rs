@@ -8,16 +8,8 @@ use ottla_client::{OffsetSpec, ProducerRecord, TopicPartition};
 use ottla_env::store::Store;
 
 use crate::ordinary::limit_clients;
-use crate::site::{Site, record, run, wanted};
-use crate::writers::interrupt;
-
-async fn interrupt_restore(site: &Site<'_>) {
-    let has_records = async || {
-        site.admin().describe_topic(&"u".into()).await.is_ok()
-            && site.offsets("u", OffsetSpec::Latest).await[&TopicPartition::new("u", 0)] > 0
-    };
-    interrupt(site, site.restore(&wanted("t", "u")), has_records).await;
-}
+use crate::site::{record, run, wanted};
+use crate::writers::{interrupt, interrupt_restore};
 
 #[test]
 fn a_missing_right_stops_the_restore_before_the_topic_exists() {

@@ -14,6 +14,7 @@ use ottla_env::{Disk, Env};
 use ottla_log::data_dir::read_identity;
 use parking_lot::Mutex;
 
+use crate::ordinary::limit_clients;
 use crate::site::{Site, options, record, run};
 
 /// Runs `work` until `is_due`, and then drops it. It must not end before.
@@ -32,6 +33,17 @@ pub(crate) async fn interrupt<T>(
         () = waiting => {}
         _ = work => panic!("the work has ended before its kill"),
     }
+}
+
+/// Restores a part of topic `t` as `u`. A quota keeps the restore from ending first.
+pub(crate) async fn interrupt_restore(site: &Site<'_>) {
+    let has_records = async || {
+        site.admin().describe_topic(&"u".into()).await.is_ok()
+            && site.offsets("u", OffsetSpec::Latest).await[&TopicPartition::new("u", 0)] > 0
+    };
+    limit_clients(site, "producer_byte_rate", 5_000.0).await;
+    interrupt(site, site.restore_topic("t", "u", PointChoice::Newest), has_records).await;
+    limit_clients(site, "producer_byte_rate", 1e9).await;
 }
 
 #[test]
@@ -119,11 +131,7 @@ fn a_killed_restore_of_a_topic_goes_on_unless_another_producer_has_written() {
             site.create("t", 1, &[("cleanup.policy", "compact")]).await;
             site.write("t", 0..600).await;
             site.back_up().await;
-            let has_records = async || {
-                site.admin().describe_topic(&"u".into()).await.is_ok()
-                    && site.offsets("u", OffsetSpec::Latest).await[&TopicPartition::new("u", 0)] > 0
-            };
-            interrupt(site, site.restore_topic("t", "u", PointChoice::Newest), has_records).await;
+            interrupt_restore(site).await;
             if is_disturbed {
                 site.sim.sleep(Duration::from_secs(1)).await;
                 site.write("u", 999..1000).await;
