@@ -2,6 +2,9 @@
 //! replaced as a whole. A restart loads it and replays the entries after that position.
 //!
 //! Decoding compares each length with the file's size before it allocates memory.
+//!
+//! A *position* (LSN) is a byte offset in the write-ahead log. A *WAL group* is one write to the write-ahead log (WAL). A *WAL
+//! epoch* lasts from one startup of the node to the next.
 
 mod decode;
 mod encode;
@@ -20,7 +23,8 @@ pub use encode::{Builder, encode_name};
 /// Name of the file in the data directory.
 pub const FILE_NAME: &str = "ottla.checkpoint";
 const MAGIC: u32 = 0x4f43_4b50;
-/// Only written if the directory has a tiered log, so that earlier releases can still open all other directories.
+/// This format version is only written if the directory has a tiered log, so that earlier releases can still open all other
+/// directories.
 const VERSION_WITH_TIER: u16 = 3;
 /// The first version that knows about the log cleaner.
 const VERSION_WITH_CLEANER: u16 = 2;
@@ -108,12 +112,12 @@ impl SegmentRecord {
 pub struct CopyState {
     /// The log is a future replica: a copy of the current replica, which is in another directory.
     pub is_copy: bool,
-    /// Number of moves of the replica, including the one that made this log the replica; see [`MOVES_COUNTED`]. If a
-    /// crash leaves two logs, it tells which is newer.
+    /// How often the replica has moved between directories, including the move that created this log; see [`MOVES_COUNTED`]. If a
+    /// crash leaves two logs of a partition, the count tells which is newer.
     pub moves: u8,
 }
 
-/// The number of moves begins again at 0 after this many. Only numbers of successive moves are ever compared.
+/// The count of moves wraps to 0 at this value. That is safe because only the counts of successive moves are ever compared.
 const MOVES_COUNTED: u8 = 16;
 
 impl CopyState {
@@ -135,7 +139,7 @@ impl CopyState {
         CopyState { is_copy: bits & 1 != 0, moves: (bits >> 1) % MOVES_COUNTED }
     }
 
-    /// The fields `offset` and `extra` of an entry in the write-ahead log.
+    /// Encodes the state as the fields `offset` and `extra` of an entry in the write-ahead log.
     pub fn to_entry(self) -> (i64, i64) {
         (self.moves.into(), self.is_copy.into())
     }

@@ -1,6 +1,6 @@
 //! The leader epochs of a log and their first offsets: Kafka's leader epoch cache.
 //!
-//! Epochs and first offsets strictly increase. The answer for an unknown epoch is [`UNDEFINED`].
+//! Epochs and first offsets strictly increase. A lookup of an unknown epoch returns [`UNDEFINED`].
 
 use bytes::{Buf, BufMut, Bytes};
 use smallvec::SmallVec;
@@ -12,13 +12,13 @@ pub struct EpochEntry {
     pub start_offset: i64,
 }
 
-/// The answer for an unknown epoch: epoch -1, offset -1.
+/// The result of looking up an unknown epoch: epoch -1, offset -1.
 pub const UNDEFINED: (i32, i64) = (-1, -1);
 
 /// The leader epochs of one log, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct EpochCache {
-    /// There is nearly always one, which needs no allocation.
+    /// There is nearly always just one entry, which is stored inline without an allocation.
     entries: SmallVec<[EpochEntry; 1]>,
 }
 
@@ -68,8 +68,7 @@ impl EpochCache {
         true
     }
 
-    /// The highest known epoch up to `epoch`, and the offset after its last record. This is the answer of
-    /// OffsetForLeaderEpoch.
+    /// The highest known epoch up to `epoch`, and the offset after its last record, as in an OffsetForLeaderEpoch response.
     pub fn end_offset_for(&self, epoch: i32, log_end_offset: i64) -> (i32, i64) {
         let Some(latest) = self.latest() else { return UNDEFINED };
         if epoch < 0 {

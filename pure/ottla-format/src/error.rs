@@ -32,8 +32,8 @@ impl DiskError {
         }
         let is_sync = self.doing == SYNC;
         match self.source.kind() {
-            // This comes first, because a lack of descriptors means that the file could not be opened. No sync has
-            // failed.
+            // Check this first. Without a free file descriptor the file could not even be opened, so no sync has failed and a retry
+            // is safe.
             _ if self.wants_descriptors() => true,
             io::ErrorKind::StorageFull
             | io::ErrorKind::QuotaExceeded

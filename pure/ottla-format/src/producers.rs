@@ -68,7 +68,7 @@ pub struct ProducerState {
 pub enum SequenceCheck {
     /// The batch is new.
     Append,
-    /// The log already has the batch. Answer with its offsets and append nothing.
+    /// The log already has the batch. Respond with its offsets and append nothing.
     Duplicate(BatchMemory),
 }
 
@@ -146,7 +146,7 @@ impl Producers {
     /// Checks a batch before it is appended. The offsets in its header are ignored.
     ///
     /// # Errors
-    /// The answer for the producer.
+    /// The error for the produce response.
     pub fn check(
         &self,
         batch: &BatchHeader,
@@ -190,7 +190,7 @@ impl Producers {
     /// Checks a transaction marker before it is appended.
     ///
     /// # Errors
-    /// The answer for the coordinator.
+    /// The error for the response to the transaction coordinator.
     pub fn check_marker(
         &self,
         batch: &BatchHeader,
@@ -230,7 +230,8 @@ impl Producers {
                 let first_offset = state.transaction_start.take()?;
                 Some(self.complete(batch, marker, first_offset))
             }
-            // The cleaner keeps the header of a producer's last marker, for its epoch.
+            // This is a control batch without a marker: the cleaner keeps only the header of a producer's last marker, to preserve
+            // its epoch.
             None if batch.is_control() => None,
             None => {
                 state.remember(batch);

@@ -147,7 +147,7 @@ impl Segment {
                 let what = format!("offset {} occurs twice", header.base_offset);
                 return Ok(Err(Corruption::new(position, what)));
             }
-            // The indexes already have the batch of their last entry.
+            // The first batch read here is the one that the last index entry points to, so do not index it again.
             if position == from {
                 segment.note(&Incoming::of(&header))
             } else {
@@ -318,7 +318,8 @@ impl Incoming {
         Incoming { size, max_timestamp: batch.max_timestamp, last_offset: batch.last_offset() }
     }
 
-    /// Age of the segment that this batch would join: by timestamps if it and the first batch have one, else by the clock.
+    /// The age that a segment would have with this batch. It is the difference between the timestamps of this batch and of the
+    /// segment's first batch. If either has no timestamp, it is the time since the segment was created.
     pub fn segment_age_ms(&self, first_timestamp: i64, created_ms: i64, now_ms: i64) -> i64 {
         if first_timestamp >= 0 && self.max_timestamp >= 0 {
             self.max_timestamp.saturating_sub(first_timestamp)

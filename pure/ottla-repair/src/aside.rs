@@ -18,7 +18,7 @@ pub use note::{AsideNote, KeptSegment, NOTE};
 pub struct AsideLog {
     pub topic: String,
     pub partition: i32,
-    /// Zero if the folder does not say.
+    /// The topic id, or zero if the folder's files do not name it.
     pub topic_id: Uuid,
     /// Its folder.
     pub path: PathBuf,
@@ -27,7 +27,8 @@ pub struct AsideLog {
     pub since_ms: i64,
     /// Size of its segments.
     pub bytes: u64,
-    /// If the node did not set the folder aside itself, the end is the base offset of the last segment.
+    /// The log's offset range. If the node did not set the folder aside itself, the range only ends at the last segment's base
+    /// offset.
     pub offsets: Range<i64>,
 }
 

@@ -1,4 +1,7 @@
 //! Summarizes what the write-ahead log's entries after the checkpoint do to the segments of one log.
+//!
+//! The *checkpoint* is the file with the state of all logs of a data directory. A *direct append* writes records straight to their
+//! segment, and the write-ahead log only gets a reference to them.
 
 use ottla_format::checkpoint::{CopyState, PartitionRecord, decode_name};
 use ottla_format::id::TopicIdPartition;
@@ -10,7 +13,8 @@ use ottla_protocol::records::batches;
 pub struct DirectAppends {
     /// The segments have all records below this offset.
     pub end: i64,
-    /// If `end` comes from a truncation, the batches that the truncation kept reach at least this offset. Otherwise 0.
+    /// If `end` comes from a truncation, the batches that the truncation kept must extend at least to this offset. Otherwise it is
+    /// 0.
     pub reached: i64,
     /// The segments may also have later records without a WAL entry (`flush=none`). `end` is then only an upper bound.
     pub is_open: bool,
@@ -34,7 +38,8 @@ pub struct SegmentChanges {
     pub is_deleted: bool,
     /// The first offset that was removed at the end of the log.
     pub(crate) removed_from: Option<i64>,
-    /// The `extra` field of the Truncate entry at `removed_from`.
+    /// The `extra` field of the Truncate entry at `removed_from`. The batches that the truncation kept extend at least to this
+    /// offset.
     pub(crate) reached: i64,
     /// Segments with records at or after this offset may be shorter or missing.
     pub cut_from: Option<i64>,
@@ -91,7 +96,7 @@ impl SegmentChanges {
         if entry.head.kind == EntryKind::LogStart {
             self.start = self.start.max(offset);
         }
-        // An entry with an open end counts even if the checkpoint covers it, because it also refers to later records.
+        // An open-ended entry says that all later records are in the segments too. So it counts even if the checkpoint covers it.
         let is_open = entry.head.kind == EntryKind::Stored && entry.head.extra == OPEN_END;
         if entry.lsn <= self.applied_lsn && !is_open {
             return;

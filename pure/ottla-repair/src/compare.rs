@@ -2,6 +2,10 @@
 //!
 //! This changes no file. It removes missing segments from the checkpoint's in-memory records, and reads the segments that differ.
 //! The log end offset never changes, so that no offset is assigned twice.
+//!
+//! The *checkpoint* is the file with the state of all logs of a data directory. A *gap* is a range of a log's offsets whose segment
+//! files are missing. A *gap filler* is a small segment that recovery writes at the end of a gap, with replacements for the
+//! transaction markers that were lost in it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -128,7 +132,8 @@ fn is_own(
         Some(found) if found == own => true,
         // The operator has replaced the folder of an empty log with a `-stray` folder, which must be imported.
         _ if is_empty && folder.has_note => false,
-        // If the folder's owner is not exactly this log, accept the folder only if the checkpoint says that the log has one.
+        // The folder's `partition.metadata` does not name exactly this log. Accept the folder only if that file does not contradict
+        // the log, and the checkpoint says that the log has a folder.
         found => record.has_folder && found.is_none_or(|found| found.admits(own)),
     }
 }
@@ -183,8 +188,8 @@ impl ComparedLog<'_> {
         let listed = record.segments.clone();
         let earlier = self.gaps.clone();
         self.relist(record, has_folder)?;
-        // Missing files may have been restored. After a migration from Kafka they are already listed as segments, but Kafka's
-        // snapshot and index files lack their transactions, so the log counts as changed in any case.
+        // Files that were missing may have been restored. In that case the log counts as changed even if its segment list is the
+        // same: a migration from Kafka already lists those files, but Kafka's snapshot and index files lack their transactions.
         let returned = without(&earlier, &self.gaps).first().map(|offsets| offsets.start);
         returned.into_iter().for_each(|offset| clean_again_from(record, offset));
         let has_returned = returned.is_some();
@@ -236,7 +241,7 @@ impl ComparedLog<'_> {
             let Some([before, next]) = record.segments[at.saturating_sub(1)..].first_chunk() else {
                 continue;
             };
-            // A log that was copied from another directory has the markers in the segment before the gap.
+            // If the log was moved here from another directory, the replacement markers are in the segment before the gap.
             if at > 0
                 && (next.base_offset == gap.end || next.size == BATCH_HEADER_SIZE as u64)
                 && self.find_batch(before, |header| header.base_offset >= gap.start)?.is_none()
@@ -296,7 +301,7 @@ impl ComparedLog<'_> {
         self.uncleaned.binary_search(&base_offset).is_ok()
     }
 
-    /// Whether a segment's file is as the checkpoint says, or a later entry explains the difference.
+    /// Whether a segment's file matches the checkpoint, or a WAL entry after the checkpoint explains the difference.
     fn fits(&self, record: &PartitionRecord, at: usize) -> Result<bool, DiskError> {
         let segment = &record.segments[at];
         let end = end_of(record, at);

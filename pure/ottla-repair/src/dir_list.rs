@@ -9,20 +9,21 @@ use crate::note::NoteFile;
 /// The directories with which a node last started.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogDirList {
-    /// Rises with each change. The highest one among the directories counts, because some may be old copies.
+    /// The version of the list, which rises with each change. Startup uses the list with the highest version, because some
+    /// directories may have been restored from older backups.
     pub generation: u64,
     pub cluster_id: String,
     pub node_id: i32,
     /// The first directory has the metadata log.
     pub members: Vec<LogDirEntry>,
-    /// The first directory has no other log than the metadata log.
+    /// The first directory holds only the metadata log, and no partitions.
     pub is_first_apart: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogDirEntry {
     pub id: Uuid,
-    /// Only for messages: a directory is known by its id, wherever it is.
+    /// The path is only used in messages. A directory is identified by its id, wherever it is mounted.
     pub path: PathBuf,
 }
 
@@ -42,7 +43,7 @@ impl LogDirList {
         }
     }
 
-    /// The list in a file, and the id that the file's directory had when it was written.
+    /// Parses the directory list in a file. Also returns the id that the file's directory had when the file was written.
     pub(crate) fn of(note: &NoteFile) -> Option<(Uuid, LogDirList)> {
         let member = |line: &str| {
             let (id, path) = line.split_once(' ')?;

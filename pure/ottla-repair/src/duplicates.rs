@@ -3,6 +3,9 @@
 //! Hard rule: **startup leaves one replica of each partition, and deletes another log only if that replica has all its records.**
 //! With two replicas, either could become leader or follower, and the same offsets could refer to other records after a restart.
 //! `ottla-log` asserts the rule.
+//!
+//! A *gap* is a range of a log's offsets whose segment files are missing. To *set aside* records is to move them to a `-stray`
+//! folder instead of deleting them.
 
 use std::ops::Range;
 
@@ -23,15 +26,15 @@ pub struct DuplicateLog {
     pub copying: CopyState,
     /// Each leader epoch with its first offset, oldest first.
     pub epochs: Vec<(i32, i64)>,
-    /// Known even if retention has deleted that record.
+    /// The leader epoch of the last record. It is known even if retention has deleted that record.
     pub epoch_of_last_record: Option<i32>,
     /// The range from the first to the last offset that the log must refetch.
     pub missing: Option<Range<i64>>,
-    /// The first offset of its first gap, accepted or not.
+    /// The first offset of the log's first gap, whether or not the operator has accepted that loss.
     pub first_gap: Option<i64>,
     /// The log has missing records whose loss is not accepted, or damaged records.
     pub awaits_records: bool,
-    /// The gaps that were on record before this startup.
+    /// The log's gaps that the manifest already listed before this startup.
     pub earlier: Vec<Loss>,
 }
 
@@ -68,7 +71,7 @@ pub fn plan_moves(logs: &[DuplicateLog], has_offline_dirs: bool) -> Vec<Duplicat
     for copy in logs.iter().filter(|log| log.copying.is_copy) {
         let why = match replicas.first() {
             None if !has_offline_dirs => AsideReason::UnknownFolder,
-            // Abort the move, because the copy may date from before a gap appeared or was filled.
+            // Abort the move, because the future replica may have been copied before a gap appeared in the original or was filled.
             Some(original)
                 if original.awaits_records
                     || copy.first_gap.is_some()
@@ -138,7 +141,7 @@ impl DuplicateLog {
 pub struct ManualMove<'a> {
     pub old: &'a DuplicateLog,
     pub new: &'a DuplicateLog,
-    /// False if an earlier startup imported the folder.
+    /// Whether this startup has imported the folder. False if an earlier startup did.
     pub is_first: bool,
     /// The old log was also imported during this startup.
     pub is_old_imported: bool,
@@ -207,8 +210,8 @@ impl ManualMove<'_> {
     /// The offsets that are missing at the start of the old log, if the moved folder may have them.
     pub fn lost(&self) -> Option<Range<i64>> {
         let ManualMove { old, new, is_first, .. } = *self;
-        // Only the first startup that finds the files missing still knows their leader epochs. A later one can only compare the
-        // epochs of the last records.
+        // Only the first startup that finds the old log's files missing still knows their leader epochs. A later startup can only
+        // compare the epochs of the two logs' last records.
         let was_missed = old.earlier.iter().any(|gap| gap.offsets.end == old.local_log_start);
         let is_comparable =
             is_first || !was_missed || old.epoch_of_last_record == new.epoch_of_last_record;
@@ -257,7 +260,7 @@ mod tests {
         });
     }
 
-    /// Method: all triples of logs with two ends and three counts of moves.
+    /// Method: tries all combinations of three logs, where each log has one of two end offsets and one of three move counts.
     #[test]
     fn one_replica_stays_and_none_ends_later() {
         for shapes in 0..6_u8.pow(3) {

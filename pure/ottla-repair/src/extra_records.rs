@@ -1,5 +1,8 @@
 //! Finds extra records: those in a log's folder that do not fit into the log. An operator must have put them there, so startup
 //! moves them to a `-stray` folder instead of deleting them.
+//!
+//! A *gap* is a range of a log's offsets whose segment files are missing. A *gap filler* is a small segment that recovery writes at
+//! the end of a gap, with replacements for the transaction markers that were lost in it.
 
 use std::ops::Range;
 use std::path::Path;
@@ -46,13 +49,14 @@ impl ExtraRecords {
             let is_foreign =
                 !follows_crash && *base >= from || gaps.iter().any(|gap| gap.contains(base));
             let is_listed = listed.binary_search_by_key(base, |one| one.base_offset).is_ok();
-            // A file with only the empty batch that ends a gap has no records.
+            // Skip a file that only has room for one batch header. It is the empty batch that ends a gap, and has no records.
             is_foreign && !is_listed && *size > BATCH_HEADER_SIZE as u64
         });
         ExtraRecords { files, longer }
     }
 
-    /// Leaves out the gap fillers of gaps whose files were restored. They have no records, and startup removes them.
+    /// Removes from the extra records the gap fillers whose gaps were filled by restored files. They have no real records, so
+    /// startup deletes them.
     ///
     /// # Errors
     /// If a segment cannot be read.

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 use ottla_format::error::DiskError;
 
-/// `ottla-log` gives each variant its text, as an `OpenError` of the same name.
+/// Why a data directory cannot be opened. `ottla-log` converts each variant to the `OpenError` of the same name, which has the
+/// message.
 #[derive(Debug)]
 pub enum PlanFailure {
     /// The directory is not what the node expects. The operator must change something, and `what` says how.

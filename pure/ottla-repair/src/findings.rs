@@ -1,4 +1,8 @@
 //! The differences that startup has found between a checkpoint and the files on disk.
+//!
+//! The *checkpoint* is the file with the state of all logs of a data directory. A *gap* is a range of a log's offsets whose segment
+//! files are missing. A *log number* identifies a log within its data directory. The *manifest* is the file that records the gaps
+//! across restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -14,7 +18,7 @@ pub struct Findings {
     pub gaps: BTreeMap<u64, Vec<Range<i64>>>,
     /// The segments to mark as damaged, because their files are missing or too short: the log number and the segment's offsets.
     pub marked: Vec<(u64, Range<i64>)>,
-    /// The gaps that were on record before this startup. Restored files may have filled them since.
+    /// The gaps that the manifest already listed before this startup. Restored files may have filled them since.
     pub earlier: Vec<Loss>,
     /// The logs whose folders may have records that the log does not list, by log number. The value has the base offsets of the
     /// files that continue past the start of a gap.
@@ -28,8 +32,8 @@ pub struct Findings {
     /// The logs with segments that went missing or were restored, by log number. The value has the gaps whose batches were never
     /// applied to the log's producer state.
     pub changed: BTreeMap<u64, Vec<Range<i64>>>,
-    /// Numbers of the logs whose replay has skipped missing files. They lack the leader epochs that begin there, also if those
-    /// records are deleted or tiered and leave no gap.
+    /// Numbers of the logs whose replay has skipped missing files. Such a log lacks the leader epochs that begin in those files,
+    /// even if their records were deleted or tiered and so leave no gap.
     pub skipped: Vec<u64>,
     /// The missing segments, both of the current gaps and of the `earlier` ones.
     pub absent: AbsentSegments,

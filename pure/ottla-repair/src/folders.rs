@@ -3,6 +3,9 @@
 //! Hard rule: **a folder with records is removed only if it is proven to be a leftover** (ADR 25). An operator may have moved or
 //! restored it, and it may be the only copy. So if no row of the tables applies, the folder is imported or set aside, never
 //! removed.
+//!
+//! To *import* a folder is to make it a log of this data directory. To *set aside* records is to move them to a `-stray` folder
+//! instead of deleting them. A *leftover* is a folder of a deleted log, or one whose records the write-ahead log also has.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +37,7 @@ pub struct FolderSurvey {
     pub deleted: Vec<DeletedFolder>,
     /// The listings of the folders that [`StartPlan::unclaimed`] returns.
     pub folders: FolderListings,
-    /// Numbers of the logs whose replayed records include the first batch in the folder with their name.
+    /// Numbers of the logs for which the folder with the log's name begins with a batch that the WAL replay has also produced.
     pub with_first_batch: BTreeSet<u64>,
 }
 
@@ -85,7 +88,7 @@ const FOLDERS: &[TableRow<FolderCase, FolderVerdict>] = {
 #[derive(Debug, Clone, Copy)]
 struct UnknownCase {
     has_owner: bool,
-    /// Its `partition.metadata` identifies a log of this data directory.
+    /// The folder's `partition.metadata` identifies a log of this data directory.
     is_of_directory: bool,
     /// There is a log with the folder's name. The next three fields describe that log.
     has_log: bool,

@@ -2,6 +2,9 @@
 //!
 //! It runs the same rounds as a real startup, but does not replay the write-ahead log. Instead it predicts the replayed logs from
 //! the checkpoint and from the headers of the batches that were appended directly to the segments.
+//!
+//! A *survey* is the set of facts that startup has read from a data directory. A *gap* is a range of a log's offsets whose segment
+//! files are missing.
 
 use std::io::ErrorKind;
 use std::ops::Range;
@@ -47,7 +50,8 @@ impl StartPlan {
         Ok((found.logs, repairs))
     }
 
-    /// Gives a log the segments that the replay takes records from, and the gaps among those.
+    /// Predicts the replay of a log's direct appends: adds the segments that have those records, and the gaps between these
+    /// segments.
     fn predict_direct_appends(
         &mut self,
         log: &mut SurveyedLog,

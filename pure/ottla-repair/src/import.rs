@@ -1,4 +1,9 @@
-//! Imports a partition folder that an operator has moved here or restored: decides the offsets and the gaps of the new log.
+//! Imports a partition folder at startup. An operator has moved the folder into this data directory or restored it from a backup,
+//! so no log of the directory uses it yet. The import makes it a log, and this file decides that log's offsets and gaps.
+//!
+//! A *gap* is a range of a log's offsets whose segment files are missing. A *gap filler* is a small segment that recovery writes at
+//! the end of a gap, with replacements for the transaction markers that were lost in it. A folder that cannot be imported is *set
+//! aside*: it is renamed to end in `-stray`, and its records are kept but not served.
 
 use std::io::ErrorKind;
 use std::ops::Range;
@@ -15,20 +20,23 @@ use crate::loss::{Loss, merged, offsets_where, without};
 use crate::plan::StartPlan;
 use crate::survey::SurveyedLog;
 
-/// A folder that [`crate::plan::StartRepair::ImportFolder`] has read.
+/// A partition folder that startup has read for [`crate::plan::StartRepair::ImportFolder`], and the facts needed to import it.
 pub struct ImportedFolder<'a> {
-    /// The log as its files describe it, with the log number that it will get.
+    /// The state of the log as read from the folder's files. It already has the number that will identify it in this data
+    /// directory.
     pub record: PartitionRecord,
-    /// Set if the folder had been set aside (renamed to `-stray`) and the operator has renamed it back.
+    /// The folder's `ottla.aside` file. It exists if the node had renamed the folder to `-stray`, and the operator has renamed it
+    /// back.
     pub note: Option<AsideNote>,
-    /// The existing empty log with the same name, which the imported log replaces.
+    /// An empty log of this data directory with the same topic name and partition, if there is one. The imported log replaces it.
     pub replaces: Option<SurveyedLog>,
-    /// The gaps that were on record in any directory of the node before this startup.
+    /// The gaps (missing offset ranges) that any data directory of the node had recorded before this startup.
     pub node_losses: &'a [Loss],
 }
 
 impl StartPlan {
-    /// Adds the folder's log to the plan and returns it. `None` if it cannot be imported, so that the folder must be set aside.
+    /// Records the import and the folder's gaps in the recovery plan, and returns the state of the new log. Returns `None` if the
+    /// folder cannot be imported, in which case the caller must set it aside.
     ///
     /// # Errors
     /// If the `reader` cannot read a segment.
@@ -50,9 +58,12 @@ impl StartPlan {
             Err(error) if error.source.kind() == ErrorKind::InvalidData => Vec::new(),
             gaps => gaps?,
         };
-        // The imported log takes over the offsets of the empty log that it replaces, unless that log is only a future replica,
-        // whose original in another directory has the offsets. A folder that was set aside is not imported if that would raise its
-        // start offset: the empty log may have deleted different records with the same offsets.
+        // The imported log continues the offsets of the empty log that it replaces, so that no offset is assigned twice. This does
+        // not apply if the empty log is a future replica (KIP-113), because then the current replica in another directory keeps the
+        // offsets.
+        //
+        // A folder that comes back from `-stray` is rejected if this would raise its start offset. The records that the empty log
+        // deleted at those offsets may have been different ones, so nothing proves that the folder's records may be deleted.
         if let Some(log) = replaces.filter(|log| !log.copying.is_copy)
             && (!self.continue_log(&mut record, &log)
                 || note.is_some() && record.local_log_start > found.start)
@@ -62,7 +73,9 @@ impl StartPlan {
         gaps.retain(|gap| gap.end > record.local_log_start);
         let known = self.findings.gaps.remove(&record.number).unwrap_or_default();
         gaps.extend(without(&merged(known), std::slice::from_ref(&found)));
-        // A gap filler segment has transaction markers only for the gap that it was written for.
+        // Find the gaps whose transaction markers are unknown, so that a later step writes replacements. The markers of a gap are
+        // known only if it has a gap filler, and if the gap equals one that the node had recorded for the partition (or none was
+        // recorded). A gap filler has markers only for the exact range that it was written for.
         let earlier = offsets_where(node_losses, |loss| loss.id == record.id);
         let is_unseen = |gap: &&Range<i64>| {
             !gap_fillers.iter().any(|base| gap.contains(base))
@@ -76,8 +89,9 @@ impl StartPlan {
         Ok(Some(record))
     }
 
-    /// Extends `record` with the offsets of the empty log that it replaces. False if that log has already deleted all of its
-    /// offsets.
+    /// Makes the imported log (`record`) continue the empty `log` that it replaces: raises its start and end offsets to those of
+    /// `log`, and copies the replication state. Returns false and changes nothing if `log` has already deleted every offset that
+    /// the folder has.
     fn continue_log(&self, record: &mut PartitionRecord, log: &SurveyedLog) -> bool {
         let gaps = self.findings.gaps_of(log.number).iter();
         let local_log_start = gaps.map(|gap| gap.start).fold(log.local_log_start, i64::min);
@@ -93,7 +107,8 @@ impl StartPlan {
     }
 }
 
-/// Restores the local log start offset that a folder's log had when it was set aside, as written in its `note`.
+/// Gives a restored folder the local log start offset that its log had when it was renamed to `-stray`, so that deleted records do
+/// not come back. That offset is in the folder's `note`, the file `ottla.aside`.
 pub fn keep_start(record: &mut PartitionRecord, note: Option<&AsideNote>) {
     let start = note.map(|note| note.log.offsets.start);
     if let Some(start) =
@@ -104,8 +119,9 @@ pub fn keep_start(record: &mut PartitionRecord, note: Option<&AsideNote>) {
     }
 }
 
-/// The offset ranges that no segment in the folder covers. Compaction also leaves such ranges, so the result is empty if any
-/// segment shows signs of compaction.
+/// Returns the log's offset ranges that no segment in the folder covers, not counting the segments at the base offsets
+/// `gap_fillers`. Returns none if any segment looks compacted, because offsets that compaction removed cannot be told from a
+/// missing file.
 fn missing_segments(
     reader: &dyn FolderReader,
     folder: &Path,

@@ -6,6 +6,9 @@
 //! - **Each offset is present, set aside, or in a recorded gap.** Compaction also leaves offsets without records, so readers cannot
 //!   tell that a segment is missing. Without a recorded gap, consumers would silently skip its records, and followers would copy
 //!   the hole. A log that is set aside as a whole is not checked; a part that is set aside leaves a gap.
+//!
+//! A *gap* is a range of a log's offsets whose segment files are missing. To *set aside* records is to move them to a `-stray`
+//! folder instead of deleting them.
 
 use std::ops::Range;
 

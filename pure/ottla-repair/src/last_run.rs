@@ -34,7 +34,7 @@ pub struct LastRun {
     pub stage: RunStage,
     /// The run acknowledged only records on stable storage.
     pub is_durable: bool,
-    /// Directories that had no log at a clean shutdown. The next startup does not mind if they are missing.
+    /// The ids of the directories that had no log at the clean shutdown. The next startup continues even if they are missing.
     pub empty: Vec<Uuid>,
 }
 
@@ -70,8 +70,8 @@ impl LastRun {
         Some((run, note.one("born")))
     }
 
-    /// The last run, if all directories agree on it and its end cannot have lost records. A crash may come between the writes of
-    /// two files, so the earliest stage counts.
+    /// Returns the node's last run, if all directories agree on it and the way it ended cannot have lost records. The directories
+    /// may record different stages, because a crash can come between two writes. The earliest stage then counts.
     pub fn intact<'a>(all: impl Iterator<Item = Option<&'a LastRun>>) -> Option<IntactRun> {
         let all: Vec<&LastRun> = all.collect::<Option<_>>()?;
         let first = all.iter().min_by_key(|run| run.stage as u8)?;

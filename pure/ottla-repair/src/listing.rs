@@ -1,5 +1,8 @@
 //! The listing of a partition's folder at startup. File names and lengths are collected up front. Batches are too many for that, so
 //! the planning code reads the few that it needs through a [`FolderReader`].
+//!
+//! A *gap* is a range of a log's offsets whose segment files are missing. A *gap filler* is a small segment that recovery writes at
+//! the end of a gap, with replacements for the transaction markers that were lost in it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,7 +30,7 @@ pub struct FolderListing {
     pub files: Vec<ListedFile>,
     /// The folder has an `ottla.aside` file, the note that is written when a log is set aside.
     pub has_note: bool,
-    /// That note is valid, so the folder was set aside and the operator has renamed it back.
+    /// The `ottla.aside` file is valid, so the node had set the folder aside and the operator has renamed it back.
     pub is_put_back: bool,
 }
 
@@ -36,7 +39,7 @@ pub struct ListedFile {
     pub base_offset: i64,
     pub kind: SegmentFileKind,
     pub stage: FileStage,
-    /// Both are 0 unless the file [may have records](ListedFile::may_have_records).
+    /// The file's length. This field and the next are 0 unless the file [may have records](ListedFile::may_have_records).
     pub len: u64,
     pub modified_ms: i64,
 }

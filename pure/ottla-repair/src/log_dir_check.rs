@@ -43,7 +43,7 @@ impl LogDirSettings<'_> {
 #[derive(Debug)]
 pub struct LogDirCheck {
     pub found: Vec<FoundDir>,
-    /// Further directories, which cannot be read.
+    /// The paths of the configured directories that cannot be read. They are not in `found`.
     pub unreadable: Vec<PathBuf>,
 }
 
@@ -92,7 +92,8 @@ impl LogDirCheck {
         self.missing().filter(move |member| last.is_none_or(|run| !run.empty.contains(&member.id)))
     }
 
-    /// An unreadable directory, unless the operator has declared all missing directories lost.
+    /// The path of an unreadable directory that may still come back with records. `None` if all directories are readable, or if the
+    /// operator has declared all missing ones lost.
     pub fn awaited(&self, terms: LogDirSettings<'_>) -> Option<&Path> {
         let is_given_up = match self.dir_list() {
             Some(_) => self.missing_with_data().all(|member| terms.is_lost(member.id)),
@@ -106,7 +107,8 @@ impl LogDirCheck {
         if !self.unreadable.is_empty() || self.missing_with_data().next().is_some() {
             return None;
         }
-        // A directory that was migrated to Kafka has no checkpoint but is in use, so a missing `ottla.run` counts there too.
+        // Skip empty directories that have no `ottla.run`. A directory that was migrated to Kafka is not empty although it has no
+        // checkpoint, so a missing `ottla.run` there makes the last run count as unclean.
         let used = self.found.iter().filter(|dir| !dir.is_emptied || dir.run.is_some());
         LastRun::intact(used.map(|dir| dir.run.as_ref()))
     }
@@ -131,7 +133,7 @@ impl LogDirCheck {
         let is_needed = |member| if member == first { !is_copy_only } else { terms.is_broker };
         let needed = self.missing_with_data().filter(|member| !terms.is_lost(member.id));
         let needed: Vec<_> = needed.filter(|member| is_needed(*member)).collect();
-        // Each unreadable directory is assumed to be one of the missing ones.
+        // The id of an unreadable directory is unknown, so assume that each of them is one of the missing directories.
         let is_explained = needed.len() <= self.unreadable.len() && !needed.contains(&first);
         match needed.first() {
             Some(member) if !is_explained => Err(self.lacks(member, *member == first)),
@@ -139,7 +141,8 @@ impl LogDirCheck {
         }
     }
 
-    /// The directory list to store after startup. `opened` has the directories that were opened; this sets its generation.
+    /// Returns the directory list to store after startup: the directories that were `opened`, plus those that are only offline. It
+    /// also sets the list's generation.
     pub fn next_dir_list(
         &self,
         mut opened: LogDirList,
@@ -194,8 +197,8 @@ impl LogDirCheck {
         }
     }
 
-    /// Checks the first directory if there is no stored directory list, as with earlier releases. They always formatted the first
-    /// directory before the others, so it is suspicious if only that one is empty.
+    /// Checks the first directory of a node that has no stored directory list, because an earlier release ran it. Those releases
+    /// formatted the first directory before the others. So if it is empty while another has data, a controller refuses to start.
     fn check_first_of_old(&self, terms: LogDirSettings<'_>) -> Result<(), PlanFailure> {
         let used = self.found.iter().find(|dir| dir.has_checkpoint);
         let is_given_up = terms.lost_directories.iter().any(|lost| lost == "*");

@@ -1,4 +1,7 @@
 //! The third round of startup recovery: repairs the logs whose files differ from the checkpoint, then writes a new checkpoint.
+//!
+//! A *gap* is a range of a log's offsets whose segment files are missing. *Extra records* are records in a log's folder that do not
+//! fit into that log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

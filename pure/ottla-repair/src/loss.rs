@@ -1,4 +1,7 @@
 //! Gaps in a log, which are offsets whose files are missing, and arithmetic on offset ranges.
+//!
+//! A *loss* is such a gap once it is recorded in the directory's manifest file. The operator may *accept* a loss, and the node then
+//! stops waiting for its records.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -48,7 +51,7 @@ impl Loss {
         !self.is_accepted
     }
 
-    /// Tells one gap from all others of a directory, whether it is accepted or not.
+    /// A key that identifies the gap within its directory. It does not depend on whether the loss was accepted.
     pub fn key(&self) -> (Uuid, i32, i64, i64) {
         (self.id.topic_id, self.id.partition, self.offsets.start, self.offsets.end)
     }
@@ -75,7 +78,7 @@ impl fmt::Display for Loss {
     }
 }
 
-/// Marks the gaps that lie within an accepted one of `known`.
+/// Marks each of the `losses` as accepted if it lies within an accepted loss in `known`.
 pub fn mark_accepted(losses: &mut [Loss], known: &[Loss]) {
     let mut accepted: BTreeMap<_, Vec<Range<i64>>> = BTreeMap::new();
     for loss in known.iter().filter(|loss| loss.is_accepted) {

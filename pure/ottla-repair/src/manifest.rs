@@ -51,7 +51,7 @@ pub struct DirManifest {
 /// The end offset of each missing segment of one log, by its base offset and size.
 pub type SegmentEnds = BTreeMap<(i64, u64), i64>;
 
-/// By topic id and partition.
+/// The missing segments of all logs, by topic id and partition.
 pub type AbsentSegments = BTreeMap<(Uuid, i32), SegmentEnds>;
 
 /// A range of damaged offsets in the log with this `number`.
@@ -167,7 +167,8 @@ pub(crate) fn parse_loss(line: &str, root: &Path) -> Option<Loss> {
     Some(Loss { id, path: root.to_path_buf(), offsets, is_accepted: stage == "accepted" })
 }
 
-/// Lines that cannot be parsed are skipped. That is safe: at worst a gap stays on record although its file is restored.
+/// Parses the manifest's list of missing segments. Invalid lines are skipped, which is safe: at worst a gap stays recorded although
+/// its file was restored.
 pub(crate) fn parse_absent<'a>(lines: impl Iterator<Item = &'a str>) -> AbsentSegments {
     let parse = |line: &str| {
         let words: Vec<&str> = line.split(' ').collect();

@@ -4,7 +4,7 @@ use ottla_protocol::records::crc32c;
 
 const VERSION: &str = "1";
 
-/// The lines of a file, in their order. A key may have several.
+/// The keys and values of a file, in the order of its lines. A key may occur more than once.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct NoteFile(Vec<(String, String)>);
 

@@ -105,7 +105,8 @@ impl ChangedFolder<'_> {
     }
 }
 
-/// The transactions that are still open in a `moved` log but have ended in the `old` one, which no longer knows their outcome.
+/// Finds the transactions that are open in a folder that was `moved` here by hand, but have ended in the `old` log of the same
+/// partition. The old log no longer knows how they ended, so their outcome is unknown.
 pub fn ended_since(
     old: &[(i64, ProducerState)],
     moved: &[(i64, ProducerState)],
@@ -137,7 +138,7 @@ pub struct LostMarker {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
     Aborted,
-    /// Counts as aborted until the missing files are restored.
+    /// The outcome is unknown. The transaction counts as aborted until the missing files are restored.
     Unknown,
     Committed,
 }
@@ -193,7 +194,7 @@ impl KnownOutcomes<'_> {
     }
 }
 
-/// The part of a gap between two segments.
+/// The part of a gap that lies between two adjacent segments, with the transactions that end in it.
 pub struct GapPart {
     pub before: SegmentRecord,
     pub offsets: Range<i64>,
@@ -241,7 +242,8 @@ impl HoleSearch {
         let is_unseen = known.unseen.iter().any(overlaps);
         let is_crossed = !self.open.is_empty() || !self.waiting.is_empty();
         for mut ending in std::mem::take(&mut self.waiting).into_values() {
-            // The transaction's marker may have been in this gap, and may have been an abort.
+            // The transaction may have ended in this gap with an abort marker, and the later commit may belong to the producer's
+            // next transaction. So the outcome is unknown.
             if is_unseen && ending.outcome == Outcome::Committed {
                 ending.outcome = Outcome::Unknown;
             }

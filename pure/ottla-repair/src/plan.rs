@@ -3,6 +3,11 @@
 //! Hard rule: **each repair is idempotent, and none changes what the old checkpoint needs before [`StartRepair::Checkpoint`].**
 //! Startup may be interrupted anywhere, and the next one plans from the files alone. Without the rule, it would mistake a half-done
 //! repair for the operator's work, or for data loss.
+//!
+//! A *gap* is a range of a log's offsets whose segment files are missing. A *gap filler* is a small segment that recovery writes at
+//! the end of a gap, with replacements for the transaction markers that were lost in it. To *set aside* records is to move them to
+//! a `-stray` folder instead of deleting them. A *WAL group* is one write to the write-ahead log (WAL). A *log number* identifies a
+//! log within its data directory.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -66,7 +71,7 @@ pub enum StartRepair {
     /// Saves a copy of these records in a `-stray` folder, because a leader that lacks them could make this replica truncate them.
     CopyUnshared(Loss),
     WriteManifest(Box<DirManifest>),
-    /// Tells a log about one of its gaps.
+    /// Adds one gap to the open directory's list of losses, and logs an error unless the operator has accepted it.
     NameGap(Loss),
     SetExtraRecordsAside {
         log: NumberedLog,
@@ -116,14 +121,15 @@ pub struct NumberedLog {
 pub struct StartPlan {
     pub root: PathBuf,
     pub directory: Uuid,
-    /// The segment lists in its checkpoint are already corrected to the files that exist.
+    /// The facts read from the directory. The segment lists of its checkpoint are already corrected to match the files that exist.
     pub survey: Survey,
     pub case: RecoveryCase,
     /// The number of WAL groups to replay. `lost_groups` come after a hole in the write-ahead log and are dropped.
     pub groups: usize,
     pub lost_groups: usize,
     pub epoch_start: WalEpochStart,
-    /// The replay adds the gaps that it finds among directly appended records.
+    /// The differences between the checkpoint and the files. The replay adds the gaps that it finds among directly appended
+    /// records.
     pub findings: Findings,
     pub given: Vec<AssignedOffsets>,
 }
@@ -203,10 +209,10 @@ impl StartPlan {
         repairs
     }
 
-    /// The gaps of the `logs`.
+    /// Returns the gaps of the `logs` in the form in which the manifest records them.
     ///
     /// # Errors
-    /// If the metadata log has one.
+    /// If the metadata log has a gap.
     pub(crate) fn losses(&self, logs: &SurveyedLogs) -> Result<Vec<Loss>, PlanFailure> {
         let mut losses = Vec::new();
         for (number, gaps) in &self.findings.gaps {

@@ -1,5 +1,9 @@
 //! Everything that startup reads from a data directory before it plans the recovery. `ottla-log` collects it without changing a
 //! file.
+//!
+//! These facts are called the *survey*. A *WAL group* is one write to the write-ahead log (WAL). A *WAL epoch* lasts from one
+//! startup of the node to the next. A *gap* is a range of a log's offsets whose segment files are missing. A *log number*
+//! identifies a log within its data directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +34,7 @@ pub struct Survey {
     /// The valid WAL groups of the newest WAL epoch, in order of position.
     pub groups: Vec<FoundGroup>,
     pub wal_damage: WalDamage,
-    /// The logs that have a folder, and whose Create entry the write-ahead log has lost.
+    /// The number and id of each log that has a folder, but whose Create entry was lost from the write-ahead log.
     pub recreated: Vec<(u64, TopicIdPartition)>,
     /// The number of the metadata log and its new start, if a snapshot replaces its missing segments.
     pub metadata_start: Option<(u64, i64)>,
@@ -40,7 +44,7 @@ pub struct Survey {
     pub stored: BTreeMap<u64, DirectAppends>,
     /// The folders with the name of a partition.
     pub names: Vec<FolderName>,
-    /// The folders that a plan has asked for; see [`Survey::folders_to_compare`].
+    /// The listings of the partition folders that the recovery plan needs; see [`Survey::folders_to_compare`].
     pub folders: FolderListings,
     pub manifest: DirManifest,
     /// The operator gave up the metadata log: its folder has the note file of a log that was set aside.
@@ -57,7 +61,7 @@ pub struct Survey {
 #[derive(Debug, Default)]
 pub struct WalBytes {
     pub bytes: Bytes,
-    /// The end of the last page that cannot be read, or 0. Such pages are zeroes here.
+    /// The end of the file's last unreadable page, or 0 if there is none. Unreadable pages are filled with zeroes in `bytes`.
     pub unreadable_end: usize,
 }
 
@@ -178,7 +182,7 @@ impl Survey {
             for group in found.into_iter().filter(|group| group.header.end_lsn() > from_lsn) {
                 let start_lsn = group.header.start_lsn;
                 if start_lsn <= chain_end || self.wal_damage.resumes_at.contains(&start_lsn) {
-                    // The replay reports malformed groups.
+                    // Ignore a malformed group here, because the replay reports it later.
                     let all = entries(&group.payload(&file.bytes), start_lsn).unwrap_or_default();
                     all.iter().for_each(|entry| self.note_entry(entry, &listed));
                     chain_end = group.header.end_lsn();
@@ -189,8 +193,8 @@ impl Survey {
         Ok(())
     }
 
-    /// Whether the newest WAL file may have lost groups after `valid_end`. A file is extended to its full length before the note
-    /// that names it is written, so a shorter file has been cut.
+    /// Whether the newest WAL file may have lost groups after `valid_end`. A WAL file is extended to its full length before the
+    /// marker file that names it is written, so a shorter file has been truncated since.
     fn is_end_damaged(&self, file: &WalBytes, valid_end: u64) -> bool {
         let (Some(epoch), Some(newest)) = (self.epoch, self.files.last()) else { return false };
         let names_it =
@@ -204,7 +208,7 @@ impl Survey {
             || newest.start_lsn >= epoch.start_lsn && file.unreadable_end as u64 > valid_end
     }
 
-    /// `listed` has the state of each log in the checkpoint.
+    /// Applies one WAL entry to the summary of its log's changes. `listed` has the state of each log in the checkpoint.
     fn note_entry(&mut self, entry: &WalEntry, listed: &BTreeMap<u64, SegmentChanges>) {
         // Entries with number 0 belong to no single partition.
         if entry.head.number == 0 {
@@ -261,7 +265,7 @@ impl Survey {
         self.records().map(SurveyedLog::of).chain(created)
     }
 
-    /// The folders that [`Survey::drop_ended`] needs.
+    /// The names of the folders that must be listed before [`Survey::drop_ended`] is called.
     pub fn folders_of_ended(&self) -> Vec<String> {
         let ended = self.aside.iter().filter(|note| note.ended.is_some());
         ended.map(|note| format!("{}-{}", note.log.topic, note.log.partition)).collect()
@@ -288,12 +292,12 @@ impl Survey {
         })
     }
 
-    /// The note that names the newest WAL file of the last epoch, if that file is missing.
+    /// If the newest WAL file of the last epoch is missing, returns the marker file that names it.
     pub fn lost_file(&self) -> Option<&NewestFileNote> {
         let epoch = self.epoch?.epoch;
         let notes = self.notes.iter().filter(|note| note.epoch == epoch);
         let newest = notes.max_by_key(|note| note.start_lsn)?;
-        // It is not lost if there is a later file: the node may have continued there and recycled this one.
+        // The file is not lost if a later WAL file exists: the node may have continued in the later file, and recycled this one.
         self.files.iter().all(|file| file.start_lsn < newest.start_lsn).then_some(newest)
     }
 

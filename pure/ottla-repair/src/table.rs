@@ -1,4 +1,4 @@
-//! Decision tables. The first row that holds decides, and its label is the reason that the operator reads.
+//! Decision tables. The first row whose condition is true gives the verdict, and its label is shown to the operator as the reason.
 
 /// A row for the cases `C`, with a verdict `V`.
 #[derive(Debug)]

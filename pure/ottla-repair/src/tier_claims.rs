@@ -1,5 +1,5 @@
-//! `ottla.tier`: the node's record of the ownership claims that it has written to the tiered storage bucket (see `ottla-tier`). The
-//! file is in the data directory that has the metadata log.
+//! `ottla.tier`: the node's record of the claims that it has written to the tiered storage bucket. A *claim* is an object that says
+//! which cluster owns the bucket (see `ottla-tier`). The file is in the data directory that has the metadata log.
 
 use ottla_protocol::Uuid;
 
@@ -13,7 +13,7 @@ pub struct StoredClaims {
     pub generations: Vec<u32>,
     /// The last sequence number of each process.
     pub sequences: Vec<(Uuid, u64)>,
-    /// The creation time of the directory in nanoseconds. If the directory now has another one, it is a copy.
+    /// The creation time of the directory, in nanoseconds. If the directory now has a different creation time, it was copied.
     pub born: Option<u128>,
 }
 

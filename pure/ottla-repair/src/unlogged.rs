@@ -53,7 +53,8 @@ pub(crate) fn find_unlogged(
         if changes.cut_from.is_none() && !changes.is_copy && !stored.is_open {
             let tail = SegmentTail::of(&log, listing, directory);
             let folder = root.join(folder);
-            // Headers are cheaper than checksums, and most logs have nothing beyond their entries.
+            // Look for such records by file sizes and batch headers first, and verify checksums only if there are some. Most logs
+            // have no records beyond their WAL entries.
             stored.has_unlogged = is_damaged
                 || tail.bytes() > 0
                     && (changes.appended_bytes == u64::MAX
@@ -115,7 +116,7 @@ struct SegmentTail {
     log_end: i64,
     /// The last listed segment's base offset and size.
     listed: Option<(i64, u64)>,
-    /// Base offset and length of its file, and of the later ones.
+    /// The base offset and length of the last listed segment's file, and of each later file.
     files: Vec<(i64, u64)>,
 }
 

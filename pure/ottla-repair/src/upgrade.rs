@@ -4,6 +4,9 @@
 //! Hard rule: **an older file overrides the manifest, and is removed before the manifest changes.** The upgrade writes the manifest
 //! first, so both agree after a crash. If they differ, the older release has run since. If the manifest won, the gaps that the
 //! older release recorded would be forgotten.
+//!
+//! A *gap* is a range of a log's offsets whose segment files are missing. The *manifest* is the file with a directory's state
+//! besides its logs, such as its gaps.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -101,7 +104,8 @@ fn take(manifest: &mut DirManifest, name: &str, text: &str, root: &Path) -> Opti
             let lines = rest.strip_prefix("1\n").or(rest.strip_prefix("2\n"))?.lines();
             let mut losses = Vec::new();
             let mut unshared = Vec::new();
-            // Lines in these two stages do not describe gaps in the log.
+            // Skip the lines that end in `fetching` or `named`. The older release also kept those in this file, but they are not
+            // gaps in the log.
             for line in lines.filter(|line| !line.ends_with("fetching") && !line.ends_with("named"))
             {
                 let list = if line.ends_with("unshared") { &mut unshared } else { &mut losses };

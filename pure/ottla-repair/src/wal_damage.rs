@@ -3,6 +3,8 @@
 //! Startup also replays the WAL groups after such a hole, because they have acknowledged records. It reads the records of the hole
 //! from the segments. The hole may also have held a truncation or a deletion. The later entries then contradict the log, so the
 //! lost entry is inferred from the first of them. Otherwise startup would have to refuse the directory.
+//!
+//! A *WAL group* is one write to the write-ahead log (WAL).
 
 use std::collections::BTreeMap;
 
@@ -19,9 +21,10 @@ use crate::changes::SegmentChanges;
 pub struct WalDamage {
     /// The position of the first group after each hole.
     pub resumes_at: Vec<u64>,
-    /// The newest file is gone, cut short or unreadable, so the log may have had later groups.
+    /// The newest WAL file is missing, cut short or unreadable, so the write-ahead log may have had more groups than were found.
     pub lacks_end: bool,
-    /// Inferred entries. Each is replayed just before the entry that ends at its key.
+    /// The entries that must have been lost in the holes. Each is replayed just before the entry whose end position is its key in
+    /// this map.
     pub inferred: BTreeMap<u64, WalEntry>,
 }
 

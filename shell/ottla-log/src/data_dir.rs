@@ -1,5 +1,10 @@
 //! One data directory. Opening it reads only the checkpoint and the write-ahead log. The files of a partition are
 //! opened when they are needed.
+//!
+//! The *checkpoint* is the file with the state of all logs of a data directory. An entry is *staged* once it is in the buffers of
+//! the write-ahead log, which is before it is written. A *position* (LSN) is a byte offset in the write-ahead log. A *copy* is
+//! Kafka's future replica: the log that a move between data directories builds in the target directory. To *set aside* records is
+//! to move them to a `-stray` folder instead of deleting them.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -144,8 +149,8 @@ impl<E: Env> DataDir<E> {
         wal.check().is_ok() && wal.is_sealed() && wal.checkpointed_lsn() >= wal.next_lsn()
     }
 
-    /// Whether the directory was adopted from Apache Kafka, and the operator has not run `ottla storage stay`. Until then, each
-    /// clean shutdown exports the directory so that Kafka can start on it.
+    /// Whether the directory was migrated from Apache Kafka, and the operator has not run `ottla storage stay` to make that final.
+    /// Until then, each clean shutdown converts the directory back, so that Kafka can start on it.
     ///
     /// # Errors
     /// If a disk operation fails.
@@ -265,7 +270,7 @@ impl<E: Env> DataDir<E> {
             .find(|id| self.copy(*id, partition).is_some())
     }
 
-    /// The log with a number, see [`PartitionLog::number`].
+    /// The log that has this number in the directory; see [`PartitionLog::number`].
     pub fn by_number(&self, number: u64) -> Option<Arc<PartitionLog<E>>> {
         self.inner.registry.by_number(number)
     }

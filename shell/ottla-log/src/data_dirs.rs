@@ -1,5 +1,8 @@
 //! The data directories of a node. Each is a disk that may fail by itself. The first has the metadata log. A partition
 //! stays in its directory (KIP-112, KIP-858) until it is moved (KIP-113, `partition/moving.rs`).
+//!
+//! A *copy* is Kafka's future replica: the log that a move between data directories builds in the target directory. A *position*
+//! (LSN) is a byte offset in the write-ahead log.
 
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
@@ -67,7 +70,7 @@ impl WalPositions {
 /// All data directories of a node. Cheap to clone.
 pub struct DataDirs<E: Env> {
     dirs: Arc<[DataDir<E>]>,
-    /// The first directory has no partitions besides the metadata log.
+    /// The first directory holds only the metadata log, and no partitions.
     is_first_apart: bool,
     /// A configured directory could not be opened. Its partitions cannot be reached, but they still exist.
     has_offline_dirs: bool,
@@ -310,8 +313,8 @@ impl<E: Env> DataDirs<E> {
         of: &PartitionLog<E>,
         directory: Uuid,
     ) -> Result<Arc<PartitionLog<E>>, LogError> {
-        // The target directory would not know that the log lacks records, or that it was imported by hand and its log start offset
-        // is not confirmed yet.
+        // Refuse the move if the log lacks records, or if it was imported by hand and no leader has confirmed its log start offset
+        // yet. The target directory would know neither fact.
         if of.awaits_records() || self.is_pending_import(of) && of.has_unproven_start() {
             let message = format!(
                 "{} cannot move to another directory while it may lack records; wait until it has fetched them, put the \

@@ -30,8 +30,8 @@ impl std::error::Error for Failed {}
 /// Why an append failed. The log is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AppendError {
-    /// The batches are rejected. This is the answer for the producer, with the invalid records if single ones are the
-    /// cause.
+    /// The batches are rejected. This has the error for the produce response, and lists the invalid records if single records are
+    /// the cause.
     Refused {
         code: ErrorCode,
         message: String,
@@ -120,7 +120,8 @@ impl std::error::Error for ReadError {}
 pub enum RepairError {
     /// The log has changed, or is about to change. Start the repair again soon.
     Outdated,
-    /// The other replica has these records in different batches. A patch cannot work, so whole segments must be fetched.
+    /// The other replica stores these records in different batches. They cannot be written over the damaged bytes, so whole
+    /// segments must be fetched.
     Differs,
     /// The other replica cannot help, for this reason.
     Unfit(&'static str),

@@ -2,6 +2,8 @@
 //!
 //! Checksums are corrected first. Otherwise the parsers would reject every input at once, and the code after the checksum test
 //! would never run.
+//!
+//! A *WAL group* is one write to the write-ahead log (WAL). A *WAL epoch* lasts from one startup of the node to the next.
 
 use std::path::Path;
 
@@ -182,7 +184,7 @@ fn sealed_groups(mut bytes: &[u8]) -> Vec<u8> {
     file
 }
 
-/// First inputs for the checkpoint's fuzz target.
+/// The seed corpus for the fuzz target that decodes checkpoints.
 pub fn checkpoint_seeds() -> Vec<Vec<u8>> {
     let directory = EPOCH_ID.directory;
     let empty = checkpoint::CheckpointHeader {

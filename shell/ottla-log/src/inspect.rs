@@ -45,7 +45,7 @@ pub struct Inventory {
     /// The node shut down cleanly, so all records are in segments.
     pub is_clean: bool,
     pub logs: usize,
-    /// Size of the segments that the checkpoint lists and the folders have.
+    /// The total size of the segments that are both listed in the checkpoint and present on disk.
     pub bytes: u64,
     pub losses: Vec<Loss>,
     /// Folders and segments with records that belong to no log. The next start imports them or sets them aside.
@@ -55,7 +55,8 @@ pub struct Inventory {
     pub has_damaged_manifest: bool,
     /// The write-ahead log has lost writes, or has a flipped bit.
     pub has_damaged_wal: bool,
-    /// The repairs that the next start would make in this directory, before it compares it with the node's other directories.
+    /// The repairs that the next start would make in this directory alone. Repairs that depend on the node's other directories are
+    /// not included.
     pub repairs: Vec<StartRepair>,
 }
 
@@ -102,7 +103,8 @@ fn build_inventory<D: Disk>(
         Inventory { aside, has_damaged_manifest: sources.is_damaged, ..Inventory::default() };
     inventory.has_damaged_wal =
         found.wal_damage.exists() || found.groups.iter().any(|group| group.flipped.is_some());
-    // An export keeps the list of losses in the manifest, and the next adoption continues with it.
+    // The directory may have been exported to Kafka's format. Its manifest then still lists the losses, and Ottla's next start uses
+    // that list.
     if case_of(&found) == RecoveryCase::New {
         return Ok((Inventory { losses: manifest.losses, ..inventory }, None));
     }
@@ -341,7 +343,8 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
 pub fn check_no_newer_log<D: Disk>(disk: &D, root: &Path, log: &AsideLog) -> Result<(), OpenError> {
     let name = dir_name::current(&log.topic, log.partition);
     let losses = manifest::read(disk, root)?.losses;
-    // An empty log that lacks exactly these records is no conflict. It is left over from an interrupted move by hand.
+    // An empty log that is missing exactly these records is not a conflict. It remains from an operator's interrupted move of the
+    // folder.
     let is_awaited = |one: &SurveyedLog| {
         let covers = |gap: &Range<i64>| {
             // A moved folder has lost its log start offset, so it may begin before the missing range. It gets the offset back from
@@ -427,7 +430,7 @@ pub fn read_aside<D: Disk>(
         );
         true
     });
-    // Damage ends both passes at the same batch, and the second one reports it.
+    // A damaged batch stops both passes over the log at the same place, so leave it to the second pass to report the damage.
     if first_pass.as_ref().is_err_and(|error| !is_damage(&error.source)) {
         return first_pass.map(|()| doubted);
     }

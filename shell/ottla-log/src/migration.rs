@@ -165,7 +165,8 @@ fn remove_kafkas_files<D: Disk>(
             file.kind == SegmentFileKind::Snapshot && !file.is_in(&record.segments)
         })?;
         folder.sync()?;
-        // The export created this folder for an empty log. The log does not know of it, and so would never remove it.
+        // The export created this folder for an empty log. The log's state says that it has no folder, so nothing else would ever
+        // remove it.
         if !record.has_folder {
             crate::partition::remove_if_empty(disk, root.path(), folder.path())?;
         }

@@ -1,4 +1,7 @@
-//! Arguments and results of the log's functions. Plain values.
+//! The plain data types that the log's functions take and return, including the options of a data directory.
+//!
+//! A *flush* copies records from memory to their segments. A *checkpoint* syncs the segments and saves the state of all logs, so
+//! that the write-ahead log before it can be recycled. *Staging buffers* hold the appended records in memory.
 
 use std::path::PathBuf;
 
@@ -65,7 +68,7 @@ pub struct DataDirOptions {
     pub is_controller: bool,
     /// This node may have partitions.
     pub is_broker: bool,
-    /// Other nodes have the cluster's metadata, and may have the records.
+    /// The cluster has other nodes, which have its metadata and may have replicas of these records.
     pub has_peers: bool,
     /// `ottla.log.dirs.lost`: ids of directories whose data is gone for good, or `*` for all that are missing.
     pub lost_directories: Vec<String>,
@@ -105,9 +108,10 @@ pub struct DataDirOptions {
     pub checkpoint_age_ms: u64,
     /// Limit for open segment files.
     pub handles_max: usize,
-    /// Interval of retention.
+    /// The interval between two retention checks.
     pub retention_check_ms: u64,
-    /// A set-aside log is removed after this time. Negative: only when the disk is short of space.
+    /// A log that was set aside in a `-stray` folder is removed after this time. If negative, it is removed only when the disk is
+    /// short of space.
     pub aside_retention_ms: i64,
     /// Interval of the search for expired producers.
     pub producer_check_ms: u64,
@@ -169,7 +173,8 @@ impl DataDirOptions {
         if !self.is_wal_cap_fixed && cap < self.wal_cap_bytes {
             self.wal_cap_bytes = cap;
             self.wal_file_bytes = self.wal_file_bytes.min(cap / 8);
-            // The write-ahead log must be able to hold all staged entries.
+            // Limit the staging buffers to half the size of the write-ahead log, because that log must be able to hold all their
+            // entries.
             let staged = usize::try_from(cap / 2).unwrap_or(usize::MAX);
             self = self.with_buffers(staged);
         }
@@ -229,7 +234,7 @@ impl Offsets {
 /// The first offset on this node's disk.
 ///
 /// Without tiered storage it equals the log start offset, so code that mixes the two up passes most tests. With tiered storage such
-/// code would tell clients that the tiered records are gone. The type makes each use of the local offset a decision.
+/// code would tell clients that the tiered records are gone. The separate type keeps the two from being mixed up by accident.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct LocalLogStartOffset(pub(crate) i64);
 
@@ -246,7 +251,7 @@ pub struct AppendOptions {
     pub origin: BatchOrigin,
     /// Wall clock time.
     pub now_ms: i64,
-    /// Leaves the write to a later `commit`. One write is then enough for a request with many partitions, or for
+    /// Does not start the write, but leaves it to a later `commit`. One write can then serve a request with many partitions, or
     /// several requests.
     pub defer_write: bool,
     /// How the append verifies that a transactional batch belongs to an open transaction.

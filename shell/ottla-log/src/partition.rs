@@ -4,6 +4,9 @@
 //! `local_log_start <= last_stable <= high_watermark <= log_end`. Lock order: files -> state -> the write-ahead log's staging buffers. A
 //! task holds `files` while it writes, truncates or removes segment files. Appends and reads from memory only take `state`, for a
 //! moment.
+//!
+//! An entry is *staged* once it is in the buffers of the write-ahead log, which is before it is written. A *direct append* writes
+//! records straight to their segment, and the write-ahead log only gets a reference to them.
 
 mod append;
 mod aside;
@@ -229,8 +232,8 @@ impl<E: Env> PartitionLog<E> {
         self.state.lock().listener = Some(listener);
     }
 
-    /// Whether the log must stay within twice its `retention.bytes`. If the topic sets `segment.bytes` itself, retention has
-    /// Kafka's timing instead.
+    /// Whether the log must stay within twice its `retention.bytes`, which takes smaller segments and earlier retention checks. If
+    /// the topic sets `segment.bytes` itself, retention behaves as in Kafka instead.
     pub(crate) fn has_size_limit(&self) -> bool {
         let config = &self.state.lock().config;
         config.retention_bytes >= 0 && config.adapts_segment_bytes
@@ -346,7 +349,8 @@ impl<E: Env> PartitionLog<E> {
         self.folder().join(format!("{base_offset:020}.log"))
     }
 
-    /// Drops flushed batches in staging buffers up to number `buffer`. Returns whether any batches are left in memory.
+    /// Drops the batches from memory that are already in segments and lie in staging buffers numbered up to `buffer`. Returns
+    /// whether any batches are left in memory.
     pub(crate) fn evict(&self, buffer: u64) -> bool {
         let mut state = self.state.lock();
         let flushed_end = if state.deleted { i64::MAX } else { state.offsets.flushed_end };
@@ -377,7 +381,7 @@ impl<E: Env> PartitionLog<E> {
     }
 }
 
-/// Answers a read from memory. `None` if the records are in segments.
+/// Serves a read from memory. Returns `None` if the records must be read from segments.
 fn read_memory(
     state: &LogState,
     from: i64,
@@ -425,8 +429,8 @@ impl<E: Env> Staged for PartitionLog<E> {
         let (moved, replicated, listener, offsets) = {
             let mut state = self.state.lock();
             let appended_end = state.wal.take_durable(lsn);
-            // Only appends get a `Stored` entry, which refers to records in a segment. With `flush=none`, later records rely on
-            // that entry, so remember its position.
+            // Remember the position of the `Stored` entry, which says that the records were written straight to a segment. With
+            // `flush=none`, later records rely on that entry. Only appends get such an entry.
             if is_direct && appended_end.is_some() {
                 state.wal.direct_append_lsn = lsn;
             }

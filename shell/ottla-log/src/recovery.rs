@@ -5,6 +5,9 @@
 //! (missing offset ranges). If the write-ahead log has lost writes, their records come from the segments or become gaps too. If the
 //! checkpoint or the metadata log lacks something that has no other copy here, recovery refuses to open the directory and says what
 //! to do.
+//!
+//! A *survey* is the set of facts that startup has read from a data directory. A *WAL group* is one write to the write-ahead log
+//! (WAL). A *WAL epoch* lasts from one startup of the node to the next.
 
 mod executor;
 mod lost_writes;

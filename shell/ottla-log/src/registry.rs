@@ -1,4 +1,7 @@
 //! The logs of a data directory. Callers look them up by topic id and partition, and the write-ahead log by log number.
+//!
+//! A *log number* is a counter that the directory assigns to each new log. The *checkpoint* is the file with the state of all logs
+//! of a data directory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +13,7 @@ use parking_lot::RwLock;
 use crate::options::TopicIdPartition;
 use crate::partition::PartitionLog;
 
-/// The partitions. A number is never used twice.
+/// All logs of the directory. A log number is never used twice.
 pub(crate) struct LogRegistry<E: Env> {
     inner: RwLock<PartitionMaps<E>>,
 }

@@ -26,7 +26,7 @@ pub enum Depth {
     /// All records, as in Kafka. Compressed batches are decompressed for it.
     #[default]
     Full,
-    /// The CRC and the header. Records are read only if the header is not enough.
+    /// Only the CRC and the batch header are checked. The records are read only if the header cannot prove that they are valid.
     Header,
 }
 
@@ -85,7 +85,7 @@ impl Rejection {
         };
         Rejection::new(code, error.to_string())
     }
-    /// The answer for a batch with a valid CRC and unreadable records. The producer made it that way. CORRUPT_MESSAGE
+    /// The rejection of a batch that has a valid CRC but unreadable records. The producer built it that way, so CORRUPT_MESSAGE
     /// would only make it retry the same batch.
     fn of_records(error: &BatchError) -> Rejection {
         match Rejection::of_batch(error) {
@@ -103,7 +103,7 @@ pub const UNPACKED_BYTES_MAX: usize = 256 << 20;
 /// Validates the records that a request has for one partition.
 ///
 /// # Errors
-/// The answer for the producer. Nothing may be appended then.
+/// The error for the produce response. Nothing may be appended then.
 pub fn validate(records: Bytes, rules: &BatchRules<'_>) -> Result<Validated, Rejection> {
     let mut batches = whole_batches(&records, rules)?;
     let is_copy = rules.origin == BatchOrigin::Replica;

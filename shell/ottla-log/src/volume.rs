@@ -1,5 +1,8 @@
 //! The parts of a data directory that all its partitions share: the disk, the write-ahead log, open files, and the throttle for
 //! background work.
+//!
+//! Together they are called the *volume*. A partition's *number* identifies its log within the directory. The *checkpoint* is the
+//! file with the state of all logs of a data directory.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -27,7 +30,7 @@ use crate::repair::owner::FolderOwner;
 use crate::repair::removal_log::RemovalLog;
 use crate::write::wal::Wal;
 
-/// Numbers of checkpoints since startup, from 1 on.
+/// Counters for the checkpoints since startup, which are numbered from 1.
 #[derive(Debug, Default)]
 pub(crate) struct CheckpointCount {
     /// The number of the newest checkpoint that has begun. Any checkpoint with a higher number sees changes that are made now.

@@ -54,7 +54,7 @@ pub(super) fn checkpoint(bytes: &[u8]) -> Result<Checkpoint, CheckpointError> {
         one.end()?;
     }
     body.end()?;
-    // The checksum does not cover the version.
+    // The checksum does not cover the version, so check it against the content: this version is only written if some log is tiered.
     if version == VERSION_WITH_TIER && found.iter().all(|one| one.tier_start.is_none()) {
         return Err(corrupt("its version does not fit its partitions"));
     }

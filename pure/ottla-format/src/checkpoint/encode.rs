@@ -53,7 +53,8 @@ impl Builder {
         head[48..56].copy_from_slice(&header.wal_start_lsn.to_be_bytes());
         head[56..64].copy_from_slice(&header.next_number.to_be_bytes());
         let crc = crc32c(&self.bytes[12..]);
-        // The checksum covers the bytes from 12 on. The bytes before it are constant, except for the flags.
+        // The checksum covers the bytes from position 12 on. Of the bytes before it, only the `clean` flag varies, so that flag is
+        // mixed into the checksum.
         let crc = crc ^ u32::from(header.clean);
         self.bytes[8..12].copy_from_slice(&crc.to_be_bytes());
         self.bytes
@@ -76,7 +77,7 @@ fn put_name(into: &mut Vec<u8>, id: &TopicIdPartition, segment_bytes: u32) {
     into.extend_from_slice(id.topic.as_bytes());
 }
 
-/// Number of flag bits. The bits after them have the partition's [`super::CopyState`].
+/// The number of flag bits in a partition's flags field. The higher bits hold the partition's [`super::CopyState`].
 pub(super) const FLAGS: u8 = 3;
 
 fn put_partition(into: &mut Vec<u8>, partition: &PartitionRecord) {

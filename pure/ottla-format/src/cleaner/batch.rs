@@ -1,7 +1,8 @@
-//! Cleans one batch, exactly as Kafka does. Pure.
+//! Compacts one batch as Kafka's log cleaner does. It does no I/O.
 //!
-//! A batch keeps its offsets, its producer's sequence and its codec. A tombstone or marker that could go gets a delete horizon
-//! first (KIP-534): only a cleaning pass after that time removes it, so that readers in between see it.
+//! A batch keeps its offsets, its producer's sequence and its codec. A tombstone or transaction marker that could be removed first
+//! gets a delete horizon (KIP-534). Only a cleaning pass after that time removes it, so that consumers have time to see it. A
+//! *round* is one pass of the log cleaner over a log.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ use crate::producers::end_marker;
 /// learns the producer's sequence and epoch from it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LastBatch {
-    /// `None` if only a marker has this epoch.
+    /// The last offset of the producer's newest data batch. `None` if the producer's current epoch has only a transaction marker.
     pub last_offset: Option<i64>,
     pub epoch: i16,
 }
@@ -29,7 +30,7 @@ pub struct LastBatch {
 pub struct CleaningRules {
     /// The last offset of each key, up to `mapped_end`.
     pub keys: KeyMap,
-    /// Records from this offset on are newer than the map and stay.
+    /// The key map covers only the offsets below this one. Later records are always kept.
     pub mapped_end: i64,
     /// The offset after the last record that this round may change. The batch that ends there is kept, even if empty, so that its
     /// offsets do not look like missing files.

@@ -19,7 +19,7 @@ pub struct KeyMap {
     used: usize,
     used_max: usize,
     secret: [u64; 2],
-    /// A bit for each offset from `first_offset` on: a later record has the same key.
+    /// One bit for each offset from `first_offset` on. It is set if a later record has the same key.
     replaced: Vec<u8>,
     first_offset: i64,
 }
@@ -52,7 +52,8 @@ impl KeyMap {
             let mut hashes = [[0; 2]; KEYS_AHEAD];
             let hashes = &mut hashes[..records.len()];
             hashes.iter_mut().zip(records).for_each(|(hash, (key, _))| *hash = self.hash(key));
-            // These loads do not depend on each other, so the processor waits for all of them at once.
+            // Read the slots of all these keys first, to bring them into the processor's cache. The reads are independent, so their
+            // cache misses overlap.
             let loads =
                 hashes.iter().flat_map(|hash| self.slots[self.home(*hash)..].iter().take(4));
             std::hint::black_box(loads.fold(0, |all, slot| all ^ slot[0]));
@@ -88,7 +89,7 @@ impl KeyMap {
         }
     }
 
-    /// The place of an offset in `replaced`, if it has one.
+    /// The byte index and the bit mask of an offset in the bitmap `replaced`. `None` if the bitmap does not cover the offset.
     fn bit(&self, offset: i64) -> Option<(usize, u8)> {
         let at = usize::try_from(offset.checked_sub(self.first_offset)?).ok()?;
         (at / 8 < self.replaced.len()).then_some((at / 8, 1 << (at % 8)))
@@ -159,7 +160,7 @@ mod tests {
         }
     }
 
-    /// Goal: the answer is right for records before, within and beyond the offsets that have a bit.
+    /// Goal: `is_replaced` is right for records before, within and after the offsets that the bitmap covers.
     #[test]
     fn a_record_is_replaced_if_a_later_one_has_its_key() {
         let keys: Vec<[u8; 1]> = (0..600u32).map(|at| [(at / 40 + at % 3) as u8]).collect();

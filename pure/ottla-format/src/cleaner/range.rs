@@ -1,4 +1,5 @@
-//! Decides which records a round of cleaning covers, and whether it is worth it, by Kafka's rules. Pure.
+//! Decides by Kafka's rules which records a *round* (one pass of the log cleaner over a log) covers, and whether the log is due for
+//! one. It does no I/O.
 
 use crate::checkpoint::SegmentRecord;
 use crate::config::LogConfig;
@@ -46,7 +47,7 @@ impl CleanableRange {
         });
         let young = young.map_or(i64::MAX, |one| one.base_offset);
         let uncleanable = log.last_stable.min(log_end).min(young).max(first_dirty);
-        // A round takes whole segments.
+        // A round cleans only whole segments, so it ends at a segment's base offset.
         let end = match sealed.get(holder(sealed, uncleanable)) {
             Some(one) if uncleanable < log_end => one.base_offset,
             _ => log_end,
@@ -63,7 +64,7 @@ impl CleanableRange {
         }
     }
 
-    /// Whether the log has something to clean.
+    /// Whether there is nothing to clean.
     pub fn is_empty(&self) -> bool {
         self.dirty_bytes == 0 || self.end <= self.first_dirty
     }
@@ -101,16 +102,17 @@ pub fn next_check_ms(log: &LogFacts<'_>, config: &LogConfig, now_ms: i64) -> Opt
     later.chain(is_held.then_some(now_ms.saturating_add(OPEN_TRANSACTION_CHECK_MS))).min()
 }
 
-/// The time at which the active segment of a compacted log ends even without another append, because the cleaner takes
-/// only complete segments. It counts from the segment's creation, so records with old timestamps cause no stream of tiny
-/// segments. `segment.ms` counts too if the records cannot tell the segment's age.
+/// The time at which the active segment of a compacted log must be rolled even without another append, because the cleaner only
+/// takes sealed segments. That is `max.compaction.lag.ms` after the segment's creation, so that records with old timestamps do not
+/// cause many tiny segments. If the first batch has no timestamp, `segment.ms` applies too.
 pub fn roll_due_ms(active: &SegmentRecord, config: &LogConfig) -> Option<i64> {
     let segment_ms = if active.first_timestamp < 0 { config.segment_ms } else { i64::MAX };
     let age_max_ms = config.max_compaction_lag_ms.min(segment_ms);
     (active.size > 0).then(|| active.created_ms.saturating_add(age_max_ms).saturating_add(1))
 }
 
-/// The time from which `max.compaction.lag.ms` counts for a segment: by the clock if its first batch has no timestamp.
+/// The time from which `max.compaction.lag.ms` counts for a segment: its first batch's timestamp, or its creation time if there is
+/// none.
 fn oldest_ms(segment: &SegmentRecord) -> i64 {
     if segment.first_timestamp > 0 { segment.first_timestamp } else { segment.created_ms }
 }

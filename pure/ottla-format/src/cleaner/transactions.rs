@@ -1,7 +1,7 @@
-//! Follows the transactions of a log while the cleaner reads it from front to back. Pure.
+//! Tracks the transactions of a log while the cleaner reads it from front to back. It does no I/O.
 //!
-//! Records of aborted transactions go at once. A marker stays as long as its transaction has records in the log: readers
-//! need it to know where the transaction ends.
+//! The records of aborted transactions are removed at once. A marker stays as long as its transaction has records in the log,
+//! because consumers need it to know where the transaction ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,11 +24,12 @@ pub struct TransactionTrack {
     next: usize,
     /// By producer id.
     open_aborted: BTreeMap<i64, OpenAborted>,
-    /// Producers with records of a transaction that was committed, or will be.
+    /// The ids of the producers whose current transaction has records that the cleaner keeps, because it is not known to be
+    /// aborted.
     committed: BTreeSet<i64>,
 }
 
-/// The fate of a marker in a round of cleaning.
+/// What the log cleaner needs to know to keep or remove a transaction marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MarkerRetention {
     /// The transaction has no records any more.
@@ -69,7 +70,8 @@ impl TransactionTrack {
         self.advance(header);
         let kept = |indexed| MarkerRetention { is_obsolete: false, indexed };
         match marker {
-            // The cleaner has emptied the batch before, or it belongs to no transaction.
+            // The control batch has no transaction marker. Either the cleaner has already emptied it, or it is another kind of
+            // control batch.
             None => MarkerRetention { is_obsolete: header.records_count == 0, indexed: None },
             Some(EndMarker { commit: true, .. }) => {
                 let has_records = self.committed.remove(&header.producer_id);

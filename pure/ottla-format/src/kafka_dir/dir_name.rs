@@ -73,7 +73,8 @@ const SUFFIXES: [(&str, DirRole); 3] =
 
 const NAME_BYTES_MAX: usize = 255;
 
-/// The part after the last dot must be longer than this, so that its unique part is not empty.
+/// The length of the role's suffix. The part of a folder name after the last dot must be longer than this, so that its unique id is
+/// not empty.
 fn unique_minimum(role: DirRole) -> usize {
     SUFFIXES.iter().find(|(_, known)| *known == role).map_or(0, |(suffix, _)| suffix.len())
 }

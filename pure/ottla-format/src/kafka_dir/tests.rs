@@ -91,7 +91,7 @@ proptest! {
     fn folder_names_survive_a_round_trip(topic in "[a-zA-Z0-9._-]{1,249}", partition in 0..i32::MAX) {
         let current = dir_name::current(&topic, partition);
         let parsed = dir_name::parse(&current);
-        // Kafka also misreads the names of topics that look like one of the suffixes.
+        // Parsing may fail for a topic whose name looks like one of the suffixes. Kafka misreads such names too.
         if let Ok(parsed) = parsed {
             prop_assert_eq!(parsed.topic, topic);
             prop_assert_eq!(parsed.partition, partition);

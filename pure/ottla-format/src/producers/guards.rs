@@ -13,7 +13,8 @@ use ottla_protocol::records::BatchHeader;
 use super::{EndMarker, ProducerState, Producers, SequenceError};
 use crate::lazy::Empty;
 
-/// Limit for producers whose transactions are being checked at the same time. Above it, the oldest have to ask again.
+/// The maximum number of producers whose transactions are being verified at the same time. When it is reached, all guards are
+/// dropped, and those transactions must be verified again.
 const GUARDS_MAX: usize = 10_000;
 
 /// Proof that the coordinator was asked about a producer, and that the producer has appended nothing since.
@@ -31,8 +32,8 @@ pub enum TransactionRule {
     /// Like `Open`, for transaction version 2, where each transaction begins with sequence 0. A partition that does not know the
     /// producer can thus detect that earlier records are missing.
     OpenFromZero(Option<VerificationGuard>),
-    /// A marker must have a newer epoch than the producer, or the same one while no transaction is open. Otherwise it
-    /// is a late one, and would end the producer's next transaction.
+    /// A marker must have a newer epoch than the producer, or the same epoch while no transaction is open. Any other marker has
+    /// arrived late, and would wrongly end the producer's next transaction.
     NewerMarker,
 }
 
@@ -88,8 +89,8 @@ impl VerificationGuards {
                 let is_guarded = guard.is_some() && known == guard.as_ref();
                 let fits = is_guarded || has_open_transaction(state, batch.producer_epoch);
                 let refusal = match guard {
-                    // A marker of the last transaction may have ended the guard. The producer retries, and its
-                    // transaction is checked again.
+                    // The guard is no longer valid, perhaps because the marker of the previous transaction was appended meanwhile.
+                    // The producer retries, and its transaction is verified again.
                     Some(_) => (
                         ErrorCode::NotEnoughReplicas,
                         "its transaction may have ended since it was checked",

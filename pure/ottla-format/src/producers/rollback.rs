@@ -45,8 +45,8 @@ impl Producers {
         }
     }
 
-    /// Skips batches that cannot be read. They may have ended any transaction, so a transaction stays open only if it is still
-    /// undecided in `before`.
+    /// Accounts for a range of batches that cannot be read. They may have ended any transaction, so a transaction stays open only
+    /// if it is still undecided in `before`, the state before the truncation.
     pub fn pass_hole(&mut self, before: &Producers) {
         let is_undecided = |first: &i64| {
             before.ongoing.contains_key(first) || before.unreplicated.contains_key(first)
@@ -73,8 +73,8 @@ impl Producers {
         }
     }
 
-    /// Copies newer batches from `read` if `is_unseen` is true for their offset, so that their retries are recognized as
-    /// duplicates.
+    /// Copies producers' batches from the state `read` if they are newer than those in this state, and `is_unseen` is true for
+    /// their last offset. Retries of these batches are then recognized as duplicates.
     pub fn catch_up(&mut self, read: &Producers, is_unseen: impl Fn(i64) -> bool) {
         for (id, found) in &read.states {
             for batch in found.batches.iter().filter(|batch| is_unseen(batch.last_offset)) {
@@ -109,8 +109,9 @@ impl Producers {
         }
     }
 
-    /// Copies the epochs that markers have set, if no marker for them is left in the log. The marker may be one that the truncation
-    /// removes. That does no harm, because its coordinator has fenced the older epochs in any case.
+    /// Copies the producer epochs that transaction markers have raised, if those markers are no longer in the log. The truncation
+    /// itself may have removed the marker. Keeping its epoch does no harm, because the coordinator has fenced the older epochs
+    /// anyway.
     fn keep_fences(&mut self, before: &Producers) {
         for (id, known) in before.states.iter().filter(|(_, known)| known.coordinator_epoch >= 0) {
             match self.states.get_mut(id) {
@@ -119,7 +120,8 @@ impl Producers {
                 }
                 Some(_) => {}
                 None if known.batches.is_empty() => drop(self.states.insert(*id, known.clone())),
-                // Its sequence number at the new end is unknown. Without an entry, the producer may continue with any number.
+                // The producer's sequence number at the new log end is unknown, so keep no state for it. It may then continue with
+                // any sequence number.
                 None => {}
             }
         }

@@ -25,7 +25,7 @@ pub enum SegmentPart {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DamagedPart {
     pub bytes: Range<u64>,
-    /// The offsets between these batches. A compacted log may have had only some of them.
+    /// The offsets between the two valid batches. In a compacted log, the damaged bytes may have held only some of them.
     pub offsets: Range<i64>,
     /// The repaired batch, if the bytes are a single batch that is damaged only in fields that its CRC does not cover.
     pub repaired: Option<(BatchHeader, Bytes)>,
@@ -95,7 +95,7 @@ impl CheckedWalk {
         if !self.has_right_epoch(source, at, &header)? {
             return Ok(None);
         }
-        // A damaged length must not decide an allocation.
+        // Verify the CRC of a large batch in pieces before allocating a buffer for it, because its length field may be damaged.
         let is_large = size > self.read_bytes;
         if is_large && !self.has_crc(source, at..at + size as u64, header.crc)? {
             return Ok(None);
@@ -219,8 +219,8 @@ impl CheckedWalk {
         let old = self.bytes_at(source, bytes.start, size)?;
         let Some(records) = old.get(BATCH_HEADER_SIZE..size) else { return Ok(None) };
         let new = [&header.to_bytes(), records].concat();
-        // If nothing changed, the fault is that two neighbours have conflicting offsets. That is no repair: the next check would
-        // report the same damage.
+        // If the repair changed nothing, the real fault is that two neighbouring batches have conflicting offsets. Do not report it
+        // as repaired, because the next check would find the same damage.
         Ok((new != old[..size] && header.verify_crc(&new).is_ok()).then(|| (header, new.into())))
     }
 

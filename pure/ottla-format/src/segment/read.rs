@@ -22,7 +22,7 @@ pub struct BatchRun {
     pub next_offset: i64,
     /// The batches skip some offsets at or after the requested one.
     pub has_gap: bool,
-    /// The first batch, the last one, and each with another leader epoch than the one before it.
+    /// The headers of the first batch, of the last batch, and of each batch whose leader epoch differs from the previous batch's.
     pub edges: Vec<BatchHeader>,
 }
 
@@ -32,7 +32,8 @@ pub struct BatchRunLimits {
     pub max_bytes: usize,
     /// The first batch may be larger than `max_bytes`.
     pub min_one_batch: bool,
-    /// A larger read is checked in pieces of this size, and returns no bytes.
+    /// A read that is larger than this is verified in pieces of this size. It then returns only the batches' range in the file, not
+    /// their bytes.
     pub buffer_bytes: usize,
 }
 

@@ -26,7 +26,8 @@ fn empty() -> Segment {
     Segment::new(BASE, 7, 0)
 }
 
-/// Batches: gap before each, timestamps of its records, size of a record.
+/// The description of a test segment. For each batch: the offsets skipped before it, the timestamps of its records, and the size of
+/// a record.
 type Shape = Vec<(i64, Vec<i64>, usize)>;
 
 fn shapes() -> impl Strategy<Value = Shape> {

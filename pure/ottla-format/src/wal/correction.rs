@@ -28,7 +28,7 @@ impl CorrectedBit {
     }
 }
 
-/// The group at the beginning of `bytes`, if a single bit keeps it from being valid.
+/// Returns the WAL group at the beginning of `bytes` and its flipped bit, if correcting a single bit makes the group valid.
 pub(super) fn correct(wal_epoch: &WalEpochId, bytes: &[u8]) -> Option<(GroupHeader, CorrectedBit)> {
     let (head, rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
     let parse = |head: &[u8; HEADER_BYTES]| {

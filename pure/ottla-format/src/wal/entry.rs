@@ -19,8 +19,8 @@ pub enum EntryKind {
     Create = 2,
     /// Deletes the partition.
     Delete = 3,
-    /// Removes the records at `offset` and after it. If that cuts a segment, `extra` is 1 plus the first offset of the last
-    /// batch that stays in it. Else it is 0, or the end of the segments with `flush=none`.
+    /// Removes the records at and after `offset`. If the truncation ends inside a segment, `extra` is 1 plus the base offset of the
+    /// last batch that stays in that segment. Otherwise it is 0, or with `flush=none` the end offset of the synced segments.
     Truncate = 4,
     /// Removes the records below `offset`. If `extra` is [`TIERED`], only from this disk.
     LogStart = 5,
@@ -39,7 +39,8 @@ pub enum EntryKind {
     /// log. If `extra` is [`OPEN_END`], so are later records, without further entries. The payload says how many more bytes the
     /// equivalent `Append` entries would have taken, so that positions advance by the same amount.
     ///
-    /// With log number 0, the entry only advances the position, for direct appends to partitions that have an open end.
+    /// An entry with log number 0 belongs to no partition. It only advances the position past records that an earlier `OPEN_END`
+    /// entry covers.
     Stored = 10,
     /// The records from `offset` to the local log start offset are in tiered storage. The payload has their leader epochs.
     Tier = 11,
@@ -81,14 +82,15 @@ pub struct EntryHead {
 }
 
 impl EntryHead {
-    /// The head of an append of records from `offset` on to a log that ends at `log_end`.
+    /// The head of an append of records from `offset` on, to a log that ends at `log_end`. The low 32 bits of `extra` are the
+    /// leader epoch. The high 32 bits are 1 plus the number of skipped offsets, or 0 if that does not fit.
     pub fn append(number: u64, offset: i64, leader_epoch: i32, log_end: i64) -> EntryHead {
         let step = i32::try_from((offset - log_end).saturating_add(1)).unwrap_or(0);
         let extra = i64::from(step) << 32 | i64::from(leader_epoch.cast_unsigned());
         EntryHead { kind: EntryKind::Append, number, offset, extra }
     }
 
-    /// The end of the log before an append, if the entry says it.
+    /// The log end offset before this append. `None` if the entry does not record it.
     pub fn log_end_before(&self) -> Option<i64> {
         let step = self.extra >> 32;
         (step > 0).then(|| self.offset - (step - 1))

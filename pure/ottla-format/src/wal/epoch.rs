@@ -3,7 +3,7 @@
 use ottla_protocol::records::crc32c;
 
 const MAGIC: u32 = 0x4f57_4550;
-/// Also changes with the format of the groups.
+/// The version of this file's format. It is also raised when the format of the WAL groups changes.
 const VERSION: u16 = 3;
 /// Oldest version that can be read.
 const VERSION_MIN: u16 = 2;

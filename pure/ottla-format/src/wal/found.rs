@@ -32,7 +32,7 @@ pub struct FoundGroup {
     pub file: usize,
     pub position: usize,
     pub header: GroupHeader,
-    /// The file has the group with this bit flipped.
+    /// Set if one bit of the group is flipped in the file. It is corrected when the payload is read.
     pub flipped: Option<CorrectedBit>,
 }
 
@@ -47,7 +47,7 @@ impl FoundGroup {
         self.restore(file.slice(self.place()))
     }
 
-    /// The payload, from the bytes at [`FoundGroup::place`].
+    /// Returns the payload with its flipped bit corrected, if it has one. `stored` are the file's bytes at [`FoundGroup::place`].
     pub fn restore(&self, stored: Bytes) -> Bytes {
         match self.flipped {
             Some(bit) => bit.restore(stored),

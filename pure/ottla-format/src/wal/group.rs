@@ -20,7 +20,7 @@ const MAGIC: u32 = 0x4f57_414c;
 const VERSION: u16 = 3;
 /// Versions that can be read. In version 2, `elsewhere_bytes` is always zero.
 const VERSIONS: [u16; 2] = [2, VERSION];
-/// The checksum covers the header from here on, after the payload.
+/// The checksum is computed over the payload first, and then over the header from this byte on.
 pub(super) const CHECKED_FROM: usize = 12;
 
 /// Identifies a WAL epoch: the writes to one data directory from one startup to the next.

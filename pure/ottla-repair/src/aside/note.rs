@@ -1,4 +1,6 @@
 //! The note file in a `-stray` folder. Its `key=value` lines tell the operator and the next startup why the log was set aside.
+//!
+//! To *set aside* records is to move them to a `-stray` folder instead of deleting them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -11,7 +13,7 @@ use crate::owner::LogIdentity;
 
 /// Name of the file.
 pub const NOTE: &str = "ottla.aside";
-/// Begins the last line.
+/// The key of the note's last line, which has the checksum.
 const CRC_KEY: &str = "crc32c=";
 
 /// The content of the file.
@@ -29,7 +31,7 @@ pub struct AsideNote {
 pub struct KeptSegment {
     pub base_offset: i64,
     pub size: u64,
-    /// The name that its file may still have.
+    /// The name of the segment's file when the log was set aside. The file may not have its final name yet.
     pub file: String,
 }
 

@@ -31,7 +31,8 @@ impl ComparedLog<'_> {
         let cut = self.changes.cut_from.unwrap_or(i64::MAX);
         let start = record.local_log_start.max(self.changes.start);
         for (at, segment) in record.segments.iter().enumerate() {
-            // A gap filler is not kept as listed. Its file is read again, because the operator may have restored the real one.
+            // Do not trust the checkpoint's record of a gap filler. Read its file again, because the operator may have replaced it
+            // with the real segment.
             let is_in_gap = self.gaps.iter().any(|gap| {
                 let is_inside = gap.contains(&segment.base_offset) && end_of(record, at) <= gap.end;
                 is_inside && segment.size > 0 && !segment.is_swap
@@ -91,8 +92,8 @@ impl ComparedLog<'_> {
         Ok(())
     }
 
-    /// The gaps that lose no records, because the cleaner had emptied all segments in them. A gap before the first segment stays a
-    /// gap if it ends after `start`, because the local log start offset must lie in a segment.
+    /// Returns the gaps in which no record was lost, because compaction had already emptied all their segments. A gap before the
+    /// first segment is not returned if it ends after `start`, because the local log start offset must lie in a segment.
     fn emptied(
         &self,
         gaps: &[Range<i64>],
@@ -102,7 +103,8 @@ impl ComparedLog<'_> {
         let emptied = self.absent.iter().filter(|((_, size), _)| *size == 0);
         let emptied = merged(emptied.map(|((base_offset, _), end)| *base_offset..*end).collect());
         let first = segments.first().map_or(i64::MAX, |first| first.base_offset);
-        // A non-empty segment may have been missed at the same offsets too, if a truncation has reused them.
+        // A gap has lost records if a non-empty segment is also recorded as missing in it. That can happen if a truncation has
+        // reused the offsets.
         let has_filled = |gap: &Range<i64>| {
             self.absent.range((gap.start, 0)..(gap.end, 0)).any(|((_, size), _)| *size > 0)
         };
@@ -240,8 +242,8 @@ impl ComparedLog<'_> {
         let logs = || self.files.iter().filter(|file| file.kind == SegmentFileKind::Log);
         let has_returned = |swap: &&ListedFile| {
             let Some(end) = self.absent.get(&(swap.base_offset, swap.len)) else { return false };
-            // The first of the segments that the swap replaces may have the same size as the swap. Then that old segment is taken
-            // to be the missing one, unless another file begins before the recorded end offset.
+            // A compacted `.swap` file may have the same size as the first old segment that it replaces. In that case the old
+            // segment is assumed to be the missing file, unless another file begins before the missing file's recorded end offset.
             let old = self.file(swap.base_offset, SegmentFileKind::Log, FileStage::Live);
             old.is_none_or(|old| old.len != swap.len)
                 || logs().any(|file| (swap.base_offset + 1..*end).contains(&file.base_offset))

@@ -1,4 +1,6 @@
 //! Reads, writes and restores `meta.properties`, which names the node and the cluster that a data directory belongs to.
+//!
+//! An *export* converts a data directory to Apache Kafka's format, and an *adoption* converts it to Ottla's.
 
 use std::path::Path;
 

@@ -1,4 +1,6 @@
 //! Opens a directory in two steps, so that a node can plan the recovery of all its directories before it changes any.
+//!
+//! The first step locks the directory and plans its recovery. The second carries out the plan.
 
 use std::sync::Arc;
 
@@ -48,7 +50,7 @@ impl<E: Env> PlannedDir<E> {
         prepare().map_err(|error| error.advised(&disk))
     }
 
-    /// Changes the directory's index. Indexes move down if an earlier directory has failed to open.
+    /// Sets the directory's index among the node's directories. The index becomes lower if an earlier directory has failed to open.
     pub(crate) fn at(mut self, dir_index: DirIndex) -> PlannedDir<E> {
         self.options.dir_index = dir_index;
         self

@@ -1,5 +1,8 @@
 //! The methods of a data directory that the repair task uses: damage marks, the scrubber's position, rewriting the directory's own
 //! small files, and dropping set-aside logs that are redundant.
+//!
+//! A *damage mark* records that a range of offsets cannot be read and needs a repair. The *scrubber* slowly reads all files to find
+//! damage. A *set-aside* log is kept in a `-stray` folder and not served.
 
 use std::sync::Arc;
 

@@ -1,5 +1,7 @@
 //! Resolves duplicate logs at startup: if several directories have a log of the same partition, only one stays. `ottla-repair`
 //! decides which.
+//!
+//! The other logs are deleted if a finished move has replaced them, and otherwise set aside in a `-stray` folder.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

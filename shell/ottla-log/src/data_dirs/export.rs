@@ -1,4 +1,7 @@
 //! Closes all directories of a node, and exports them in the format that Apache Kafka can start on.
+//!
+//! A directory that was migrated from Kafka is called *adopted*. A *copy* is Kafka's future replica: the log that a move between
+//! data directories builds in the target directory.
 
 use std::path::{Path, PathBuf};
 

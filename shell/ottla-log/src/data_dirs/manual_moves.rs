@@ -3,6 +3,9 @@
 //! After such a move, one directory still has the partition in its checkpoint but lacks the folder (the *old* log), and another
 //! directory has imported the folder (the *new* log). The old log may know a higher log start offset, and may have newer records in
 //! its write-ahead log. This module merges the two so that one log remains. `ottla-repair` makes the decisions.
+//!
+//! A *gap* is a range of a log's offsets whose segment files are missing. To *set aside* records is to move them to a `-stray`
+//! folder instead of deleting them.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -97,8 +100,8 @@ impl<E: Env> DataDirs<E> {
         self.at(log.dir_index()).manifest().pending_imports.contains(&log.number())
     }
 
-    /// Clears the imported flag of logs that no longer exist, and of replicas whose log start offset is confirmed. Blocks if that
-    /// changes a manifest.
+    /// Clears the mark of a pending import (see `is_pending_import`) for logs that no longer exist, and for replicas whose log
+    /// start offset is confirmed. Blocks if that changes a manifest.
     pub fn clear_pending_imports(&self, is_replica: &dyn Fn(&TopicIdPartition) -> bool) {
         let waits = |log: Arc<PartitionLog<E>>| !is_replica(log.id()) || log.has_unproven_start();
         // Keep the flags while a directory is offline: the old log of a moved folder may be there.
@@ -185,8 +188,9 @@ fn continue_with<E: Env>(
     let ended = ended_since(&old.producers(), &new.producers());
     let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(i32::MAX, 0) };
     if kept_end < had.local_log_start_offset.get() && !ended.is_empty() {
-        // Transactions ended between the two logs, so filler markers must close them. Do that only if the old log is empty:
-        // otherwise a filler could abort a transaction whose real marker the old log has.
+        // Some transactions of the moved folder ended at offsets that neither log has, so replacement markers must close them.
+        // Write those only if the old log is empty. Otherwise a replacement could abort a transaction whose real marker is in the
+        // old log.
         (had.local_log_start_offset.get() == had.log_end).then_some(())?;
         let markers = RecoveringLog(Arc::clone(old)).filler_markers(
             &(kept_end..had.local_log_start_offset.get()),

@@ -1,5 +1,5 @@
-//! Writes two things into each data directory: the list of the node's directories (the *roster*, in the manifest), and the broker
-//! epoch and shutdown state of this run (`ottla.run`).
+//! Writes two things into each data directory: the list of the node's directories (in the manifest file), and the broker epoch and
+//! shutdown state of this run (`ottla.run`). A *run* lasts from a startup of the node until it stops.
 //!
 //! A failed write is harmless. The older file names an older broker epoch, so the controller treats the next start as unclean. A
 //! full disk therefore does not keep the node from starting or stopping.

@@ -274,8 +274,8 @@ fn a_refused_start_formats_nothing() {
     });
 }
 
-/// Goal: restarting a log at a new offset invalidates the cleaning holds on it. A move must then copy the log again, because the
-/// refetched log may lack tombstones that the copy needs.
+/// Goal: restarting a log at a new offset invalidates each `CleaningHold` on it, with which a move pauses the cleaner. The move
+/// must then copy the log again, because the refetched log may lack tombstones that the future replica needs.
 #[test]
 fn a_restart_of_a_log_ends_the_holds_on_it() {
     let sim = Sim::new(7);

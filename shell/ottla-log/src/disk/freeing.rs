@@ -18,7 +18,7 @@ use crate::error::{DiskError, if_there};
 pub(crate) struct Freeing<D: Disk> {
     disk: D,
     files_max: usize,
-    /// The disk has little room, or was not measured yet. Files are then freed at once.
+    /// Set if the disk has little free space, or if its free space was not measured yet. Files are then freed at once.
     is_urgent: AtomicBool,
     queue: Mutex<FreeingQueue<D::File>>,
 }
@@ -27,7 +27,7 @@ struct FreeingQueue<F> {
     /// Unlinked files that are still open. They are freed before the folders, because each takes a file descriptor.
     files: VecDeque<F>,
     folders: VecDeque<QueuedFolder>,
-    /// A task calls [`Freeing::step`] until it is done.
+    /// Set while a task is calling [`Freeing::step`] to work through the queue.
     is_running: bool,
 }
 

@@ -14,11 +14,11 @@ pub(crate) struct Pacer {
     seen: WriteTotals,
     /// The time of a write without background work. `None` before the first write.
     usual: Option<Duration>,
-    /// Pauses that are still due.
+    /// The total time for which background work still has to pause.
     debt: Duration,
     /// Writes before this time may have been slowed down by background work.
     calm_from: MonoTime,
-    /// The beginning of the current measurement of `bytes_per_second`, and the bytes at that time.
+    /// The time at which the current measurement of `bytes_per_second` began, and the total of appended bytes at that time.
     measured_from: Option<(MonoTime, u64)>,
     bytes_per_second: u64,
     paused: Duration,
@@ -113,7 +113,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(1);
 const LEAD_FACTOR: u64 = 2;
 /// The rate of the appends is measured over at least this time.
 const RATE_TIME: Duration = Duration::from_millis(500);
-/// A piece is assumed to slow down writes for this long after its pause.
+/// Background work may still slow down writes for this long after its last piece and pause. Those writes do not count as
+/// undisturbed.
 const AFTERMATH: Duration = Duration::from_secs(1);
 /// In the moving average of the write time, the old average weighs as much as this many new writes.
 const CALM_MEMORY: u32 = 64;

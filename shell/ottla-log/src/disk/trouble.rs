@@ -39,7 +39,7 @@ pub(crate) struct DiskErrors {
 #[derive(Default)]
 struct DiskErrorState {
     since: Option<MonoTime>,
-    /// Failed attempts of each [`DiskTask`] in a row.
+    /// The number of consecutive failed attempts of each [`DiskTask`].
     tries: [u32; 3],
     is_logged: bool,
 }

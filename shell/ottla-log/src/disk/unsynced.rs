@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::lazy::Empty;
 
-/// Changed paths. With each, the number of its last change.
+/// The changed paths, each with the sequence number of its last change.
 #[derive(Debug, Default)]
 pub(crate) struct Unsynced {
     files: BTreeMap<PathBuf, u64>,
@@ -24,7 +24,7 @@ pub(crate) struct SyncWork {
 }
 
 impl SyncWork {
-    /// Adds the paths of other syncs, so that all become one.
+    /// Adds the paths of `others`, so that a single sync covers them all.
     pub(crate) fn join<'a>(&mut self, others: impl Iterator<Item = &'a SyncWork>) {
         for other in others {
             self.files.extend_from_slice(&other.files);
@@ -78,7 +78,8 @@ impl Unsynced {
         self.files.retain(|_, change| *change > work.changes);
         self.folders.retain(|_, change| *change > work.changes);
         if self.is_empty() {
-            // Frees the memory of the maps. The number of changes stays, because an older sync may still be running.
+            // Free the memory of the maps. Keep the counter of changes, because an older sync may still be running and refers to
+            // it.
             (self.files, self.folders) = (BTreeMap::new(), BTreeMap::new());
         }
     }

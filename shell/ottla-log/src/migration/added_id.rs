@@ -29,7 +29,7 @@ pub(super) fn hide<D: Disk>(roots: &[DiskFolder<'_, D>]) -> Result<(), OpenError
             .extend(text.split_once(&line).map(|(before, after)| (root, [before, after].concat())));
     }
     if !hidden.is_empty() {
-        // The manifest's list of the node's directories identifies them by these ids, so it must go too.
+        // Also drop the manifest's list of the node's directories, because it identifies them by the ids that are being removed.
         roots
             .iter()
             .try_for_each(|root| root.update_manifest(|manifest| manifest.dir_list = None))?;

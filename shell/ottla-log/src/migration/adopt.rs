@@ -1,5 +1,8 @@
 //! Adopts a data directory of Apache Kafka: builds Ottla's checkpoint from Kafka's files. Until the checkpoint is written, this
 //! only makes changes that Kafka's own startup would make, so Kafka can still start after an interruption.
+//!
+//! The *checkpoint* is the file with the state of all logs of a data directory. A *log number* identifies a log within its data
+//! directory. An *export* is the opposite migration, from Ottla to Kafka.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -101,7 +104,8 @@ fn from_kafkas_files<D: Disk>(
 ) -> Result<Checkpoint, OpenError> {
     let root = DiskFolder::new(disk, &options.path);
     let offsets = KafkaOffsets::read(&root)?;
-    // Do not reuse the number of a set-aside log. Recovery would take the new log for that one, and drop it.
+    // Do not reuse the number of a log that was set aside in a `-stray` folder. Recovery would mistake the new log for that one,
+    // and drop it.
     let entries = disk.read_dir(root.path()).map_err(DiskError::at("list", root.path()))?;
     let ended = aside::list(disk, root.path(), &entries)?.into_iter().filter_map(|note| note.ended);
     let used = ended.filter(|log| log.directory == directory).map(|log| log.number).max();
@@ -320,7 +324,7 @@ pub(super) struct KafkaOffsets {
     high_watermarks: BTreeMap<String, i64>,
     local_log_starts: BTreeMap<String, i64>,
     pub(super) cleaned: BTreeMap<String, i64>,
-    /// The offsets are assumed, because Kafka's files do not list the folder.
+    /// True if these offsets are only assumed, because Kafka's checkpoint files do not list the folder.
     is_guess: bool,
 }
 
@@ -341,8 +345,8 @@ impl KafkaOffsets {
         root: &DiskFolder<'_, D>,
         name: &str,
     ) -> Result<Option<KafkaOffsets>, DiskError> {
-        // An unlisted folder is foreign only after a clean shutdown, or without the file. After a crash, the file lacks the newest
-        // partitions.
+        // A folder that the recovery point checkpoint does not list counts as added by an operator only after a clean shutdown, or
+        // if that file is missing. After a crash, the file lacks the newest partitions anyway.
         let is_unlisted = !self.recovery_points.contains_key(name)
             && (self.is_clean || !root.has(RECOVERY_POINT_CHECKPOINT)?);
         if name == METADATA_FOLDER || !is_unlisted && !root.join(name).has(aside::NOTE)? {

@@ -1,5 +1,8 @@
 //! Exports a data directory: turns a clean checkpoint into the files that Apache Kafka leaves after a clean shutdown. The
 //! checkpoint is kept under another name, and stays valid until Kafka opens a partition.
+//!
+//! The *checkpoint* is the file with the state of all logs of a data directory. An *adoption* is the opposite migration, from Kafka
+//! to Ottla.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

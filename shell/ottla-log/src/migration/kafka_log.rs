@@ -58,8 +58,8 @@ impl KafkaLog {
         let trusted = log.read_small_files(folder, bases, flushed)?;
         for (index, base_offset) in bases.iter().copied().enumerate() {
             if base_offset < log.log_end {
-                // The segments overlap. If this one is a filler for a missing file that is now back, drop the filler and read the
-                // log again.
+                // The segments overlap. This one may only be a placeholder (gap filler) that recovery wrote for a missing file,
+                // which is now back. If so, drop the placeholder and read the log again.
                 if segments::is_gap_filler(folder, base_offset)? {
                     folder.remove_where(|file| file.base_offset == base_offset)?;
                     let others = [&bases[..index], &bases[index + 1..]].concat();
@@ -121,8 +121,8 @@ impl KafkaLog {
         flushed: FlushedPart,
     ) -> Result<Vec<FoundSegment>, OpenError> {
         let epochs = epoch_checkpoint::parse(&folder.text(LEADER_EPOCH_CHECKPOINT)?);
-        // Do not trust the epoch file of a folder that an operator has brought. It may come from a backup, while Ottla has written
-        // later records.
+        // Do not trust the leader epoch file of a folder that an operator has moved or restored here. The file may come from a
+        // backup, and lack the epochs of records that Ottla has written since.
         self.epochs =
             if flushed.is_guess { EpochCache::default() } else { epochs.unwrap_or_default() };
         let mut trusted = Vec::new();

@@ -1,4 +1,6 @@
 //! Finishes or rolls back the work that Kafka's cleaner and retention left half done in a partition's folder, by Kafka's rules.
+//!
+//! A *swap* replaces old segments with a compacted one, whose files end in `.swap` until the swap is finished.
 
 use ottla_env::Disk;
 

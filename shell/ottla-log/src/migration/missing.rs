@@ -1,5 +1,7 @@
 //! Detects during an adoption that files were removed since the last shutdown. Kafka's checkpoint files only have the start and end
 //! offset of each log, so only missing files at either end can be detected.
+//!
+//! An *export* converts a data directory to Apache Kafka's format, and an *adoption* converts it to Ottla's.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,6 +1,8 @@
 //! Rejects partition folders that an operator has added to a directory after an export or after Kafka stopped, if their log start
 //! offset is unknown. That offset is in a file of the directory that they came from, and [`super::carry_log_start_offsets`] cannot
 //! always copy it. Without it, the log would serve deleted records again.
+//!
+//! An *export* converts a data directory to Apache Kafka's format, and an *adoption* converts it to Ottla's.
 
 use std::collections::BTreeSet;
 use std::path::Path;

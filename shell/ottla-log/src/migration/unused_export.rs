@@ -1,6 +1,8 @@
 //! Handles an export that Apache Kafka never used. The export keeps Ottla's checkpoint under another name, and the next start
 //! continues with it. That start can therefore detect missing and foreign segments, which Kafka's checkpoint files would not
 //! reveal.
+//!
+//! An *export* converts a data directory to Apache Kafka's format, and an *adoption* converts it to Ottla's.
 
 use std::collections::BTreeSet;
 use std::path::Path;

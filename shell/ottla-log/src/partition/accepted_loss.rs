@@ -34,7 +34,7 @@ impl<E: Env> PartitionLog<E> {
             mark.is_accepted = true;
             true
         });
-        // Gaps above this offset are about to be refetched from the leader, so they are not accepted.
+        // Accept only the gaps that end at or below this offset. Later gaps are about to be refetched from the leader.
         let kept_end = self.state.lock().role.kept_gaps_end;
         self.volume.losses.update(&self.id, 0, |loss| {
             if loss.is_awaited() && loss.offsets.end <= kept_end {

@@ -1,5 +1,6 @@
-//! Appends: checks the batches, assigns offsets, and stages the bytes. Small batches are copied once into the staging
-//! buffer, and large ones stay where they are. Never waits for the disk.
+//! Appends batches to a log: checks them, assigns offsets, and *stages* them, which means adding them to the buffers of the
+//! write-ahead log. Small batches are copied there once, and large ones stay in their request's buffer. An append never waits for
+//! the disk.
 
 use std::sync::Arc;
 
@@ -24,18 +25,18 @@ use crate::write::wal::{
     Urgency,
 };
 
-/// Answer for records that the topic allows and the write-ahead log cannot hold.
+/// The error message for records that the topic's size limit allows, but that are too large for the write-ahead log.
 const TOO_LARGE: &str = "the records take more than a quarter of the write-ahead log; send less at once, or raise \
     ottla.wal.size.max";
 /// Log append time of a topic that keeps the producers' timestamps.
 const NO_TIME: i64 = -1;
 
 impl<E: Env> PartitionLog<E> {
-    /// Appends whole batches. If they are large, the log keeps a reference to them, so they must not be a small part of their
-    /// buffer.
+    /// Appends whole batches. The log keeps a reference to large batches instead of copying them, so they must not be a small part
+    /// of a much larger buffer.
     ///
     /// # Errors
-    /// The answer for the producer, or the reason why the log cannot accept records now. The log is unchanged then.
+    /// The error for the produce response, or the reason why the log cannot accept records now. The log is unchanged then.
     pub fn append(
         self: &Arc<Self>,
         records: Bytes,
@@ -345,7 +346,7 @@ fn first_offset(
     Ok(first)
 }
 
-/// The answer to a retry: the offsets that the batch got the first time.
+/// The result of an append that is a producer's retry: the offsets that the batch got the first time.
 fn retry_answer(
     known: &BatchMemory,
     validated: &Validated,
@@ -393,7 +394,7 @@ fn refused(code: ErrorCode, message: String) -> AppendError {
     AppendError::Refused { code, message, record_errors: Vec::new() }
 }
 
-/// Answer for producers while the directory cannot accept records. KAFKA_STORAGE_ERROR is retriable: clients refresh
+/// The error message for producers while the directory cannot accept records. KAFKA_STORAGE_ERROR is retriable: clients refresh
 /// their metadata and retry.
 const UNFIT: &str =
     "the log directory cannot accept records now, see the broker's log for the cause; retry later";

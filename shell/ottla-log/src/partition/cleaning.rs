@@ -3,6 +3,8 @@
 //! The cleaner writes new segments next to the old ones, as `.cleaned` files. The flusher renames them to `.swap` and lists them in
 //! the next checkpoint. Once that checkpoint is durable, the log reads from them, the old files are removed, and the new ones get
 //! their final names. After a crash at any point, recovery finds either the old segments or all of the new ones.
+//!
+//! A *round* is one pass of the log cleaner over a log. A *rewrite* is a round in which a repair replaces damaged segments.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -162,12 +164,13 @@ impl<E: Env> PartitionLog<E> {
             return false;
         }
         if is_compacted && let Some(last) = segments.last_mut() {
-            // The other replica may be less compacted, so make the whole log dirty again. Use at least 1, because 0 means never
-            // cleaned.
+            // The segments may come from a replica that is less compacted, so the cleaner must process the whole log again. The
+            // offset is at least 1, because 0 means "never cleaned".
             last.cleaned_end = Some(state.offsets.local_log_start.max(1));
             state.role.purged_end = state.role.purged_end.max(last.end);
         }
-        // Make a running move start over, because its copy has batches of the old segments.
+        // If the log is being moved to another directory, the move must start over, because the future replica has batches of the
+        // old segments.
         state.cleaning.restarts += 1;
         state.cleaning.livelock.reset();
         state.cleaning.replacements.append(segments);
@@ -205,7 +208,7 @@ impl<E: Env> PartitionLog<E> {
     /// Reports a finished round that began at `first_dirty` to the livelock detector. The next round must begin at a higher offset.
     pub(crate) fn note_round(&self, first_dirty: i64) {
         let task = || format!("the cleaner of {}", self.id);
-        // Ignore the result: the round is over in either case.
+        // Ignore whether the livelock detector allows another iteration, because this round is over in either case.
         let _may_continue = self.state.lock().cleaning.livelock.note(self.env(), first_dirty, task);
     }
 
@@ -266,7 +269,7 @@ impl<E: Env> PartitionLog<E> {
         &self.volume.env
     }
 
-    /// Keeps the directory open while the result exists. `None` if it is closed.
+    /// Returns a guard that keeps the data directory from being closed. Returns `None` if it is already closed.
     pub(crate) fn keep_open(&self) -> Option<impl Drop + '_> {
         let is_closed = self.volume.cleaner.is_closed.read();
         (!*is_closed).then_some(is_closed)
@@ -307,7 +310,8 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    /// Tells the flusher to remove expired segments as soon as the cleaner has finished with them.
+    /// Notes that retention is waiting for the cleaner. The flusher removes the log's expired segments as soon as the cleaner has
+    /// finished.
     pub(super) fn note_expired(&self) {
         self.volume.cleaner.expired.lock().insert(self.number);
     }
@@ -350,7 +354,7 @@ impl<E: Env> PartitionLog<E> {
         let done = count.done.load(Ordering::Acquire);
         if state.use_replacements(begun, done) {
             let offsets = state.offsets.local_log_start..state.cleaning.cleaned_end;
-            // A repair also replaces segments of logs that are not compacted. Do not count that as compaction.
+            // A repair also replaces segments, even in logs that are not compacted. Do not report that as a compaction.
             if state.config.cleanup_policy.compact || !offsets.is_empty() {
                 self.note_removed(offsets, crate::repair::removal_log::RemovalReason::Compacted);
             }
@@ -398,7 +402,7 @@ impl<E: Env> PartitionLog<E> {
         if !dropped.is_empty() {
             let mut state = self.state.lock();
             state.cleaning.dropped.drain(..dropped.len());
-            // The round's results were dropped, so the cleaner must look at the log again.
+            // The round's results were dropped, so the cleaner must check the log again.
             self.note_changed(&state);
         }
         written.note_folder(&self.folder());
@@ -418,7 +422,7 @@ impl<E: Env> PartitionLog<E> {
             self.rename_files(base_offset, FileStage::Cleaned, FileStage::Swap)?;
             written.note_folder(&self.folder());
             let mut state = self.state.lock();
-            // The results may have been dropped meanwhile.
+            // Look the replacement up again, because the round's results may have been dropped while its files were renamed.
             let named = state.cleaning.existing().into_iter().flat_map(|one| &mut one.replacements);
             named
                 .filter(|one| one.new.base_offset == base_offset)

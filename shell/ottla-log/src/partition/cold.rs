@@ -1,4 +1,7 @@
 //! Reads from segment files. Checks the CRC of each batch and never returns a damaged one.
+//!
+//! These are *cold* reads, which may wait for the disk. Bytes count as *checked* once this process has verified their CRC or has
+//! written them itself.
 
 use std::io;
 use std::ops::Range;
@@ -52,10 +55,10 @@ impl<E: Env> ColdRead<E> {
         ColdRead { partition, from, options }
     }
 
-    /// Reads from the disk, and blocks until it has answered.
+    /// Reads the batches from the disk, and blocks until the read is done.
     ///
     /// # Errors
-    /// Damaged batches, errors of the disk, or an offset that was removed meanwhile.
+    /// If a batch is damaged, the disk fails, or the offset was removed meanwhile.
     pub fn run(self) -> Result<Slices, ReadError> {
         match self.read(usize::MAX)? {
             ColdRecords::Memory(slices) => Ok(slices),
@@ -81,7 +84,7 @@ impl<E: Env> ColdRead<E> {
                 Some(view) => view,
                 None => match self.partition.read_tail(from, &self.options) {
                     Some(slices) => return Ok(ColdRecords::Memory(slices)),
-                    // The batch was flushed and dropped from memory between the two checks. It is in a segment.
+                    // The batch was flushed and dropped from memory after the segments were searched. Search them again.
                     None => continue,
                 },
             };
@@ -202,8 +205,8 @@ impl<E: Env> PartitionLog<E> {
                 find_batch(&source, start, from)?
                     .map_or(view.record.size, |(position, _)| position),
             ),
-            // Also verify a single batch that begins before the wanted offset: no adjacent batch confirms its base offset, which
-            // the CRC does not cover.
+            // Also verify a read that returns a single batch which begins before the wanted offset. The CRC does not cover a
+            // batch's base offset, and here no adjacent batch confirms it.
             Some(run) => (run.has_gap
                 || run.edges.last().is_some_and(|last| last.base_offset < from))
             .then_some(run.range.end),
@@ -349,7 +352,7 @@ pub(super) const INDEX_BYTES_MAX: u64 = 64 << 20;
 const CHECK_BUFFER_BYTES: usize = 128 << 10;
 
 /// Call this before reading `len` bytes at `position`. If the read may go to the disk, the kernel also reads ahead. So the bytes
-/// after the read are marked as unchecked too, even if they were checked before they left the page cache.
+/// after the read must have their CRC verified again, even if it was verified before they left the page cache.
 pub(super) fn note_read_ahead<F: ottla_env::File>(
     file: &OpenFile<F>,
     position: u64,
@@ -378,8 +381,8 @@ fn evict_passed_bytes<F: ottla_env::File>(file: &OpenFile<F>, read: &Range<u64>)
     }
 }
 
-/// A read counts as one of old records if any of the next this many bytes is not in the page cache. The kernel's usual read-ahead
-/// is smaller.
+/// A reader counts as reading old records if some of this many bytes after its read are not in the page cache. The kernel's usual
+/// read-ahead is smaller.
 const AHEAD_BYTES: u64 = 8 << 20;
 /// Bytes are evicted in units of this size, the largest folio of the page cache. The kernel keeps a folio that a request covers
 /// only in part.

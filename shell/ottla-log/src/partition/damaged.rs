@@ -104,8 +104,8 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    /// Updates the damage marks for a truncation: adds those that it `found` in the `kept` offsets, and removes those after them.
-    /// Returns the marks that are new.
+    /// Updates the damage marks after a truncation. Removes the marks that reach past the `kept` offsets, and adds those that the
+    /// truncation has `found`. Returns the marks that are new.
     pub(super) fn mark_kept(
         &self,
         mut found: Vec<MarkedRange>,
@@ -178,8 +178,8 @@ impl<E: Env> PartitionLog<E> {
         Ok((!found.is_empty()).then(|| slices(found, next_offset)))
     }
 
-    /// Returns the batch of a part, or the part's offsets if it cannot be read. Marks a damaged part, even if its header could be
-    /// corrected.
+    /// Returns the batch that a scan has found in a segment, or the offsets of the damaged bytes if there is no readable batch.
+    /// Damaged bytes get a damage mark, even if only a header was damaged and could be corrected.
     pub(super) fn readable(
         &self,
         view: &SegmentView,

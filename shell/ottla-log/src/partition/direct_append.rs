@@ -16,8 +16,8 @@ use crate::error::DiskError;
 use crate::options::FlushMode;
 use crate::write::wal::DirectAppendResult;
 
-/// A direct append must also write the earlier records that are not flushed yet. It is declined if those exceed both this multiple
-/// of its own bytes and [`BACKLOG_BYTES`].
+/// A direct append must also write the partition's earlier records that are only in memory. It is refused if their size exceeds
+/// both [`BACKLOG_BYTES`] and this multiple of the append's own size.
 const BACKLOG_FACTOR: u64 = 8;
 const BACKLOG_BYTES: u64 = 1 << 20;
 

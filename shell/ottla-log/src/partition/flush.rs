@@ -56,7 +56,7 @@ const SLICE_BYTES_MIN: usize = 512;
 /// Small writes start the writeback of a segment once in this many bytes.
 const WRITEBACK_BYTES: u64 = 1 << 20;
 
-/// The file that was written last. It may be closed at any time.
+/// The segment file that was written last. The reference is weak, so the cache of open files may close the file at any time.
 pub(super) struct RecentFile<D: Disk> {
     base_offset: i64,
     file: Weak<OpenFile<D::File>>,
@@ -85,8 +85,8 @@ impl<E: Env> PartitionLog<E> {
         self.flush_some(checkpoint, u64::MAX, i64::MAX).map(|piece| piece.bytes)
     }
 
-    /// Writes about `bytes_max` bytes to segments. Unless the result has `is_last`, the caller must flush again, because the
-    /// partition is no longer on the flusher's dirty list.
+    /// Writes about `bytes_max` bytes to segments. Unless the result has `is_last`, the caller must call this again, because the
+    /// partition is no longer on the flusher's list of partitions to flush.
     pub(crate) fn flush_piece(&self, bytes_max: u64) -> Result<FlushedPiece, FlushError> {
         self.flush_some(None, bytes_max, i64::MAX)
     }
@@ -190,7 +190,8 @@ impl<E: Env> PartitionLog<E> {
         while let Some(chunk) = self.next_chunk(end, written)? {
             let is_last = chunk.next_offset >= end;
             let outcome = self.write_chunk(chunk, written).inspect_err(|_| {
-                // The indexes in memory already have these batches, and the file may hold a part of them.
+                // The write has failed, but the indexes in memory already include its batches, and the file may hold a part of
+                // them. So drop the indexes, and truncate the file before the next write.
                 let mut state = self.state.lock();
                 (state.segments.active, state.file_work.must_truncate) = (None, true);
             });
@@ -264,8 +265,8 @@ impl<E: Env> PartitionLog<E> {
                 return Ok(Some(Chunk { is_unread: self.is_unread(state), ..chunk }));
             }
             drop(guard);
-            // Name the new segment after the end of the previous one, because recovery finds it that way. The exception is a jump
-            // in offsets that is too large for the index's relative offsets.
+            // The new segment's base offset is the end offset of the previous segment, because recovery looks for the file under
+            // that name. The exception is a jump in offsets that is too large for the index's relative offsets.
             let base_offset = if is_out_of_reach(flushed_end, last) { first } else { flushed_end };
             self.roll(base_offset, now_ms, written)?;
         }
@@ -323,7 +324,7 @@ impl<E: Env> PartitionLog<E> {
         Ok(length as u64)
     }
 
-    /// The file of the last write, if `chunk` simply continues it.
+    /// Returns the file of the previous write if `chunk` is simply appended to it, without creating or truncating a file.
     fn recent_file(&self, chunk: &Chunk) -> Option<OpenOf<E>> {
         if chunk.fresh || chunk.cut {
             return None;
@@ -466,7 +467,8 @@ fn write_cached<F: File>(
 ) -> io::Result<()> {
     // An uncached write starts its writeback at once, which is not worth it for a small write.
     if is_unread && range.end - range.start >= WRITE_BYTES_MAX as u64 / 4 {
-        // The range is not marked as checked: its first reader gets it from the disk.
+        // Do not mark the range as verified. It leaves the page cache, so its first reader gets it from the disk and must check the
+        // CRC.
         file.write_all_uncached_at(slices, range.start)?;
         let _ = file.start_writeback(range.start, range.end - range.start);
         return Ok(());
@@ -510,8 +512,8 @@ fn gather(state: &mut LogState, end: i64, now_ms: i64) -> Option<Chunk> {
         };
         let must_roll = match &state.segments.active {
             Some(active) => active.roll_reason(&incoming, &state.config, now_ms).is_some(),
-            // After a restart the indexes are not in memory, so decide from the segment's summary. During recovery, `segment.ms` is
-            // not known yet.
+            // After a restart the indexes are not in memory, so decide from the segment's size and timestamps whether to roll.
+            // `segment.ms` only counts once the broker has set the configuration, which is not yet the case during recovery.
             None => {
                 facts.must_roll(&incoming, state.config.roll_bytes())
                     || state.is_configured

@@ -2,6 +2,9 @@
 //! with the partition.
 //!
 //! Each step may fail and is then repeated. The state forgets a pending step only once it is done.
+//!
+//! A *flush* copies a log's batches from memory to its segments. To *set aside* records is to move them to a `-stray` folder
+//! instead of deleting them.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -171,7 +174,8 @@ impl<E: Env> PartitionLog<E> {
         let was_deleted = |one: &DeletedFolder| one.may_be(volume.directory_id, of, listing.owner);
         let mut case = FolderCase::of(&listing, Some(self.owner()), has_first_batch);
         case.follows_crash = follows_crash;
-        // If this log has lost its files, a folder with its identity was put back by the operator, and must be kept.
+        // If this log has missing files, a folder that names this log in its `partition.metadata` was restored by the operator, and
+        // must be kept.
         case.names_log &= !self.has_losses();
         case.is_deleted = !(follows_crash && listing.is_put_back)
             && volume.deleted_folders.lock().iter().any(was_deleted);

@@ -56,8 +56,8 @@ impl<E: Env> PartitionLog<E> {
         offsets_where(&self.volume.losses.of(&self.id), |_| true)
     }
 
-    /// The offset at which to truncate instead of `offset`: the start of the gap if `offset` lies in one. A partial gap would lack
-    /// its filler segment, whose transaction markers are at the end of the gap.
+    /// The offset at which to truncate instead of `offset`: the start of the gap, if `offset` lies in one. Keeping only the first
+    /// part of a gap would drop its filler segment, which is at the gap's end and replaces the transaction markers lost in it.
     pub(super) fn outside_gaps(&self, offset: i64) -> i64 {
         let gaps = self.gap_ranges();
         let within = gaps.iter().find(|gap| gap.contains(&offset));
@@ -111,7 +111,7 @@ impl<E: Env> PartitionLog<E> {
         starts
     }
 
-    /// The offset below which records were really deleted. The log may start later than that if its oldest files are missing.
+    /// The offset below which records were deleted on purpose. The log may start later than that if its oldest files are missing.
     pub fn deleted_to(&self) -> i64 {
         self.whole_start().min(self.offsets().log_start_offset)
     }
@@ -154,8 +154,9 @@ impl<E: Env> PartitionLog<E> {
         });
     }
 
-    /// Copies the leader's accepted gaps that this follower has fetched past since its log ended at `before`, or that lie below its
-    /// start. A coordinator that later loads this log must know where records are missing.
+    /// Records the leader's accepted gaps as gaps of this follower too, because a coordinator that later loads this log must know
+    /// where records are missing. This applies to gaps that the follower has fetched past since its log end offset was `before`,
+    /// and to gaps below its local log start offset.
     pub fn note_accepted(&self, leaders: &[LogGap], before: i64) {
         let state = self.state.lock();
         let (own, known) = (state.offsets, self.gap_ranges());

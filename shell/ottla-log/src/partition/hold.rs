@@ -1,7 +1,7 @@
-//! Pauses the cleaner for a log while another log copies it.
+//! Pauses the log cleaner for a log while a future replica in another directory copies that log. Such a pause is called a *hold*.
 //!
-//! A copy that has an old value or aborted records must also get the later tombstone or marker. The cleaner removes those after
-//! `delete.retention.ms`, and a copy may take longer than that.
+//! A future replica that has an old value or aborted records must also get the later tombstone or transaction marker. The cleaner
+//! removes those after `delete.retention.ms`, and copying may take longer than that.
 
 use std::sync::Arc;
 

@@ -198,7 +198,8 @@ impl<E: Env> PartitionLog<E> {
                 SegmentPart::Whole(header, _) if header.last_offset() >= entry.offset => {
                     return Ok(header.max_timestamp == entry.timestamp);
                 }
-                // Accept the entry. The search that follows runs into the damage and reports it.
+                // The batch is damaged, so the entry cannot be checked. Accept it: the search that follows runs into the damage and
+                // reports it.
                 SegmentPart::Damaged(part) if part.offsets.end > entry.offset => return Ok(true),
                 _ => {}
             }
@@ -206,7 +207,7 @@ impl<E: Env> PartitionLog<E> {
         Ok(false)
     }
 
-    /// An entry at or below the first record with `timestamp`.
+    /// Looks up the time index for a place to start the search. The entry is at or before the first record with `timestamp`.
     fn time_hint(&self, view: &SegmentView, timestamp: i64) -> Result<TimeEntry, ReadError> {
         let base_offset = view.record.base_offset;
         let first = TimeEntry { timestamp: -1, offset: base_offset };
@@ -249,7 +250,7 @@ impl<E: Env> PartitionLog<E> {
             if let Some(found) = found {
                 return Ok(answer(found).filter(|found| found.offset < upper));
             }
-            // The matching record lies before `from`, in the same batch.
+            // The batch's only matching records lie before `from`, so continue the search after this batch.
             from = next;
         }
     }

@@ -85,9 +85,9 @@ impl<E: Env> PartitionLog<E> {
         };
         let (own, other) = match (read(self, max_bytes)?, read(original, max_bytes)?) {
             (Some(own), Some(other)) => (own, other),
-            // One log has damage, so compare a single batch. A move may rescue a replica from a failing disk, so the copy keeps a
-            // batch that is damaged in the original. That does not hold for a compacted log, where the damaged batch may be a
-            // different, later one.
+            // One of the logs is damaged here, so compare a single batch. If only the original is damaged, the future replica keeps
+            // its batch, because the move may be rescuing the replica from a failing disk. That does not apply to a compacted log,
+            // where the damaged batch may be a different, later one.
             _ => {
                 let own = read(self, 1)?.unwrap_or_default();
                 let same = if original.may_have_holes() { Bytes::new() } else { own.clone() };
@@ -151,7 +151,8 @@ impl<E: Env> PartitionLog<E> {
     }
 }
 
-/// The log end offset at which a Move entry was written. `None` for other entries, and for one without producers.
+/// The log end offset at the time when a Move entry was written. `None` for other kinds of entries, and for a Move entry that
+/// carries no producer state.
 pub(crate) fn moved_at(entry: &WalEntry) -> Option<i64> {
     if entry.head.kind != EntryKind::Move {
         return None;
@@ -160,7 +161,7 @@ pub(crate) fn moved_at(entry: &WalEntry) -> Option<i64> {
     Some(i64::from_be_bytes(*bytes))
 }
 
-/// Applies the producers of a Move entry.
+/// Restores the producer state that a Move entry carries.
 pub(super) fn replay_producers(state: &mut LogState, entry: &WalEntry) -> Result<(), Corruption> {
     let Some(log_end) = moved_at(entry) else { return Ok(()) };
     let producers = Producers::decode(&mut entry.payload.slice(size_of::<i64>()..))?;

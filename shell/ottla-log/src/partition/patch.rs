@@ -3,6 +3,8 @@
 //! Replicas have the same batches until the cleaner changes them, so the fetched batches fill the damaged part exactly. Only
 //! damaged bytes are overwritten, and the segment's size stays the same. So a crash at any moment leaves no more damage than
 //! before.
+//!
+//! Such a repair is called a *patch*. A *damage mark* records that a range of offsets cannot be read and needs a repair.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -192,7 +194,7 @@ impl<E: Env> PartitionLog<E> {
                 .map_err(DiskError::at("open", &path))?;
             file.write_all_at(bytes, position).map_err(DiskError::at("write", &path))?;
             if view.is_last {
-                // The indexes in memory may lack these batches.
+                // Drop the indexes in memory, because they may lack the batches that were just written.
                 let segments = &mut self.state.lock().segments;
                 (segments.active, segments.index_saved) = (None, false);
             }
@@ -298,7 +300,8 @@ impl<E: Env> SegmentPatch<E> {
         self.log.write_patch(&self.view, self.position, &self.held[..count])?;
         self.held.drain(..count);
         self.position = end;
-        // Set the mark's size to 0, so that readers scan the range again and get the batches that are already repaired.
+        // Set the damage mark's size to 0. Readers then scan the range again instead of failing at once, and get the batches that
+        // are already repaired.
         let first = self.part.offsets.start;
         self.log.volume.damage.update(self.log.number, |mark| {
             mark.bytes *= u64::from(!mark.offsets.contains(&first));

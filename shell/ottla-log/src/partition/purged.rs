@@ -10,8 +10,8 @@ use super::PartitionLog;
 pub const PURGED_AND_DAMAGED: i64 = i64::MAX;
 
 impl<E: Env> PartitionLog<E> {
-    /// The offset from which a compacted log has dropped no tombstone and no marker. A follower that has reached this offset has
-    /// missed none, however long it was away. `None` for logs that are not compacted.
+    /// The offset from which on compaction has dropped no tombstone and no transaction marker. A follower that has reached this
+    /// offset has missed none of them, however long it was offline. `None` for logs that are not compacted.
     pub fn purged_end(&self) -> Option<i64> {
         let (is_damaged, state) = (self.is_damaged(), self.state.lock());
         let end = state.config.cleanup_policy.compact.then_some(state.role.purged_end);
@@ -28,12 +28,12 @@ impl<E: Env> PartitionLog<E> {
     /// later tombstone that this log never got.
     pub fn may_miss_tombstones(&self) -> bool {
         let state = self.state.lock();
-        // A future replica cannot miss any, because the cleaner is paused for its original.
+        // A future replica cannot miss a tombstone, because the cleaner is paused for the log that it copies.
         if !state.config.cleanup_policy.compact || state.role.copying.is_copy {
             return false;
         }
-        // Use the records' timestamp, and the file's write time only to cap a timestamp in the future. The write time says little,
-        // because a catch-up or a recovery also writes old records. So records without a timestamp count as old.
+        // The age is that of the segment's largest record timestamp. The time of the file's last write only caps a timestamp in the
+        // future, because catching up and recovery also write old records. So records without a timestamp always count as old.
         let last = state.segments.list.iter().rfind(|segment| segment.size > 0);
         let last = last.filter(|last| last.max_timestamp >= 0);
         let last_ms = last.map_or(i64::MIN, |last| last.max_timestamp.min(last.modified_ms));

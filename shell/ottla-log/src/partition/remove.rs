@@ -15,7 +15,8 @@ use crate::write::wal::{EntryHead, EntryKind, EntryPayload, StageError, Urgency}
 /// The records that a WAL entry removes.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum RemovedPart<'a> {
-    /// The records from this offset on. The second number is the truncation's `LogPrefix::reached`.
+    /// The records from the first offset on. The second number is the end of the batches that must remain; see
+    /// `LogPrefix::reached`.
     From(i64, i64),
     /// The records below this offset.
     Below(i64),
@@ -59,8 +60,8 @@ impl<E: Env> PartitionLog<E> {
             self.volume.aside_logs.note_truncation((self.id.topic_id, self.id.partition));
         }
         if kind == EntryKind::Truncate && self.has_losses() {
-            // The refetched records may have the same offsets and epochs but other batches. A running move would not notice that,
-            // so make it start over.
+            // The refetched records may have the same offsets and epochs, but be batched differently. A running move to another
+            // directory would not notice that, so make it start over.
             state.cleaning.restarts += 1;
         }
         self.volume.losses.update(&self.id, lsn, |loss| match part {

@@ -3,6 +3,9 @@
 //!
 //! Each append names the leader epoch that it was made in. The log compares it with its role under the lock that
 //! assigns offsets, so an append that began in one epoch cannot end in another.
+//!
+//! A log is *in doubt* if it may have committed records that its leader never had, for example after an unclean election. To *set
+//! aside* records is to move them to a `-stray` folder instead of deleting them.
 
 use std::sync::Arc;
 
@@ -28,11 +31,12 @@ pub(crate) struct LogRole {
     pub(crate) presumed_commit: i64,
     /// Set if the log may have diverged from its leader's history. It is cleared once a leader has compared the logs.
     pub(crate) doubt: Option<LogDoubt>,
-    /// The log start offset may be too high, until a leader confirms it. Either an operator has brought the folder, perhaps without
-    /// its oldest files, or recovery or a truncation has left the log without records and epochs.
+    /// The log start offset is only assumed and may be too high, until a leader confirms it. Either an operator has moved or
+    /// restored the folder, perhaps without its oldest files, or recovery or a truncation has left the log without records and
+    /// epochs.
     pub(crate) is_start_guessed: bool,
-    /// The replica is in the ISR or the ELR. It must keep its log end offset, so it cannot refetch and its start offset counts as
-    /// confirmed.
+    /// The replica is in the ISR or the ELR, so it may be elected. It must keep its log end offset, which rules out truncating and
+    /// refetching. Its log start offset therefore counts as confirmed.
     pub(crate) may_lead: bool,
     /// A follower does not truncate and refetch for a gap (a missing offset range) that ends at or below this offset.
     pub(crate) kept_gaps_end: i64,
@@ -46,7 +50,7 @@ pub(crate) struct LogRole {
 pub enum LogDoubt {
     /// An unclean election has chosen another replica.
     PassedOver,
-    /// The node has missed a part of the metadata, which may have had such an election.
+    /// The node has missed a part of the metadata log, which may have contained an unclean election.
     Unknown,
 }
 
@@ -124,8 +128,9 @@ impl<E: Env> PartitionLog<E> {
         self.state.lock().role.doubt
     }
 
-    /// Call this when a leader with this log start offset has found no divergence. Returns false if the log is still in doubt,
-    /// because the two logs have no offset in common to compare. The follower must then discard its log and refetch.
+    /// Call this when a leader whose log start offset is `leaders_start` has found no divergence. Returns false if the log is still
+    /// in doubt, because the two logs have no offset in common that the leader could compare. The follower must then discard its
+    /// log and refetch.
     pub fn settle_doubt(&self, leaders_start: i64) -> bool {
         let mut state = self.state.lock();
         let log_end = state.offsets.log_end;

@@ -1,5 +1,8 @@
 //! Reads what a truncation needs from a partition's segments: the byte position at which to truncate, and the producer state before
 //! that point. Changes nothing.
+//!
+//! The part of the log that the truncation keeps is called the *prefix*. A truncation is either *live*, or *replayed* from the
+//! write-ahead log by recovery.
 
 use std::io;
 
@@ -29,7 +32,7 @@ pub(super) struct LogPrefix {
     pub(super) cut: Option<SegmentRecord>,
     /// 1 plus the base offset of the last batch that stays in that segment; 0 if there is none. The WAL entry stores it for replay.
     pub(super) reached: i64,
-    /// Why the offset is lower, or why a segment could not be read.
+    /// Describes the damage that has lowered `offset`, or that made a segment unreadable.
     pub(super) damage: Option<String>,
     /// The damaged records that stay.
     pub(super) marks: Vec<MarkedRange>,
@@ -121,7 +124,8 @@ impl<E: Env> PartitionLog<E> {
             if next_base <= from && !is_cut {
                 continue;
             }
-            // The file before this one may have been removed by hand.
+            // Offsets are missing before this segment, perhaps because an operator removed a file. Any transaction may have ended
+            // there.
             if segment.base_offset > prefix.end && !is_compacted {
                 prefix.producers.pass_hole(&before);
             }
@@ -236,7 +240,7 @@ impl LogPrefix {
         }
     }
 
-    /// Keeps damaged bytes in their segment, so that a repair can write another replica's over them.
+    /// Keeps damaged bytes in their segment, so that a repair can overwrite them with another replica's batches.
     fn pass_damage(
         &mut self,
         kept: &mut SegmentRecord,

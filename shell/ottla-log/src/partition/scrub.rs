@@ -14,7 +14,7 @@ use crate::error::DiskError;
 use crate::fault::RepairError;
 use crate::segment::{CheckedWalk, Segment, SegmentPart};
 
-/// The check of one segment, in steps. Its memory is one read and the segment's indexes.
+/// The check of one segment, which runs in steps. It only needs memory for one read buffer and the segment's indexes.
 pub struct SegmentScrub<E: Env> {
     log: Arc<PartitionLog<E>>,
     view: SegmentView,

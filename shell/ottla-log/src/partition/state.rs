@@ -38,7 +38,7 @@ pub(crate) struct LogState {
     pub(crate) offsets: LogOffsets,
     /// See [`PartitionRecord::tier_start`].
     pub(crate) tier_start: Option<i64>,
-    /// Since startup, the broker has at some time set a configuration without tiered storage.
+    /// At some time since startup, the topic's configuration had tiered storage turned off.
     pub(crate) was_untiered: bool,
     /// The newest batches, in memory.
     pub(crate) tail: Lazy<Tail>,
@@ -105,7 +105,8 @@ impl LogState {
             state.cleaning.cleaned_end = record.cleaned_end;
         }
         state.file_work.has_folder = record.has_folder;
-        // A flush after the checkpoint may have written more than the record says.
+        // A flush after the checkpoint may have made the last segment's file longer than the checkpoint says, so truncate it before
+        // the next write.
         state.file_work.must_truncate = true;
         state.role.replicated = record.replicated;
         state.role.copying = record.copying;

@@ -1,5 +1,7 @@
 //! The log's side of tiered storage (ADR 58): its log start offset and local log start offset, and the removal of local records
 //! that were uploaded. The log never calls the object store itself.
+//!
+//! Removing local records that tiered storage has is called *eviction*.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -3,6 +3,9 @@
 //!
 //! Truncation also rolls back the producers, epochs and aborted transactions. Live truncation and replay share
 //! [`PartitionLog::truncate_state`] for it.
+//!
+//! A *restart* empties a log and lets it continue at a given offset. To *set aside* records is to move them to a `-stray` folder
+//! instead of deleting them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -181,8 +184,8 @@ impl<E: Env> PartitionLog<E> {
         offset: i64,
         front: Option<TieredPrefix>,
     ) -> Result<u64, LogError> {
-        // The leader has deleted or tiered the records below `offset`, so they need no copy. After an unclean election it may never
-        // have had them, so then all records are set aside.
+        // The leader has deleted or tiered the records below `offset`, so they need not be saved in a `-stray` folder. But after an
+        // unclean election the leader may never have had them, so in that case all records are saved.
         let is_passed_over = self.state.lock().role.doubt == Some(LogDoubt::PassedOver);
         self.save_committed(epoch, if is_passed_over { 0 } else { offset })?;
         self.restart_in(Some(epoch), offset, front)
@@ -352,7 +355,8 @@ impl<E: Env> PartitionLog<E> {
         if delete.is_empty() {
             return Ok(0);
         }
-        // Only the last segment decides the reason. Segments that are already below the local log start offset do not move it.
+        // The reason for deleting the last of these segments is reported for all of them. Segments that are already below the local
+        // log start offset do not move that offset.
         let is_by_time = delete.last() == Some(&Breach::Time);
         let why =
             if is_by_time { RemovalReason::RetentionTime } else { RemovalReason::RetentionSize };

@@ -1,7 +1,8 @@
-//! One view of a log for a read that takes several steps: offsets, leader epochs, records and aborted transactions.
+//! Keeps a read consistent that takes several steps to get a log's offsets, leader epochs, records and aborted transactions.
 //!
-//! No lock is held between the steps, because a read may wait for the disk. The reader takes a view first and confirms it
-//! last. Only the confirmation gives it the aborted transactions, so these always belong to its records.
+//! No lock is held between the steps, because a read may wait for the disk. Instead the reader first takes a *view*, which
+//! remembers the log's state, and at the end confirms that the log was not truncated or compacted meanwhile. Only that confirmation
+//! returns the aborted transactions, so they always match the records that were read.
 
 use std::ops::Range;
 

@@ -92,8 +92,8 @@ impl<E: Env> PartitionLog<E> {
         let index =
             if view.is_last { None } else { handles.if_open(&path.with_extension("index")) };
         let place = file.place(from);
-        // The batch is not verified, so a cold read is needed anyway. Reading its header here would only start disk I/O on this
-        // thread.
+        // The batch's CRC is not verified yet, so a blocking read from the disk is needed anyway. Reading its header here would
+        // only start disk I/O on this thread.
         if place.is_some_and(|place| !file.is_checked(&(place..place + 1))) {
             return Ok(cold());
         }
@@ -192,7 +192,7 @@ fn find<F>(
             {
                 (end, next_offset) = (jump, header.base_offset);
             }
-            // The index does not match the log. The cold read uses the log alone.
+            // The index does not match the `.log` file. Fall back to the blocking read, which does not depend on the index.
             _ => return Ok(None),
         }
     }

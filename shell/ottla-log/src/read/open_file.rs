@@ -12,9 +12,9 @@ use ottla_env::{Disk, Env, File};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
-/// Limit for the remembered ranges. Bytes outside of them are checked again.
+/// The maximum number of verified byte ranges that a file remembers. Bytes outside of them are verified again.
 const RANGES_MAX: usize = 16;
-/// Limit for the remembered readers.
+/// The maximum number of reader positions that a file remembers.
 const PLACES_MAX: usize = 8;
 
 /// An open file of a partition.
@@ -25,7 +25,8 @@ pub(crate) struct OpenFile<F> {
     /// End of the bytes that a reader of old records has pulled into the page cache. They may be evicted once the reader has passed
     /// them.
     ahead: AtomicU64,
-    /// Held during a sync, and until its failure is noted.
+    /// Held during a sync of this file and until a failure is recorded, so that no concurrent sync can report success for lost
+    /// bytes.
     pub(crate) sync_turn: Mutex<()>,
 }
 

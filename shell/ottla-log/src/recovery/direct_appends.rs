@@ -4,6 +4,8 @@
 //! Such a partition loads its records from the segments, in the order in which the entries refer to them. Nothing is truncated or
 //! removed before that, so an interrupted recovery finds the same records again. With `flush=none` a reference has an *open end*:
 //! it says that all later records are in the segments too.
+//!
+//! A *gap* is a range of a log's offsets whose segment files are missing.
 
 mod holes;
 
@@ -80,12 +82,13 @@ struct Progress {
     lacks_files: bool,
     /// Offsets whose files are missing.
     gaps: Vec<Range<i64>>,
-    /// A replayed log start offset that was above the log end offset at that time, for example within a batch that no entry refers
-    /// to. It is applied at the end.
+    /// A replayed log start offset that could not be applied yet, because it was above the log end offset at that point of the
+    /// replay. It is applied when the replay ends.
     owed_start: Option<i64>,
     /// The leader epochs in the entries whose records are not loaded from the segments yet.
     epochs: Vec<EpochEntry>,
-    /// The number of holes in the write-ahead log after which an entry has revealed this log's end offset.
+    /// How many holes of the write-ahead log this log has recovered from. It recovers from a hole once a later entry reveals its
+    /// end offset.
     holes_bridged: usize,
 }
 
@@ -293,7 +296,7 @@ impl Progress {
                 EntryKind::Restart => self.owed_start = None,
                 _ => {}
             }
-            // The truncation has removed a batch that spanned the offset.
+            // If the log ends below the truncation offset, the truncation has removed a batch that spanned that offset.
             (entry.head.kind == EntryKind::Truncate && log_end < offset).then_some(offset + 1)
         } else {
             let wanted = self.wanted;
@@ -319,8 +322,8 @@ impl Progress {
             if log_end >= upto {
                 return Ok(());
             }
-            // The records must exist, unless a later truncation removed them. It cannot explain the absence of batches that it
-            // kept.
+            // If the records up to `wanted` must exist, invalid bytes at the end count as damage. A later truncation can explain
+            // missing records, but not the absence of batches that it kept.
             let is_complete = wanted <= synced.end || log_end < self.records.reached;
             if cleared_at != Some(log_end) && partition.clear_damage(synced, is_complete)? {
                 cleared_at = Some(log_end);

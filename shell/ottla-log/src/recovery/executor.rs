@@ -2,6 +2,9 @@
 //!
 //! Recovery has three rounds: the replay, the repairs of folders, and the repairs of logs. Each round depends on the results of the
 //! one before, so the executor surveys the logs and folders again and asks the plan for the next repairs.
+//!
+//! A *survey* is the set of facts that startup has read from a data directory. A *gap* is a range of a log's offsets whose segment
+//! files are missing. To *set aside* records is to move them to a `-stray` folder instead of deleting them.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! Replays the write-ahead log into the logs of the checkpoint. It removes and renames no folder.
+//!
+//! The *checkpoint* is the file with the state of all logs of a data directory. A *WAL group* is one write to the write-ahead log
+//! (WAL). A *log number* identifies a log within its data directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -169,7 +172,8 @@ impl<E: Env> Replay<'_, E> {
                 partition.replay(entry)?;
                 self.registry.insert(partition.0);
             }
-            // The checkpoint does not have the partition, but its folder may still exist.
+            // The entry deletes a partition that the checkpoint no longer has. Its folder may still exist, and must then be
+            // removed.
             (EntryKind::Delete, None) => {
                 let (id, _) = decode_name(&entry.payload).map_err(malformed)?;
                 let taken = self.registry.all().iter().any(|other| {

@@ -60,8 +60,8 @@ impl AsideLogs {
         self.logs.lock().iter().map(|one| one.log.clone()).collect()
     }
 
-    /// Whether this process has already set aside the records with these offsets and this last epoch. A failed truncation is
-    /// retried, and must not save a second copy.
+    /// Whether this process has already set aside the records with these offsets and this last leader epoch. A failed truncation is
+    /// retried, and must not save the records a second time.
     pub(crate) fn has_tail(&self, of: (Uuid, i32), offsets: &Range<i64>, epoch: i32) -> bool {
         self.logs.lock().iter().any(|AsideEntry { log, epoch: last, .. }| {
             (log.topic_id, log.partition) == of && log.offsets == *offsets && *last == Some(epoch)

@@ -67,10 +67,10 @@ pub(crate) fn refuse_missing_wal<D: Disk>(disk: &D, root: &Path) -> Result<(), O
     Err(OpenError::Foreign { path: root.to_path_buf(), what: what.to_owned() })
 }
 
-/// Replaces a folder `wal` that is gone although its node was killed, by one that names a lost file.
+/// If the `wal` folder is gone although the node was killed, creates a new one with a marker that names a lost WAL file.
 ///
-/// The start then treats it as any write-ahead log without its end: it keeps the records of the segments, and reports the loss. An
-/// empty folder or a link may be a disk that is not mounted, so it is left alone.
+/// Startup then handles this like any write-ahead log that has lost its end: it keeps the records in the segments, and reports the
+/// loss. An empty folder or a link may be a disk that is not mounted, so it is left alone.
 pub(crate) fn replace_lost_wal<D: Disk>(disk: &D, root: &Path) -> Result<(), OpenError> {
     if has_epoch(disk, root)? {
         return Ok(());

@@ -63,8 +63,8 @@ pub(crate) fn read_files<D: Disk>(
     let mut files = BTreeMap::new();
     for name in FILES {
         let path = root.join(name);
-        // An unreadable manifest may count as empty, because its checksum then shows the damage. The older files have no checksum,
-        // so an empty one would look valid.
+        // An unreadable manifest may be treated as an empty file, because the missing checksum then shows that it is damaged. The
+        // files of release 0.3.0 have no checksum, so there an empty file would look valid.
         let bytes = match name {
             MANIFEST => read_small_file(disk, &path, BYTES_MAX)?,
             _ => disk.read_file_if_any(&path, BYTES_MAX).map_err(DiskError::at("read", &path))?,

@@ -1,6 +1,9 @@
 //! Collects the facts about a data directory from which `ottla-repair` plans its recovery. It decides nothing, and changes nothing.
 //!
 //! A folder costs one listing, one small read and a stat(2) for each segment.
+//!
+//! These facts are called the *survey*. A *WAL group* is one write to the write-ahead log (WAL). To *set aside* records is to move
+//! them to a `-stray` folder instead of deleting them.
 
 use std::io;
 use std::path::Path;
@@ -43,7 +46,8 @@ pub(crate) fn survey<D: Disk>(disk: &D, root: &Path, directory: Uuid) -> Result<
         let is_link = entry.kind != FileKind::Dir;
         survey.names.extend(parsed.map(|parsed| FolderName { text: entry.name, parsed, is_link }));
     }
-    // A set-aside folder ends a log only if it names this directory's id. A caller that passes zero does not need that check.
+    // Recovery drops a log that a `-stray` folder's note names, but only if the note has this directory's id. A caller that passes
+    // a zero id does not need that check.
     if !directory.is_zero() {
         survey.folders = list_folders(disk, root, survey.folders_of_ended())?;
     }

@@ -9,7 +9,7 @@ use crate::volume::Volume;
 pub(crate) fn check_aside_logs<E: Env>(volume: &Volume<E>) {
     let Some(path) = volume.aside_logs.next_to_check() else { return };
     if matches!(volume.env.disk().try_exists(&path), Ok(false)) {
-        // Check all the others now, because they were probably removed together.
+        // One folder is gone. Check all the others now, because the operator has probably removed several at once.
         let logs = volume.aside_logs.logs();
         let gone =
             logs.iter().filter(|log| matches!(volume.env.disk().try_exists(&log.path), Ok(false)));

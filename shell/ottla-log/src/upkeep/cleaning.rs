@@ -274,8 +274,8 @@ impl<E: Env> Cleaning<E> {
         match (&self.writer, self.groups.front()) {
             (Some(writer), _) => writer.unread_bytes + writer.segment.pending_bytes(),
             (None, Some(next)) => size(next),
-            // The segments are not divided into groups yet. If the key map fills up, the first group only gets smaller, so this is
-            // still an upper limit.
+            // The segments are not divided into groups yet, so compute the first group here. If the key map fills up, that group
+            // only gets smaller, so its size is still an upper limit.
             (None, None) => {
                 let first = groups(&self.segments, self.range.end, &self.config);
                 size(&self.segments[..first.first().copied().unwrap_or(0)])

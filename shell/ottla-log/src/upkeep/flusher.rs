@@ -48,7 +48,8 @@ const LOG_PAUSE: Duration = Duration::from_millis(100);
 /// Age at which entries are flushed while the disk is short of space.
 const SHORT_FLUSH_MS: u64 = 1_000;
 
-/// Time between checkpoints that only the log cleaner needs, as a multiple of the last one's duration. It is at least [`TICK`].
+/// Checkpoints that only the log cleaner needs are spaced by this multiple of the last checkpoint's duration, and by at least
+/// [`TICK`].
 const CLEANER_PAUSE_FACTOR: u32 = 20;
 
 /// Why a pass stopped early.
@@ -95,7 +96,8 @@ pub(crate) struct Flusher<E: Env> {
     grown: Vec<u64>,
     /// The last time at which retention has removed records of a log in `grown`.
     trimmed: Option<MonoTime>,
-    /// Retention has expired segments of such a log since the last checkpoint began.
+    /// Since the last checkpoint began, retention has expired segments of a log in `grown`. Their files wait for the next
+    /// checkpoint.
     has_expired_files: bool,
 }
 
@@ -220,8 +222,9 @@ impl<E: Env> Flusher<E> {
             return DueWork::FlushAndCheckpoint;
         }
         let unflushed = next.saturating_sub(wal.flushed());
-        // A failed pass is retried at once, because clients are rejected until one succeeds. But if the write-ahead log is stalled
-        // and all durable entries are in segments, a pass can do nothing. Then neither a retry nor a busy append starts one.
+        // A failed pass is retried at once, because clients are rejected until a pass succeeds. The exception is when the
+        // write-ahead log cannot be written and all its durable entries are already in segments. A pass could do nothing then, so
+        // none is started.
         let can_help = unflushed > 0 || !is_stalled;
         let must_flush_now = can_help && (self.must_retry || wal.take_was_busy());
         let now = self.volume.env.now();
@@ -398,7 +401,8 @@ impl<E: Env> Flusher<E> {
             epoch: self.epoch_id.epoch,
             wal_start_lsn: from,
             next_number: self.registry.next_number(),
-            // Not clean if a staged entry could not be written: it may be a deletion whose folder still exists.
+            // Do not mark the checkpoint as clean if an entry could not be written to the write-ahead log. That entry may delete a
+            // partition whose folder still exists.
             clean: clean && self.volume.wal.durable() >= self.volume.wal.next_lsn(),
         };
         self.volume.env.disk_pause().await;
@@ -509,7 +513,7 @@ impl<E: Env> Flusher<E> {
         }
     }
 
-    /// Frees all staging buffers if nothing was appended for as long as a flush may be delayed.
+    /// Frees all staging buffers if everything is flushed and the last pass was at least `flush_age_ms` ago.
     fn free_idle_memory(&mut self) {
         let (wal, options) = (&self.volume.wal, &self.volume.options);
         let age = self.volume.env.now().since(self.last_pass);

@@ -68,7 +68,7 @@ pub(crate) fn remove_deleted_folders<E: Env>(
         }
         due.pop();
     }
-    // Recovery may still fail, so it leaves the renamed folders. They are removed once the directory is open.
+    // During recovery, which may still fail, only rename the folders. They are removed once the directory is open.
     if !volume.is_recovering() {
         remove_later(volume, marked);
     }

@@ -31,8 +31,8 @@ pub struct SegmentRewrite<E: Env> {
     next_offset: i64,
     /// The log's own aborted transactions.
     aborted: Vec<AbortedTransaction>,
-    /// Tracks the transactions in the batches of a compacted replica. Its cleaner has left other aborted transactions than this
-    /// log's.
+    /// Tracks the transactions in the batches that are fetched for a compacted log. The other replica was compacted independently,
+    /// so it may have different aborted transactions left than this log.
     producers: Producers,
 }
 
@@ -107,7 +107,7 @@ impl<E: Env> SegmentRewrite<E> {
             self.end_segment()?;
         }
         let (old, end) = self.old[0];
-        // Only the first batch may begin below the wanted offset, which is the log start offset then.
+        // Only the first batch may begin below the wanted offset. That happens if the log start offset lies inside this batch.
         let least = if self.writer.is_none() && self.written.is_empty() {
             old.base_offset
         } else {

@@ -19,7 +19,7 @@ pub(super) fn is_header_enough(header: &BatchHeader, rules: &BatchRules<'_>) -> 
     if rules.depth == Depth::Full {
         return false;
     }
-    // A check of the header alone assumes that all records are between its two timestamps.
+    // A check of the header alone assumes that all record timestamps lie between the header's base timestamp and maximum timestamp.
     let allowed = AllowedTimes::new(rules);
     allowed.contain(header.base_timestamp)
         && allowed.contain(header.max_timestamp)
@@ -164,5 +164,5 @@ impl InvalidRecords {
     }
 }
 
-/// Limit for the records in one answer. A batch may have a million.
+/// The maximum number of invalid records that one produce response lists. A batch may have a million records.
 const REPORTED_MAX: usize = 1000;

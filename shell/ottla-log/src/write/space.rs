@@ -3,6 +3,8 @@
 //!
 //! The file `wal/reserve` keeps this space from other programs too. The node removes the file if one of its own writes
 //! finds the disk full, or if recovery has little space. It creates the file again once there is enough space.
+//!
+//! This space, and the file that holds it, are called the *reserve*.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +16,8 @@ use crate::write::wal::{FoundGroup, SPARE, WalFile};
 
 /// Name of the reserve's file in the folder of the write-ahead log.
 const RESERVE: &str = "reserve";
-/// Rejected clients may append again once their free space exceeds the size of the reserve divided by this.
+/// After the disk was too full, clients may append again once the space that is free for them exceeds the reserve's size divided by
+/// this.
 const RETURN_PARTS: u64 = 2;
 /// The write-ahead log may be configured larger than the disk. So the space that is kept free for its growth is at most the size of
 /// the disk divided by this.

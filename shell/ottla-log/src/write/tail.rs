@@ -54,8 +54,8 @@ pub(crate) enum ChunkBounds {
     Any,
 }
 
-/// The place of a batch in memory. `buffer` is the number of the staging buffer, or 0 for other memory. `memory` is
-/// `None` if the tail already holds it.
+/// The place of a batch in memory. `buffer` is the number of its staging buffer, or 0 for other memory. `memory` is a reference to
+/// that buffer, or `None` if the tail already holds one.
 #[derive(Debug)]
 pub(crate) struct BatchLocation {
     pub(crate) buffer: u64,

@@ -188,8 +188,9 @@ impl<E: Env> Wal<E> {
         self.writer.retry.notify_one();
     }
 
-    /// Whether records of this size stay in a request buffer of `buffer_bytes`, instead of being copied. They do if they will
-    /// probably go straight to their segment, and if the buffer fits the budget beside the cached records.
+    /// Whether records of this size stay in their request's buffer, which has `buffer_bytes`, instead of being copied to a staging
+    /// buffer. They do if they will probably be written straight to their segment, and if the request's buffer fits into the memory
+    /// budget next to the cached records.
     pub(crate) fn retains(&self, records_bytes: usize, buffer_bytes: usize) -> bool {
         records_bytes >= large::least_bytes(self.direct_append_bytes_min)
             && buffer_bytes <= self.retained_buffer_bytes_max

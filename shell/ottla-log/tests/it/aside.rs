@@ -53,7 +53,8 @@ pub(crate) fn numbers_aside(disk: &SimDisk, log: &AsideLog) -> Vec<u8> {
     found
 }
 
-/// A new log reuses the partition's name at once. It belongs to the same topic, or to a recreated one with another id.
+/// Goal: a power cut while a log is set aside loses no record. A new log reuses the partition's name at once, either for the same
+/// topic or for a recreated topic with another id.
 #[test]
 fn a_power_cut_leaves_each_record_in_the_log_or_aside() {
     for (count, incarnation, direct_append_bytes_min) in

@@ -212,7 +212,8 @@ fn only_the_last_values_stay() {
     });
 }
 
-/// Goal: a map with few slots needs many rounds, also if one batch has more keys than the map.
+/// Goal: with a small key map, cleaning takes many rounds but still finishes, even if one batch has more keys than the map can
+/// hold.
 #[test]
 fn a_small_map_needs_more_rounds() {
     with_log(2, compacted(), |env, _dir, log| async move {
@@ -257,7 +258,7 @@ fn a_fetch_from_each_offset_finds_the_next_record() {
     });
 }
 
-/// Goal: bytes that are on their way to a reader stay readable after the cleaner has replaced their file.
+/// Goal: a file range that is still being sent to a consumer stays readable after the cleaner has replaced the file.
 #[test]
 fn a_reader_keeps_the_old_file() {
     with_log(4, compacted(), |env, _dir, log| async move {

@@ -117,8 +117,8 @@ fn damaged_records_are_never_returned() {
             let partition = dir.partitions().pop().unwrap();
             match read_all(&partition) {
                 Ok(seen) => {
-                    // If a segment was hit and the read succeeds, the bit was in a header that the log can correct. It is still
-                    // marked as damaged.
+                    // If the flipped bit is in a segment and the read still succeeds, it was in a header field that the log can
+                    // correct. The batch is still marked as damaged.
                     let is_marked = partition.is_damaged();
                     assert_eq!(is_marked, name.ends_with(".log"), "{name}: byte {byte} bit {bit}");
                     assert_eq!(seen, expected, "{name}: byte {byte} bit {bit}");
@@ -141,7 +141,7 @@ fn a_flipped_bit_in_the_write_ahead_log_loses_nothing() {
     for path in files(&disk, Path::new("/data/wal")) {
         let bytes = disk.read_file(&path, u64::MAX).unwrap();
         let used: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
-        // A spare file has only zeroes.
+        // Skip a file that contains only zeroes, such as the preallocated next file of the write-ahead log.
         for _ in 0..if used.is_empty() { 0 } else { 100 } {
             let byte = used[random.index(used.len())];
             let bit = random.below(8) as u8;

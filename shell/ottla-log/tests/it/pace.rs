@@ -1,4 +1,6 @@
 //! Tests how records reach their segments. Goal: no append has to wait for a burst of writes of earlier records.
+//!
+//! The *flusher* copies records from memory to segments in the background. A large append instead goes straight to its segment.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -71,7 +73,8 @@ fn a_flush_is_spread_over_time() {
     assert!(at.file_bytes() > 40_000_000, "{} bytes are flushed", at.file_bytes());
 }
 
-/// Goal: a piece of a flush may end at skipped offsets, such as a follower of a compacted topic has.
+/// Goal: a flush that is written in several pieces also works if a piece ends at skipped offsets, which a follower of a compacted
+/// topic has.
 #[test]
 fn a_flush_in_pieces_passes_gaps() {
     let at = written();

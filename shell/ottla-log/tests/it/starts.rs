@@ -21,7 +21,7 @@ fn fail_each_call(
     fault: impl Fn(Errno) -> DiskFault,
 ) -> usize {
     for call in 0.. {
-        // Each value of `turn` pairs the calls with different errors.
+        // `turn` shifts which error is injected into which call, so that several turns try each call with each error.
         let errno = Errno::ALL[(call + turn) % Errno::ALL.len()];
         let case = format!("turn {turn}: {errno:?} at call {call}");
         let copy = disk.after(&LossPlan::kill());

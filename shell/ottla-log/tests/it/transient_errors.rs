@@ -23,7 +23,7 @@ fn value(number: u32) -> Vec<u8> {
     [&number.to_be_bytes()[..], &[number as u8; 500]].concat()
 }
 
-/// The answer that the producer got for one record.
+/// The response that the producer got for one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Answer {
     Acknowledged,
@@ -114,7 +114,7 @@ fn fill(capacity: u64, flush: FlushMode) {
             answers.push((number, now));
         }
     });
-    // Appended records are kept, even if the producer got no answer.
+    // Records that were appended are kept, even if the producer got no response.
     answers
         .iter_mut()
         .filter(|(_, answer)| *answer == Answer::Pending)

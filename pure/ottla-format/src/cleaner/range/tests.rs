@@ -30,7 +30,8 @@ fn a_round_ends_before_what_it_must_not_touch() {
         (LogFacts { last_stable: 30, ..base }, none, 0, (0, 30, 0, 300)),
         (LogFacts { last_stable: 5, ..base }, none, 0, (0, 0, 0, 0)),
         (LogFacts { cleaned_end: 20, ..base }, none, 0, (20, 40, 200, 200)),
-        // The map was full in the middle of a segment, so this segment counts twice.
+        // The last round ended in the middle of a segment because its key map was full. That segment counts as both clean and dirty
+        // bytes.
         (LogFacts { cleaned_end: 25, ..base }, none, 0, (25, 40, 300, 200)),
         (LogFacts { cleaned_end: 40, ..base }, none, 0, (40, 40, 400, 0)),
         (LogFacts { cleaned_end: 99, ..base }, none, 0, (0, 40, 0, 400)),

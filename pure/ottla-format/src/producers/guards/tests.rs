@@ -78,7 +78,7 @@ fn first_records_need_their_own_guard() {
     assert_eq!(log.check(0, None), Err(ErrorCode::InvalidTxnState));
 }
 
-/// Goal: a marker of the newer protocol that arrives twice does not end the next transaction (KAFKA-19999).
+/// Goal: with transaction version 2, a marker that arrives twice does not end the next transaction (KAFKA-19999).
 #[test]
 fn a_repeated_marker_ends_nothing() {
     let mut log = GuardedLog::default();

@@ -13,7 +13,7 @@ struct PacedDisk {
     totals: WriteTotals,
 }
 
-/// The appends to a directory: 100 writes a second unless `write_us` is 0.
+/// The simulated appends to a directory: 100 writes per second that each take `write_us`, or none if `write_us` is 0.
 #[derive(Debug, Clone, Copy)]
 struct Appends {
     write_us: u64,

@@ -35,7 +35,7 @@ fn a_batch_that_leaves_memory_during_a_read_is_not_skipped() {
     assert!(partition.view(0).unwrap().is_none(), "the batch is in memory");
     partition.flush(None).unwrap();
     append(&partition);
-    // The first batch is in the first buffer.
+    // Evict staging buffer 1, which holds the first batch.
     partition.evict(1);
     let read = ReadOptions { max_bytes: 1 << 20, min_one_batch: true, upper: 2 };
     assert!(partition.read_tail(0, &read).is_none());

@@ -45,8 +45,8 @@ impl<E: Env> RecoveringLog<E> {
         longer.iter().try_for_each(|segment| self.truncate_file_to(segment, &mut self.files.lock()))
     }
 
-    /// Writes `ottla.aside` into `folder` and renames it to `-stray`. The note also counts `files`, which are not segments of that
-    /// folder yet. Removes the folder instead if there are no records.
+    /// Writes the note `ottla.aside` into `folder`, and renames the folder to end in `-stray`. The note also covers `files`, which
+    /// the caller moves there afterwards. If there are no records at all, this removes the folder instead.
     fn finish_stray_folder(
         &self,
         folder: &Path,
@@ -63,7 +63,8 @@ impl<E: Env> RecoveringLog<E> {
                 .map_err(DiskError::at("remove", folder));
         };
         let bytes = all.iter().map(|(_, size)| size).sum();
-        // If this is the copy of a segment that was cut short, it has a part of the first missing batch. Report it as damaged.
+        // If the last file is the copy of a segment that was cut short, it ends with an incomplete batch, the first one of the gap.
+        // Report that as damage.
         let gap =
             self.gaps().into_iter().map(|gap| gap.offsets.start).find(|start| *start >= last.0);
         let is_cut = |start: &i64| {

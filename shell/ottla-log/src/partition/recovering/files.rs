@@ -1,5 +1,7 @@
 //! Recovery's work on a log's folder: finishing the cleaner's `.swap` files, marking missing files, and writing the log's identity
 //! into `partition.metadata`.
+//!
+//! A `.swap` file is a compacted segment that is about to replace older segments.
 
 use std::ops::Range;
 

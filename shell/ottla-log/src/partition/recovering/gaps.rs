@@ -1,5 +1,7 @@
 //! Recovery of a log whose segment files are partly missing. The missing offsets become *gaps*. The log starts at its first
 //! remaining segment, and keeps its log end offset so that no offset is reused.
+//!
+//! A *filler segment* at the end of a gap replaces the transaction markers that were lost in it.
 
 use std::ops::Range;
 
@@ -58,14 +60,14 @@ impl<E: Env> RecoveringLog<E> {
         let gaps = self.gap_ranges();
         let (last, log_end) = {
             let mut state = self.state.lock();
-            // Files that were put back may lie below the local log start offset.
+            // Files that an operator has put back may lie below the local log start offset. Expire those segments first.
             let deleted = state.remove_expired();
             self.expire_segments(&mut state, &deleted, 0);
             let list = &state.segments.list;
             let log_end = state.offsets.log_end;
             let last = list.iter().rfind(|one| one.size > 0).copied();
-            // Start at the first existing segment, even if the cleaner has emptied it. A later start would look as if the gaps
-            // before it had been deleted.
+            // Start the log at the first existing segment, even if the cleaner has emptied it. With a higher start offset, the
+            // records of the gaps before that segment would look as if they had been deleted on purpose.
             let is_there = |base: i64| !gaps.iter().any(|gap| gap.contains(&base));
             let first = last
                 .and(list.iter().find(|one| one.size > 0 || is_there(one.base_offset)))

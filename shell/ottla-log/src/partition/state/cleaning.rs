@@ -2,6 +2,8 @@
 //!
 //! The checkpoint decides which segments a log has. So a cleaned segment replaces the old ones only once a durable checkpoint lists
 //! it. Until then the log reads the old segments, and any change to them drops the results.
+//!
+//! A *round* is one pass of the log cleaner over a log. A *replacement* is one compacted segment that a round has written.
 
 use super::LogState;
 use crate::lazy::Empty;
@@ -59,10 +61,10 @@ pub(crate) struct CleaningState {
     /// The next round may begin once the checkpoint with this number is durable. An older one may list a `.swap` file whose name
     /// that round would reuse.
     pub(crate) free_after: u64,
-    /// Number of running copies that have paused the cleaner; see `CleaningHold`.
+    /// The number of running moves between directories that have paused the cleaner; see `CleaningHold`.
     pub(crate) holds: u32,
-    /// Counts restarts of the log, rewrites by a repair, and truncations of a log with missing records. A copy that began before
-    /// one of these may lack tombstones or markers.
+    /// Counts the restarts of the log at a new offset, the rewrites by a repair, and the truncations of a log with missing records.
+    /// A future replica that began copying before one of these events may lack tombstones or markers.
     pub(crate) restarts: u64,
     /// Detects a cleaner whose rounds keep beginning at the same offset.
     pub(crate) livelock: LivelockDetector<i64>,

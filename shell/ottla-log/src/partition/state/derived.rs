@@ -72,7 +72,7 @@ impl DerivedState {
         }
     }
 
-    /// Takes the producers of another log with the same end.
+    /// Replaces the producer state with that of another log, which has the same log end offset.
     pub(crate) fn set_producers(&mut self, producers: Producers) {
         self.producers = producers.into();
         self.earlier.clear();
@@ -106,8 +106,8 @@ impl DerivedState {
         }
     }
 
-    /// Drops aborted transactions that end below the local log start offset. The leader epochs of tiered records stay, because they
-    /// tell this log's objects from those of a diverged replica.
+    /// Drops the aborted transactions that end below the local log start offset. The leader epochs of tiered records stay, because
+    /// they distinguish this log's objects in tiered storage from those that a diverged replica uploaded.
     pub(super) fn truncate_from_start(&mut self, local_log_start: i64, tier_start: i64) {
         self.epochs.truncate_from_start(tier_start.min(local_log_start));
         if let Some(aborted) = self.aborted.existing() {

@@ -54,11 +54,11 @@ impl SegmentList {
     }
 }
 
-/// Changes to a partition's files that the flusher still has to make. They wait until the write-ahead log is durable
-/// up to `barrier_lsn`, so that a crash cannot lose the reason for them.
+/// Changes to a partition's files that the flusher still has to make. They wait until the write-ahead log is durable up to
+/// `barrier_lsn`, so that recovery always finds the entry that explains a missing or shorter file.
 pub(crate) struct FileWork {
     pub(crate) barrier_lsn: u64,
-    /// The first flush makes the partition's folder.
+    /// Whether the partition's folder exists. The first flush creates it.
     pub(crate) has_folder: bool,
     /// A flush has begun to create the folder, and has not finished. The folder has no records, and must be deleted with the log.
     pub(crate) has_partial_folder: bool,

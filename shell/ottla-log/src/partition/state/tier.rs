@@ -59,7 +59,8 @@ impl LogState {
         Some(TieredPrefix { start: self.tier_start?, epochs, producers: Producers::new() })
     }
 
-    /// For a log that uses tiered storage: a description that says that no tiered records exist below `start`.
+    /// Returns a `TieredPrefix` which says that the log starts at `start` and has no tiered records before it. `None` if the log
+    /// does not use tiered storage.
     pub(crate) fn empty_front(&self, start: i64) -> Option<TieredPrefix> {
         self.is_tiered().then(|| TieredPrefix { start, ..TieredPrefix::default() })
     }

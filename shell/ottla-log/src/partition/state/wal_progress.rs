@@ -1,4 +1,7 @@
 //! Progress of one partition in the write-ahead log.
+//!
+//! A *position* (LSN) is a byte offset in the write-ahead log. A *direct append* writes records straight to their segment, and the
+//! write-ahead log only gets a reference to them.
 
 use std::collections::VecDeque;
 

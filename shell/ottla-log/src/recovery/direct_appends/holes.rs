@@ -57,7 +57,8 @@ impl DirectAppendReplay {
             progress.gaps.push(log_end..reached);
             partition.pass_over(reached);
         }
-        // These four kinds do not give the exact log end offset, at most a lower limit. The next entry must try again.
+        // These four kinds of entries give at most a lower limit for the log end offset. After them, the log's next entry must be
+        // used to find the exact end.
         if !matches!(
             head.kind,
             EntryKind::LogStart | EntryKind::Commit | EntryKind::Tier | EntryKind::Move

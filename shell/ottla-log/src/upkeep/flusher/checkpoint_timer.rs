@@ -13,7 +13,7 @@ use crate::options::DataDirOptions;
 /// Minimum pause between timed checkpoints, as a multiple of the last one's duration. It is long because a checkpoint covers all
 /// partitions.
 const PAUSE_FACTOR: u32 = 100;
-/// A checkpoint that frees disk space waits only for the minimum pause divided by this.
+/// A checkpoint that would free disk space may come earlier: its minimum pause is the normal one divided by this.
 const EARLY_FACTOR: u32 = 10;
 /// Upper limit for the minimum pause, so that one stall of the disk does not delay the next checkpoint for long.
 const PAUSE_MAX: Duration = Duration::from_secs(300);

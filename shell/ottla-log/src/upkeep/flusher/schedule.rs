@@ -9,8 +9,8 @@ use ottla_env::MonoTime;
 
 /// A pass writes this many times as fast as its records arrived.
 const SPEED_FACTOR: u32 = 3;
-/// Upper limit for the planned duration of a pass. The time since the last pass overestimates how slowly the records arrived if the
-/// load began only recently.
+/// Upper limit for the planned duration of a pass. If the appends began only recently, the time since the last pass makes their
+/// rate look too low, and the pass would be too slow.
 const PASS_TIME_MAX: Duration = Duration::from_millis(100);
 /// A pass of the usual size is written in this many pieces, unless they would be smaller than a page.
 const PIECES: u64 = 32;

@@ -1,4 +1,7 @@
 //! Backpressure: decides which appends may be staged now, and wakes the others when there is room.
+//!
+//! An entry is *staged* once it is in the buffers of the write-ahead log, which is before it is written. A *WAL group* is one write
+//! to the write-ahead log (WAL).
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -17,8 +20,8 @@ const GROUPS_AHEAD: usize = 16;
 pub(super) struct Admission {
     /// Size of the files with entries that no checkpoint covers.
     used_bytes: AtomicU64,
-    /// Appends are refused as busy while more bytes than this are in use. Staged entries must still fit between this
-    /// and the cap.
+    /// Appends are refused as busy while the WAL files in use are larger than this. It is below their size limit, so that entries
+    /// which are already staged still fit.
     busy_above_bytes: u64,
     /// Largest payload of one entry. An entry that is larger than a file gets a file of its own.
     pub(super) entry_bytes_max: usize,
@@ -26,7 +29,7 @@ pub(super) struct Admission {
     client_limit: AtomicU64,
     /// Large appends of clients wait while more staged bytes than this wait for the disk.
     ahead_bytes: u64,
-    /// Appends that were refused because of `ahead_bytes` and have not called [`Wal::wait_for_space`] yet.
+    /// The number of appends that were refused because of `ahead_bytes`, and have not called [`Wal::wait_for_space`] yet.
     yielded: AtomicU64,
     /// Wakes the first append that waits for the disk to catch up. That append then wakes the next one.
     turn: Notify,
@@ -57,7 +60,7 @@ impl Admission {
         self.used_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Whether the files are so full that only urgent entries fit.
+    /// Whether the WAL files are so full that only entries which cannot be refused as busy are accepted.
     pub(super) fn is_full(&self) -> bool {
         self.used_bytes.load(Ordering::Relaxed) > self.busy_above_bytes
     }
@@ -87,8 +90,8 @@ impl<E: Env> Wal<E> {
         Ok(())
     }
 
-    /// The part of [`Wal::admit`] that also applies to records fetched from another replica. Those never wait for the disk to catch
-    /// up.
+    /// The part of [`Wal::admit`] that also applies to records fetched from another replica. Unlike large appends of clients, these
+    /// are never held back because many writes are queued for the disk.
     pub(crate) fn admit_copy(&self) -> Result<(), StageError> {
         if self.trouble.lasts() {
             return Err(StageError::Unfit);
@@ -168,7 +171,7 @@ impl<E: Env> Wal<E> {
         self.admission.was_busy.swap(false, Ordering::AcqRel)
     }
 
-    /// Whether the files are more than half as full as they may get.
+    /// Whether the WAL files in use have more than half the size at which appends are refused as busy.
     pub(crate) fn is_half_full(&self) -> bool {
         let used_bytes = self.admission.used_bytes.load(Ordering::Relaxed);
         used_bytes > self.admission.busy_above_bytes / 2

@@ -15,7 +15,8 @@ use super::run::{RunEntry, StagedRun};
 
 /// Size of a `Stored` entry, which refers to directly appended records.
 const STORED_BYTES: usize = HEAD_BYTES + 8;
-/// With `flush=none`, WAL groups can be skipped. One is still written at least once in this many bytes of the stream.
+/// With `flush=none`, a WAL group need not be written if all its records went to segments. One is still written whenever the log's
+/// position has advanced by this many bytes.
 const UNWRITTEN_BYTES_MAX: u64 = 1 << 30;
 /// A WAL group takes further runs while it has at most this many bytes. Its buffer is reused, because new memory costs more than
 /// the copy.
@@ -30,8 +31,8 @@ pub(super) enum Reference {
     OpenEnd,
     /// An earlier open-ended entry already covers these records.
     Known,
-    /// Like `Known`, in a WAL group that is retried. A checkpoint may have passed the earlier entry since, so later groups cannot
-    /// rely on it.
+    /// Like `Known`, but for a WAL group whose write is being retried. A checkpoint may have covered the earlier entry meanwhile,
+    /// so that recovery would not replay it. Later groups must therefore write a new reference.
     KnownOnce,
 }
 
@@ -216,8 +217,8 @@ fn find(stored: &[DirectPartition], number: u64) -> Option<Reference> {
     Some(stored[at].reference)
 }
 
-/// The head of a `Stored` entry that names no partition. It only accounts for the positions of records that an earlier reference
-/// covers.
+/// The head of a `Stored` entry that names no partition. It only advances the log's position past records that an earlier
+/// open-ended entry already refers to.
 fn anonymous() -> EntryHead {
     EntryHead { kind: EntryKind::Stored, number: 0, offset: 0, extra: 0 }
 }

@@ -67,7 +67,8 @@ pub(crate) struct WalFiles<D: Disk> {
     file_bytes: u64,
     /// Size of the next new file.
     next_bytes: u64,
-    /// Limit for recycled files. They are kept because writing zeroes to a new file costs as much as its first use.
+    /// The maximum number of files that are kept for reuse. Reuse saves filling a new file with zeroes, which costs as much as
+    /// writing its entries.
     free_max: usize,
     current: Option<CurrentFile<D::File>>,
     /// Oldest first.

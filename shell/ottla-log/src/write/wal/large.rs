@@ -1,7 +1,8 @@
-//! Decides which partitions get a direct append in one step of the WAL writer. A partition is *large* in a step if it has enough
+//! Decides which partitions get a *direct append*, which writes their records straight to a segment instead of the write-ahead log
+//! (WAL). The decision is made for each *step*, one iteration of the WAL writer. A partition is *large* in a step if it has enough
 //! bytes to be worth a sync of its own segment.
 //!
-//! The steps of one steady stream of records differ in size: the first request after a response often has a step of its own. The
+//! Even with a steady producer, the steps differ in size: the first request after a response often has a step of its own. The
 //! records of such a small step would be written twice. So a partition that has just been large has a lower threshold for a while.
 
 use smallvec::SmallVec;

@@ -3,14 +3,18 @@
 //! Producers keep a fixed number of requests in flight. If the writer begins at once, the requests split into two halves that
 //! alternate, and each half pays for the syncs. So the writer waits for as many bytes as were in flight during the last step, but
 //! no longer than these syncs would take. If the bytes do not arrive, it backs off and waits less and less often.
+//!
+//! A *step* is one iteration of the writer of the write-ahead log (WAL). It syncs a segment if it makes a *direct append*, which
+//! writes large records straight to their segment.
 
 use std::time::Duration;
 
 /// With this many bytes in a step, the cost of its syncs hardly matters, so the writer never waits for more.
 const STEP_BYTES_ENOUGH: u64 = 1 << 20;
-/// Requests differ in size, so the wait ends when the missing bytes are at most the expected bytes divided by this.
+/// The writer stops waiting once the bytes that are still missing are at most the expected bytes divided by this. It does not wait
+/// for the exact amount, because requests differ in size.
 const MISSING_PARTS: u64 = 16;
-/// A step with a direct append takes about this many times as long as a plain write of the write-ahead log, whatever its size.
+/// A step with a direct append is assumed to take this many times as long as a plain write of the write-ahead log.
 const WRITES_OF_A_STEP: u32 = 3;
 const WAIT_MAX: Duration = Duration::from_millis(2);
 /// Limit for the back-off: the most steps that skip the wait after a wait has timed out.

@@ -41,9 +41,9 @@ pub(crate) fn note_name(start_lsn: u64, epoch: u64) -> String {
     format!("{}-{epoch}", file_name(start_lsn))
 }
 
-/// note does not pass for a cut file.
-/// The content of a marker. It has the position, because a marker that was just renamed still has the length of the previous file.
-/// The line is written twice, so that damage in the marker is not mistaken for a shortened file.
+/// The content of a marker file: the start position and the length of the WAL file. The position is included because a marker that
+/// was just renamed still has the length of the previous file. The line is written twice, so that damage in the marker is not
+/// mistaken for a shortened WAL file.
 fn content(start_lsn: u64, file_bytes: u64) -> String {
     format!("{start_lsn:020} {file_bytes:020}\n").repeat(2)
 }

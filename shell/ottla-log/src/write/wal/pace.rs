@@ -1,4 +1,7 @@
 //! Measures how long the writes of the write-ahead log take.
+//!
+//! A *direct append* writes records straight to their segment. A *step* is one iteration of the writer of the write-ahead log
+//! (WAL). A *WAL group* is one write to the write-ahead log (WAL).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -36,7 +39,7 @@ impl Pace {
         self.nanos.fetch_add(nanos, Ordering::Relaxed);
         self.micros.add(nanos / 1000);
         self.bytes.add(bytes as u64);
-        // The limit keeps one very slow write, such as the first of a new file, from deciding the average.
+        // Cap the sample, so that one very slow write, such as the first to a new file, does not dominate the average.
         let nanos = nanos.min(2 * INLINE_NANOS_MAX);
         let average = self.average_nanos.load(Ordering::Relaxed);
         let average = average - average / AVERAGE_PARTS + nanos / AVERAGE_PARTS;

@@ -1,5 +1,8 @@
 //! A *run* is a set of entries that were staged together, and that become one WAL group (one write of the write-ahead log). This
 //! file also has the interface through which the writer calls the partitions of a run.
+//!
+//! An entry is *staged* once it is in the buffers of the write-ahead log, which is before it is written. A *direct append* writes
+//! records straight to their segment, and the write-ahead log only gets a reference to them.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -32,7 +35,7 @@ pub(crate) struct StagedRun {
 
 /// An append whose records are not in the staging buffer. It takes the same positions in the log as if they were.
 pub(crate) struct RetainedEntry {
-    /// The bytes of copied entries that come before it in its run.
+    /// The total size of the entries before this one in its run that were copied to the staging buffer.
     pub(super) copied_before: usize,
     pub(super) head: EntryHead,
     pub(super) records: Arc<RetainedRecords>,
@@ -111,7 +114,7 @@ pub(crate) trait Staged: Send + Sync {
     fn became_durable(&self, lsn: u64, is_direct: bool);
 }
 
-/// Answer of [`Staged::append_directly`].
+/// The result of [`Staged::append_directly`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DirectAppendResult {
     /// The records are in segments. `direct_append_lsn` is the position after the partition's previous reference to a direct

@@ -95,7 +95,7 @@ const SMALL_BYTES: usize = 4 << 10;
 /// Whether an entry may be refused as busy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Urgency {
-    /// It may be refused, and if there is little room, small entries go first. For entries of clients.
+    /// An entry of a client. It may be refused as busy, and if memory is short, small entries are preferred over large ones.
     Client,
     MayWait,
     /// It is staged even if the budget is used up. For small and rare entries.
@@ -103,7 +103,8 @@ pub(crate) enum Urgency {
 }
 
 impl Urgency {
-    /// Whether an entry of `len` bytes must leave the last free buffer to others.
+    /// Whether an entry of `len` bytes must leave the last free buffer to smaller or more urgent entries. That applies to large
+    /// entries of clients.
     pub(super) fn yields(self, len: usize) -> bool {
         self == Urgency::Client && len > SMALL_BYTES
     }
@@ -150,7 +151,7 @@ pub(crate) struct Staging {
     open: Option<OpenRun>,
     queue: VecDeque<StagedRun>,
     next_run: u64,
-    /// The newest run that was closed when the writer last took runs.
+    /// The number of the newest run that had already been closed when the writer last took runs from the queue.
     taken_run: u64,
     next_lsn: u64,
 }
@@ -254,8 +255,8 @@ impl Staging {
     /// Takes the oldest runs, at most `bytes_max` unless the first is larger. No entries join them after that.
     /// `durable_lsn` is the position that is known to be durable.
     pub(crate) fn take_runs(&mut self, durable_lsn: u64, bytes_max: usize) -> TakenRuns {
-        // Leave the open run open while others are queued, so that it grows: a run of copied entries costs a write of its own.
-        // Close it if it has retained records, which only add a reference to the current write.
+        // While other runs are queued, leave the open run open so that it can grow, because each run of copied entries needs a
+        // write of its own. Close it anyway if it has records in request buffers, which only add a reference to the current write.
         if self.queue.is_empty() || self.open.as_ref().is_some_and(|open| !open.retained.is_empty())
         {
             self.close_run(durable_lsn);
@@ -324,7 +325,7 @@ impl Staging {
     /// Whether the open run takes an entry of `total` bytes, of which `copied` go to its buffer.
     fn fits_open_run(&self, total: usize, copied: usize) -> bool {
         let (Some(open), Some(writer)) = (&self.open, &self.current) else { return false };
-        // Buffers end at a boundary, so the padding always fits.
+        // The run's padding needs no check, because a buffer's size is a multiple of the alignment.
         open.payload_bytes + total <= self.limits.group_bytes && writer.remaining() >= copied
     }
 
@@ -339,7 +340,7 @@ impl Staging {
             None if self.exceeds_budget(buffer.len(), total, urgency) => return Err(NoRoom),
             None => self.live_bytes += buffer.len(),
         }
-        // Drop an unused staging buffer, or it would come on top of a budget that request buffers already fill.
+        // Free an unused staging buffer if keeping it, together with the retained request buffers, would exceed the memory budget.
         if self.live_bytes + self.free.len() * self.limits.buffer_bytes > self.limits.budget_bytes {
             self.free.pop();
         }
@@ -419,8 +420,8 @@ impl Staging {
             return Ok(());
         }
         let size = self.limits.buffer_bytes.max(total.next_multiple_of(PAGE_BYTES));
-        // The flusher leaves up to half the budget in use, as a cache. An entry that does not fit the rest may exceed
-        // the budget, because it would otherwise never fit.
+        // The flusher leaves up to half the budget in use as a cache, so an entry that is larger than the rest would never fit.
+        // Such an entry may exceed the budget.
         let floor = self.limits.budget_bytes / 2 + self.limits.buffer_bytes;
         let large = size > self.limits.buffer_bytes && self.live_bytes <= floor;
         if self.exceeds_budget(size, total, urgency) && !large {

@@ -4,6 +4,9 @@
 //! If a partition has many bytes in the step, it gets a direct append: its records go straight to its segment. The segment is
 //! synced before the WAL group with the reference to them is written, so a valid group proves that its records are durable. With
 //! `flush=none`, all records go to segments, and neither they nor the group are synced.
+//!
+//! An entry is *staged* once it is in the buffers of the write-ahead log, which is before it is written. A *run* is a set of staged
+//! entries that are written together. A *WAL group* is one write to the write-ahead log (WAL).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -5,6 +5,9 @@
 //!
 //! Workers only save time. The writer does every part of its step that no worker has begun, so a step never waits for a thread to
 //! be started or scheduled. The simulator depends on that: it has one thread, and runs no worker during a step.
+//!
+//! A *direct append* writes records straight to their segment. A *step* is one iteration of the writer of the write-ahead log
+//! (WAL).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -35,10 +38,10 @@ struct WorkersState {
     jobs: VecDeque<SegmentJob>,
     /// Numbers of the partitions whose [`SegmentJob::WriteAhead`] is queued or running.
     writing_ahead: Vec<u64>,
-    /// Wakes the idle workers. The last one has slept for the shortest time.
+    /// One notifier for each idle worker. The last one belongs to the worker that became idle most recently.
     idle: Vec<Arc<Notify>>,
     tasks: Vec<Task>,
-    /// The system has refused a thread, for example because of a container's limit. The workers so far do all the work.
+    /// The system has refused to start a thread, for example because of a container's limit. The existing workers do all the work.
     is_limited: bool,
     is_stopped: bool,
 }
@@ -72,8 +75,8 @@ impl SegmentWorkers {
 }
 
 impl<E: Env> Wal<E> {
-    /// Has a worker write the staged records of a partition to its segment. Returns false if an earlier such job has not ended,
-    /// or if there is no worker.
+    /// Asks a worker to write the staged records of a partition to its segment. Returns false if the partition's previous job of
+    /// this kind has not ended, or if there is no worker.
     pub(super) fn write_ahead(self: &Arc<Self>, number: u64, partition: Arc<dyn Staged>) -> bool {
         let mut state = self.workers.state.lock();
         if state.is_stopped || state.writing_ahead.contains(&number) {
@@ -115,7 +118,8 @@ impl<E: Env> Wal<E> {
         // Wait in reverse order. The last partition was begun last, so once it is done, the others usually are too.
         (0..partitions.len()).rev().for_each(|index| work.complete(index));
         self.workers.state.lock().jobs.retain(|job| matches!(job, SegmentJob::WriteAhead(..)));
-        // Leave a value in the slot. If it were empty, a late worker would write that partition again.
+        // Replace each result with a placeholder instead of taking it. If the slot were empty, a late worker would write that
+        // partition again.
         let take =
             |result: &Mutex<Option<_>>| result.lock().replace(Ok(DirectAppendResult::Refused));
         work.results.iter().map(|result| take(result).expect("each is complete")).collect()

@@ -6,6 +6,8 @@
 //!
 //! The task that staged a small group also writes it, if the disk is fast. Waking the writer's thread would cost two switches
 //! between processors, and no other group could be written meanwhile anyway.
+//!
+//! An entry is *staged* once it is in the buffers of the write-ahead log, which is before it is written.
 
 use std::fmt::Display;
 use std::future::poll_fn;
@@ -31,8 +33,8 @@ use crate::options::FlushMode;
 /// Size limit for a WAL group that the appending task writes itself. The writer's thread writes larger ones, so that the task can
 /// stage the next group meanwhile.
 const INLINE_BYTES_MAX: u64 = 128 << 10;
-/// Replaces [`INLINE_BYTES_MAX`] while some partition makes direct appends. A larger group may then need the sync of a segment,
-/// which takes too long for a network thread.
+/// This limit applies instead of [`INLINE_BYTES_MAX`] while some partition's records are written straight to its segment. A larger
+/// group may then need a sync of that segment, which takes too long for a network thread.
 const SMALL_STEP_BYTES_MAX: u64 = 32 << 10;
 
 /// Wakes the writer's thread.
@@ -89,7 +91,7 @@ impl<E: Env> Wal<E> {
         }
     }
 
-    /// Waits a moment for more large appends, if that will probably save a step.
+    /// Waits a moment for more large appends, if they can probably share one write and sync with those that are already staged.
     async fn linger(&self) {
         let durable = self.durable();
         let staged = self.next_lsn().saturating_sub(durable);
@@ -190,7 +192,8 @@ impl<E: Env> Wal<E> {
         let is_new = !self.writer.stalled.swap(true, Ordering::SeqCst);
         let wait = self.note_error(DiskTask::Log, error);
         if is_new {
-            // Wakes the flusher if it waits for this write: perhaps only the flusher can make room for it.
+            // Wake all waiting tasks, because the flusher may be among them, and perhaps only it can free the disk space for this
+            // write.
             self.waiters.wake_to(u64::MAX);
             self.writer.wake.notify_one();
         }
@@ -366,7 +369,7 @@ impl<E: Env> Drop for WakeIfBehind<'_, E> {
         let wal = self.0;
         if wal.durable() < wal.next_lsn() && wal.flush == FlushMode::Wal {
             if wal.files.is_locked() {
-                // The task that holds the lock wakes the writer's thread.
+                // Another task holds the lock on the files, and will wake the writer's thread when it unlocks them.
                 return;
             }
             wal.writer.wake.notify_one();

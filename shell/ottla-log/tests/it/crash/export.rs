@@ -1,4 +1,6 @@
 //! Goal: every directory that a crash leaves can be exported for Kafka, and adopting the export gives the same state again.
+//!
+//! An *export* converts a data directory to Apache Kafka's format, and an *adoption* converts it to Ottla's.
 
 use ottla_env::sim::LossPlan;
 use ottla_log::{DataDirOptions, FlushMode, TopicIdPartition};

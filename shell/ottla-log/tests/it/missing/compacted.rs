@@ -1,6 +1,8 @@
 //! Goal: a compacted log has all its values again once an operator puts back the files that were taken away. The hard cases: the
 //! cleaner has emptied segments or their ends, transactions span segments, and the node was killed while it swapped in cleaned
 //! segments.
+//!
+//! A *round* is one pass of the log cleaner over a log. An *effect* is one change to the simulated disk.
 
 use bytes::Bytes;
 use ottla_env::sim::Random;
@@ -11,7 +13,7 @@ use super::*;
 use crate::cleaner::{Seen, consume, table};
 
 const LIMITS: CleaningLimits = CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 };
-/// The key of a transaction is this plus its producer id.
+/// A transaction's record has the key `TRANSACTION_KEYS + producer id`.
 const TRANSACTION_KEYS: u8 = 100;
 const FOLDER: &str = "/a/t-0";
 

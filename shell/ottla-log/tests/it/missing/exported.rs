@@ -1,5 +1,7 @@
 //! Goal: after an export for Kafka, no failed disk call, damaged file or manual change brings back a deleted record or hides
 //! missing records.
+//!
+//! An *export* converts a data directory to Apache Kafka's format, and an *adoption* converts it to Ottla's.
 
 use ottla_env::sim::{DiskFault, Errno};
 use ottla_log::{OpenError, RemovalReason};

@@ -1,4 +1,7 @@
 //! Goal: a follower with missing segment files refetches those records, and removes no record that the leader may lack.
+//!
+//! A *gap* is a range of a log's offsets whose segment files are missing. A *damage mark* records that a range of offsets cannot be
+//! read and needs a repair.
 
 use ottla_log::{LogDoubt, LogGap};
 

@@ -1,4 +1,7 @@
 //! Goal: recovery after a kill restores every entry of the write-ahead log, or refuses to start.
+//!
+//! A *gap* is a range of a log's offsets whose segment files are missing. A *gap filler* is a small segment that recovery writes at
+//! the end of a gap, with replacements for the transaction markers that were lost in it.
 
 use ottla_env::{Env, File, OpenOptions};
 use ottla_log::{FlushMode, LogConfig, RunStage};

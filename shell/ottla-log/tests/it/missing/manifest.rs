@@ -1,5 +1,7 @@
 //! Goal: the manifest keeps its content when it is converted from the older files, and when it is damaged. An older release never
 //! starts without seeing that records are missing.
+//!
+//! The *manifest* is the file with a data directory's state besides its logs, such as the offset ranges whose files are missing.
 
 use super::*;
 

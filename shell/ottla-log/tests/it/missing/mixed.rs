@@ -1,4 +1,7 @@
 //! Goal: recovery destroys no record of a folder that is damaged, or that is older or newer than the rest of its data directory.
+//!
+//! To *set aside* records is to move them to a `-stray` folder instead of deleting them. A *log number* identifies a log within its
+//! data directory.
 
 use ottla_env::sim::{Call, DiskFault, Errno};
 

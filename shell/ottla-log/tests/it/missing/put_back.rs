@@ -1,5 +1,9 @@
 //! Goal: if an operator puts back or moves a partition's folder, no missing record goes unreported and no deleted record comes
 //! back. A later truncation sets its records aside instead of deleting them.
+//!
+//! A *gap* is a range of a log's offsets whose segment files are missing. To *set aside* records is to move them to a `-stray`
+//! folder instead of deleting them. An *export* converts a data directory to Apache Kafka's format, and an *adoption* converts it
+//! to Ottla's.
 
 use ottla_env::sim::{DiskFault, Errno};
 use ottla_log::{AppendError, FlushMode, RemovalReason};

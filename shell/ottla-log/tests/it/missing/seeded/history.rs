@@ -11,8 +11,8 @@ pub(super) struct History {
     pub(super) is_synced: bool,
     pub(super) is_exported: bool,
     pub(super) is_compacted: bool,
-    /// Whether the test may require that all missing records are reported. That is impossible after an export, because Kafka's
-    /// files know too little, and with `flush=none`, where no entry refers to the newest records.
+    /// Whether the test may require that all missing records are reported. It may not after an export, because Kafka's files do not
+    /// list the segments. Nor may it with `flush=none`, where no WAL entry refers to the newest records.
     pub(super) is_judged: bool,
     pub(super) direct_append_bytes_min: usize,
     /// The disk after the last stop.
