@@ -9,16 +9,16 @@ use serde::{Deserialize, Serialize};
 
 /// The time between two samples. They are taken at multiples of this time, so that the samples of all nodes can be added up.
 pub const SAMPLE_EVERY_MS: i64 = 5000;
-/// One hour.
+/// The number of samples that are kept. They cover one hour.
 const SAMPLES_MAX: usize = 720;
 
 /// The report of one node.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeActivity {
-    /// The node's clock.
+    /// The time on the node's clock when it made the report.
     pub now_ms: i64,
-    /// The oldest comes first.
+    /// The recent samples, the oldest first.
     pub history: Vec<ActivitySample>,
     pub topics: Vec<(String, TopicActivity)>,
 }
@@ -28,24 +28,24 @@ pub struct NodeActivity {
 #[serde(default)]
 pub struct ActivitySample {
     pub at_ms: i64,
-    /// Per second.
+    /// This and the next two fields are rates per second.
     pub records_in: f32,
     pub bytes_in: f32,
     pub bytes_out: f32,
-    /// The median and the 99th percentile of produce requests; 0 without any.
+    /// The median and the 99th percentile of the latency of produce requests. Both are 0 if there were no requests.
     pub produce_ms: [f32; 2],
     /// The largest lag, when it was last measured, of the groups that this node coordinates.
     pub worst_lag_ms: f32,
 }
 
-/// The partitions of a topic that a node leads.
+/// The size and the traffic of those partitions of a topic that a node leads.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopicActivity {
     pub bytes: u64,
-    /// The sum of the offsets between the log start offsets and the high watermarks.
+    /// The high watermark minus the log start offset, summed over the partitions.
     pub records: i64,
-    /// Per second, at the last sample.
+    /// This and the next two fields are rates per second, from the last sample.
     pub records_in: f32,
     pub bytes_in: f32,
     pub bytes_out: f32,
@@ -53,7 +53,7 @@ pub struct TopicActivity {
 
 json_field!(NodeActivity in ActivityJson);
 
-/// The last hour of this node, and the readings that the next sample begins with.
+/// This node's samples of the last hour, and the values from which the next sample is computed.
 #[derive(Default)]
 pub(crate) struct ActivityHistory {
     pub(crate) samples: VecDeque<ActivitySample>,
@@ -64,7 +64,7 @@ pub(crate) struct ActivityHistory {
 
 impl ActivityHistory {
     pub(crate) fn add(&mut self, sample: ActivitySample) {
-        // The clock may have been set back.
+        // If the clock was set back, drop the samples that are not older than the new one.
         while self.samples.back().is_some_and(|last| last.at_ms >= sample.at_ms) {
             self.samples.pop_back();
         }

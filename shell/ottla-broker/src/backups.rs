@@ -3,6 +3,9 @@
 //!
 //! Correctness depends on neither. A backup proves from the transaction log that its restore point has only whole transactions, and
 //! the object store decides between two writers. So nothing here is replicated or stored.
+//!
+//! A *restore point* is one state of the cluster in a backup. Every transaction commit passes a *gate*, which a backup closes to
+//! pause the commits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -42,16 +45,18 @@ struct KnownBackup {
     /// The age of the newest restore point, and the time at which it had that age.
     point: Option<(Duration, MonoTime)>,
     fault: Str,
-    /// What the store has lost, as the last single run has reported it, and the time of that report.
+    /// The fault that the last one-off run of the backup has reported, such as data that the object store has lost, and the time of
+    /// that report.
     loss: Option<(Str, MonoTime)>,
     copied_bytes: u64,
     failures: u64,
-    /// A command has asked for a full restore point with a number above this one, most recently at this time.
+    /// A command has requested a full restore point with a number above this one. The time is that of the latest such request.
     full_after: Option<(u64, MonoTime)>,
 }
 
 impl NodeBackups {
-    /// Lets a commit pass, after the current pause has ended. A later pause does not prolong the wait.
+    /// Waits until the current pause of commits has ended, and then lets a commit pass the gate. A later pause does not prolong the
+    /// wait.
     pub(crate) async fn pass(&self, env: &impl Env) -> PassedCommit<'_> {
         let closed_until = self.gate.borrow().closed_until;
         if closed_until > MonoTime::default() && closed_until > env.now() {

@@ -51,7 +51,7 @@ const LEAVE_MAX: Duration = Duration::from_secs(10);
 const CLOSE_MAX: Duration = Duration::from_secs(1);
 /// Time limit for the last lines of the audit log.
 const AUDIT_MAX: Duration = Duration::from_secs(2);
-/// Time limit for the store to abort the unfinished uploads.
+/// Time limit for the object store to abort the unfinished uploads of tiered storage.
 const ABORT_MAX: Duration = Duration::from_secs(2);
 /// Limit for connections to the controller listeners, from other nodes and from tools.
 const CONTROLLER_CONNECTIONS: usize = 10_000;
@@ -61,7 +61,7 @@ const CONTROLLER_REQUESTS: usize = 64 << 20;
 /// A running node.
 pub struct Broker<E: Env> {
     node: Arc<Node<E>>,
-    /// The limits of the listeners for clients and brokers.
+    /// The state and the limits that the listeners for clients and brokers share.
     listening: Arc<ListenerContext<E>>,
     phase: PhaseSender,
     /// The phase of the controller listeners. They stay open until this node has left the quorum.
@@ -78,7 +78,8 @@ pub enum Claim {
     /// The id was configured. The other broker may be this node's previous process, so the node waits for its session
     /// to end.
     Own,
-    /// The node chose an id that was free a moment ago. Another node was faster, so waiting does not help.
+    /// The node chose an id that was free a moment ago. If another broker has that id now, it has registered first, so waiting does
+    /// not help.
     FirstCome,
 }
 
@@ -201,7 +202,8 @@ impl<E: Env> Broker<E> {
         let _first_stays = self.node.loggers.set(loggers);
     }
 
-    /// Adds the problems of a mirror to `ottla cluster health` and the console. Only the first call has an effect.
+    /// Adds the problems of a mirror, which copies topics from another cluster, to `ottla cluster health` and the console. Only the
+    /// first call has an effect.
     pub fn attach_mirror(&self, findings: Box<dyn Fn() -> Vec<NodeFinding> + Send + Sync>) {
         let _first_stays = self.node.mirror_findings.set(findings);
     }
@@ -382,7 +384,7 @@ async fn open_data_dirs<E: Env>(
     tasks: &mut NodeTasks<E>,
 ) -> Result<DataDirs<E>, StartError> {
     let opening = env.clone();
-    // On a blocking thread: if a disk call hangs here, this task could not notice it.
+    // Open the directories on a blocking thread. If a disk call hung in this task, the task could not notice it.
     let opened = env.run_blocking(move || DataDirs::open(&opening, options, is_apart)).await;
     let stopped = |_| {
         StartError::Failed(

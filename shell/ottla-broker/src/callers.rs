@@ -1,5 +1,7 @@
 //! The node's interface for the HTTP server: it checks the logins, ACLs and quotas of HTTP callers, and creates Kafka clients that
 //! act as a caller (ADR 39).
+//!
+//! A *view* is a node's in-memory table of the last record of each key of a compacted topic.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -126,7 +128,7 @@ impl<E: Env> CallerGateway<E> {
         self.listening.gate.lend()
     }
 
-    /// The most file descriptors that [`Self::lend_place`] grants.
+    /// The maximum number of file descriptors that [`Self::lend_place`] grants.
     pub fn places_max(&self) -> usize {
         self.listening.gate.lent_max()
     }
@@ -196,7 +198,8 @@ impl<E: Env> CallerGateway<E> {
         }
     }
 
-    /// Writes a change to the audit log that no request of Kafka's protocol shows.
+    /// Writes a change to the audit log. Use it for changes that are not made through a request of Kafka's protocol, which would be
+    /// audited anyway.
     pub fn report_change(&self, caller: &HttpCaller, details: &[(&str, &str)]) {
         let node = self.node();
         if node.security.audit.is_on() {

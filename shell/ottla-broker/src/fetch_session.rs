@@ -93,7 +93,7 @@ impl UnreadablePartitions {
         self.has_impossible_name |= key.topic.len() > topic_name::LENGTH_MAX;
     }
 
-    /// Whether a session with `all` partitions is worth its memory.
+    /// Whether to keep a session with `all` partitions. It is not kept if too many of them are unknown or denied.
     pub(crate) fn allow_session(&self, all: usize) -> bool {
         let unreadable = self.unknown + self.denied;
         let limit = UNREADABLE_MAX.max(all.saturating_sub(unreadable));

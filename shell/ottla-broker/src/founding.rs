@@ -38,7 +38,7 @@ mod founder;
 mod listener;
 mod voters;
 
-/// File in the metadata log's folder once the node was formatted with the first voters.
+/// The file that formatting writes to the metadata log's directory. It has the first voters of the quorum.
 const FIRST_SNAPSHOT: &str = "00000000000000000000-0000000000.checkpoint";
 
 /// Time in which all controllers must answer.
@@ -47,7 +47,7 @@ const ASK_MAX: Duration = Duration::from_secs(1);
 const ASK_PAUSE: Duration = Duration::from_millis(100);
 /// Number of rounds between two log lines about waiting.
 const ROUNDS_BETWEEN_LINES: u32 = 50;
-/// Answer to DescribeCluster from a controller that belongs to no cluster yet.
+/// Response to DescribeCluster from a controller that belongs to no cluster yet.
 const WAITING: ErrorCode = ErrorCode::BrokerNotAvailable;
 /// Endpoint type for controllers in DescribeCluster.
 const CONTROLLERS: i8 = 2;
@@ -178,7 +178,7 @@ async fn cluster_id<E: Env>(
     for round in 1_u32.. {
         match ask_all(env, keyring, &asked).await {
             QuorumFindings::Cluster(found) => return Ok(Some(found)),
-            // The controllers wait for each other. Their cluster begins when all of them are up.
+            // A controller is up and waits for the others, so the cluster is about to form. Restart the time limit.
             QuorumFindings::Waiting => began = env.now(),
             QuorumFindings::Nobody => {}
         }
@@ -203,7 +203,7 @@ fn is_formatted<E: Env>(env: &E, data_dir: &str) -> Result<bool, FormatError> {
     let path = Path::new(data_dir).join(META_PROPERTIES);
     match env.disk().read_file_if_any(&path, 1 << 16) {
         Ok(bytes) => Ok(bytes.is_some_and(|bytes| !bytes.is_empty())),
-        // Not treated as empty: the node would then join a new cluster although it has data of another.
+        // Do not treat an unreadable directory as empty. The node could join a new cluster although it has data of another one.
         Err(error) => {
             let error = OpenError::from(DiskError::at("read", &path)(error));
             Err(FormatError::DataDir(error.advised(env.disk())))
@@ -225,7 +225,7 @@ fn controllers(config: &BrokerConfig) -> Vec<String> {
     addresses
 }
 
-/// Answers of the controllers, combined.
+/// Responses of the controllers, combined.
 enum QuorumFindings {
     /// A controller belongs to this cluster.
     Cluster(String),
@@ -245,7 +245,7 @@ async fn ask_all<E: Env>(env: &E, keyring: &Arc<Keyring>, addresses: &[String]) 
         let tell = tell.clone();
         let asking = async move {
             if let Some(id) = ask(&env_of_task, &keyring, &address).await {
-                // Fails if another controller has answered before.
+                // Sending fails if the caller has already returned with another controller's cluster id.
                 let _ = tell.send(id).await;
             }
         };

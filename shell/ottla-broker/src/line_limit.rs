@@ -4,7 +4,7 @@ use ottla_env::MonoTime;
 use ottla_metadata::quota::{QuotaWindow, TokenBucket};
 use parking_lot::Mutex;
 
-/// A burst may use up the lines of this much time at once.
+/// A burst may log as many lines at once as the rate allows in this window.
 const BURST: QuotaWindow = QuotaWindow::new(10, 1);
 
 pub(crate) struct LineLimit {

@@ -31,8 +31,8 @@ pub use page::{Dialects, PageOptions};
 use page::{MetricsPage, PageSink, PageText};
 pub use reference::metrics_reference;
 
-/// Reads the metrics and the health of one node. The pages take long on a large node and call the disk: write them on
-/// a thread that may block.
+/// Reads the metrics and the health of one node. Writing a page of metrics takes long on a large node and accesses the disk, so do
+/// it on a thread that may block.
 pub struct Monitor<E: Env> {
     node: Arc<Node<E>>,
     budget: Arc<Budget>,

@@ -42,7 +42,7 @@ pub(crate) struct Node<E: Env> {
     pub(crate) meters: Arc<NodeMeters>,
     /// Empty if the program that runs this node does not let clients change its log levels.
     pub(crate) loggers: OnceLock<Box<dyn Loggers>>,
-    /// The problems of the mirror that runs beside this node, if there is one.
+    /// The problems of the mirror, which copies topics from another cluster, if one runs beside this node.
     pub(crate) mirror_findings: OnceLock<Box<dyn Fn() -> Vec<NodeFinding> + Send + Sync>>,
     /// Weak, because the registry is a client of this node. Until it is set, topics with validation take no records.
     pub(crate) schemas: OnceLock<Weak<dyn SchemaJudge>>,

@@ -26,8 +26,8 @@ impl<E: Env> NodeTasks<E> {
         NodeTasks { env, data_dirs: None, tasks: Vec::new(), drivers: Vec::new() }
     }
 
-    /// Returns the tasks with the created parts. After an error, the directories are unlocked before the caller sees it, so
-    /// that the next start does not find them in use.
+    /// If `created` is a success, returns it together with these tasks. After an error, the data directories are unlocked before
+    /// the caller sees it, so that the next start does not find them in use.
     pub(crate) async fn or_abandon<T, F>(self, created: Result<T, F>) -> Result<(T, Self), F> {
         let error = match created {
             Ok(parts) => return Ok((parts, self)),
@@ -65,7 +65,7 @@ impl<E: Env> Drop for NodeTasks<E> {
         self.env.stop_node();
         self.tasks.iter().chain(&self.drivers).for_each(Task::abort);
         if let Some(data_dirs) = self.data_dirs.take() {
-            // Ends their threads and unlocks the directories for the next start.
+            // Abandoning the data directories ends their threads, and unlocks them for the next start.
             drop(self.env.spawn("abandon", async move { data_dirs.abandon().await }));
         }
     }

@@ -31,7 +31,7 @@ type RememberedSearches = BTreeMap<(PartitionKey, i32, i64), NextSearch>;
 
 #[derive(Clone, Copy)]
 struct NextSearch {
-    /// No record below this offset qualifies.
+    /// The offset that the search has reached. A consumer would get none of the records that the search has passed.
     offset: i64,
     /// The timestamp of the record at `offset`, if the search has found one there.
     timestamp: Option<i64>,

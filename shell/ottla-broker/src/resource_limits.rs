@@ -1,5 +1,8 @@
 //! Divides memory and open files among the parts of a node: requests, staging buffers, logs and connections. These
 //! are limits only; nothing is allocated here.
+//!
+//! *Staging buffers* hold appended records until they are written to the write-ahead log and to segments. The *budget* is
+//! `ottla.memory.budget`.
 
 /// Largest default for `ottla.memory.budget`, in bytes.
 const MEMORY_MAX: u64 = 1 << 30;

@@ -16,7 +16,7 @@ pub use quorum::{give_up_metadata, recover_quorum, save_metadata};
 /// The voters with which a metadata quorum begins (KIP-853).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FirstVoters {
-    /// The configuration names them, or the node joins a quorum that exists.
+    /// The voters are not written to the snapshot: the configuration names them, or the node joins an existing quorum.
     Elsewhere,
     /// This node alone, with the id of its metadata directory.
     Standalone(Uuid),
@@ -43,10 +43,10 @@ pub async fn write_first_snapshot<E: Env>(
     first_snapshot::write_first(env, &folder, 0, voters.as_ref(), records)
 }
 
-/// Writes a snapshot with all metadata of a cluster of one, whose metadata log begins at `end`.
+/// Writes a snapshot with all metadata of a single-node cluster. The node's metadata log then begins at the offset `end`.
 ///
 /// # Errors
-/// Those of the disk.
+/// If the snapshot cannot be written.
 pub fn write_rebuilt_snapshot<E: Env>(
     env: &E,
     config: &BrokerConfig,

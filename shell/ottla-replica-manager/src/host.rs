@@ -75,7 +75,7 @@ pub trait HostCluster<E: Env>: Send + Sync {
 /// A call to the node that is in progress.
 pub type HostCall<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// The controller's response.
+/// The controller's response to a request that may have been sent more than once.
 pub struct RetriedResponse<T> {
     pub response: T,
     /// An earlier attempt got no response, so it may still take effect.

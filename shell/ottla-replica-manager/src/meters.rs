@@ -46,7 +46,7 @@ pub struct TopicMeters {
     pub fetches: Counter,
     pub failed_fetches: Counter,
     pub bytes_out: Counter,
-    /// The recent rates of `records_in`, `bytes_in` and `bytes_out`.
+    /// The recent rates per second of `records_in`, `bytes_in` and `bytes_out`, in this order.
     pub growth: [RecentGrowth; 3],
     pub writers: TopicWriters,
 }
@@ -55,7 +55,7 @@ pub struct TopicMeters {
 #[derive(Default)]
 pub struct FetcherMeter {
     pub fetches: Counter,
-    /// In records; -1 without partitions.
+    /// The fetcher's lag in records, or -1 if it has no partitions.
     pub lag: Gauge,
 }
 
@@ -110,7 +110,7 @@ impl Gauge {
 #[derive(Default)]
 pub struct RecentGrowth {
     total: AtomicU64,
-    /// The bits of an `f32`.
+    /// The rate per second, stored as the bits of an `f32`.
     per_second: AtomicU32,
 }
 

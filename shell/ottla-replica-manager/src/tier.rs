@@ -3,6 +3,9 @@
 //!
 //! A client's request never calls the object store itself. It starts a load, a background download that outlives the request, and
 //! may wait for that load to end.
+//!
+//! An object in the tier has an index and several *chunks*: runs of batches that are downloaded and cached as a unit. A *listing*
+//! asks the object store for the names of a partition's objects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,19 +60,20 @@ pub(crate) struct PartitionTier {
 
 #[derive(Default)]
 pub(crate) struct KnownObjects {
-    /// Empty until the first listing.
+    /// The partition's objects in the bucket. The list is empty until the first listing.
     pub(crate) catalogue: TierCatalogue,
     pub(crate) is_listed: bool,
     /// Objects whose last read has found damage, each with the cause.
     pub(crate) damaged: Vec<(TierObject, String)>,
-    /// The last offset in the leader's tier, while this follower must restart its log after that offset and cannot find its object.
+    /// The last offset that the leader has in the tier. It is set while this follower must restart its log after that offset, but
+    /// cannot find the object with it.
     pub(crate) unseen: Option<i64>,
     /// A leader epoch, the offset at which a follower in that epoch can restart its log, and the log's state before that offset.
     beginning: Option<(i32, i64, TieredPrefix)>,
 }
 
 impl<E: Env> NodeTier<E> {
-    /// Readers get `memory_bytes`, and uploads half as much.
+    /// Creates the node's access to the tier. The readers' cache may use `memory_bytes`, and uploads may use half as much.
     pub fn new(
         env: E,
         store: Arc<dyn Store>,
@@ -153,7 +157,8 @@ impl PartitionTier {
         format!("{}/{name}", self.folder)
     }
 
-    /// Notes the outcome of a read of an object.
+    /// Notes the outcome of a read of an object. A missing object is removed from the catalogue, and a damaged one is logged and
+    /// remembered.
     fn note<T>(&self, object: &TierObject, outcome: &Result<T, TierFault>) {
         let mut known = self.known.lock();
         match outcome {
@@ -167,5 +172,5 @@ impl PartitionTier {
     }
 }
 
-/// Enough for one reader and its read-ahead.
+/// The smallest size of the cache. It is enough for one reader and its read-ahead.
 const CACHE_BYTES_MIN: usize = 16 << 20;

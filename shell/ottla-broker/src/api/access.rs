@@ -1,5 +1,7 @@
 //! Checks the ACLs for the client of one request. Callers name the resource. The required operation and the error code come from
 //! the API's row in the table of rights (`ottla_metadata::rights`).
+//!
+//! A *right* is an ACL operation on a type of resource, such as Read on a topic.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -76,7 +78,7 @@ impl RequestAccess {
         self.require(self.right(|right| right.resource_type == resource_type)?, name)
     }
 
-    /// Checks the right that this API needs in a special case.
+    /// Checks a right that only some requests of this API need, such as transactional ones. `case` selects that right.
     pub(super) fn check_case(&self, case: RightCase, name: &str) -> Result<(), ErrorCode> {
         self.require(self.right(|right| right.case == Some(case))?, name)
     }
@@ -103,18 +105,18 @@ impl RequestAccess {
         if is_allowed { Ok(()) } else { Err(self.deny(right, WILDCARD)) }
     }
 
-    /// Like [`Self::check`], for a resource that the client did not name.
+    /// Like [`Self::check`], but logs no denial. Use it for a resource that the client did not name.
     pub(super) fn allows(&self, resource_type: AclResourceType, name: &str) -> bool {
         let right = self.right(|right| right.resource_type == resource_type);
         right.is_ok_and(|right| self.has(right, name))
     }
 
-    /// Like [`Self::check_case`], for a detail that the client did not ask for.
+    /// Like [`Self::check_case`], but logs no denial. Use it for a detail that the client did not ask for.
     pub(super) fn allows_case(&self, case: RightCase, name: &str) -> bool {
         self.right(|right| right.case == Some(case)).is_ok_and(|right| self.has(right, name))
     }
 
-    /// Reduces the authorized operations in an answer to those of this client.
+    /// Replaces the authorized operations in a response (KIP-430) by those that this client may perform, if it has asked for them.
     pub(super) fn limit(&self, operations: &mut i32, resource_type: AclResourceType, name: &str) {
         if *operations != NOT_ASKED {
             *operations = self.requester.operations(&self.image, resource_type, name);

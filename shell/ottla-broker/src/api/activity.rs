@@ -1,4 +1,5 @@
-//! Builds two tagged fields with this node's reports: its activity for the console, and the causes for which its requests wait.
+//! Builds two tagged fields with this node's reports: its activity for the console, and how long its requests have waited, by
+//! cause.
 
 use std::sync::Arc;
 

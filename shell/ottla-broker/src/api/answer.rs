@@ -1,4 +1,4 @@
-//! Encoded answers. An answer is a list of chunks, so that record batches need not be copied into one buffer.
+//! Encoded responses. A response is a list of chunks, so that record batches need not be copied into one buffer.
 
 use bytes::Bytes;
 use ottla_env::Panicked;
@@ -21,7 +21,7 @@ pub(crate) enum ResponsePart<F> {
     File(FileRange<F>),
 }
 
-/// The active controller's answer to a request.
+/// The active controller's response to a request.
 #[derive(Debug)]
 pub(crate) struct ControllerAnswer {
     pub(crate) response: EncodedResponse,
@@ -43,7 +43,7 @@ pub(crate) struct PartedAnswer<F> {
     pub(crate) length: usize,
 }
 
-/// A request that gets no answer. Its connection is closed, as in Kafka.
+/// A request that gets no response. Its connection is closed, as in Kafka.
 #[derive(Debug)]
 pub(crate) enum RequestError {
     /// The header or the body does not have the layout of its version.
@@ -54,9 +54,9 @@ pub(crate) enum RequestError {
     UnknownApi(i16),
     /// The version is outside the advertised range.
     UnsupportedVersion { key: ApiKey, version: i16 },
-    /// A Produce request with acks=0 failed. Such requests have no answer that could report the error.
+    /// A Produce request with acks=0 failed. Such requests have no response that could report the error.
     Unacknowledged(&'static str),
-    /// The answer cannot be encoded in the request's version. This is a bug in Ottla.
+    /// The response cannot be encoded in the request's version. This is a bug in Ottla.
     Unwritable(EncodeError),
 }
 
@@ -91,10 +91,10 @@ impl From<EncodeError> for RequestError {
     }
 }
 
-/// First capacity of an encoder: enough for most answers.
+/// First capacity of an encoder: enough for most responses.
 const USUAL_BYTES: usize = 256;
 
-/// The parts of a request that its answer depends on, kept until the answer is written.
+/// The parts of a request that its response depends on, kept until the response is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Envelope {
     pub(crate) key: ApiKey,
@@ -138,13 +138,13 @@ impl Envelope {
     }
 }
 
-/// Completes an answer that [`Envelope::begin`] began.
+/// Completes a response that [`Envelope::begin`] began.
 pub(crate) fn finish(encoder: Encoder) -> EncodedResponse {
     let length = encoder.len();
     EncodedResponse { chunks: encoder.into_chunks(), length }
 }
 
-/// Encodes an answer in the version of its request.
+/// Encodes a response in the version of its request.
 pub(crate) fn encode<M: Message>(
     key: ApiKey,
     context: &RequestContext,

@@ -3,6 +3,8 @@
 //!
 //! Produce, Fetch, ShareFetch, ShareAcknowledge, Metadata, DescribeTopicPartitions, OffsetFetch, Envelope and the APIs
 //! of delegation tokens check rights in their handlers.
+//!
+//! A *right* is an ACL operation on a type of resource, such as Read on a topic.
 
 use ottla_env::Env;
 use ottla_protocol::{ErrorCode, Request};
@@ -28,7 +30,7 @@ pub(super) trait Authorize: Request<Response: 'static> + 'static {
     /// Removes the denied entries from the request.
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response>;
 
-    /// Adds the answer to the denied entries, and hides other resources that the client may not see.
+    /// Adds the response to the denied entries, and hides other resources that the client may not see.
     fn complete(_response: &mut Self::Response, _denied: Self::Response, _access: &RequestAccess) {}
 }
 
@@ -42,7 +44,7 @@ pub(super) enum Admitted<A> {
 }
 
 impl<A> Admitted<A> {
-    /// Admits all or nothing.
+    /// Admits the whole request if the check has passed. Otherwise refuses it with the response that `refusal` builds.
     fn whole(checked: Result<(), ErrorCode>, refusal: impl FnOnce(ErrorCode) -> A) -> Self {
         checked.map_or_else(|error| Admitted::Refused(refusal(error)), |()| Admitted::All)
     }
@@ -72,7 +74,7 @@ pub(super) async fn serve<R: Authorize, E: Env, F: Future<Output = R::Response>>
     response
 }
 
-/// Removes the entries that fail the check, and returns their answers.
+/// Removes the entries that fail the check, and returns their responses.
 fn take_denied<T, A>(
     entries: &mut Vec<T>,
     check: impl Fn(&T) -> Result<(), ErrorCode>,

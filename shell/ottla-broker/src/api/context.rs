@@ -20,7 +20,7 @@ pub(crate) const VIEW_CLIENT_ID: &str = "ottla-view";
 /// request.
 #[derive(Debug, Clone)]
 pub(crate) struct RequestContext {
-    /// Version of the API in which the request is written. The answer must have the same.
+    /// Version of the API in which the request is written. The response must have the same.
     pub(crate) version: i16,
     pub(crate) correlation_id: i32,
     pub(crate) client_id: Option<Str>,

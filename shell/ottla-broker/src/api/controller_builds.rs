@@ -15,12 +15,12 @@ use tokio::sync::mpsc;
 use crate::node::Node;
 use crate::security::keyring::PeerRole;
 
-/// The command waits little more than a second for all of its answers.
+/// Time limit for the controllers to respond. It is short because `ottla cluster status` waits little more than a second in total.
 const ASK_MAX: Duration = Duration::from_millis(700);
 /// Endpoint type for controllers in DescribeCluster.
 const CONTROLLERS: i8 = 2;
 
-/// The field for DescribeLogDirs. It leaves out the controllers that do not answer.
+/// Builds the tagged field of DescribeLogDirs with the controllers' versions. It leaves out the controllers that do not respond.
 pub(super) async fn field<E: Env>(node: &Arc<Node<E>>) -> RawTaggedField {
     let image = node.metadata.image();
     let listener = PeerListener::of_controllers(&node.config.get().layers).name;

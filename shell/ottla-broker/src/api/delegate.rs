@@ -77,7 +77,8 @@ pub(crate) fn serve<E: Env>(
     answer::encode(KEY, context, &EnvelopeResponse { error_code, ..Default::default() })
 }
 
-/// Whether the sender is a node that fills a view. Only a sender that could also act for any HTTP caller is believed.
+/// Whether the sender is a node that reads a compacted topic into a view, its in-memory table of the last record of each key. The
+/// client id alone is not trusted: the sender must also be allowed to act for any HTTP caller.
 pub(crate) fn is_view_reader<E: Env>(node: &Node<E>, context: &RequestContext) -> bool {
     if context.client_id() != VIEW_CLIENT_ID || context.principal.token_authenticated {
         return false;

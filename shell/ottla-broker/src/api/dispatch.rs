@@ -13,7 +13,8 @@ use super::table::{self, ApiRow};
 pub(crate) struct ParsedRequest<E: Env> {
     pub(crate) row: &'static ApiRow<E>,
     pub(crate) body: Bytes,
-    /// The whole request, if it has a buffer of its own, in which the log may keep records.
+    /// The bytes of the whole request, if it was read into a buffer of its own. The log may then keep slices of that buffer instead
+    /// of copying the records.
     pub(crate) own_buffer: Option<Bytes>,
 }
 

@@ -1,5 +1,5 @@
-//! Encodes answers to Fetch, v4-18, in the layout of `FetchResponse`. The generated encoder would copy the records.
-//! This one sends them from memory or directly from files.
+//! Encodes responses to Fetch, v4-18, in the layout of `FetchResponse`. The generated encoder would copy the records. This one
+//! sends them from memory or directly from files.
 
 use bytes::Bytes;
 use ottla_env::File;
@@ -23,7 +23,7 @@ const FLEXIBLE: i16 = 12;
 const UNKNOWN: i64 = -1;
 /// Preferred replica if the client shall continue to read from this node.
 const THIS_REPLICA: i32 = -1;
-/// First version whose answers have the addresses of leaders.
+/// First version whose responses have the addresses of leaders.
 const WITH_NODES: i16 = 16;
 
 /// One partition's records.
@@ -32,12 +32,12 @@ pub(crate) enum FetchedBytes<F> {
     File(FileRange<F>),
 }
 
-/// One partition's part of the answer.
+/// One partition's part of the response.
 pub(crate) struct FetchedPartition<F> {
     pub(crate) topic: Str,
     pub(crate) topic_id: Uuid,
     pub(crate) partition: i32,
-    /// Index among the requested partitions.
+    /// The position of this partition among the requested partitions.
     pub(crate) place: usize,
     pub(crate) error: Option<ErrorCode>,
     /// The next records are in the tier and are not downloaded yet. An error of such a partition does not end the fetch's wait for
@@ -63,7 +63,7 @@ pub(crate) struct FetchedPartition<F> {
     pub(crate) bytes: usize,
     /// Offset after the last of these records.
     pub(crate) next_offset: i64,
-    /// There are more records than these. The limits or the end of a file kept them out of this answer.
+    /// There are more records than these. The limits or the end of a file kept them out of this response.
     pub(crate) has_backlog: bool,
     /// Milliseconds until a throttled follower may get more records (KIP-73).
     pub(crate) throttled_for: Option<i64>,
@@ -122,8 +122,8 @@ impl<F: File> FetchedPartition<F> {
     }
 }
 
-/// Encodes an answer with the partitions in the order of `fetched`. Adjacent partitions of a topic share one topic
-/// entry. `leaders` are the addresses of the leaders that the partitions name.
+/// Encodes a response with the partitions in the order of `fetched`. Adjacent partitions of a topic share one topic entry.
+/// `leaders` are the addresses of the leaders that the partitions name.
 pub(crate) fn encode<F: File>(
     context: &RequestContext,
     error: Option<ErrorCode>,
@@ -133,7 +133,8 @@ pub(crate) fn encode<F: File>(
     encode_with(context, 0, error, session_id, content)
 }
 
-/// An answer without partitions. Clients know by its throttle time that the records come later. A quota may raise that time.
+/// Encodes a response without partitions and with a throttle time, which tells the client that the records come later. A quota may
+/// raise that time afterwards.
 pub(crate) fn encode_throttled<F: File>(
     context: &RequestContext,
     session_id: i32,
@@ -174,7 +175,7 @@ fn encode_with<F: File>(
     Ok(writer.finish())
 }
 
-/// An answer that is being encoded, and the ranges of files that belong into it.
+/// A response that is being encoded, and the ranges of files that belong into it.
 struct FetchResponseWriter<F> {
     encoder: Encoder,
     /// Each range with the number of encoded bytes before it, in order.
@@ -263,7 +264,7 @@ impl<F: File> FetchResponseWriter<F> {
         Ok(())
     }
 
-    /// Writes the tagged fields at the end of the answer.
+    /// Writes the tagged fields at the end of the response.
     fn end(&mut self, leaders: &[NodeAddress]) -> Result<(), EncodeError> {
         let e = &mut self.encoder;
         if leaders.is_empty() || self.version < WITH_NODES {

@@ -1,4 +1,6 @@
 //! Collects this node's problems for `ottla cluster health`: those that no request of Kafka's protocol would reveal.
+//!
+//! To *set aside* a log is to move it to a `-stray` folder instead of deleting it.
 
 use ottla_client::admin::health::NOTE_PREFIX;
 use ottla_env::Env;
@@ -10,7 +12,7 @@ use crate::drivers::coordinators::Coordinators;
 use crate::log::{AsideLog, AsideReason, Loss};
 use crate::node::Node;
 
-/// Limit for the findings of one kind in an answer.
+/// Limit for the findings of one kind in a response.
 const FINDINGS_MAX: usize = 1000;
 
 pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
@@ -105,16 +107,16 @@ fn of_backups<E: Env>(node: &Node<E>, image: &MetadataImage) -> Vec<NodeFinding>
     found
 }
 
-/// Whether this node is the only voter, or the only replica of a partition. The metadata is asked and not the node's own files,
-/// because a lost write may have contained all entries of a log.
+/// Whether this node is the only voter, or has the only replica of a partition. This uses the metadata and not the node's own
+/// files, because a log whose writes were all lost has left no files.
 fn has_only_copies<E: Env>(node: &Node<E>, image: &MetadataImage) -> bool {
     let alone = [node.identity.node_id];
     let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
     node.raft.voters() == alone || partitions.any(|partition| partition.replicas[..] == alone)
 }
 
-/// The folders of damaged write-ahead logs, the set-aside copies of other damaged files, and the logs that may be the only copy of
-/// their records.
+/// Returns three lists of set-aside folders: those with damaged write-ahead logs, those with other damaged files, and those with
+/// logs that may be the only copy of their records.
 fn aside_logs<E: Env>(node: &Node<E>) -> (Vec<String>, Vec<String>, Vec<String>) {
     // Skip folders that never were a log of this node, or that Kafka had already marked as stray.
     let aside =

@@ -1,5 +1,5 @@
-//! Requests that only the active controller answers. Another node forwards them to it in an Envelope (KIP-590) and
-//! returns the controller's answer unchanged.
+//! Requests that only the active controller answers. Another node forwards them to it in an Envelope (KIP-590) and returns the
+//! controller's response unchanged.
 //!
 //! If the controller loses its leadership or its connection before it answers, the next controller gets the request
 //! too. The first decision may have been committed all the same. The client then sees the effect of its own request:

@@ -63,7 +63,8 @@ pub(super) async fn serve<'a, E: Env>(
     Ok(answer::encode(KEY, context, &response)?.into())
 }
 
-/// Answers this node's resources and removes them from the request. The result has `None` for each of the others.
+/// Handles the resources that this node answers itself, and removes them from the request. The result has one entry for each
+/// resource of the original request, with `None` for those that go to the controller.
 fn take_own<E: Env>(
     node: &Node<E>,
     context: &RequestContext,
@@ -133,7 +134,7 @@ fn check_patterns(asked: &AlterConfigsResource) -> LocalOutcome {
     }
 }
 
-/// Makes all changes or none.
+/// Changes the log levels. If one change is invalid, none is made.
 fn set_levels<E: Env>(
     node: &Node<E>,
     context: &RequestContext,
@@ -171,7 +172,7 @@ fn set_levels<E: Env>(
     Ok(())
 }
 
-/// The logger and its new level.
+/// Validates one requested change. Returns the logger and its new level, or no level if the change is a deletion.
 fn change(
     asked: &AlterableConfig,
     known: &[(&'static str, &'static str)],

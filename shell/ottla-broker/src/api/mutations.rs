@@ -66,7 +66,7 @@ pub(super) async fn answer<R: TopicMutation, E: Env>(
         true
     });
     let mut response = node.controller.answer(request.clone(), version).await;
-    // Changes that are still outstanding now have failed, so refund their cost.
+    // Refund the quota for the changes that failed. Those are the ones that the request would still make if it ran again now.
     let mut failed = 0;
     request.split(&node.metadata.image(), default, |partitions| {
         failed += partitions;

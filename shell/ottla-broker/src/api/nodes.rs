@@ -31,8 +31,8 @@ pub(crate) fn live_nodes<E: Env>(
     serving.filter_map(|broker| address_of(node, context, broker)).collect()
 }
 
-/// The node that clients treat as the controller. Every node forwards requests to the active controller, so this node
-/// is named: the client can reach it. If this node is not in the answer, its first node is named.
+/// The node that clients treat as the controller. Every node forwards requests to the active controller, so this node is named: the
+/// client can reach it. If this node is not in the response, its first node is named.
 pub(crate) fn controller(own: i32, listed: impl Iterator<Item = i32> + Clone) -> i32 {
     let mut all = listed.clone();
     if all.any(|id| id == own) { own } else { listed.into_iter().next().unwrap_or(-1) }

@@ -3,7 +3,7 @@
 
 use ottla_protocol::acl::AclResourceType;
 
-/// Value in answers to clients that did not ask for the operations.
+/// Value in responses to clients that did not ask for the operations.
 pub(crate) const NOT_ASKED: i32 = i32::MIN;
 
 pub(crate) const TOPIC: i32 = AclResourceType::Topic.operations();

@@ -1,9 +1,9 @@
 //! Ottla's extension of ListOffsets that works in reverse: a client names offsets, and gets the first record at or after each, with
 //! its timestamp (ADR 21).
 //!
-//! The request has the replica id [`TIME_ASKER`], and each offset as a negative position that Kafka does not define. So Kafka
-//! and earlier releases answer with an error. A partition may be named several times. The answer repeats each offset, and
-//! leaves out those whose record was not found within `timeout_ms`.
+//! The request has the replica id [`TIME_ASKER`], and each offset as a negative position that Kafka does not define. So Kafka and
+//! earlier releases answer with an error. A partition may be named several times. The response repeats each offset, and leaves out
+//! those whose record was not found within `timeout_ms`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub(crate) async fn answer<E: Env>(
     node: &Arc<Node<E>>,
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
-    // One request at a time, so that the other blocking threads stay free for consumers.
+    // This lock lets only one such request run at a time, so that the other blocking threads stay free for consumers.
     let mut known = node.record_times.lock().await;
     let limit = Duration::from_millis(request.timeout_ms.clamp(0, TIMEOUT_MAX_MS) as u64);
     let mut times = std::mem::take(&mut *known);

@@ -1,4 +1,4 @@
-//! Limits how often one request names the same group or transactional id. The answer for one name may have megabytes.
+//! Limits how often one request names the same group or transactional id. The response for one name may have megabytes.
 
 use std::collections::BTreeSet;
 

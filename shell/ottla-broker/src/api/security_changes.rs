@@ -158,7 +158,7 @@ impl SettingsTrial {
         if let Some(name) = stores.find(|name| settings.get(*name).is_some_and(is_pipe)) {
             return Err(format!("{name} is no regular file; save the store in one"));
         }
-        // A password from a provider may have any characters.
+        // Leave out passwords that come from a config provider, because they may contain any characters.
         let changed = self
             .changed
             .iter()
@@ -188,7 +188,7 @@ fn is_of_security(name: &str) -> bool {
         .is_some_and(|key| key.name.starts_with("ssl.") || key.name.starts_with("sasl."))
 }
 
-/// The parts that the two requests have in common.
+/// The parts that AlterConfigs and IncrementalAlterConfigs have in common.
 pub(super) trait SettingsRequest: ControllerRequest + Clone {
     /// Moves the resources that name this broker into a request of their own. With `of_all`, moves those that name all
     /// brokers and have placeholders.

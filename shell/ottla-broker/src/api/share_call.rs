@@ -1,5 +1,7 @@
-//! The parts that ShareFetch and ShareAcknowledge have in common: the first checks, acknowledgements, and the leaders
-//! that an answer names.
+//! The parts that ShareFetch and ShareAcknowledge have in common: the first checks, acknowledgements, and the leaders that a
+//! response names.
+//!
+//! A *queue* is what Kafka calls a share-partition: the delivery state of one partition for one share group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -76,7 +78,8 @@ impl<'a, E: Env> ShareCall<'a, E> {
         Ok(topic.partition(self.node, index)?)
     }
 
-    /// Admits a request that has no share session (a lease), and that may lock records until `deadline`.
+    /// Admits a request that uses a lease instead of a share session, as HTTP consumers do. The request may lock records until
+    /// `deadline`.
     pub(super) fn lease(
         &self,
         lease: LeaseField,

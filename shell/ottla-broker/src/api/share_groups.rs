@@ -1,4 +1,4 @@
-//! The checks and answers that the APIs of share groups have in common.
+//! The checks and responses that the APIs of share groups have in common.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub(super) fn check_change(image: &MetadataImage, group: &str) -> Result<(), Ref
     }
 }
 
-/// The error code and the message for an answer. Every error has a message, as in Kafka.
+/// The error code and the message for a response. Every error has a message, as in Kafka.
 pub(super) fn error_of(refusal: Option<&Refusal>) -> (i16, Option<Str>) {
     refusal.map_or((0, None), |refusal| {
         (

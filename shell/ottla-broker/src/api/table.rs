@@ -47,9 +47,9 @@ impl On {
 
 /// How a request is served.
 pub(crate) enum Route<E: Env> {
-    /// `api/handlers/produce.rs`, in the connection's task. The answer waits until the records are committed.
+    /// `api/handlers/produce.rs`, in the connection's task. The response waits until the records are committed.
     Produce,
-    /// `api/handlers/fetch.rs`, in the connection's task. The answer may wait for records.
+    /// `api/handlers/fetch.rs`, in the connection's task. The response may wait for records.
     Fetch,
     /// ShareFetch and ShareAcknowledge, in the connection's task. A share session ends with its connection.
     Share,
@@ -59,7 +59,7 @@ pub(crate) enum Route<E: Env> {
     Controller(ControllerCall<E>),
 }
 
-/// Decodes the body, calls the handler, and encodes the answer.
+/// Decodes the body, calls the handler, and encodes the response.
 pub(crate) type PlainCall<E> =
     for<'a> fn(&'a Arc<Node<E>>, &'a RequestContext, Bytes) -> CallFuture<'a, EncodedResponse>;
 

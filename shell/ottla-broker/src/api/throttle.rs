@@ -1,4 +1,4 @@
-//! The field `throttle_time_ms` of encoded answers (KIP-219). Handlers leave it at 0, and know nothing of quotas.
+//! The field `throttle_time_ms` of encoded responses (KIP-219). Handlers leave it at 0, and know nothing of quotas.
 
 use bytes::{Bytes, BytesMut};
 use ottla_protocol::ApiKey;

@@ -28,7 +28,7 @@ pub(super) fn restore_identities<E: Env>(
         // Ignore errors: the start meets the same one, and knows whether the node can continue without this directory.
         has_restored |= restore_identity(env, Path::new(folder), config.node_id).unwrap_or(false);
     }
-    // A restored directory may be the one with the metadata log.
+    // Build the configuration again after a restore, because the restored directory may be the one with the metadata log.
     if has_restored { build(layers) } else { Ok(config) }
 }
 

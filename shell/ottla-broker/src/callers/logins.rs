@@ -61,7 +61,7 @@ pub struct CallerLogin {
 
 #[derive(Clone)]
 enum LoginProof {
-    /// The configuration that had the user, and the hash of the password.
+    /// A PLAIN login: the configuration in which the user was found, and the hash of the password.
     Plain(Weak<BrokerConfig>, [u8; 32]),
     /// The SCRAM stored key that was derived from the password.
     Scram(ScramMechanism, SecretBytes),
@@ -74,7 +74,7 @@ enum LoginProof {
 pub(super) struct KnownLogins {
     secret: [u8; 32],
     remembered: Mutex<BTreeMap<[u8; 32], CallerLogin>>,
-    /// One check at a time, so that guessing takes one thread at most.
+    /// Lets only one password be checked at a time, so that password guessing occupies at most one thread.
     checking: tokio::sync::Mutex<()>,
 }
 
@@ -101,13 +101,13 @@ pub fn login_listener(config: &BrokerConfig) -> Option<&NodeListener> {
     }
     let of_brokers = config.inter_broker_listener();
     with_login.min_by_key(|one| (one.is_controller, Some(*one) == of_brokers)).filter(|one| {
-        // The users of a controller listener are other nodes, unless the node has no clients.
+        // Use a controller listener only on a node that is not a broker. On a broker, the users of that listener are other nodes.
         !one.is_controller || !config.is_broker()
     })
 }
 
-/// Counts as a failed login unless it is ended as a success. A caller who disconnects early must count too, because the delay has
-/// already revealed that its guess is not a remembered password.
+/// A login in progress. It counts as failed when it is dropped, unless it has succeeded. A caller who disconnects early must count
+/// too, because the delay has already revealed that its guess is not a remembered password.
 struct LoginAttempt<'a, E: Env> {
     gateway: &'a CallerGateway<E>,
     host: IpAddr,

@@ -1,5 +1,7 @@
 //! Runs the balancer, which evens out replicas and leaders, while this node is the active controller (ADR 49). It is a separate
 //! task, and plans on the blocking pool. The controller only sees the few reassignments that result from each round.
+//!
+//! In each *round* the balancer asks the brokers for their load, plans replica moves, and starts them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +23,8 @@ use crate::config::ConfigCell;
 mod begin;
 mod view;
 
-/// Pauses while replicas move: after a round that began moves, and after one that only waited for them.
+/// The pause after a round that has started moves. `WAITING_PAUSE` is the pause after a round that only waited for moves in
+/// progress.
 const BEGUN_PAUSE: Duration = Duration::from_millis(500);
 const WAITING_PAUSE: Duration = Duration::from_secs(2);
 /// Such a pause is at least this many times as long as its round, so a large cluster does not keep a core busy.
@@ -53,7 +56,7 @@ pub(crate) fn start<E: Env>(
 }
 
 impl<E: Env> BalancerDriver<E> {
-    /// Runs until it is aborted. Each leadership has a balancer of its own.
+    /// Runs until it is aborted. A new balancer is created each time this node becomes the active controller.
     async fn run(self) {
         let mut active = self.controller.watch_active();
         loop {
@@ -115,8 +118,8 @@ impl<E: Env> BalancerDriver<E> {
     /// Asks the brokers, plans, and begins moves. Returns the longest pause before the next round, or `None` if the node
     /// stops.
     async fn round(&self, balancer: &mut Balancer) -> Option<Duration> {
-        // With only one data directory in the cluster nothing can move. Ask nobody: a single node may lack the credentials to
-        // connect to itself.
+        // If the whole cluster has only one data directory, no replica can move. Do not ask for load reports then, because a single
+        // node may lack the credentials to connect to itself.
         let dirs = |broker: &BrokerRegistration| broker.log_dirs.len().max(1);
         if self.metadata.image().brokers.iter().map(dirs).sum::<usize>() < 2 {
             let idle = BalanceReport { has_planned: true, ..BalanceReport::default() };

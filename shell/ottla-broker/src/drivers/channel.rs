@@ -277,7 +277,8 @@ impl<E: Env> ControllerChannel<E> {
             let _ = view.wait_for(|now| now.leader.is_some() && now.leader != before).await;
         };
         let has_moved = self.env.timeout((*back_off).min(left), moved).await.is_ok();
-        // A new leader takes a moment to start as the active controller.
+        // After a change of the quorum's leader, use the shortest back-off: the new leader needs only a moment to become the active
+        // controller.
         *back_off = if has_moved { BACK_OFF_MIN } else { (*back_off * 2).min(BACK_OFF_MAX) };
         Ok(())
     }

@@ -37,8 +37,8 @@ mod suspects;
 
 mod token_sweep;
 
-/// Time limit for live brokers to apply a change before the client gets its answer. A slow or dead broker must not
-/// hold the answer up for longer.
+/// Time limit for live brokers to apply a change before the client gets its response. A slow or dead broker must not hold the
+/// response up for longer.
 const SEEN_MAX: Duration = Duration::from_secs(1);
 
 /// Commands that may wait in the queue. Further callers wait until there is room.
@@ -48,7 +48,7 @@ const COMMANDS_MAX: usize = 1024;
 pub(crate) trait ControllerRequest:
     Request<Response: Send> + Clone + Send + Sync + 'static
 {
-    /// Whether the answer waits until every live broker has applied the change.
+    /// Whether the response waits until every live broker has applied the change.
     const SEEN_EVERYWHERE: bool;
 
     fn into_command(self, version: i16) -> ControllerCommand;

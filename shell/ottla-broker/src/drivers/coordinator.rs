@@ -3,6 +3,8 @@
 //! A shard is the replicated state machine for one partition of the coordinator's topic, and runs on that partition's leader. The
 //! state machine (`ottla-coordinator`) makes the decisions. This driver loads it, appends its records, replays them and sends its
 //! replies.
+//!
+//! An *effect* is work that must follow once a decision's records are committed, such as writing transaction markers.
 
 use std::future::Future;
 use std::sync::Arc;

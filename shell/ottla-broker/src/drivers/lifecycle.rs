@@ -183,7 +183,8 @@ impl<E: Env> LifecycleDriver<E> {
         Ok(self.env.spawn_lasting("heartbeats", heartbeat::run(Arc::clone(self))))
     }
 
-    /// Records on the disks that this broker runs in its broker epoch. The next start reports that to the controller.
+    /// Writes the broker epoch and the stage of this run, such as running or stopping, to the data directories. The next start
+    /// reports them to the controller.
     async fn note_run(&self, stage: RunStage) {
         let data_dirs = self.data_dirs.clone();
         let epoch = self.broker_epoch();

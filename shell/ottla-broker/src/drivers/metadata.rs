@@ -53,7 +53,7 @@ struct MetadataProgress {
     failed: Option<MetadataError>,
 }
 
-/// State built from the log.
+/// The state that this node has built by replaying the metadata log.
 #[derive(Default)]
 struct Loader {
     /// The committed state. It is kept in a `Controller`, because that can replay metadata transactions.

@@ -95,7 +95,8 @@ impl<E: Env> BrokerConnections<E> {
     /// The address of a live broker for other brokers.
     fn address_of(&self, broker: i32) -> Option<String> {
         let config = self.config.get();
-        // A node that is only a controller does not have the listener itself.
+        // A node that is only a controller has no inter-broker listener of its own, so it derives the listener's name from its
+        // settings.
         let own = config.inter_broker_listener().map(|own| (own.name.clone(), own.protocol));
         let (listener, protocol) = own.unwrap_or_else(|| {
             let PeerListener { name, protocol, .. } = PeerListener::of_brokers(&config.layers);

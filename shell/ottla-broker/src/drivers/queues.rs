@@ -70,7 +70,8 @@ pub(crate) struct QueueDriver<E: Env> {
 
 struct QueueTable<E: Env> {
     sessions: ShareSessionTable,
-    /// The groups that fetch without a session (`leases`), and the time until which their queues stay loaded.
+    /// The groups whose consumers fetch without a share session (see `leases`), each with the time until which its queues stay
+    /// loaded.
     leased: BTreeMap<Str, MonoTime>,
     by_group: BTreeMap<Str, BTreeMap<SessionPartition, Arc<LedQueue<E>>>>,
     /// The number of queues whose task is running.
@@ -214,7 +215,8 @@ impl<E: Env> QueueDriver<E> {
             return Ok(Arc::clone(queue));
         }
         if !table.is_used(group) {
-            // Another connection has closed the session. A new queue would never be unloaded.
+            // Another connection has closed the group's last session meanwhile. Create no queue, because nothing would ever unload
+            // it.
             return Err(ErrorCode::NotLeaderOrFollower.into());
         }
         if table.count >= QUEUES_MAX {

@@ -1,5 +1,7 @@
 //! Sends commands to share groups in the group coordinator. A command may start a job: requests to the share coordinators that
 //! initialize, change or delete the group's stored state. This module runs those jobs.
+//!
+//! A *shard* is a coordinator's state machine for one partition of its internal topic, such as `__consumer_offsets`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +43,8 @@ impl<E: Env> ShareGroupDriver<E> {
         Arc::new(Self { groups, link, failure_warning: WarningPause::new() })
     }
 
-    /// Returns the group's answer. A job goes on in a task of its own, even if the caller is dropped.
+    /// Sends a command to a share group, and returns its reply together with a receiver for the end of its job. The job runs in a
+    /// task of its own, even if the caller is dropped.
     pub(crate) async fn ask(
         self: &Arc<Self>,
         group: &Str,
@@ -79,7 +82,7 @@ impl<E: Env> ShareGroupDriver<E> {
         Ok((answer, ended))
     }
 
-    /// Alters or deletes offsets. Returns the answer of the share coordinators for each partition that was changed.
+    /// Alters or deletes offsets. Returns the response of the share coordinators for each partition that was changed.
     pub(crate) async fn change(
         self: &Arc<Self>,
         group: &Str,
@@ -93,8 +96,8 @@ impl<E: Env> ShareGroupDriver<E> {
             if answer != ShareGroupAnswer::Busy {
                 let answers =
                     ended.await.unwrap_or(Err(Refusal::bare(ErrorCode::NotCoordinator)))?;
-                // The state with the higher epoch is left from an earlier group of this name. The group's epoch is above it by now,
-                // so retry once.
+                // FENCED_STATE_EPOCH means that an earlier group of this name has left state with a higher epoch. The group's epoch
+                // has been raised above that by now, so retry once.
                 let mut refusals = answers.values().filter_map(|answer| answer.as_ref().err());
                 if !(std::mem::take(&mut may_retry)
                     && refusals.any(|one| one.code == ErrorCode::FencedStateEpoch))
@@ -126,7 +129,8 @@ impl<E: Env> ShareGroupDriver<E> {
         let asked = self.groups.ask_shard_with_end(live, TransactionRule::Any, command);
         let reply = match asked.await {
             Ok((GroupReply::Share(reply), offset)) => {
-                // The stamp orders jobs: a later job with other work writes a record first, so its offset is higher.
+                // The stamp lets the share coordinator order the jobs of a group. A later job with different work writes a record
+                // first, so its stamp has a higher offset.
                 let topic_id = live.partition().topic_id();
                 let leader_epoch = live.epoch();
                 let stamp = JobStamp { topic_id, leader_epoch, offset };

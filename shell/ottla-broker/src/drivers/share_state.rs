@@ -104,7 +104,8 @@ impl CoordinatedTopic for ShareStates {
             live.read(|shard| shard.keys().map(|key| key.topic_id).collect()).await;
         let image = driver.metadata.image();
         topics.retain(|id| image.topics.by_id(*id).is_none());
-        // An image that is older than this leadership may lack topics that the previous coordinator knew. They are not deleted.
+        // An image from before this node became the shard's leader may lack topics that the previous coordinator knew. Such topics
+        // must not be treated as deleted.
         if !topics.is_empty() && live.is_led_in(&image) {
             live.run(ShareStateCommand::TopicsDeleted(topics)).await;
         }

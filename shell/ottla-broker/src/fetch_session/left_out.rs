@@ -15,9 +15,9 @@ use ottla_metadata::topic_name;
 
 use super::{CachedPartitionKey, CachedPartitions};
 
-/// The first early answer comes after this time.
+/// The first early response comes after this time.
 const FIRST_ANSWER: Duration = Duration::from_millis(1);
-/// A partition is forgotten after this time. Clients seldom wait for so long, so early answers would not help them.
+/// A partition is forgotten after this time. Clients seldom wait for so long, so early responses would not help them.
 const REMEMBERED_FOR: Duration = Duration::from_secs(5);
 /// Limit for the omitted partitions that one session remembers.
 const PARTITIONS_MAX: usize = 1_000;

@@ -169,7 +169,7 @@ fn a_session_remembers_partitions_that_were_left_out() {
     assert_eq!(left_out(&sessions, request(id, 4), START + Duration::from_secs(6)), []);
 }
 
-/// Goal: a client that gives up a busy partition gets few early answers.
+/// Goal: a client that gives up a busy partition gets few early responses.
 #[test]
 fn a_partition_that_was_given_up_ends_few_fetches() {
     let sessions = FetchSessions::new(10);

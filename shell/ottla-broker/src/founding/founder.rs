@@ -20,7 +20,7 @@ const FIRST_LINE: Duration = Duration::from_secs(3);
 /// Time between two warnings.
 const LINES_APART: Duration = Duration::from_secs(600);
 
-/// Answer of another controller.
+/// Response of another controller.
 struct ControllerReport {
     /// Whether it has data of a cluster.
     memory: VoterLogState,
@@ -51,7 +51,8 @@ pub(super) async fn decide<E: Env>(
         let memories =
             reports.iter().zip(&others).map(|(report, at)| (report.memory, is_excluded(at)));
         let may_found = outlook(memories, false) == BootstrapDecision::Found;
-        // Two rounds in a row: then there was a moment between them at which all controllers were empty.
+        // Found the cluster only if two consecutive rounds of requests allow it. Then there was a moment between the rounds at
+        // which all controllers were empty.
         if may_found && could_found {
             return Beginning { cluster_id: configured, founds_quorum: true };
         }
@@ -98,7 +99,7 @@ async fn ask_all<E: Env>(
         let env_of_task = env.clone();
         let address = address.clone();
         drop(env.spawn("founder", async move {
-            // Fails if the round is over.
+            // Sending fails if the caller has stopped waiting for this controller.
             let _ = sender.send(ask(&env_of_task, &keyring, node_id, &address).await);
         }));
         asked.push(receiver);

@@ -126,7 +126,8 @@ impl<E: Env> FoundingListener<E> {
         };
         let accepting = async {
             let first = stream.read_u32().await?.to_be_bytes();
-            // No alert for a client without TLS: Java takes it for the length of a huge answer.
+            // Send no TLS alert to a client that does not speak TLS. A Java client would read the alert as the length of a huge
+            // response.
             if first[0] != TLS_HANDSHAKE {
                 self.warn("it speaks without TLS; check its listener.security.protocol.map");
                 return Err(io::ErrorKind::InvalidData.into());
@@ -166,7 +167,7 @@ impl<E: Env> FoundingListener<E> {
         Ok(())
     }
 
-    /// Encodes the answer with its length field. `None` for requests that are not supported here.
+    /// Encodes the response with its length field. `None` for requests that are not supported here.
     async fn answer_to(&self, frame: Bytes, login: &mut FoundingLogin) -> Option<Vec<u8>> {
         let mut code = Decoder::new(frame.clone());
         let key = ApiKey::from_i16(code.i16("RequestApiKey").ok()?)?;

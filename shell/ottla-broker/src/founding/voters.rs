@@ -26,8 +26,8 @@ pub(super) async fn cluster_id<E: Env>(
     let mut could_choose = false;
     let mut next_line = env.now() + FIRST_LINE;
     loop {
-        // This ends with the first id, so a voter that hangs does not delay a node that joins. It also asks the bootstrap
-        // servers.
+        // This call returns with the first cluster id that it gets, so a voter that hangs does not delay a joining node. It also
+        // asks the bootstrap servers.
         if let QuorumFindings::Cluster(id) = ask_all(env, keyring, &controllers(config)).await {
             return Some(id);
         }
@@ -43,7 +43,8 @@ pub(super) async fn cluster_id<E: Env>(
                 None => missing.push(voter.id.to_string()),
             }
         }
-        // After two rounds in a row, there was a moment between them at which all voters were empty.
+        // Choose an id only if two consecutive rounds of requests allow it. Then there was a moment between the rounds at which all
+        // voters were empty.
         let may_choose = is_lowest && missing.is_empty();
         if may_choose && could_choose {
             return None;

@@ -25,7 +25,8 @@ const SOFTWARE_MAX: usize = 256;
 #[derive(Default)]
 pub(crate) struct ConnectionMeters {
     listeners: Mutex<BTreeMap<Arc<str>, Arc<ListenerMeter>>>,
-    /// Each connection holds a reference to its entry.
+    /// The client libraries in use. Each connection holds a reference to its entry, so the reference count gives the number of
+    /// connections.
     software: Mutex<BTreeSet<Arc<ClientSoftware>>>,
     /// The number of connections with responses that wait for a full socket.
     pub(crate) backed_up: Gauge,
@@ -99,7 +100,7 @@ impl PeerTraits {
         self.has_backlog.store(has_backlog, Relaxed);
     }
 
-    /// Whether the answer to the last fetch had no room for all records.
+    /// Whether the response to the last fetch had no room for all records.
     pub(crate) fn has_backlog(&self) -> bool {
         self.has_backlog.load(Relaxed)
     }
@@ -118,9 +119,11 @@ pub(crate) struct ConnectionMeter {
     untimed: u32,
     due_at: MonoTime,
     timed: Option<(Box<TimedRequest>, RequestKind)>,
-    /// First the number of Produce responses up to that of the timed request, then the number of bytes until that response is sent.
+    /// How far the timed request is from being complete. At first this is the number of Produce responses up to and including its
+    /// own. Then it is the number of bytes to send until its response is out.
     missing: usize,
-    /// Whether the last such request was a produce or a fetch. `None` before the first, and for a follower.
+    /// Whether the connection's last produce or fetch request was a produce or a fetch. `None` before the first such request, and
+    /// for a follower.
     side: Option<WaitSide>,
     /// The last fetch left records unread. Once the socket has taken the response, the time counts as a wait for the consumer.
     has_backlog: bool,
@@ -132,7 +135,7 @@ pub(crate) struct ConnectionMeter {
 }
 
 impl NodeMeters {
-    /// Times the wait of a listener for `room`.
+    /// Awaits `room`, and records the time as time in which the listener was blocked by the limit on connections.
     pub(crate) async fn blocked(&self, listener: &str, room: impl Future<Output = ()>) {
         let began = self.now();
         room.await;
@@ -161,7 +164,7 @@ impl NodeMeters {
 }
 
 impl ConnectionMeter {
-    /// Whether to time the next request. Those on the hot paths are sampled.
+    /// Whether to time the next request. Of the frequent kinds of request (`is_hot`), only a sample is timed.
     #[inline]
     pub(crate) fn is_due(&mut self, arrived: MonoTime, is_hot: bool) -> bool {
         self.untimed = (self.untimed + 1) % SAMPLE_EVERY;
@@ -174,7 +177,8 @@ impl ConnectionMeter {
         is_due
     }
 
-    /// Keeps timing a request whose handler has returned. If there are `unacknowledged` Produce requests, it is the last of them.
+    /// Continues to time a request after its handler has returned. If `unacknowledged` Produce requests wait for their commit, the
+    /// timed request is the last of them.
     pub(crate) fn follow(
         &mut self,
         mut timed: Box<TimedRequest>,
@@ -200,14 +204,14 @@ impl ConnectionMeter {
         }
     }
 
-    /// A fetch has its answer. `has_backlog` says that a consumer could get more records at once.
+    /// A fetch has its response. `has_backlog` says that a consumer could get more records at once.
     pub(crate) fn fetched(&mut self, is_follower: bool, has_backlog: bool) {
         self.side = (!is_follower).then_some(WaitSide::Fetch);
         self.has_backlog = has_backlog && self.quota_wait.is_none();
     }
 
-    /// Begins to time a wait of this connection. Before the first request it counts as a producer's, because only a large request
-    /// waits.
+    /// Begins to time a wait of this connection. A wait before the first request is attributed to a producer, because only a large
+    /// request has to wait that early.
     pub(crate) fn begin_wait(&self, cause: WaitCause) -> Option<OpenWait> {
         self.meters.begin_wait(self.side.unwrap_or(WaitSide::Produce), AwaitedThing::Known(cause))
     }
@@ -248,7 +252,7 @@ impl ConnectionMeter {
         self.client_wait = self.side.and(cause).and_then(|cause| self.begin_wait(cause));
     }
 
-    /// The oldest Produce request gets its answer.
+    /// The oldest Produce request gets its response.
     #[inline]
     pub(crate) fn acknowledged(&mut self) {
         self.commit_wait = None;
@@ -262,7 +266,7 @@ impl ConnectionMeter {
         }
     }
 
-    /// The socket is offered `bytes` of answers.
+    /// The socket is offered `bytes` of responses.
     #[inline]
     pub(crate) fn sending(&mut self, bytes: usize) {
         if let Some((timed, _)) = &mut self.timed

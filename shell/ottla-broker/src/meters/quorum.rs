@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use super::{Counter, micros};
 
-/// `now` is `None` in all calls on a node that is not monitored.
+/// The counters and timers of the metadata quorum. On a node that is not monitored, all methods get `None` as `now`.
 #[derive(Default)]
 pub(crate) struct QuorumMeters {
     pub(crate) appended_records: Counter,

@@ -19,7 +19,7 @@ pub(crate) struct RequestKind {
     pub(crate) is_follower: bool,
 }
 
-/// An API takes memory only after its first request.
+/// The counters and timers of all APIs. Those of an API are allocated at its first request.
 pub(crate) struct RequestMeters {
     by_key: [OnceLock<Box<ApiMeter>>; KEYS],
     /// The fetches of consumers, and those of followers.
@@ -67,7 +67,7 @@ impl RequestMeters {
     }
 }
 
-/// The errors in the answers of one API.
+/// The errors in the responses of one API.
 pub(crate) struct ErrorCounts([Counter; ERRORS]);
 
 impl Default for ErrorCounts {

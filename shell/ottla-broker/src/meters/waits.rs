@@ -21,7 +21,7 @@ const WATCH_TIME: Duration = Duration::from_secs(120);
 /// A consumer that is silent for longer has probably stopped reading here, and kept its connection.
 const CONSUMER_PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// The waits of a node. Each connection has a few open ones at most.
+/// The waits of all connections of a node. Each connection has at most a few waits in progress.
 #[derive(Default)]
 pub(crate) struct WaitMeters {
     /// Until when every wait for a commit is timed, as the nanoseconds of a [`MonoTime`].
@@ -31,7 +31,7 @@ pub(crate) struct WaitMeters {
 
 #[derive(Default)]
 struct WaitLedger {
-    /// In microseconds.
+    /// The total time of the waits in microseconds, by side and cause.
     totals: BTreeMap<(WaitSide, WaitCause), u64>,
     open: BTreeMap<u64, WaitEntry>,
     next_number: u64,
@@ -41,7 +41,7 @@ struct WaitEntry {
     side: WaitSide,
     awaited: AwaitedThing,
     began: MonoTime,
-    /// The time before this is in the totals.
+    /// The part of this wait before this time has already been added to the totals.
     counted_to: MonoTime,
     /// The number of an earlier wait whose time is not counted while this one lasts.
     interrupted: Option<u64>,

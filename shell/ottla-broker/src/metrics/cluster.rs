@@ -55,7 +55,7 @@ pub(super) fn write(survey: &ClusterSurvey, page: &mut MetricsPage<'_>) {
     by_partition(page, m::LAG, &lags, |lag| lag.records);
     by_partition(page, m::LAG_SECONDS, &lags, |lag| lag.millis.map(seconds));
     by_partition(page, m::LAG_MILLIS, &lags, |lag| lag.millis);
-    // Clients may commit any number, so the sums must not overflow.
+    // Clients may commit any number as an offset, so the sums saturate instead of overflowing.
     by_topic(page, m::COMMITTED_SUM, &lags, |lags| {
         lags.iter().map(|lag| lag.committed).reduce(i64::saturating_add)
     });

@@ -1,4 +1,5 @@
-//! Writes a page of metrics, in pieces: that of a large node has tens of megabytes.
+//! Writes a page of metrics in Prometheus' text format. The page is passed on in pieces, because it has tens of megabytes on a
+//! large node. A *family* is all series with the same metric name.
 
 use ottla_env::BucketCounts;
 pub(super) use ottla_prometheus::PageText;
@@ -95,7 +96,8 @@ impl<'a> MetricsPage<'a> {
         self.part("", labels, None, &value);
     }
 
-    /// The quantiles of `recent` microseconds, in milliseconds.
+    /// Writes the quantiles of the `recent` times, converted from microseconds to milliseconds. In the `_count` family it writes
+    /// `count` instead.
     pub(super) fn quantiles(
         &mut self,
         labels: &[&dyn PageText],

@@ -109,7 +109,7 @@ fn write_replication<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     page.single(m::STRAY_BYTES, strays.iter().map(|log| log.size_in_bytes()).sum::<u64>());
 }
 
-/// One replica, read once for all of its metrics.
+/// The state of one replica. It is read once, and used for all of the replica's metrics.
 struct ReplicaReading<'a> {
     topic: &'a Str,
     index: i32,

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::catalogue::Metric;
 
-/// A reading becomes the start of the window when it is this old.
+/// A stored reading becomes the new baseline for rates and quantiles once it is this old.
 const WINDOW_MIN: Duration = Duration::from_secs(30);
 
 /// Earlier readings by metric and label. Clients cannot choose these labels.
@@ -28,7 +28,7 @@ impl RecentPast {
         total.saturating_sub(before) as f64 / (now - then).as_secs_f64().max(1e-3)
     }
 
-    /// The recent values of `all`.
+    /// Returns the part of the distribution `all` that was added recently.
     pub(super) fn values(
         &self,
         now: MonoTime,

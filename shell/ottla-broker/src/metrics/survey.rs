@@ -1,5 +1,7 @@
 //! Collects the offsets and groups of the whole cluster, for the cluster-wide metrics. This node reads its own, and asks the other
 //! brokers through Kafka's protocol with its inter-broker credentials.
+//!
+//! The result of one such collection is called a *survey*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +19,8 @@ use super::Monitor;
 mod groups;
 mod offsets;
 
-/// Time limit for a broker in each of the three rounds. Together they stay below Prometheus' usual 10 s.
+/// Time limit for one broker in each of the three rounds of requests. The three together stay below Prometheus' usual timeout of 10
+/// s.
 const ROUND_MAX: Duration = Duration::from_millis(2500);
 
 /// The cluster at one scrape.
@@ -26,9 +29,9 @@ pub(super) struct ClusterSurvey {
     /// Ordered by topic and index.
     pub(super) partitions: Vec<SurveyedPartition>,
     pub(super) groups: BTreeMap<Str, SurveyedGroup>,
-    /// The next record of a consumer, by the index in `partitions` and the committed offset.
+    /// The next record that a consumer would get, by the partition's index in `partitions` and the committed offset.
     pub(super) times: BTreeMap<(usize, i64), NextRecord>,
-    /// Brokers whose answers are missing or incomplete.
+    /// Brokers whose responses are missing or incomplete.
     pub(super) silent: BTreeSet<i32>,
     pub(super) now_ms: i64,
 }

@@ -35,7 +35,7 @@ impl Budget {
         Reservation { budget: Arc::clone(self), bytes: 0, overdraft: None }
     }
 
-    /// The most bytes of all connections together.
+    /// The limit in bytes for all connections together.
     pub(crate) fn limit_bytes(&self) -> usize {
         self.limit
     }

@@ -3,8 +3,8 @@
 //! Produce requests overlap: each is appended at once and answered when its records are committed. So one connection
 //! can fill a group commit. Every other request waits until the earlier ones are answered.
 //!
-//! If a client does not read its answers, its next requests wait. If it sends nothing for `connections.max.idle.ms`,
-//! the connection is closed.
+//! If a client does not read its responses, its next requests wait. If it sends nothing for `connections.max.idle.ms`, the
+//! connection is closed.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -47,7 +47,7 @@ pub(crate) use login::LoginFailure;
 
 /// Limit of unanswered Produce requests. At the limit the connection is not read.
 const UNACKNOWLEDGED_MAX: usize = 256;
-/// Limit of unsent answers in bytes. At the limit the connection is not read.
+/// Limit of unsent responses in bytes. At the limit the connection is not read.
 const UNSENT_MAX: usize = 256 * 1024;
 /// A partly received request may hold memory for this long without receiving more, if other connections wait for
 /// memory.
@@ -205,7 +205,7 @@ impl<E: Env> ClientConnection<E> {
     async fn serve_all(&mut self) -> ConnectionEnd {
         loop {
             if let Err(end) = self.serve_arrived().await {
-                // Earlier requests still get their answers, as far as the socket accepts them without waiting.
+                // Earlier requests still get their responses, as far as the socket accepts them without waiting.
                 let _ = self.settle().await;
                 let _ = self.socket.send();
                 return end;
@@ -310,7 +310,7 @@ impl<E: Env> ClientConnection<E> {
                 let work = pin!(async {
                     let answering = forward::serve(node, context, row.key, call, body);
                     let answer = unless_closing(answering, phase).await?;
-                    // Stored inside `work`, which ends even if the connection breaks meanwhile.
+                    // Store this inside `work`, because `work` runs to its end even if the connection breaks meanwhile.
                     *heartbeat_of = answer.heartbeat_of.or(*heartbeat_of);
                     Ok::<_, ConnectionEnd>(answer.response)
                 });
@@ -333,7 +333,7 @@ impl<E: Env> ClientConnection<E> {
         Ok(body)
     }
 
-    /// Appends the records at once. The answer follows when they are committed.
+    /// Appends the records at once. The response follows when they are committed.
     async fn produce(
         &mut self,
         body: Bytes,
@@ -375,7 +375,7 @@ impl<E: Env> ClientConnection<E> {
     }
 }
 
-/// Ends the connection if this node has failed. Answers of a failed node may be wrong.
+/// Ends the connection if this node has failed. Responses of a failed node may be wrong.
 fn check_node<E: Env>(node: &Node<E>) -> Result<(), ConnectionEnd> {
     if node.env.is_node_failed() { Err(ConnectionEnd::Stopping) } else { Ok(()) }
 }
@@ -386,7 +386,7 @@ fn unpinned(body: Bytes) -> Bytes {
     if body.len() < BUFFER_BYTES { Bytes::copy_from_slice(&body) } else { body }
 }
 
-/// Waits for an answer, and gives up when the node closes its connections.
+/// Waits for a response, and gives up when the node closes its connections.
 async fn unless_closing<A>(
     answering: CallFuture<'_, A>,
     phase: &mut PhaseWatch,

@@ -2,6 +2,9 @@
 //! process: without it, connections could use up those that the logs need.
 //!
 //! The gate never closes open connections. It rejects new ones, or lets the listener wait.
+//!
+//! A *place* is one file descriptor that a connection may use. The gate can *lend* places to other sockets, such as those of the
+//! HTTP server.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -140,7 +143,8 @@ impl Gate {
         Ok(ConnectionPermit { gate: Arc::clone(self), listener: Arc::clone(listener), ip })
     }
 
-    /// The most file descriptors that [`Gate::lend`] gives. Kafka's clients keep the other half.
+    /// The maximum number of file descriptors that [`Gate::lend`] gives out. It is half of all, so that Kafka's clients keep the
+    /// other half.
     pub(crate) fn lent_max(&self) -> usize {
         self.places / 2
     }
@@ -166,7 +170,7 @@ impl Gate {
         }
     }
 
-    /// The most connections of a listener.
+    /// The maximum number of connections of a listener.
     pub(crate) fn capacity(&self, listener: &str) -> usize {
         let limits = &self.state.lock().limits;
         let own = limits.per_listener.get(listener).copied().unwrap_or(usize::MAX);

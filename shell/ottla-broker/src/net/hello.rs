@@ -18,7 +18,7 @@ const REPORTED_MAX: usize = 1024;
 pub(crate) enum Hello {
     Http,
     Tls,
-    /// Anything else on a listener with TLS.
+    /// A client that does not speak TLS to a listener with TLS.
     Plaintext,
 }
 
@@ -35,8 +35,8 @@ impl Hello {
         }
     }
 
-    /// The answer in the client's protocol. Kafka clients get none: Java takes a TLS alert for the length of a huge
-    /// answer (KAFKA-4090).
+    /// The response in the client's protocol. Kafka clients get none: Java takes a TLS alert for the length of a huge response
+    /// (KAFKA-4090).
     pub(crate) fn answer(self) -> &'static [u8] {
         match self {
             Hello::Http => {

@@ -4,6 +4,9 @@
 //! arrived, within the node's budget. An idle connection has no buffer and no reservation of the budget.
 //!
 //! A request that is larger than a normal buffer gets a buffer of its own, in which the log may keep its records.
+//!
+//! The *budget* is the node's memory limit for requests that are being received (`budget.rs`). The *pool* has the node's reusable
+//! read buffers (`pool.rs`).
 
 use std::sync::Arc;
 
@@ -203,7 +206,8 @@ impl Intake {
         Ok(Some(announced))
     }
 
-    /// Reuses the front of the buffer if its requests are served. Otherwise takes another buffer from the pool.
+    /// Makes room for `size` bytes. It reuses the current buffer if the requests at its front have been served, and otherwise takes
+    /// another buffer from the pool.
     fn room_pooled(&mut self, size: usize) {
         let more = size - self.bytes.len();
         if !self.is_own_buffer && self.bytes.capacity() > 0 && self.bytes.try_reclaim(more) {
@@ -222,7 +226,8 @@ impl Intake {
         }
     }
 
-    /// Makes room for an incomplete request of `needed` bytes in a buffer of its own, which may have `allowed` bytes so far.
+    /// Makes room for an incomplete request of `needed` bytes in a buffer of its own. For now that buffer may grow to at most
+    /// `allowed` bytes.
     async fn room_own(&mut self, needed: usize, allowed: usize) {
         let capacity = self.bytes.capacity();
         let may_complete = allowed >= needed;

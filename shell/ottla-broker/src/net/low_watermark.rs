@@ -14,7 +14,7 @@ use std::time::Duration;
 pub(super) struct LowWatermark {
     /// `None` for the default of one byte.
     bytes: Option<usize>,
-    /// The current request arrives too slowly.
+    /// Whether the watermark stays low for the rest of the current request, because that request arrives too slowly.
     is_suspended: bool,
 }
 

@@ -1,7 +1,7 @@
-//! The queue of unsent answers of a connection.
+//! The queue of unsent responses of a connection.
 //!
-//! Small chunks are copied into one buffer. Large chunks are not copied, and the kernel sends records directly from
-//! files. The queue knows its size: a connection stops serving requests if its client does not read the answers.
+//! Small chunks are copied into one buffer. Large chunks are not copied, and the kernel sends records directly from files. The
+//! queue knows its size: a connection stops serving requests if its client does not read the responses.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -17,9 +17,9 @@ use crate::log::FileRange;
 const GATHER_MAX: usize = 2 * 1024;
 /// Largest number of slices in one write.
 const SLICES_MAX: usize = 64;
-/// Size of the length field before every answer.
+/// Size of the length field before every response.
 const PREFIX: usize = 4;
-/// First capacity of the buffer for small chunks: enough for the answers to several requests.
+/// First capacity of the buffer for small chunks: enough for the responses to several requests.
 const TAIL_BYTES: usize = 512;
 
 /// The next part of the queue to write.
@@ -29,7 +29,7 @@ pub(crate) enum NextWrite<'a, F> {
     File(&'a FileRange<F>),
 }
 
-/// Answers that the socket has not yet accepted.
+/// Responses that the socket has not yet accepted.
 pub(crate) struct Outgoing<F> {
     chunks: VecDeque<ResponsePart<F>>,
     /// Small chunks that follow after `chunks`.
@@ -44,7 +44,7 @@ impl<F> Default for Outgoing<F> {
 }
 
 impl<F: File> Outgoing<F> {
-    /// Adds a small answer, which `write` encodes after the earlier ones. It needs no buffer of its own.
+    /// Adds a small response, which `write` encodes after the earlier ones. It needs no buffer of its own.
     pub(crate) fn encode(
         &mut self,
         write: impl FnOnce(&mut Encoder) -> Result<(), RequestError>,
@@ -68,12 +68,12 @@ impl<F: File> Outgoing<F> {
         Ok(())
     }
 
-    /// Adds an answer: its length field, then its chunks.
+    /// Adds a response: its length field, then its chunks.
     pub(crate) fn push(&mut self, answer: impl IntoIterator<Item = Bytes>, length: usize) {
         self.push_parts(answer.into_iter().map(ResponsePart::Bytes), length);
     }
 
-    /// Adds an answer that may contain ranges of files.
+    /// Adds a response that may contain ranges of files.
     pub(crate) fn push_parts(
         &mut self,
         answer: impl IntoIterator<Item = ResponsePart<F>>,
@@ -116,7 +116,7 @@ impl<F: File> Outgoing<F> {
         let mut written = 0;
         while self.bytes > 0 {
             let answer = match self.chunks.front() {
-                // The usual case: small answers only.
+                // The usual case: small responses only.
                 None => write(NextWrite::Slices(&[IoSlice::new(&self.tail)], false)),
                 Some(ResponsePart::File(range)) => write(NextWrite::File(range)),
                 Some(ResponsePart::Bytes(_)) => {

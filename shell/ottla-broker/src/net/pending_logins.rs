@@ -17,11 +17,11 @@ use tokio::sync::oneshot;
 
 /// Time limit from the connect to the end of the login.
 const STAY_MAX: Duration = Duration::from_secs(30);
-/// Memory that one pending connection can occupy: a message of the handshake or of the login, and the session.
+/// The memory that one pending connection can occupy: one message of the handshake or of the login, plus its session state.
 const SLOT_BYTES: usize = 96 << 10;
 /// Memory of a pending connection that sends a large token.
 const LARGE_SLOT_BYTES: usize = SLOT_BYTES + TOKEN_BYTES_MAX;
-/// The fewest slots, because even a single client logs in on several connections at once.
+/// The minimum number of slots. Even a single client logs in on several connections at once.
 const SLOTS_MIN: usize = 8;
 
 pub(crate) struct PendingLogins {
@@ -35,7 +35,8 @@ pub(crate) struct PendingLogins {
 struct PendingTable {
     /// By address and arrival. Dropping the sender ends the connection.
     slots: BTreeMap<IpAddr, BTreeMap<u64, oneshot::Sender<()>>>,
-    /// Each address with its number of slots and its first arrival.
+    /// The addresses, ordered by their number of slots and then by their oldest connection. The last address is the first to lose a
+    /// connection.
     ranking: BTreeSet<(usize, Reverse<u64>, IpAddr)>,
     count: usize,
     arrivals: u64,

@@ -1,4 +1,4 @@
-//! The socket of a connection, with its received bytes and its unsent answers. It knows nothing about requests.
+//! The socket of a connection, with its received bytes and its unsent responses. It knows nothing about requests.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -20,10 +20,10 @@ use super::pool::BufferPool;
 use super::tls::{self, WithoutWaiting};
 use crate::meters::ConnectionMeter;
 
-/// Bytes of later requests that are received while a request is being served.
+/// The maximum bytes of later requests that are received while a request is being served.
 const AHEAD_MAX: usize = 64 * 1024;
 
-/// Receives requests and sends answers.
+/// Receives requests and sends responses.
 pub(crate) struct Socket<S: Stream> {
     stream: S,
     /// `None` on a listener without TLS.
@@ -86,7 +86,7 @@ impl<S: Stream> Socket<S> {
     pub(crate) fn next_frame(&mut self, limit: usize) -> Result<Option<RequestFrame>, FrameError> {
         let frame = self.intake.next_frame(limit);
         if let Err(FrameError::Foreign(hello)) = &frame {
-            // Nothing was sent on this connection before, so the short answer fits into the socket's buffer.
+            // Nothing was sent on this connection before, so the short response fits into the socket's buffer.
             let answer = [io::IoSlice::new(hello.answer())];
             let _gone = match &mut self.session {
                 Some(session) => session.send(&answer, &mut WithoutWaiting(&self.stream)),
@@ -115,7 +115,7 @@ impl<S: Stream> Socket<S> {
         self.intake.starves_others()
     }
 
-    /// Sends queued answers. Waits until it can send or receive more. Cancel-safe.
+    /// Sends queued responses. Waits until it can send or receive more. Cancel-safe.
     pub(crate) async fn exchange(
         &mut self,
         may_receive: bool,
@@ -154,7 +154,7 @@ impl<S: Stream> Socket<S> {
         self.low_watermark.is_wanted(self.missing_bytes())
     }
 
-    /// The bytes of a large request that have yet to come through the socket, at least.
+    /// A lower bound for the bytes of a large request that have yet to arrive on the socket.
     fn missing_bytes(&self) -> usize {
         let in_session =
             if self.session.is_some() { TlsSession::PARTIAL_RECORD_BYTES_MAX } else { 0 };
@@ -168,8 +168,8 @@ impl<S: Stream> Socket<S> {
         }
     }
 
-    /// Runs `work` to its end. Meanwhile sends answers, and receives up to [`AHEAD_MAX`] bytes. With `abandon`, the
-    /// work is cancelled if the client leaves.
+    /// Runs `work` to its end. Meanwhile sends responses, and receives up to [`AHEAD_MAX`] bytes. With `abandon`, the work is
+    /// cancelled if the client leaves.
     pub(crate) async fn drive<F: Future>(
         &mut self,
         mut work: Pin<&mut F>,
@@ -189,7 +189,7 @@ impl<S: Stream> Socket<S> {
                     Ok(_) => {}
                     Err(error) if abandon => return Err(error),
                     Err(error) => {
-                        // A request that may change something is completed, even if the client gets no answer.
+                        // A request that may change something is completed, even if the client gets no response.
                         work.await;
                         return Err(error);
                     }

@@ -70,7 +70,8 @@ async fn accept<S: Stream>(
     Ok((accepted.into_session(), user))
 }
 
-/// Encrypts and sends the front of the queue. Ranges of files are in the page cache, as they must be for sendfile.
+/// Encrypts and sends the first part of the queue of unsent responses. A range of a file is expected to be in the page cache, as it
+/// must be for sendfile.
 pub(super) fn send<S: Stream>(
     session: &mut TlsSession,
     stream: &S,

@@ -147,7 +147,8 @@ impl KeyFeed {
         Arc::clone(&self.keys.lock())
     }
 
-    /// Fetches the keys unless they are younger than `age`, or the pause lasts. Returns the fault of the last fetch.
+    /// Fetches the issuer's keys, unless they are younger than `age` or the backoff since the last fetch has not ended. Returns the
+    /// error of the last fetch.
     async fn fetch_after<E: Env>(&self, env: &E, age: Duration) -> Option<String> {
         let asked_at = env.now();
         let mut last = self.last.lock().await;

@@ -28,7 +28,7 @@ const WARNINGS_MAX: usize = 256;
 pub(crate) struct Keyring {
     /// The listeners with TLS.
     listeners: Vec<NodeListener>,
-    /// By [`PeerRole`].
+    /// The listeners of other nodes to which this node connects, indexed by [`PeerRole`].
     peers: [PeerListener; 2],
     /// Whether the configuration names peers of that role. A single node starts without a login of its own.
     needs_peer: [bool; 2],
@@ -266,7 +266,8 @@ impl Keyring {
             }
         }
         for (at, peer) in self.peers.iter().enumerate() {
-            // The node presents the same certificate as a server and as a client, so keep the old one for both.
+            // The listener's new certificate is invalid. The node presents the same certificate as a server and as a client, so
+            // keep the old one for outgoing connections too.
             if faults.contains_key(&peer.name) {
                 continue;
             }
@@ -332,7 +333,8 @@ impl NodeKeys {
         Ok(())
     }
 
-    /// [`NodeKeys::load_peer`] reports the faults of the login.
+    /// Updates the SCRAM user as which this node logs in to `peer`. Errors are ignored here, because [`NodeKeys::load_peer`]
+    /// reports them.
     fn load_user<E: Env>(&mut self, env: &E, layers: &Layers, peer: &PeerListener, at: usize) {
         let login =
             if peer.protocol.has_login() { sources::own_login(layers, peer).ok() } else { None };

@@ -1,4 +1,5 @@
-//! Tracks how much of their quotas this node's clients have used. Clients that share a quota share a meter.
+//! Tracks how much of their quotas this node's clients have used. A *meter* measures the usage of one quota, and clients that share
+//! a quota share its meter.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -39,7 +40,7 @@ enum MeterOwner {
     FailuresOf(IpAddr),
     /// `None` stands for all listeners.
     Listener(Option<Arc<str>>),
-    /// All clients that came when the table was full.
+    /// All clients that arrived after the number of meters had reached its limit.
     Others,
 }
 
@@ -132,7 +133,7 @@ impl QuotaLedger {
         let mut key = (kind, owner);
         if table.meters.len() >= METERS_MAX && !table.meters.contains_key(&key) {
             match key.1 {
-                // Never share this meter, or the failed logins of an attacker would lock users out.
+                // Never let addresses share a meter for failed logins, or the failures of an attacker would lock other users out.
                 MeterOwner::FailuresOf(_) => {
                     return Allowance { limit, window, meter: Arc::new(Mutex::new(new)) };
                 }
@@ -192,7 +193,7 @@ impl Allowance {
     }
 }
 
-/// A wait as the field `throttle_time_ms` of an answer.
+/// A wait as the field `throttle_time_ms` of a response.
 pub(crate) fn throttle_time(wait_ms: u64) -> i32 {
     i32::try_from(wait_ms).unwrap_or(i32::MAX)
 }

@@ -146,7 +146,7 @@ impl ProvenUser {
     }
 }
 
-/// The answer to a message of the mechanism.
+/// The response to a message of the mechanism.
 pub(crate) enum SaslStep {
     /// The login needs another message from the client. This is the challenge to send.
     Continue(Vec<u8>),

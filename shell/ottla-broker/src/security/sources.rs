@@ -70,7 +70,7 @@ pub(super) fn tls_settings(
     listener: &str,
     protocol: SecurityProtocol,
 ) -> Result<TlsSettings, String> {
-    // A provider may read a key or a certificate from a file that is renewed.
+    // Resolve config providers again, because a provider may read a key or a certificate from a file that has been renewed since.
     let fault = OnceCell::new();
     let value = |key: &str| {
         let at_start = secured::tls_text(layers, listener, protocol, key)?;

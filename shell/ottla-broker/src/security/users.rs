@@ -100,7 +100,7 @@ pub(crate) fn first_records<E: Env>(env: &E, config: &BrokerConfig) -> Vec<Metad
 }
 
 fn first_users(config: &BrokerConfig) -> Result<LoginModule, String> {
-    /// Their records must fit into the cluster's first batch.
+    /// The number of users is limited because their records must fit into the cluster's first metadata batch.
     const USERS_MAX: usize = 1000;
     let all = jaas::options(config.layers.set_value(FIRST_USERS).unwrap_or_default())?;
     let users =

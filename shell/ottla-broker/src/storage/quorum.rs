@@ -65,7 +65,8 @@ pub async fn recover_quorum<E: Env>(
             .to_owned());
     }
     let root = Path::new(&config.data_dir);
-    // The saved metadata replaces the log, but the directory must open first.
+    // The data directory does not open while its metadata log is incomplete. So give up that log first. The saved metadata replaces
+    // it anyway.
     if let Err(OpenError::MetadataMissing { .. }) = inspect::check(env.disk(), root)
         && read_identity(env.disk(), root)
             .is_ok_and(|own| own.is_some_and(|own| own.cluster_id == saved.cluster_id))

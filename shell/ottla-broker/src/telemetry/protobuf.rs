@@ -9,7 +9,7 @@ pub(super) enum ProtobufValue<'a> {
     Fixed32,
 }
 
-/// Visits each field with its number. `None` if the message is damaged, or `visit` returns it.
+/// Calls `visit` for each field, with the field's number. Returns `None` if the message is malformed, or if `visit` returns `None`.
 pub(super) fn fields<'a>(
     mut rest: &'a [u8],
     mut visit: impl FnMut(u64, ProtobufValue<'a>) -> Option<()>,

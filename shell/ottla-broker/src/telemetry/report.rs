@@ -90,7 +90,8 @@ impl ClientReport {
         })?;
         // Points without a value count too, so that the limit also bounds the work.
         self.bytes += ENTRY_BYTES + name.len() + memory_of(&labels);
-        // The Java client sends NaN for a mean of nothing, which would spoil every sum.
+        // Drop values that are not finite. The Java client sends NaN for an average without samples, which would turn every sum
+        // into NaN.
         if let Some(value) = value.filter(|value| value.is_finite()) {
             self.series.insert((name.to_owned(), labels), value);
         }

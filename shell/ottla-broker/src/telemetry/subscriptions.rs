@@ -11,7 +11,7 @@ use ottla_pattern::JavaPattern;
 use ottla_protocol::Uuid;
 use ottla_protocol::records::crc32c;
 
-/// As in Kafka, a subscription can only shorten this interval.
+/// The default push interval. As in Kafka, a subscription can only shorten it.
 const INTERVAL_MS: u32 = 300_000;
 const ALL_METRICS: &str = "*";
 
@@ -19,7 +19,7 @@ const ALL_METRICS: &str = "*";
 pub(crate) struct TelemetryClient<'a> {
     pub(crate) instance_id: Uuid,
     pub(crate) client_id: &'a str,
-    /// Name and version.
+    /// The name and the version of the client's software.
     pub(crate) software: [&'a str; 2],
     pub(crate) peer: SocketAddr,
     pub(crate) user: &'a str,
@@ -97,7 +97,7 @@ fn compile(settings: &BTreeMap<String, String>) -> Option<MetricsSubscription> {
 
 /// What a client must push: the union of the subscriptions that match it.
 pub(crate) struct ClientSubscription {
-    /// The same on every node, so that a client can go on with another broker.
+    /// The subscription id. It is the same on every node, so that a client can continue with another broker.
     pub(crate) id: i32,
     pub(crate) prefixes: BTreeSet<String>,
     pub(crate) interval_ms: u32,
@@ -125,7 +125,8 @@ impl ClientSubscription {
         self.prefixes.iter().any(|prefix| prefix == ALL_METRICS || metric.starts_with(prefix))
     }
 
-    /// The least time between two requests. Half an interval, because the first of them may have been delayed.
+    /// The minimum time between two requests of a client. It is only half the push interval, because the first of the two may have
+    /// been delayed.
     pub(super) fn pause(&self) -> Duration {
         Duration::from_millis(u64::from(self.interval_ms / 2))
     }

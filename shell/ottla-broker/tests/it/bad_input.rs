@@ -91,7 +91,7 @@ fn random_bytes_do_not_affect_other_clients() {
 }
 
 async fn half_a_frame<E: Env>(place: Place<E>) {
-    // The other client must send its request within this time.
+    // The idle timeout must be long enough for the second client, in `assert_alive`, to send its request.
     let node = place.start(&[("connections.max.idle.ms", "5000")]).await;
     let mut client = node.connect().await;
     client.send(&1000_i32.to_be_bytes()).await;

@@ -212,7 +212,7 @@ async fn shutdown_while_waiting<E: Env>(place: Place<E>, limit: Duration) {
 
 #[test]
 fn a_shutdown_answers_waiting_fetches() {
-    // A real disk may take seconds for the last flushes.
+    // Allow more time on the operating system, because a real disk may take seconds for the last flushes.
     on_os(|place| shutdown_while_waiting(place, TIME_LIMIT));
     on_sim(|place| shutdown_while_waiting(place, Duration::from_secs(4)));
 }

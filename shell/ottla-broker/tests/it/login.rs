@@ -227,7 +227,7 @@ fn a_mistake_in_the_users_prevents_the_start() {
     everywhere!(mistakes_prevent_the_start);
 }
 
-/// The clock is simulated, so the times are exact.
+/// Goal: every kind of failed login is delayed. The clock is simulated, so the measured delays are exact.
 #[test]
 fn every_kind_of_failure_is_delayed() {
     on_sim(async |place| {

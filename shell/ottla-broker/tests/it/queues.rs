@@ -1,4 +1,4 @@
-//! Tests share groups on the partition leader: sessions, waiting fetches, stored state, dead letters, and Ottla's extensions.
+//! Tests share-partitions ("queues") on their leader: sessions, waiting fetches, stored state, dead letters, and extensions.
 
 use std::time::Duration;
 

@@ -1,5 +1,7 @@
 //! The fixture of the ACL tests. Requests and responses are written in Kafka's JSON format, so that one text serves all
 //! versions.
+//!
+//! A *right* is an ACL operation on a type of resource, such as Read on a topic.
 
 use ottla_env::Env;
 use ottla_protocol::acl::{AclOperation, AclPermission, AclResourceType, CLUSTER_NAME};

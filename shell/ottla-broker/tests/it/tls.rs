@@ -24,7 +24,8 @@ pub(crate) fn store(name: impl AsRef<Path>) -> String {
     std::fs::read_to_string(folder.join(name)).unwrap()
 }
 
-/// Host names are not checked: the certificates do not have the addresses of simulated machines.
+/// The TLS settings of a client. Host names are not checked, because the certificates do not have the addresses of simulated
+/// machines.
 pub(crate) fn security(truststore: &str, keystore: &str) -> ClientSecurity {
     let value = |key: &str| match key {
         "ssl.truststore.location" => Some(truststore.to_owned()),

@@ -323,7 +323,8 @@ fn a_transaction_may_begin_right_after_a_commit() {
     everywhere!(transactions_follow_at_once);
 }
 
-/// The requests that begin a transaction of the older protocol get no error while the last one's markers are written.
+/// Goal: in the protocol before KIP-890, the requests that begin a transaction get no error while the markers of the previous
+/// transaction are still being written.
 async fn older_transactions_follow_at_once<E: Env>(place: Place<E>) {
     let node = place.start(&[]).await;
     node.create_topic("t", &[]).await;

@@ -3,6 +3,8 @@
 //!
 //! The work runs in small steps on the blocking pool. It pauses for appends, and `log.cleaner.io.max.bytes.per.second` limits it. A
 //! damaged log is not cleaned until it is repaired.
+//!
+//! A *round* is one cleaning of one log. A *lane* is a worker task that cleans one log at a time.
 
 mod queue;
 
@@ -24,11 +26,13 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Pause before a log is tried again after the disk had no room to clean it.
 const ROOM_PAUSE: Duration = Duration::from_secs(300);
-/// How long a cleaning round pauses while it waits for the flusher to delete the segments that the round has replaced.
+/// How long a cleaning round pauses while it waits for the log's background flusher to delete the segments that the round has
+/// replaced.
 const SWAP_PAUSE: Duration = Duration::from_secs(1);
-/// Limit for such pauses before one group of segments, because other logs need the cleaner too.
+/// The maximum number of such pauses before one group of segments is cleaned. It is limited because other logs need the cleaner
+/// too.
 const SWAP_PAUSES_MAX: u32 = 60;
-/// A step waits only if the work is so far ahead of the allowed rate. This avoids many tiny pauses.
+/// The cleaner sleeps only once it is ahead of its allowed rate by more than this time. This avoids many tiny pauses.
 const AHEAD_MAX: Duration = Duration::from_millis(20);
 /// The cleaner reads a new record twice and writes it once.
 const PASSES: u64 = 3;
@@ -37,7 +41,7 @@ const PASSES: u64 = 3;
 struct Cleaner<E: Env> {
     handles: ReplicaHandles<E>,
     queue: Mutex<CleaningQueue>,
-    /// The time at which the bytes cleaned so far no longer exceed the allowed rate.
+    /// The time until which the cleaner would have to pause, so that the bytes cleaned so far stay within the allowed rate.
     paid_until: Mutex<MonoTime>,
 }
 
@@ -116,7 +120,8 @@ impl<E: Env> Cleaner<E> {
         std::iter::from_fn(|| queue.take_ready()).find_map(find)
     }
 
-    /// How long there is nothing to do.
+    /// Returns how long a worker without work sleeps: until the next log is due for a check, but no longer than the cleaner's
+    /// backoff.
     fn pause(&self) -> Duration {
         let next_ms = self.queue.lock().next_check_ms();
         let until_ms = next_ms.map(|at_ms| at_ms.saturating_sub(self.handles.env.wall_ms()));
@@ -170,7 +175,7 @@ impl<E: Env> Cleaner<E> {
         }
     }
 
-    /// Runs a cleaning round. It stays in `round`, so that the caller can drop it on the blocking pool.
+    /// Runs a cleaning round step by step. The round's state stays in `round`, so that the caller can drop it on the blocking pool.
     async fn run(&self, round: &mut Option<Cleaning<E>>) -> Result<(), CleaningError> {
         let env = &self.handles.env;
         let mut pauses = 0;
@@ -206,7 +211,7 @@ impl<E: Env> Cleaner<E> {
         Err(CleaningError::Outdated)
     }
 
-    /// Waits until the allowed rate has room for `bytes` more.
+    /// Charges `bytes` to the cleaner's rate limit, and sleeps if the cleaner is ahead of that rate.
     async fn pay(&self, bytes: u64) {
         let env = &self.handles.env;
         let rate = self.handles.config.get().log.cleaner_io_max_bytes_per_second;

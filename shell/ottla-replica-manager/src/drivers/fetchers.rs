@@ -59,14 +59,14 @@ pub(crate) struct Fetchers<E: Env> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct FetcherKey {
     leader: i32,
-    /// Its share of the leader's partitions.
+    /// The number of this fetcher among the `num.replica.fetchers` fetchers for the same leader.
     share: u32,
-    /// Whether it serves the in-sync replicas of this share, or the others.
+    /// Whether this fetcher serves replicas that are in sync. If not, it serves replicas that are catching up.
     is_in_sync: bool,
 }
 
 struct FetcherState<E: Env> {
-    /// The fetchers. One without partitions is kept, as it costs nothing.
+    /// All fetchers, each with its partitions. A fetcher without partitions is kept, because it costs nothing.
     by_leader: BTreeMap<FetcherKey, Arc<Members<E>>>,
     /// The fetcher of each partition that has a leader to follow.
     fetcher_of: BTreeMap<PartitionKey, (FetcherKey, Arc<HostedPartition<E>>)>,
@@ -115,7 +115,8 @@ impl<E: Env> Fetchers<E> {
 
     /// Switches the fetcher to the replica's new log after a move between data directories, if the replica is a follower.
     pub(crate) fn refetch(self: &Arc<Self>, partition: &Arc<HostedPartition<E>>) {
-        // The closure is evaluated under the lock, so that it cannot undo a later change of the leader.
+        // `reassign_all` calls this closure while it holds the fetchers' lock. So the leader is read under that lock, and a
+        // concurrent change of the leader cannot be undone.
         let assigned = || Some(Assigned::Follows(Arc::clone(partition), partition.followed()?));
         self.reassign_all(std::iter::once_with(assigned).flatten());
     }
@@ -127,7 +128,8 @@ impl<E: Env> Fetchers<E> {
         for assigned in assigned {
             let (partition, leader) = match assigned {
                 Assigned::Follows(partition, leader) if leader >= 0 => {
-                    // A move may have replaced the log since it got this role.
+                    // Use the replica's current log: a move between data directories may have replaced the log since the role was
+                    // assigned.
                     (self.registry.current(&partition).unwrap_or(partition), Some(leader))
                 }
                 Assigned::Follows(partition, _)

@@ -166,7 +166,8 @@ impl<E: Env> IsrDriver<E> {
     }
 
     async fn send(&self, proposals: &BTreeMap<PartitionKey, Proposal>, changes: &mut IsrChanges) {
-        // Take the old state now: the new image may arrive before the controller's answer.
+        // Read the old ISRs before sending, because the metadata image with the new ISRs may arrive before the controller's
+        // response.
         let isr_before = self.isr_before(proposals);
         let answered = self.cluster.change_isr(self.request(proposals)).await;
         let follows_silence = answered.as_ref().is_ok_and(|answered| answered.follows_silence);

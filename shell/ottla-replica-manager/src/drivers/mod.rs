@@ -1,4 +1,5 @@
-//! The background tasks that keep this node's replicas. A task may use only those above it in this list.
+//! The background tasks that manage this node's replicas. A module may use only the modules that are declared above it in this
+//! file.
 
 pub(crate) mod fetchers;
 

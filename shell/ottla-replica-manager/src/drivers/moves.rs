@@ -8,6 +8,9 @@
 //!
 //! After a restart, each copy is compared with its original before it goes on. Offsets and epochs do not show whether the
 //! original has been compacted since, or has lost its last records and got others.
+//!
+//! Here the *original* is the replica's current log, the *copy* is what Kafka calls the future replica, and the *swap* is the
+//! moment at which the copy replaces the original.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +37,7 @@ use follow::CopyStep;
 
 /// Pause before the next attempt if no copy can make progress.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// Pause of a move that is stuck. Each attempt writes a line to the log.
+/// How long a move pauses when it is stuck. The pause is long because each attempt writes a line to the node's log.
 const STUCK_PAUSE_MS: i64 = 60_000;
 /// Limit for the copy steps while appends to the replica are blocked. If they are not enough, the swap is tried again later.
 const SWAP_STEPS: usize = 128;
@@ -67,16 +70,18 @@ struct MoveThrottle {
 /// A copy that is being made.
 struct CopyInProgress<E: Env> {
     copy: Arc<HostedPartition<E>>,
-    /// Keeps the cleaner away from the original.
+    /// Keeps the log cleaner from compacting the original while it is being copied.
     hold: Option<CleaningHold<E>>,
-    /// The copy's records from this offset on were not read under `hold`, and may differ from the original's.
+    /// The first offset of the copy that must still be compared with the original. The records from here on were not copied while
+    /// `hold` paused the cleaner, so they may differ.
     uncompared: Option<i64>,
     /// No step begins before this time.
     resumes_ms: i64,
     livelock: LivelockDetector<CopyPosition>,
 }
 
-/// The original's leader epoch; the copy's offsets, its last epoch, and its first uncompared offset.
+/// The progress of a move: the original's leader epoch, the copy's offsets, the copy's last epoch, and the copy's first offset that
+/// is not yet compared.
 type CopyPosition = (i32, Offsets, Option<i32>, Option<i64>);
 
 impl<E: Env> CopyInProgress<E> {
@@ -173,12 +178,13 @@ impl<E: Env> MoveDriver<E> {
         };
         if original.log.is_offline() || copy.log.is_offline() {
             progress.hold = None;
-            // The metadata may name the copy's directory already, and must learn where the replica really is.
+            // Cancel the move. The metadata may already name the copy's directory, so the controller must be told where the replica
+            // really is.
             self.registry.cancel_move(key);
             return false;
         }
-        // Wait until the original has fetched its missing records. A copy would not know of the gap, and could join the ISR without
-        // them.
+        // Wait while the original has a gap (offsets whose files are missing) that it must still fetch. The copy would not know of
+        // the gap, and could join the ISR without those records.
         if original.log.missing().is_some() && !planted(Plant::MoveHidesGap) {
             progress.livelock.reset();
             return false;

@@ -30,7 +30,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Size of one fetch.
 const PIECE_BYTES: u64 = 1 << 20;
 
-/// The repairs of one directory.
+/// The state that the scrubber and the repair tasks of one data directory share.
 struct DirRepairs<E: Env> {
     handles: ReplicaHandles<E>,
     dir: DataDir<E>,
@@ -96,8 +96,8 @@ impl<E: Env> DirRepairs<E> {
             known = stuck;
             self.save_marks().await;
             if logs.is_empty() {
-                // Wake up regularly anyway: when a damaged copy replaces its replica at the end of a move, there is no
-                // notification.
+                // Wake up regularly even without a notification. None is sent when a move between data directories ends and the
+                // replica's new log is damaged.
                 let _quiet = env.timeout(PAUSE_MAX, self.dir.damage_noted()).await;
                 pause = PAUSE_MIN;
             } else if !has_repaired {
@@ -161,7 +161,8 @@ impl<E: Env> DirRepairs<E> {
             };
             match self.patch(log, source, patch).await {
                 Ok(()) => return Ok(()),
-                // Fetch the whole segment instead. A new file also avoids sectors that cannot be written.
+                // Patching the file has failed, so fetch the whole segment instead. Writing a new file also avoids sectors that
+                // cannot be written.
                 Err(RepairError::Differs | RepairError::Disk(_)) => differing.push(source),
                 Err(RepairError::Outdated) => return Err(RepairError::Outdated),
                 Err(error) => failure = error,

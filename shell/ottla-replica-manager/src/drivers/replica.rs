@@ -3,6 +3,8 @@
 //!
 //! Until the image contains the registration of this process, the image may be older than the logs on this node. Until then the
 //! node leads nothing, follows nobody and removes no record.
+//!
+//! To *set aside* a log is to move it to a `-stray` folder instead of deleting it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -95,7 +97,8 @@ impl<E: Env> ReplicaDriver<E> {
         image: &Arc<MetadataImage>,
         continues_own: bool,
     ) -> Result<(), LogError> {
-        // Without either, a disk may have been restored to another point in time than the metadata.
+        // A topic that the snapshot lacks counts as deleted only if this node has already taken its roles, or has lost nothing
+        // since its last run. Otherwise a disk may have been restored to another point in time than the metadata.
         let knew_all_logs =
             self.has_roles.load(Ordering::SeqCst) || self.data_dirs.intact_run().is_some();
         for log in self.data_dirs.partitions() {

@@ -1,6 +1,9 @@
 //! Uploads the records of tiered topics to the bucket, and deletes them there when they expire (ADR 58). The driver checks each
 //! replica twice a second, and carries out the step that `ottla-tier` decides on. The check itself sends no request to the object
 //! store.
+//!
+//! A *step* is one unit of work for a replica, such as an upload or a deletion. A *listing* asks the object store for the names of
+//! a partition's objects.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -38,7 +41,7 @@ struct ReplicaSchedule {
     is_busy: bool,
     /// The leader epoch and the time of the last full listing of the partition's objects.
     listed: Option<(i32, MonoTime)>,
-    /// A step has failed since that listing. An upload whose answer was lost may have left an object.
+    /// A step has failed since that listing. An upload whose response was lost may have left an object.
     has_failed: bool,
     /// The last time at which a step made progress, or no step was due.
     moved: MonoTime,
@@ -55,7 +58,8 @@ struct ReplicaSchedule {
 #[derive(Default)]
 struct FollowerChecks {
     wanted_start: i64,
-    /// The end of the last closed segment below `wanted_start`.
+    /// The end offset of the last closed segment below `wanted_start`, which is the local log start offset that local retention
+    /// asks for.
     closed_end: i64,
     /// The time at which `wanted_start` last changed.
     changed: MonoTime,
@@ -270,8 +274,8 @@ impl ReplicaSchedule {
 }
 
 impl FollowerChecks {
-    /// Schedules the next check by when the upload is expected: the leader uploads a closed segment at once, and the records of the
-    /// active segment within `upload_pause`.
+    /// Schedules the follower's next listing for the time at which the leader's upload is expected. The leader uploads a closed
+    /// segment at once, and the records of the active segment within `upload_pause`.
     fn follow(
         &mut self,
         log: &TieredLog,
@@ -324,9 +328,11 @@ const CHECK_SHARE: u32 = 50;
 const STEPS_AT_ONCE: usize = 32;
 const PAUSE_MIN: Duration = Duration::from_millis(400);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
-/// The leader's active segment may never be closed, so the follower of an idle partition checks only once a day in the end.
+/// The longest pause between a follower's listings. The leader's active segment may never be closed, so the follower of an idle
+/// partition backs off until it lists only once a day.
 const FOLLOWER_CHECK_PAUSE_MAX: Duration = Duration::from_secs(86_400);
-/// So many doublings make a pause of about five minutes.
+/// After a success, a backoff's number of doublings is capped at this, which is a pause of about five minutes, and is then reduced
+/// further.
 const SHORTENED_MAX: u32 = 10;
 const SMALL_UPLOAD_PAUSE_MIN: Duration = Duration::from_secs(45);
 const FAILURES_REPORTED: u32 = 2;

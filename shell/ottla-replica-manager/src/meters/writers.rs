@@ -1,4 +1,5 @@
-//! Counts the records of each user and client id in each topic, but only while somebody asks for them (ADR 42).
+//! Counts the records that each writer (a user and client id) produces to each topic. The node counts only while a client keeps
+//! requesting these counts (ADR 42).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -19,7 +20,8 @@ const NODE_WRITERS_MAX: usize = 20_000;
 #[derive(Default)]
 pub struct WriterWatch {
     until_ms: AtomicI64,
-    /// Its reference count is the number of writers. Each holds a reference, so a deleted topic frees its share.
+    /// The reference count of this `Arc` gives the number of counted writers on the node. Each writer holds a clone, so the writers
+    /// of a deleted topic stop counting towards the limit.
     places: Arc<()>,
 }
 
@@ -82,7 +84,7 @@ impl TopicWriters {
         writer.last_ms = now_ms;
     }
 
-    /// Forgets the silent writers, and returns the others.
+    /// Forgets the writers that have been idle for too long, and returns the counts of the others.
     pub fn read(&self, now_ms: i64) -> Vec<WriterCounts> {
         let mut writers = self.0.lock();
         writers.retain(|writer| now_ms.saturating_sub(writer.last_ms) < WATCH_MS);

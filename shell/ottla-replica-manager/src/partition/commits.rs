@@ -18,7 +18,7 @@ const NO_EPOCH: i32 = -1;
 /// Stands for a replica that is not known.
 pub(super) const NO_REPLICA: i32 = -1;
 
-/// The waits of one request or coordinator.
+/// Tracks the commits for which one request or coordinator waits. It has one slot ("place") for each partition.
 pub struct Ticket {
     left: AtomicUsize,
     outcomes: Mutex<Outcomes>,

@@ -1,5 +1,8 @@
 //! Applies the leader's fetch response to a follower's log. Truncation may take long, so the fetcher runs it on a blocking thread
 //! and reports when it is done.
+//!
+//! A *gap* is a range of offsets in a log whose segment files are missing. To *restart* a log is to empty it and begin again at a
+//! given offset.
 
 use bytes::Bytes;
 use ottla_env::Env;
@@ -35,8 +38,8 @@ pub(crate) enum PartitionFetchResponse {
     OutOfRange,
     /// The leader has these records only in the tier.
     Tiered,
-    /// The follower's log ends within a gap of the leader's log whose loss the operator has accepted. The follower must not keep
-    /// its records there: they may open transactions for which the leader has no marker.
+    /// The follower's log ends within a gap of the leader's log, and the operator has accepted the loss of that gap. The follower
+    /// must not keep its records within the gap, because they may open transactions for which the leader has no marker.
     WithinGap {
         gap_start: i64,
         log_start: i64,
@@ -45,9 +48,9 @@ pub(crate) enum PartitionFetchResponse {
 }
 
 impl PartitionFetchResponse {
-    /// Removes the batches at and after the first of the leader's gaps that a follower at `offset` must not skip. Returns that gap
-    /// if no batch remains. With `stops_at_front`, the follower also does not restart its log after a gap at the start of the
-    /// leader's log.
+    /// Cuts the response off before the first gap of the leader that a follower at `offset` must not skip. Returns that gap if no
+    /// batch remains. With `stops_at_front`, a gap at the start of the leader's log also stops the follower, instead of making it
+    /// restart its log after the gap.
     pub(crate) fn stop_at_gap<'a>(
         &mut self,
         gaps: &'a [LogGap],
@@ -174,7 +177,8 @@ impl<E: Env> HostedPartition<E> {
             }
         }
         if let LeaderResponse::Records { log_start, .. } = answer {
-            // The leader's log may start late only because it has lost files. Follow only what it has really deleted.
+            // The leader's log start offset may be high only because the leader has lost its first files. So delete only the
+            // records that the leader has really deleted.
             let deleted_to = LogGap::deleted_to(gaps, log_start);
             let own = self.log.deleted_to();
             self.log.forget_deleted(deleted_to.min(own).min(bounds.log_start));
@@ -262,7 +266,7 @@ impl<E: Env> HostedPartition<E> {
                 self.log.truncate_following(epoch, to)
             }
             LogChange::Restart { at } => {
-                // The simulator knows this line by its name and fields.
+                // The simulator matches this log line by its name and fields, so keep them unchanged.
                 tracing::debug!(
                     name: "log_restart", %partition, at, epoch, is_copy = self.log.is_copy(),
                     "restarted the replica's log at the start of the leader's log"
@@ -279,7 +283,7 @@ impl<E: Env> HostedPartition<E> {
         }
     }
 
-    /// Tells the follower that its last action in `epoch` is durable, or will never be.
+    /// Tells the follower's state machine that its last append or log change in `epoch` is durable, or will never be.
     pub(crate) fn done(&self, epoch: i32, now_ms: i64) {
         self.as_follower(epoch, now_ms, FollowerEvent::Done);
     }
@@ -378,7 +382,8 @@ impl<E: Env> HostedPartition<E> {
         if offsets.has_tiered() { offsets.log_start_offset.min(own.log_end) } else { own.log_end }
     }
 
-    /// Whether the leader may have dropped a tombstone or a marker that belongs to a record of this log.
+    /// Whether this log may still have records that the leader's cleaner has removed together with their tombstone or transaction
+    /// marker. This follower would then never learn of the removal.
     fn is_outdated(&self, records: &Bytes, high_watermark: i64, own: &LogBounds) -> bool {
         self.replica.whole_copy.extends_old_log(own, !records.is_empty(), high_watermark)
             && self.log.may_miss_tombstones()

@@ -2,6 +2,9 @@
 //!
 //! The metadata determines the role, which [`HostedPartition::lead`] and [`HostedPartition::follow`] set. Requests
 //! call [`HostedPartition::check_leader`], and wait with [`HostedPartition::committed`].
+//!
+//! The *slow-replica check* (ADR 57) lets a leader find a follower that delays commits, so that it can be removed from the ISR
+//! early.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -388,7 +391,7 @@ impl<E: Env> HostedPartition<E> {
         self.replica.followers.get_or_init(Box::default).notified()
     }
 
-    /// Applies the controller's answer to this leader's request to change the ISR.
+    /// Applies the controller's response to this leader's request to change the ISR.
     pub(crate) fn altered(&self, altered: Altered<'_>) {
         self.as_leader(|leader| self.step(leader, leader::LeaderEvent::Altered(altered)));
         self.replica.followers_moved();

@@ -1,4 +1,5 @@
-//! Replaces the log of a replica by its copy in another data directory.
+//! Replaces the log of a replica by its copy in another data directory, at the end of a move between directories (KIP-113). Kafka
+//! calls that copy the future replica.
 
 use std::sync::Arc;
 

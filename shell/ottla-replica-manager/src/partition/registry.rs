@@ -289,7 +289,8 @@ impl<E: Env> PartitionRegistry<E> {
 
     /// Applies changed settings to all partitions of a topic.
     pub(crate) fn configure(&self, topic_id: Uuid, settings: &TopicSettings) {
-        // Without this lock, a future replica that replaces the current one right now would keep the old settings.
+        // Hold this lock so that no move between data directories replaces a log meanwhile. The new log would keep the old
+        // settings.
         let _changing = self.changing.lock();
         let Some(topic) = self.topic_by_id(topic_id) else { return };
         for partition in topic.partitions() {

@@ -3,6 +3,8 @@
 //!
 //! Lock order: role, then the log's state. A change of the role holds `role` while it changes the log, so that no
 //! append or commit that began in one epoch ends in another.
+//!
+//! The *slow-replica check* (ADR 57) lets a leader find a follower that delays commits.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};

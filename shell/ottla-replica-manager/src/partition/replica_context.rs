@@ -1,5 +1,8 @@
 //! State that all replicas of this node share: the node's id, the clock, the replication settings and throttles.
 //! Leaders leave their requests for ISR changes here, and the ISR driver sends them to the controller.
+//!
+//! The *slow-replica check* (ADR 57) lets a leader find a follower that delays commits. A replica is *misplaced* if the metadata
+//! names another data directory than the one that has it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -86,7 +89,7 @@ impl<E: Env> ReplicaContext<E> {
         self.node_id
     }
 
-    /// This broker's id and epoch, as far as its metadata has them.
+    /// This broker's id, and its broker epoch according to the metadata that this node has applied.
     pub fn me(&self) -> IsrMember {
         IsrMember { id: self.node_id, broker_epoch: self.broker_epoch.load(Ordering::SeqCst) }
     }

@@ -13,7 +13,8 @@ use tokio::sync::Notify;
 #[derive(Default)]
 pub struct Waiter {
     arrived: AtomicI64,
-    /// Bytes that must arrive to wake the fetch. `i64::MAX` while it reads.
+    /// The number of bytes that must arrive to wake the fetch. It is `i64::MAX` while the fetch is reading, so that nothing wakes
+    /// it.
     expected: AtomicI64,
     woken: AtomicBool,
     notify: Notify,
@@ -105,7 +106,7 @@ impl PartitionWatchers {
             return;
         }
         for watch in self.waiting.lock().iter_mut().filter(|watch| watch.isolation == isolation) {
-            // Progress without counted bytes, for example from a control batch, counts as one byte.
+            // Count at least one byte, so that progress whose bytes were not counted, such as a control batch, is still reported.
             let bytes = appended.saturating_sub(watch.reported).max(1);
             watch.reported = appended;
             watch.waiter.add(i64::try_from(bytes).unwrap_or(i64::MAX));

@@ -1,4 +1,5 @@
-//! Tracks whether a follower is copying its leader's log from the start.
+//! Tracks whether a follower is fetching its leader's whole log from the start, which is called a *copy* here, or is extending a
+//! log that it already had.
 //!
 //! A follower that extends an old compacted log may have missed tombstones, and holes in the leader's offsets are a sign of that. A
 //! follower that began with an empty log has only the leader's own records, so for it the holes mean nothing.

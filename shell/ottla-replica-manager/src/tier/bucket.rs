@@ -1,5 +1,5 @@
-//! Calls to the tier's store. Each has a time limit, because an upload that hangs would fill the disk. The store itself
-//! retries a request.
+//! Wraps the calls to the object store of tiered storage. Each call has a time limit, because an upload that hangs would let the
+//! local disk fill up. The store's client does its own retries.
 
 use std::fmt;
 use std::ops::Range;
@@ -54,7 +54,7 @@ impl<E: Env> TierBucket<E> {
         }
     }
 
-    /// Awaits a call that moves about `bytes`.
+    /// Awaits a call to the object store, with a time limit that depends on the `bytes` that it transfers.
     pub(crate) async fn call<T>(
         &self,
         bytes: usize,
@@ -159,6 +159,6 @@ impl TierFault {
 }
 
 const CALL_MAX: Duration = Duration::from_secs(30);
-/// A call's time limit grows by one second for each such number of bytes.
+/// The slowest transfer that is tolerated: a call's time limit grows by one second for every this many bytes.
 const BYTES_PER_SECOND_MIN: usize = 64 << 10;
 pub(crate) const PAGE_NAMES: usize = 1000;

@@ -2,6 +2,9 @@
 //!
 //! Readers of the same chunk or index share one load. A load reserves its memory before it sends its request, and the reservation
 //! lasts until the last response with these bytes is sent. A failure is cached only briefly, as a backoff.
+//!
+//! An object in the tier has an index and several *chunks*: runs of batches that are downloaded and cached as a unit. A *slot* is
+//! the cache's entry for one chunk, index or listing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,7 +57,7 @@ pub(super) struct Reserved<T> {
 
 /// The result of a load.
 pub(super) enum LoadEnd {
-    /// The value, and how long it is protected from eviction when another load needs its memory.
+    /// The downloaded value, and how long it is protected from eviction when another download needs its memory.
     Value(CachedValue, Duration),
     /// The load has failed, or has stored its result outside the cache. The next load may begin after this time.
     Pause(Duration),
@@ -79,13 +82,13 @@ enum CacheSlot {
     },
 }
 
-/// Why a reader gets nothing now.
+/// The reason why a reader cannot get its records yet.
 pub enum TierDelay {
-    /// A load waits for memory or for the quota, or has done so. That is no failure, however long it takes.
+    /// The download waits for memory or for the download quota, or has had to. That is not a failure, however long it takes.
     Queued(TierWait),
-    /// A load waits for the store.
+    /// The download waits for the object store.
     Loading(TierWait),
-    /// A load has waited for the store for so long that clients get an error.
+    /// The download has waited for the object store for so long that clients get an error.
     Slow(TierWait),
     /// The store has failed, or lacks the records. Clients retry.
     Failed,
@@ -114,8 +117,8 @@ impl<E: Env> TierCache<E> {
         self.slots.lock().get_mut(key)?.read(self.env.now())
     }
 
-    /// The value of a slot. If nobody loads it, calls `begin`, which must start a task that calls [`TierCache::end`] and then
-    /// drops the sender.
+    /// Returns the cached value for `key`. If it is neither cached nor being downloaded, calls `begin`. That must start a task that
+    /// calls [`TierCache::end`] and then drops the sender.
     pub(super) fn get(
         &self,
         key: SlotKey,
@@ -232,7 +235,7 @@ impl<E: Env> TierCache<E> {
         }
     }
 
-    /// Frees what nobody has used for a while.
+    /// Removes the values that have been unused for too long, and the backoffs that have expired.
     pub(crate) fn tidy(&self) {
         let now = self.env.now();
         self.slots.lock().retain(|_, slot| match slot {
@@ -246,7 +249,7 @@ impl<E: Env> TierCache<E> {
 }
 
 impl CacheSlot {
-    /// `None` if a load may begin.
+    /// Returns the slot's value, or the reason why it has none yet. `None` if a new download may begin.
     fn read(&mut self, now: MonoTime) -> Option<Result<CachedValue, TierDelay>> {
         Some(Err(match self {
             CacheSlot::Ready { value, used, .. } => {
@@ -307,7 +310,7 @@ impl AsRef<[u8]> for Reserved<Bytes> {
 }
 
 const SLOTS_MAX: usize = 16_384;
-/// Clients get an error once a load takes so long.
+/// Clients get an error once a download has waited this long for the object store.
 pub const SLOW_AFTER: Duration = Duration::from_secs(5);
 /// How long an unused chunk is kept for its consumer. A consumer with full buffers pauses its fetches, librdkafka for a second.
 /// This is less than [`SLOW_AFTER`], so that a waiting fetch gets the memory of a consumer that has left before it fails.
@@ -315,8 +318,8 @@ pub(super) const KEPT_FOR_CONSUMER: Duration = Duration::from_secs(4);
 /// How long an index is kept, or a chunk whose reader wants a single record.
 pub(super) const KEPT_BRIEFLY: Duration = Duration::from_secs(1);
 const SPENT_IDLE_MAX: Duration = Duration::from_secs(30);
-/// Longer than the interval between two scrapes of the metrics. The second scrape then finds in the cache the record from which a
-/// group's lag in seconds is computed.
+/// How long an unused value stays cached. This is longer than the interval between two scrapes of the metrics, so that the second
+/// scrape still finds the record from which a group's lag in seconds is computed.
 const IDLE_MAX: Duration = Duration::from_secs(360);
 const ROOM_PAUSE: Duration = Duration::from_millis(5);
 

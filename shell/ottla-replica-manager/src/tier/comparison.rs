@@ -1,8 +1,9 @@
 //! Compares an object in the tier with the local records, before those are deleted from the disk.
 //!
-//! A node that was restored from a copy of its disk may have written other records at the offsets of an object. The ownership
-//! claims (`ownership`) do not always reveal such a node: the copy may be from a release without claims, or from after the node's
-//! last claim while another broker kept uploading. The object's name then matches the local log, but its last batch does not.
+//! A node that was restored from a copy of its disk may have written other records at the offsets of an object. The object's name
+//! then matches the local log, but its last batch does not. Such a node is usually detected because it lacks its newest claim, an
+//! object that each node writes to the bucket (`ownership`). That fails if the disk was copied under a release without claims, or
+//! after the node's last claim while another broker kept uploading.
 
 use std::sync::Arc;
 

@@ -1,5 +1,8 @@
 //! Downloads and verifies the parts of an object in the tier. For each kind of part, one function awaits the object store, and
 //! another only starts a download in the background.
+//!
+//! An object in the tier has an index and several *chunks*: runs of batches that are downloaded and cached as a unit. The
+//! *catalogue* is the list of a partition's objects that this node has got from the object store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +32,7 @@ impl<E: Env> NodeTier<E> {
         TierIndex::decode(object, &bytes).map_err(|damage| damaged(&path, &damage.what))
     }
 
-    /// The state of the log at the object's end.
+    /// Downloads the state that the log had at the end of an object: its leader epochs and its producer state.
     pub(super) async fn read_front(
         &self,
         partition: &PartitionTier,
@@ -146,7 +149,8 @@ impl<E: Env> NodeTier<E> {
         let _the_next_fetch_looks = self.cached(key, load);
     }
 
-    /// Runs `load` only if the slot is empty. The task ends by itself, because each call to the store has a time limit.
+    /// Returns the cached value for `key`, and starts `load` in a task if there is none. Nobody has to abort that task, because
+    /// each call to the object store has a time limit.
     fn cached(
         self: &Arc<Self>,
         key: SlotKey,
@@ -197,7 +201,8 @@ pub(super) fn damaged(path: &str, what: &impl std::fmt::Display) -> TierFault {
     TierFault::Damaged(format!("the object {path} is damaged: {what}"))
 }
 
-/// Enough for a segment of 2 GiB with a thousand aborted transactions.
+/// The number of bytes that are downloaded first for an index, whose size is not known yet. It is enough for a segment of 2 GiB
+/// with a thousand aborted transactions.
 const INDEX_GUESS_BYTES: u64 = 64 << 10;
 const INDEX_BYTES_MAX: usize = 1 << 30;
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);

@@ -1,5 +1,8 @@
 //! Decides whether this node may change the tier's bucket. Each node keeps a claim, a small object, in the bucket and a note of it
 //! on its disk. A node that was restored or cloned has an outdated note, and is refused. `ottla_tier::TierClaim` has the rule.
+//!
+//! The operator can hand the bucket to a refused node by adding a new *generation* to `ottla.tier.generations`. The names of its
+//! objects then contain that number, so that they never collide with those of the original cluster.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -95,7 +98,7 @@ impl<E: Env> TierOwnership<E> {
 }
 
 impl<E: Env> NodeTier<E> {
-    /// Whether the verdict is for the current setting.
+    /// Whether the claims in the bucket have been checked with the current value of `ottla.tier.generations`.
     pub(crate) fn are_claims_checked(&self) -> bool {
         let config = self.bucket.config.get();
         self.ownership.verdict.lock().setting.as_ref() == Some(&config.ottla.tier_generations)

@@ -1,4 +1,7 @@
 //! Reads the records of a log that are in tiered storage.
+//!
+//! An object in the tier has an index and several *chunks*: runs of batches that are downloaded and cached as a unit. A *load* is a
+//! background download into the node's cache.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +29,7 @@ pub enum TierRead {
 pub struct CacheLookup {
     /// `None` if the next records are not cached, and no download has begun.
     pub read: Option<Result<TierRead, TierDelay>>,
-    /// The size of the chunk with the next records. An estimate until the object's index is there.
+    /// The size of the chunk with the next records. It is an estimate until the object's index has been downloaded.
     pub chunk_bytes: usize,
     /// The read has reached the chunk's end.
     pub is_spent: bool,

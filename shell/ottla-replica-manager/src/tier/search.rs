@@ -14,7 +14,7 @@ use super::{NodeTier, TierDelay};
 type SearchResult<T = Option<TimestampedOffset>> = Result<T, ErrorCode>;
 
 impl<E: Env> NodeTier<E> {
-    /// The object with the last uploaded offset.
+    /// Returns the object that has the highest uploaded offset.
     pub fn newest(
         self: &Arc<Self>,
         log: &PartitionLog<E>,
@@ -77,7 +77,8 @@ impl<E: Env> NodeTier<E> {
         }
         times.retain(|time| local.is_none_or(|local| local.timestamp <= *time));
         times.sort_unstable();
-        // Try the second largest time too: the record with the largest may lie below the log start offset, in the first object.
+        // Try the second largest timestamp too, because the record with the largest one may be a deleted record below the log start
+        // offset, in the first object.
         for time in times.into_iter().rev().take(2) {
             if let Some(found) = self.offset_for_timestamp(log, time, upper).await? {
                 return Ok(Some(found));

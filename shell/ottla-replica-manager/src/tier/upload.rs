@@ -1,6 +1,9 @@
 //! Uploads records of one segment as one object. The records count as tiered once the upload is complete; there is no other commit.
 //!
 //! The records are read through the log, which checks each batch. So data that the disk has corrupted never reaches the bucket.
+//!
+//! An object in the tier has an index and several *chunks*: runs of batches that are downloaded and cached as a unit. A *part* is a
+//! piece of a multipart upload.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,7 +21,7 @@ use ottla_tier::{TierObject, TierObjectBuilder, TierUpload, TieredLog};
 
 use super::{NodeTier, PartitionTier, TierFault};
 
-/// The memory of one upload: the parts under way, the next part, and a chunk.
+/// The memory that one upload may use: the parts that are being sent, the next part, and one chunk.
 pub(super) const UPLOAD_BYTES: usize = (PARTS_AT_ONCE + 1) * PART_BYTES + CHUNK_BYTES_MAX;
 
 /// The bytes of an object, part by part.
@@ -245,7 +248,8 @@ async fn read_chunk<E: Env>(
     Ok((!chunk.is_empty()).then_some((chunk, next)))
 }
 
-/// The default of `max.partition.fetch.bytes`, so that one answer takes a whole chunk. Objects of 0.4.0 have chunks of 4 MiB.
+/// The largest size of a chunk. It equals the default of `max.partition.fetch.bytes`, so that one fetch response can take a whole
+/// chunk. Objects that release 0.4.0 wrote have chunks of 4 MiB.
 pub(super) const CHUNK_BYTES_MAX: usize = 1 << 20;
 const PART_BYTES: usize = UPLOAD_PART_BYTES_MIN;
 const PARTS_AT_ONCE: usize = 3;

@@ -25,7 +25,8 @@ use super::{Admitted, Authorize};
 use crate::api::access::{RequestAccess, message};
 use crate::drivers::controller::ControllerRequest;
 
-/// Requests that the active controller decides. Each can build a response for any error.
+/// Implements the check on the cluster for requests that the active controller decides. Each of them can build its own error
+/// response.
 macro_rules! decided {
     ($($request:ident),*) => {$(
         impl Authorize for $request {
@@ -58,7 +59,8 @@ decided!(
     UpdateFeaturesRequest
 );
 
-/// A request whose answer has one error code, and perhaps a field for its message.
+/// Implements the check on the cluster for a request whose response has a single error code, and optionally a field for the
+/// message.
 macro_rules! one_error {
     ($request:ident $(, $message:ident)?) => {
         impl Authorize for $request {

@@ -27,7 +27,7 @@ use crate::node::Node;
 pub(in crate::api) const BROKER_VERSION: i16 = 4;
 /// First version that knows PRODUCER_FENCED.
 const FENCED_VERSION: i16 = 2;
-/// Brokers add partitions for clients of the newer protocol.
+/// The `transaction.version` that is assumed for requests from brokers. Brokers add partitions only for clients of that version.
 const BROKER_PROTOCOL: i16 = 2;
 
 pub(crate) async fn handle<E: Env>(

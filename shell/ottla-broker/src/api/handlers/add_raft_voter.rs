@@ -2,7 +2,7 @@
 //!
 //! - REQUEST_TIMED_OUT if another change of the voters is in progress, or if the new voter has not caught up.
 //! - DUPLICATE_VOTER if the id is a voter's. UNSUPPORTED_VERSION if the configuration names the voters.
-//! - v1+ (KIP-1186): the client may ask for an answer before the change is committed.
+//! - v1+ (KIP-1186): the client may ask for a response before the change is committed.
 
 use std::sync::Arc;
 

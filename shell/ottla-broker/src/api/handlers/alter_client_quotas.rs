@@ -1,5 +1,5 @@
-//! AlterClientQuotas (key 49): v0-1. Sets and removes quotas (KIP-546). Each entity succeeds or fails on its own. The
-//! answer waits until all live brokers apply the change.
+//! AlterClientQuotas (key 49): v0-1. Sets and removes quotas (KIP-546). Each entity succeeds or fails on its own. The response
+//! waits until all live brokers apply the change.
 
 use ottla_metadata::controller::{ControllerCommand, ControllerReply, Refusal, quota_result};
 use ottla_protocol::ErrorCode;

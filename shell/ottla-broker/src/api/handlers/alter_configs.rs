@@ -1,5 +1,5 @@
-//! AlterConfigs (key 33): v0-2. Replaces all settings of a resource: those that the request omits return to their
-//! defaults. The answer waits until all live brokers apply the change.
+//! AlterConfigs (key 33): v0-2. Replaces all settings of a resource: those that the request omits return to their defaults. The
+//! response waits until all live brokers apply the change.
 
 use ottla_metadata::controller::{ControllerCommand, ControllerReply, Refusal};
 use ottla_protocol::ErrorCode;
@@ -34,7 +34,7 @@ impl ControllerRequest for AlterConfigsRequest {
     }
 
     fn outcome(response: &AlterConfigsResponse) -> ErrorCode {
-        // The answer has no error code for the whole request. An error of the whole request is in each of its results.
+        // The response has no error code for the whole request. An error of the whole request is in each of its results.
         let first = response.responses.first().map_or(0, |result| result.error_code);
         ErrorCode::from_code_or_unknown(first)
     }

@@ -1,10 +1,10 @@
-//! AlterReplicaLogDirs (key 34): v1-2. Moves replicas of this node to another of its data directories (KIP-113). The
-//! answer comes when the moves have begun. DescribeLogDirs shows their progress.
+//! AlterReplicaLogDirs (key 34): v1-2. Moves replicas of this node to another of its data directories (KIP-113). The response comes
+//! when the moves have begun. DescribeLogDirs shows their progress.
 //!
 //! - REPLICA_NOT_AVAILABLE if the partition has no replica on this node. The directory is remembered for a replica that
 //!   comes later: `kafka-reassign-partitions` sends this request before it reassigns the partition.
 //! - If the replica is in the directory already, a move to another directory is cancelled.
-//! - If a partition is named more than once, the last directory counts, and the answer has the partition once.
+//! - If a partition is named more than once, the last directory counts, and the response has the partition once.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -80,7 +80,7 @@ async fn begin<E: Env>(
     }
     let directory = dir.directory_id();
     let partition = match NamedTopic::Name(topic).partition(node, index) {
-        // Only other nodes have replicas of it.
+        // The partition has no replica on this node yet. Remember the directory for a replica that is assigned later.
         Err(ErrorCode::NotLeaderOrFollower) => {
             node.data_dirs.prefer(topic, index, directory);
             return Err(ErrorCode::ReplicaNotAvailable);

@@ -1,5 +1,5 @@
-//! AlterUserScramCredentials (key 51): v0. Sets and deletes passwords of SCRAM users (KIP-554). The answer waits until
-//! all live brokers apply the change, so that a new user can log in at once.
+//! AlterUserScramCredentials (key 51): v0. Sets and deletes passwords of SCRAM users (KIP-554). The response waits until all live
+//! brokers apply the change, so that a new user can log in at once.
 
 use ottla_metadata::controller::{ControllerCommand, ControllerReply, Refusal};
 use ottla_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
@@ -40,7 +40,7 @@ impl ControllerRequest for AlterUserScramCredentialsRequest {
     }
 
     fn outcome(response: &AlterUserScramCredentialsResponse) -> ErrorCode {
-        // The answer has no error code for the whole request. An error of the whole request is in each of its results.
+        // The response has no error code for the whole request. An error of the whole request is in each of its results.
         let first = response.results.first().map_or(0, |result| result.error_code);
         ErrorCode::from_code_or_unknown(first)
     }

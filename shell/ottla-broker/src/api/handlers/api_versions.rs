@@ -40,7 +40,7 @@ pub(crate) fn serve<E: Env>(
     answer::encode(ApiKey::ApiVersions, context, &response)
 }
 
-/// The answer to a request with an unsupported version.
+/// The response to a request with an unsupported version.
 fn refusal<E: Env>(own: Option<&table::ApiRow<E>>) -> ApiVersionsResponse {
     ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),
@@ -71,7 +71,8 @@ fn response<E: Env>(
     let mut api_keys: Vec<ApiVersion> = served.map(advertised).collect();
     api_keys.sort_by_key(|api| api.api_key);
     let image = node.metadata.image();
-    // Kafka lists these only if a plugin wants the metrics.
+    // Advertise the APIs for client metrics only if the cluster has a subscription. Kafka advertises them only if a plugin wants
+    // the metrics.
     if !node.telemetry.is_wanted(&image) {
         let hidden = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry].map(ApiKey::code);
         api_keys.retain(|api| !hidden.contains(&api.api_key));

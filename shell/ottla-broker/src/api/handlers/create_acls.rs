@@ -1,5 +1,5 @@
-//! CreateAcls (key 30): v1-3. Adds ACLs. Each succeeds or fails on its own. The answer waits until all
-//! live brokers apply the change. SECURITY_DISABLED if the controller has no authorizer.
+//! CreateAcls (key 30): v1-3. Adds ACLs. Each succeeds or fails on its own. The response waits until all live brokers apply the
+//! change. SECURITY_DISABLED if the controller has no authorizer.
 
 use ottla_metadata::controller::{ControllerCommand, ControllerReply, Refusal};
 use ottla_protocol::ErrorCode;

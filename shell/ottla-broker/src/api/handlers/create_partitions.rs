@@ -32,7 +32,7 @@ impl ControllerRequest for CreatePartitionsRequest {
     }
 
     fn outcome(response: &CreatePartitionsResponse) -> ErrorCode {
-        // The answer has no error code for the whole request. An error of the whole request is in each of its results.
+        // The response has no error code for the whole request. An error of the whole request is in each of its results.
         let first = response.results.first().map_or(0, |result| result.error_code);
         ErrorCode::from_code_or_unknown(first)
     }

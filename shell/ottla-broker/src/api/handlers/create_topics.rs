@@ -1,6 +1,6 @@
-//! CreateTopics (key 19): v2-7. Creates topics. Each topic succeeds or fails on its own. The answer waits until the
-//! topics are committed to the metadata log and all live brokers have them, so that clients can write to them at once.
-//! v5+ returns the topic's settings (KIP-525), v7 its id (KIP-516).
+//! CreateTopics (key 19): v2-7. Creates topics. Each topic succeeds or fails on its own. The response waits until the topics are
+//! committed to the metadata log and all live brokers have them, so that clients can write to them at once. v5+ returns the topic's
+//! settings (KIP-525), v7 its id (KIP-516).
 
 use ottla_metadata::controller::{ControllerCommand, ControllerReply, Refusal};
 use ottla_protocol::ErrorCode;
@@ -34,7 +34,7 @@ impl ControllerRequest for CreateTopicsRequest {
     }
 
     fn outcome(response: &CreateTopicsResponse) -> ErrorCode {
-        // The answer has no error code for the whole request. An error of the whole request is in each of its results.
+        // The response has no error code for the whole request. An error of the whole request is in each of its results.
         let first = response.topics.first().map_or(0, |result| result.error_code);
         ErrorCode::from_code_or_unknown(first)
     }

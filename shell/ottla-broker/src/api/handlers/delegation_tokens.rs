@@ -1,5 +1,5 @@
-//! CreateDelegationToken (key 38): v1-3. RenewDelegationToken (39) and ExpireDelegationToken (40): v1-2. KIP-48 and
-//! KIP-373. The answer waits until all live brokers apply the change, so that it holds for the next login.
+//! CreateDelegationToken (key 38): v1-3. RenewDelegationToken (39) and ExpireDelegationToken (40): v1-2. KIP-48 and KIP-373. The
+//! response waits until all live brokers apply the change, so that it holds for the next login.
 
 use std::sync::Arc;
 
@@ -27,15 +27,16 @@ use crate::node::Node;
 /// Kafka.
 const NO_TIME: i64 = -1;
 
-/// One request on the active controller.
+/// The context of one request about a delegation token, which the active controller decides.
 pub(in crate::api) struct TokenCall<'a, E: Env> {
     pub(in crate::api) node: &'a Arc<Node<E>>,
     pub(in crate::api) context: &'a RequestContext,
-    /// The answer if no controller could be reached.
+    /// The error to respond with, if no controller could be reached.
     pub(in crate::api) unreachable: Option<ErrorCode>,
 }
 
-/// Whether a broker must not forward the request. A controller of Apache Kafka relies on this check.
+/// Whether a broker must reject the request instead of forwarding it, because the client may not manage delegation tokens. A
+/// controller of Apache Kafka relies on the broker for this check.
 pub(in crate::api) fn is_refused_here(key: ApiKey, context: &RequestContext) -> bool {
     use ApiKey::{CreateDelegationToken, ExpireDelegationToken, RenewDelegationToken};
     matches!(key, CreateDelegationToken | RenewDelegationToken | ExpireDelegationToken)

@@ -1,5 +1,5 @@
-//! DeleteAcls (key 31): v1-3. Removes the ACLs that match a filter, and returns them. The answer waits until all
-//! live brokers apply the change. SECURITY_DISABLED if the controller has no authorizer.
+//! DeleteAcls (key 31): v1-3. Removes the ACLs that match a filter, and returns them. The response waits until all live brokers
+//! apply the change. SECURITY_DISABLED if the controller has no authorizer.
 
 use ottla_metadata::controller::{ControllerCommand, ControllerReply, Refusal};
 use ottla_protocol::ErrorCode;

@@ -1,8 +1,8 @@
 //! DeleteRecords (key 21): v0-2. Moves the log start offset forward. Offset -1 stands for the high watermark.
 //!
-//! - The answer waits until all live replicas have moved their log start offsets, and returns the lowest of them. It
-//!   also waits for replicas that are down, if they could become leader: in-sync and eligible replicas (KIP-966), and
-//!   those that the leader has proposed for the ISR. Kafka does not wait for those.
+//! - The response waits until all live replicas have moved their log start offsets, and returns the lowest of them. It also waits
+//!   for replicas that are down, if they could become leader: in-sync and eligible replicas (KIP-966), and those that the leader
+//!   has proposed for the ISR. Kafka does not wait for those.
 //! - As in Kafka: INVALID_TOPIC_EXCEPTION for internal topics, POLICY_VIOLATION for topics that are only compacted.
 
 use std::sync::Arc;
@@ -83,7 +83,8 @@ async fn low_watermark<E: Env>(
         let image = Arc::clone(&images.borrow_and_update());
         let known = image.topics.partition(partition.topic_id(), partition.index());
         let is_alive = |id: i32| image.brokers.get(id).is_some_and(|broker| !broker.fenced);
-        // Such a replica could become leader without another fetch, and would return the deleted records.
+        // Also wait for a replica that is down but may become the leader. It could be elected without fetching again, and would
+        // then serve the deleted records.
         let may_lead = |id: i32| known.is_some_and(|known| known.may_lead(id));
         let least = partition.low_watermark(|id| is_alive(id) || may_lead(id))?;
         // Also wait for the image to reach the leader's partition epoch. The leader learns of an ISR change first, but only the
@@ -101,7 +102,7 @@ async fn low_watermark<E: Env>(
     }
 }
 
-/// The partition with its new log start offset on this node.
+/// The new log start offset on this node, and the partition.
 type Deleted<E> = (i64, Arc<HostedPartition<E>>);
 
 async fn delete<E: Env>(

@@ -55,7 +55,7 @@ async fn delete<E: Env>(
         }
     });
     let mut topics: Vec<ClearedTopic> = topics.collect();
-    // Kafka names the failures last.
+    // As in Kafka, the topics with errors come last.
     topics.sort_by_key(|topic| topic.error_code != 0);
     Ok(topics)
 }

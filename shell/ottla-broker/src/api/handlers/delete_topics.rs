@@ -1,5 +1,5 @@
-//! DeleteTopics (key 20): v1-6. Deletes topics by name, since v6 also by id (KIP-516). After the answer, clients can
-//! create new topics with the same names.
+//! DeleteTopics (key 20): v1-6. Deletes topics by name, since v6 also by id (KIP-516). After the response, clients can create new
+//! topics with the same names.
 
 use ottla_metadata::controller::{ControllerCommand, ControllerReply, Refusal};
 use ottla_protocol::ErrorCode;
@@ -37,7 +37,7 @@ impl ControllerRequest for DeleteTopicsRequest {
     }
 
     fn outcome(response: &DeleteTopicsResponse) -> ErrorCode {
-        // The answer has no error code for the whole request. An error of the whole request is in each of its results.
+        // The response has no error code for the whole request. An error of the whole request is in each of its results.
         let first = response.responses.first().map_or(0, |result| result.error_code);
         ErrorCode::from_code_or_unknown(first)
     }

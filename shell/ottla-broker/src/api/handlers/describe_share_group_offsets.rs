@@ -81,7 +81,7 @@ async fn describe<E: Env>(
         }
         None => all_topics(node, &image, &group).await?,
     };
-    // Kafka names unknown topics last.
+    // As in Kafka, unknown topics come last.
     topics.sort_by_key(|(name, _)| !image.topics.contains(name));
     let known =
         topics.iter().filter_map(|(name, partitions)| Some((image.topics.get(name)?, partitions)));

@@ -1,5 +1,5 @@
-//! EndTxn (key 26): v0-5. Commits or aborts a transaction. The answer follows when the decision is committed. The markers
-//! are written after that.
+//! EndTxn (key 26): v0-5. Commits or aborts a transaction. The response follows when the decision is committed. The markers are
+//! written after that.
 //!
 //! v5 (KIP-890) returns the producer's next id and epoch.
 

@@ -1,8 +1,8 @@
 //! Envelope (key 58): v0, on controller listeners. A broker forwards a client's request that only the active controller
 //! can answer (KIP-590). The controller serves the inner request as if the client had sent it here.
 //!
-//! If the answer to the inner request is NOT_CONTROLLER, the envelope gets that error too. The broker then looks for
-//! the active controller.
+//! If the response to the inner request is NOT_CONTROLLER, the envelope gets that error too. The broker then looks for the active
+//! controller.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub(crate) async fn serve<E: Env>(
     answer::encode(ApiKey::Envelope, context, &response)
 }
 
-/// Serves the inner request and returns the bytes of its answer.
+/// Serves the inner request and returns the bytes of its response.
 async fn serve_inner<E: Env>(
     node: &Arc<Node<E>>,
     outer: &RequestContext,

@@ -5,16 +5,17 @@
 //! - Followers get all records. Their fetch offsets tell the leader how far they have replicated. v15+ (KIP-903) has
 //!   the follower's broker epoch, so that requests from before its restart are rejected. If consumers may read from it,
 //!   a follower learns of committed records at once, not with the next records.
-//! - If there are more records than fit into the answer, it is sent at once, even if it has less than `min.bytes`.
-//! - The answer has at least one batch if there is one, even if the batch is larger than the limits (KIP-74).
-//! - v7+ (KIP-227): in fetch sessions, requests and answers contain only changes. v9+ (KIP-320): the client's leader
-//!   epoch is checked. v11+ (KIP-392): consumers may read from followers. v12+: the answer has the offset where the
-//!   client's log diverges. v13+ (KIP-516): topics are named by id. v16+ (KIP-951): errors come with the leader and its
-//!   address.
+//! - If there are more records than fit into the response, it is sent at once, even if it has less than `min.bytes`.
+//! - The response has at least one batch if there is one, even if the batch is larger than the limits (KIP-74).
+//! - v7+ (KIP-227): in fetch sessions, requests and responses contain only changes. v9+ (KIP-320): the client's leader epoch is
+//!   checked. v11+ (KIP-392): consumers may read from followers. v12+: the response has the offset where the client's log diverges.
+//!   v13+ (KIP-516): topics are named by id. v16+ (KIP-951): errors come with the leader and its address.
 //! - New records in a partition that the client has just removed from its session complete the fetch early, so that the client can
 //!   ask for them (`fetch/left_out.rs`).
 //! - Consumers read the tier too (`fetch/tiered.rs`). A follower gets OFFSET_MOVED_TO_TIERED_STORAGE there (KIP-405).
 //! - On controller listeners: fetches the metadata log (`ottla-quorum`).
+//!
+//! A *pass* is one read of all requested partitions. A fetch that waits makes several passes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,7 +98,7 @@ pub(crate) async fn serve<E: Env>(
     if is_throttled
         || throttle.is_some_and(|throttle| !quota::admits(throttle, pass.bytes, node.env.now()))
     {
-        // The session is not updated, so a later response contains all that this one omits.
+        // Do not update the fetch session, so that a later response contains everything that this throttled one omits.
         let session_id = if let FetchContext::Incremental(lease) = fetch_context {
             lease.id()
         } else {
@@ -116,7 +117,7 @@ pub(crate) async fn serve<E: Env>(
         }
         FetchContext::Incremental(lease) => {
             if !keeps_session {
-                // The client finds out with its next request, as it does after an eviction.
+                // With its next request the client learns that its session is closed, as it does after an eviction.
                 node.sessions.close(lease.id());
             }
             lease.id()
@@ -180,7 +181,7 @@ struct FetchWait {
 }
 
 impl FetchWait {
-    /// Limits `min.bytes` to the largest answer. The fetch could never get more.
+    /// Limits `min.bytes` to the largest response. The fetch could never get more.
     fn of(request: &FetchRequest, max_bytes: usize, now: MonoTime) -> FetchWait {
         let wait = u64::try_from(request.max_wait_ms).ok().filter(|wait| *wait > 0);
         FetchWait {
@@ -278,8 +279,8 @@ fn register<E: Env>(
     found.map(|partition| partition.watchers().watch(waiter, isolation)).collect()
 }
 
-/// Stores in the session which offsets this answer contains, and with which partition the next answer begins. Returns
-/// whether the session is worth keeping.
+/// Stores in the session which offsets this response contains, and with which partition the next response begins. Returns whether
+/// the session is worth keeping.
 fn remember_in_session<F: File>(fetch_context: &mut FetchContext, pass: &FetchPass<F>) -> bool {
     if let FetchContext::Sessionless(_) = fetch_context {
         return false;
@@ -302,7 +303,7 @@ fn remember_in_session<F: File>(fetch_context: &mut FetchContext, pass: &FetchPa
     unreadable.allow_session(fetch_context.partitions().len())
 }
 
-/// The offsets of a partition in the answer. `None` after an error, so that the next answer contains them again.
+/// The offsets of a partition in the response. `None` after an error, so that the next response contains them again.
 fn sent_offsets<F>(fetched: &FetchedPartition<F>) -> Option<SentOffsets> {
     fetched.error.is_none().then_some(SentOffsets {
         high_watermark: fetched.high_watermark,

@@ -1,8 +1,8 @@
 //! FindCoordinator (key 10): v0-6. Returns the broker that coordinates a group, a transactional id or the state of a
 //! share group in one partition.
 //!
-//! - The first request creates the coordinator's topic. The answer waits until the coordinator is ready, on any node, so
-//!   that clients of the cluster's first group get no errors.
+//! - The first request creates the coordinator's topic. The response waits until the coordinator is ready, on any node, so that
+//!   clients of the cluster's first group get no errors.
 //! - v4+ (KIP-699): a request can have many keys.
 //! - v6 (KIP-932): the key of a share coordinator is `group:topicId:partition`.
 

@@ -1,5 +1,5 @@
-//! IncrementalAlterConfigs (key 44): v0-1. Sets, deletes, appends to or subtracts from single settings (KIP-339). The
-//! answer waits until all live brokers apply the change.
+//! IncrementalAlterConfigs (key 44): v0-1. Sets, deletes, appends to or subtracts from single settings (KIP-339). The response
+//! waits until all live brokers apply the change.
 
 use ottla_metadata::controller::{ControllerCommand, ControllerReply, Refusal};
 use ottla_protocol::ErrorCode;
@@ -34,7 +34,7 @@ impl ControllerRequest for IncrementalAlterConfigsRequest {
     }
 
     fn outcome(response: &IncrementalAlterConfigsResponse) -> ErrorCode {
-        // The answer has no error code for the whole request. An error of the whole request is in each of its results.
+        // The response has no error code for the whole request. An error of the whole request is in each of its results.
         let first = response.responses.first().map_or(0, |result| result.error_code);
         ErrorCode::from_code_or_unknown(first)
     }

@@ -1,9 +1,8 @@
-//! JoinGroup (key 11): v0-9. Adds a member to a classic group, or lets it rejoin. The answer waits for the other
-//! members.
+//! JoinGroup (key 11): v0-9. Adds a member to a classic group, or lets it rejoin. The response waits for the other members.
 //!
 //! - v4+ (KIP-394): a new dynamic member first gets its member id and must then join with it.
 //! - v5+ (KIP-345): static members. v8+ (KIP-800): the request has the reason for joining.
-//! - v9 (KIP-814): the answer can tell the leader to skip the assignment.
+//! - v9 (KIP-814): the response can tell the leader to skip the assignment.
 
 use std::sync::Arc;
 
@@ -15,7 +14,7 @@ use ottla_protocol::{ErrorCode, Str};
 use crate::api::context::RequestContext;
 use crate::node::Node;
 
-/// First version in which the protocol name of an answer may be null.
+/// First version in which the protocol name of a response may be null.
 pub(in crate::api) const NULL_PROTOCOL_VERSION: i16 = 7;
 
 pub(crate) async fn handle<E: Env>(

@@ -35,7 +35,7 @@ fn failed(error: ErrorCode) -> LeaveGroupResponse {
     LeaveGroupResponse { error_code: error.code(), ..Default::default() }
 }
 
-/// In versions with one member, moves the member's error to the top of the answer.
+/// In versions with one member, moves the member's error to the top of the response.
 fn in_version(mut response: LeaveGroupResponse, version: i16) -> LeaveGroupResponse {
     if version < BATCHED_VERSION {
         let members = std::mem::take(&mut response.members);

@@ -44,7 +44,7 @@ const NONE: i64 = -1;
 pub(crate) const CONSUMER: i32 = -1;
 /// Replica id of debugging tools, which may also ask followers.
 const DEBUGGER: i32 = -2;
-/// The answer if no offset was found.
+/// The response if no offset was found.
 const NOT_FOUND: TimestampedOffset =
     TimestampedOffset { offset: NONE, timestamp: NONE, leader_epoch: -1 };
 
@@ -170,7 +170,7 @@ fn is_unsupported(timestamp: i64, version: i16) -> bool {
         EARLIEST_LOCAL => 8,
         LATEST_TIERED => 9,
         EARLIEST_PENDING_UPLOAD => 11,
-        // No version has such a position.
+        // No version of the API defines this negative timestamp.
         ..EARLIEST_PENDING_UPLOAD => i16::MAX,
         _ => 0,
     };
@@ -236,7 +236,7 @@ fn position<E: Env>(partition: &HostedPartition<E>, offset: i64) -> TimestampedO
     TimestampedOffset { offset, timestamp: NONE, leader_epoch }
 }
 
-/// Whether the answer depends on the high watermark.
+/// Whether the response depends on the high watermark.
 fn depends_on_high_watermark(timestamp: i64) -> bool {
     timestamp == LATEST || timestamp == MAX_TIMESTAMP || timestamp >= 0
 }

@@ -15,7 +15,7 @@ use ottla_protocol::{ErrorCode, Str};
 use crate::api::context::RequestContext;
 use crate::node::Node;
 
-/// Kafka's states that are never stored, so that no transaction here has them.
+/// The transaction states that Kafka defines but never stores. No transaction is ever listed with them.
 const UNSTORED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 pub(crate) async fn handle<E: Env>(

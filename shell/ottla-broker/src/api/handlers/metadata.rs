@@ -1,12 +1,12 @@
 //! Metadata (key 3): v0-13. Returns the brokers of the cluster, and topics with the leaders of their partitions.
 //!
-//! - If a topic does not exist and may be auto-created, the answer waits for the new topic. Kafka answers
+//! - If a topic does not exist and may be auto-created, the response waits for the new topic. Kafka answers
 //!   UNKNOWN_TOPIC_OR_PARTITION at first, and the client has to ask again.
-//! - If this node's connection to a leader has just broken, the answer waits up to 0.3 s for a new leader. For 3 s, answers about
-//!   named topics keep the old leader in the list of brokers (ADR 11).
+//! - If this node's connection to a leader has just broken, the response waits up to 0.3 s for a new leader. For 3 s, responses
+//!   about named topics keep the old leader in the list of brokers (ADR 11).
 //! - An empty list (v0) or null (v1+) asks for all topics.
-//! - v10+ (KIP-516): answers have topic ids. v12+: requests can name topics by id.
-//! - v8+ (KIP-430): the client can ask for the authorized operations. v13 (KIP-1102): answers have a top-level error.
+//! - v10+ (KIP-516): responses have topic ids. v12+: requests can name topics by id.
+//! - v8+ (KIP-430): the client can ask for the authorized operations. v13 (KIP-1102): responses have a top-level error.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -206,7 +206,7 @@ async fn create_missing<E: Env>(
     if !missing.is_empty()
         && let Some(allowance) = mutations::allowance(node, context)
     {
-        // The topics beyond the quota stay unknown, and the client asks again.
+        // Topics beyond the client's `controller_mutation_rate` are not created. They stay unknown, and the client asks again.
         let partitions = node.config.get().topic.num_partitions.into();
         missing.retain(|_| allowance.try_spend(node.env.now(), partitions).is_ok());
     }
@@ -226,8 +226,8 @@ async fn create_missing<E: Env>(
     refusals
 }
 
-/// Replaces the answer about a topic that the client may not describe. The client gets back only the name or the id
-/// that it sent, and cannot tell whether a name exists.
+/// Replaces the response about a topic that the client may not describe. The client gets back only the name or the id that it sent,
+/// and cannot tell whether a name exists.
 fn unless_denied(
     access: Option<&RequestAccess>,
     asked: &MetadataRequestTopic,

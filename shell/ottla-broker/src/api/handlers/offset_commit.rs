@@ -30,7 +30,7 @@ pub(crate) async fn handle<E: Env>(
 ) -> OffsetCommitResponse {
     let version = context.version;
     let image = node.metadata.image();
-    // The answer has the topics in the order of the request. The coordinator's errors are added below.
+    // The response has the topics in the order of the request. The coordinator's errors are added below.
     let asked = std::mem::take(&mut request.topics);
     let mut topics = Vec::with_capacity(asked.len());
     for topic in asked.into_iter().filter(|topic| !topic.partitions.is_empty()) {
@@ -50,8 +50,7 @@ pub(crate) async fn handle<E: Env>(
     OffsetCommitResponse { topics, ..Default::default() }
 }
 
-/// Separates the partitions of a topic: those that do not exist get an error in the answer, the others go to the
-/// coordinator.
+/// Separates the partitions of a topic: those that do not exist get an error in the response, the others go to the coordinator.
 fn split(
     image: &MetadataImage,
     version: i16,
@@ -89,8 +88,8 @@ fn split(
     (answer, known)
 }
 
-/// Copies the coordinator's errors into the answer. The coordinator got the partitions without an error, and returns
-/// them in the same order.
+/// Copies the coordinator's errors into the response. The coordinator got the partitions without an error, and returns them in the
+/// same order.
 fn add_errors(topics: &mut [OffsetCommitResponseTopic], response: &OffsetCommitResponse) {
     let answered = response.topics.iter().flat_map(|topic| &topic.partitions);
     let open = topics.iter_mut().flat_map(|topic| &mut topic.partitions);

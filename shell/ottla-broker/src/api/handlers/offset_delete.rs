@@ -52,7 +52,7 @@ pub(crate) async fn handle<E: Env>(
     response
 }
 
-/// Adds the unknown partitions to the coordinator's answer, so that it has each topic once.
+/// Adds the unknown partitions to the coordinator's response, so that it has each topic once.
 fn merge(response: &mut OffsetDeleteResponse, unknown: Vec<OffsetDeleteResponseTopic>) {
     let topics = &mut response.topics;
     let names = topics.iter().map(|topic| topic.name.clone());

@@ -26,7 +26,7 @@ use crate::api::context::RequestContext;
 use crate::api::repeats::RepeatedNames;
 use crate::node::Node;
 
-/// First version whose answers have an error for the whole request.
+/// First version whose responses have an error for the whole request.
 const TOP_LEVEL_ERROR_VERSION: i16 = 2;
 /// First version whose requests can have many groups.
 const BATCHED_VERSION: i16 = 8;
@@ -102,7 +102,7 @@ async fn fetch<E: Env>(
         hide_denied(access, wants_all, &mut answer.topics);
     }
     if by_id && wants_all {
-        // Deleted topics are left out: the answer could not name them, because they have no id.
+        // Deleted topics are left out: the response could not name them, because they have no id.
         answer.topics.retain_mut(|topic| match image.topics.get(&topic.name) {
             Some(known) if topic.topic_id == Uuid::ZERO || topic.topic_id == known.id => {
                 topic.topic_id = known.id;
@@ -135,7 +135,7 @@ fn hide_denied(
     }
 }
 
-/// Adds the missing names and ids to the topics. Removes topics with unknown ids, and returns their part of the answer.
+/// Adds the missing names and ids to the topics. Removes topics with unknown ids, and returns their part of the response.
 fn complete(
     image: &MetadataImage,
     by_id: bool,
@@ -185,7 +185,7 @@ fn failed(group_id: Str, error: ErrorCode) -> OffsetFetchResponseGroup {
     OffsetFetchResponseGroup { group_id, error_code: error.code(), ..Default::default() }
 }
 
-/// The answer in the layout of v1-7, which has one group. v1 has only errors of partitions.
+/// The response in the layout of v1-7, which has one group. v1 has only errors of partitions.
 fn single(
     version: i16,
     asked: Vec<OffsetFetchRequestTopic>,

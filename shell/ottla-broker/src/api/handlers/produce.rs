@@ -1,14 +1,13 @@
 //! Produce (key 0): v0-13. Appends records at once, and answers when they are committed.
 //!
-//! - acks=1: the answer waits until the records are on this node's stable storage (with `ottla.flush=none`: in its page
-//!   cache).
-//! - acks=-1: the answer waits until the records are on the stable storage of all in-sync replicas. There must be at
-//!   least `min.insync.replicas` of them, or as many as the partition has replicas.
-//! - acks=0: there is no answer. If such a request fails, its connection is closed, so that the client notices.
+//! - acks=1: the response waits until the records are on this node's stable storage (with `ottla.flush=none`: in its page cache).
+//! - acks=-1: the response waits until the records are on the stable storage of all in-sync replicas. There must be at least
+//!   `min.insync.replicas` of them, or as many as the partition has replicas.
+//! - acks=0: there is no response. If such a request fails, its connection is closed, so that the client notices.
 //! - v0-2 contain message sets of magic 0 and 1, which become one batch of magic 2. v3+ contain exactly one batch of
 //!   magic 2 for each partition. zstd needs v7+ (KIP-110).
-//! - v8+ (KIP-467): answers have error messages. v10+ (KIP-951): NOT_LEADER_OR_FOLLOWER comes with the leader. v13
-//!   (KIP-516): topics are named by id.
+//! - v8+ (KIP-467): responses have error messages. v10+ (KIP-951): NOT_LEADER_OR_FOLLOWER comes with the leader. v13 (KIP-516):
+//!   topics are named by id.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -57,7 +56,7 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const NONE: i64 = -1;
 /// First version that names topics by id.
 const BY_ID: i16 = 13;
-/// Records of a partition for which the request has none.
+/// The empty records that stand in for a partition whose records field is null.
 static NO_RECORDS: Bytes = Bytes::new();
 
 /// Result of [`Append::step`].
@@ -74,7 +73,8 @@ pub(crate) enum AppendStep {
 /// A Produce request that is being appended, partition by partition.
 pub(crate) struct Append<E: Env> {
     params: ProduceParams,
-    /// The whole request, if it has a buffer of its own.
+    /// The bytes of the whole request, if it was read into a buffer of its own. The log may then keep slices of that buffer instead
+    /// of copying the records.
     own_buffer: Option<Bytes>,
     /// `None` unless the producer uses transactions.
     transactional_id: Option<Str>,
@@ -83,7 +83,7 @@ pub(crate) struct Append<E: Env> {
     deadline: MonoTime,
     envelope: Envelope,
     topics: std::vec::IntoIter<TopicProduceData>,
-    /// The current topic: its answer so far, and the partitions that are not yet appended.
+    /// The current topic: its response so far, and the partitions that are not yet appended.
     current: Option<(TopicProduceResponse, std::vec::IntoIter<PartitionProduceData>)>,
     /// The partition whose append must be retried, because the write-ahead log was full or the schemas were not read yet.
     waiting: Option<PartitionProduceData>,
@@ -218,8 +218,8 @@ impl<E: Env> Append<E> {
         AppendStep::Done
     }
 
-    /// Returns the request as it waits for its records to be committed, or `None` if the client wants no answer.
-    /// `notify` is notified when the other replicas have the records.
+    /// Returns the state in which the request waits for its records to be committed, or `None` with `acks=0`. `notify` is notified
+    /// when the other replicas have the records.
     pub(crate) fn finish(
         self,
         node: &Node<E>,
@@ -241,7 +241,7 @@ impl<E: Env> Append<E> {
     }
 
     fn next_topic(&mut self) -> bool {
-        // Topics without partitions are not in the answer.
+        // Topics without partitions are not in the response.
         let Some(topic) = self.topics.find(|topic| !topic.partition_data.is_empty()) else {
             return false;
         };
@@ -367,7 +367,7 @@ impl From<Panicked> for FailedAppend {
     }
 }
 
-/// The append, and the partition with its leader epoch if other replicas must have the records before the answer.
+/// The append, and the partition with its leader epoch if other replicas must have the records before the response.
 type AppendOutcome<E> = (Appended, Option<(Arc<HostedPartition<E>>, i32)>);
 
 /// Appends the records of one partition.
@@ -414,7 +414,7 @@ fn append<E: Env>(
         let log_start_offset = log_start_beside(partition, code);
         return Err(FailedAppend { log_start_offset, ..FailedAppend::from(code) });
     }
-    // Usually no producer has to retry a batch.
+    // Check the order only if some producer has a rejected batch to retry, which is rare.
     if node.rejected_batches.any() {
         check_order(node, partition, batch)?;
     }
@@ -452,7 +452,7 @@ fn note_outcome<E: Env>(node: &Node<E>, batch: &ProducedBatch<'_>, error: Option
     }
 }
 
-/// The log start offset in the answer to a failed append. As in Kafka, the errors listed here come without it.
+/// The log start offset to put into the response for a failed append. As in Kafka, it is -1 for the errors listed here.
 fn log_start_beside<E: Env>(partition: &HostedPartition<E>, code: ErrorCode) -> i64 {
     match code {
         ErrorCode::UnknownTopicOrPartition

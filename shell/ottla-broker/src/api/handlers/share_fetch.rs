@@ -1,11 +1,14 @@
 //! ShareFetch (key 78): v1-2. Locks records for a member of a share group and returns them (KIP-932). It may carry
 //! acknowledgements, and is then answered once these are stored.
 //!
-//! - Epoch 0 opens a session and -1 closes it. Between them, requests and answers contain only changes.
-//! - The answer has whole batches, and lists the offsets in them that the member holds.
+//! - Epoch 0 opens a session and -1 closes it. Between them, requests and responses contain only changes.
+//! - The response has whole batches, and lists the offsets in them that the member holds.
 //! - v2 can limit the records exactly (KIP-1206), and renew locks (KIP-1222).
 //! - As in Kafka, the leader does not ask whether the member belongs to the group.
 //! - A request with Ottla's tagged field for a lease belongs to no session. HTTP consumers use that (ADR 45).
+//!
+//! A *queue* is what Kafka calls a share-partition: the delivery state of one partition for one share group. A *lease* keeps a
+//! group's queues loaded for a consumer that has no share session.
 
 use bytes::Bytes;
 use indexmap::IndexMap;
@@ -34,7 +37,7 @@ use gather::{ShareFetchParams, SharedPartitionFetch};
 /// Under `consumer_byte_rate`, a response has at most the bytes that the quota allows in this many seconds.
 const ANSWER_SECONDS: f64 = 0.25;
 
-/// The parts of its connection that a request needs.
+/// The state of the client's connection that a ShareFetch needs.
 pub(crate) struct ShareFetchConnection<'a> {
     pub(crate) connection: u64,
     pub(crate) phase: &'a mut PhaseWatch,
@@ -153,7 +156,7 @@ fn admit<E: Env>(
     }
 }
 
-/// The partitions that the answer lists.
+/// Builds the response entries of the partitions that have something to report: records, an error, or a change in the session.
 fn news<E: Env>(
     ShareCall { node, key, .. }: &ShareCall<'_, E>,
     mut fetched: Vec<SharedPartitionFetch<E>>,

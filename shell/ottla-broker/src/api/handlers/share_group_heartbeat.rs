@@ -21,7 +21,7 @@ use crate::api::context::RequestContext;
 use crate::api::share_groups::check_feature;
 use crate::node::Node;
 
-/// The answer waits this long for the state of new partitions, so that the next heartbeat usually gets them.
+/// The response waits this long for the state of new partitions, so that the next heartbeat usually gets them.
 const STATE_WAIT: Duration = Duration::from_secs(1);
 
 pub(crate) async fn handle<E: Env>(

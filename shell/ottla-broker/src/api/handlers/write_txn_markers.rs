@@ -1,5 +1,5 @@
-//! WriteTxnMarkers (key 27): v1-2. The transaction coordinator ends transactions in partitions that this node leads. The
-//! answer follows when the markers are committed. v2 (KIP-1228) has the version of the client's protocol.
+//! WriteTxnMarkers (key 27): v1-2. The transaction coordinator ends transactions in partitions that this node leads. The response
+//! follows when the markers are committed. v2 (KIP-1228) has the version of the client's protocol.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -40,7 +40,7 @@ impl<E: Env> BalancerDriver<E> {
                 placed.push(one);
             }
         }
-        // A move between disks alone changes no metadata.
+        // A move that only changes a replica's data directory needs no reassignment, so it has already begun.
         let (mut begun, changes): (Vec<_>, Vec<_>) =
             placed.into_iter().partition(|one| one.from == one.to);
         let accepted = self.change(image, &changes, true).await;

@@ -1,4 +1,4 @@
-//! Builds the planner's view from the metadata and the brokers' reports.
+//! Builds the input of the balancer's planner from the metadata and from the brokers' load reports.
 
 use std::collections::BTreeMap;
 

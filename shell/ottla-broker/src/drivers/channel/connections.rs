@@ -34,7 +34,7 @@ pub(super) struct ControllerConnections<E: Env> {
     clients: Semaphore,
 }
 
-/// A connection for one client's request. It is returned when this is dropped.
+/// A connection that one forwarded request is using. It goes back to the idle connections when this is dropped.
 pub(super) struct TakenConnection<'a, E: Env> {
     line: ControllerConnection<E>,
     lines: &'a ControllerConnections<E>,

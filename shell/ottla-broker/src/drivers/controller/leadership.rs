@@ -66,7 +66,8 @@ pub(super) async fn run<E: Env>(
             changed = view.changed() => if changed.is_err() { return },
             changed = images.changed() => if changed.is_err() { return },
             () = due => {
-                // A tick has no reply to send. Work that failed remains due.
+                // A tick runs the controller's timers and has no reply. If it fails, the timers remain due and are retried after a
+                // pause.
                 if driver.decide(&mut machine, ControllerCommand::Tick).await.is_err() {
                     driver.env.sleep(RETRY_PAUSE).await;
                 }
@@ -152,7 +153,7 @@ impl<E: Env> ControllerDriver<E> {
         let epoch = view.epoch;
         let mut last_offset = view.epoch_start;
         if controller.has_open_transaction() {
-            // The leader that began this transaction is gone and cannot complete it.
+            // Abort the open metadata transaction, because the leader that began it is gone and cannot complete it.
             let reason = Some("The controller changed".into());
             let abort: MetadataRecord =
                 AbortTransactionRecord { reason, ..Default::default() }.into();

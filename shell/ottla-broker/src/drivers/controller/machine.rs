@@ -50,7 +50,8 @@ impl<E: Env> ControllerDriver<E> {
     ) -> Result<Decided, ErrorCode> {
         loop {
             match self.attempt(machine, command.clone()).await {
-                // The quorum has appended a record of its own at this offset. Decide again for the next one.
+                // The quorum has appended a control record at the offset that this decision assumed. Decide again with the next
+                // offset.
                 Err(Unplaced::Taken) => {}
                 Err(Unplaced::Refused(code)) => return Err(code),
                 Ok(decided) => return Ok(decided),
@@ -70,7 +71,7 @@ impl<E: Env> ControllerDriver<E> {
         if let ControllerCommand::RegisterBroker { .. } = command {
             machine.soft.connected.clone_from(&self.connected.lock());
         }
-        // The quorum appends records of its own between those of the controller.
+        // Ask the quorum for the next offset, because it appends control records of its own between the controller's records.
         let place = self.raft.next_offset();
         machine.controller.skip_to(place);
         let now_ms = self.now_ms();
@@ -99,8 +100,8 @@ impl<E: Env> ControllerDriver<E> {
             machine.controller = next;
             return Ok(Decided { reply, epoch, last_offset, is_change: false });
         }
-        // Records that change `metadata.version` are written at the old level. A new cluster has no level before
-        // them.
+        // Encode the records with the `metadata.version` that was in force before them, even if they change it. A new cluster has
+        // no earlier version, so it uses the new one.
         let level = match machine.controller.image().features.metadata_version() {
             0 => next.image().features.metadata_version(),
             level => level,

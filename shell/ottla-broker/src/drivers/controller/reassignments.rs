@@ -54,7 +54,8 @@ impl<E: Env> ControllerDriver<E> {
         findings.collect()
     }
 
-    /// Empty if this node is not the active controller.
+    /// Returns the brokers that the controller knows to have stalled repeatedly. The list is empty if this node is not the active
+    /// controller.
     pub(crate) async fn slow_brokers(&self) -> Vec<SlowBroker> {
         let request = ListPartitionReassignmentsRequest {
             topics: Some(Vec::new()),

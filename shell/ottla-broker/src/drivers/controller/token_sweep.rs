@@ -8,7 +8,7 @@ use ottla_metadata::controller::{ControllerCommand, ControllerReply};
 
 use super::ControllerDriver;
 
-/// A longer interval could overflow the clock.
+/// The longest interval between two removals of expired tokens. A longer one could overflow the clock.
 const INTERVAL_MAX: Duration = Duration::from_hours(365 * 24);
 
 impl<E: Env> ControllerDriver<E> {

@@ -1,4 +1,4 @@
-//! Encodes the records of a decision as a batch, in the same form as Kafka's coordinator.
+//! Encodes the records that a coordinator writes for one command as a batch, in the same form as Kafka's coordinator.
 
 use bytes::Bytes;
 use ottla_coordinator::{CoordinatorRecord, TransactionalProducer};

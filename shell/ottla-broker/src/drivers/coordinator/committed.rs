@@ -1,5 +1,7 @@
 //! Tells a shard whether this node leads its partition, and when appended records are committed. Replies always wait
 //! for the commit. If they did not, a new leader might lack records that clients believe to be stored.
+//!
+//! A *shard* is a coordinator's state machine for one partition of its internal topic, such as `__consumer_offsets`.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! Removes the state that the shards have for deleted topics, such as committed offsets.
+//!
+//! A *shard* is a coordinator's state machine for one partition of its internal topic, such as `__consumer_offsets`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,7 @@
 //! Loads a shard when this node becomes leader of its partition, and unloads it when the leadership ends. It compares
 //! the current state, not single changes, so that it misses none.
+//!
+//! A *shard* is a coordinator's state machine for one partition of its internal topic, such as `__consumer_offsets`.
 
 use std::sync::Arc;
 

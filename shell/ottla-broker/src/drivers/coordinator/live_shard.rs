@@ -1,5 +1,9 @@
 //! A loaded coordinator shard: its state machine and its log, under one lock that is held briefly. The records are in the log in
 //! the order in which the state machine made its decisions.
+//!
+//! A *shard* is a coordinator's state machine for one partition of its internal topic, such as `__consumer_offsets`. In one *step*
+//! it takes a command and makes a *decision*: records to append, replies to send, and *effects*, which are work that follows the
+//! commit, such as writing transaction markers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -89,7 +93,7 @@ struct StepReplies<M: CoordinatorMachine> {
     appends: Appends,
     answers: Vec<(oneshot::Sender<Answer<M>>, M::Reply)>,
     effects: Vec<M::Effect>,
-    /// The only reply goes to the caller, and there are no effects. So no harm is done if the caller is cancelled.
+    /// Whether the only reply goes to the caller, and there are no effects. If so, no harm is done if the caller is cancelled.
     is_only_own: bool,
 }
 
@@ -143,7 +147,7 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
             && registry.is_current(&self.led.partition)
     }
 
-    /// Whether the image is at least as new as this leadership.
+    /// Whether `image` has reached the leader epoch in which this shard was loaded.
     pub(crate) fn is_led_in(&self, image: &MetadataImage) -> bool {
         let LedPartition { partition, epoch, .. } = &self.led;
         let known = image.topics.partition(partition.topic_id(), partition.index());
@@ -229,7 +233,7 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         let mut state = self.state.lock().await;
         let ShardState { machine, soft, waiting, closed, .. } = &mut *state;
         *closed = true;
-        // This decision has no records. The requests are answered below.
+        // Unloading writes no records, so the decision is ignored. The waiting requests are answered below.
         let _no_records = machine.handle(soft, now(&self.world.env), M::unload());
         for sender in std::mem::take(waiting).into_values() {
             // The asking task may be gone.
@@ -428,7 +432,7 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
     /// Writes the appended records to the disk, and sends the replies once the records that they depend on are committed.
     async fn finish(self: &Arc<Self>, replies: StepReplies<M>) {
         let ShardHandles { env, data_dirs, effects, .. } = &self.world;
-        // The write takes everything that was appended meanwhile, on this and other shards.
+        // One write to the disk covers everything that was appended meanwhile, by this shard and by others.
         data_dirs.commit().await;
         if replies.answers.is_empty() && replies.effects.is_empty() {
             return;

@@ -1,5 +1,8 @@
 //! Loads a coordinator shard by replaying its partition's log. A record that cannot be read is an error. The state machine is told
 //! where records are missing because files were lost and the operator has accepted the loss.
+//!
+//! A *shard* is a coordinator's state machine for one partition of its internal topic, such as `__consumer_offsets`. A *gap* is a
+//! range of offsets in a log whose segment files are missing.
 
 use std::collections::VecDeque;
 use std::fmt;

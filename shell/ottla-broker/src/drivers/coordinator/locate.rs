@@ -1,5 +1,7 @@
 //! Finds the coordinators of groups or transactional ids, and answers only when they can serve them. Otherwise clients
 //! would get errors while the coordinator's topic is created.
+//!
+//! A *shard* is a coordinator's state machine for one partition of its internal topic, such as `__consumer_offsets`.
 
 use std::collections::BTreeMap;
 use std::future::Future;

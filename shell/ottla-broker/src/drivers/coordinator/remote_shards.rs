@@ -1,5 +1,7 @@
 //! Checks whether another node has loaded a shard. FindCoordinator may only name a node that can serve the group or transactional
 //! id, so this node asks that node, once for each leader epoch.
+//!
+//! A *shard* is a coordinator's state machine for one partition of its internal topic, such as `__consumer_offsets`.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +33,7 @@ impl RemoteShards {
             return true;
         }
         let Some(connection) = peers.connection(broker, 0).await else { return false };
-        // Any other answer, even another error, proves that the shard is loaded there.
+        // Any other response, even another error, proves that the shard is loaded there.
         let Some(code) = K::probe(&connection, key).await else { return false };
         let serves = !matches!(
             ErrorCode::from_code(code),

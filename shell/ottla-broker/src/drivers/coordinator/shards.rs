@@ -1,5 +1,8 @@
 //! The shards of this node by partition. Each is loaded in a task of its own, so that loading goes on when the requests
 //! that wait for it give up.
+//!
+//! A *shard* is a coordinator's state machine for one partition of its internal topic, such as `__consumer_offsets`. To *load* a
+//! shard is to replay that partition's log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +23,8 @@ pub(super) type Shards<E, M> = BTreeMap<PartitionKey, Arc<ShardSlot<E, M>>>;
 /// Pause between two checks whether a log is repaired, after its damage has made a load fail.
 const REPAIR_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
 
-/// A loaded shard. An error is final for its leader epoch, unless the log lacks records.
+/// The outcome of loading a shard. After an error the shard is not loaded again in the same leader epoch, unless the cause was
+/// missing or damaged records.
 type LoadedShard<E, M> = Result<Arc<LiveShard<E, M>>, ErrorCode>;
 
 /// A shard in one leader epoch of its partition.
@@ -35,7 +39,7 @@ pub(super) struct ShardSlot<E: Env, M: CoordinatorMachine> {
 }
 
 impl<E: Env, M: CoordinatorMachine> ShardSlot<E, M> {
-    /// Whether the shard is that of the partition's log in this epoch.
+    /// Whether this shard was created for this log of the partition and for this leader epoch.
     fn is_of(&self, partition: &Arc<HostedPartition<E>>, epoch: i32) -> bool {
         self.epoch == epoch && Arc::ptr_eq(&self.partition, partition)
     }
@@ -100,7 +104,8 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
                 return Err(ErrorCode::NotCoordinator);
             }
         }
-        // A move may have replaced the log since the caller found it. Its shard must not evict that of the new log.
+        // A move between data directories may have replaced the log since the caller looked it up. A shard for the old log must not
+        // evict the shard of the new log.
         if !self.registry.is_current(partition) {
             return Err(ErrorCode::NotCoordinator);
         }

@@ -1,4 +1,6 @@
 //! Runs the timers of all shards in one task, which sleeps until the first deadline.
+//!
+//! A *shard* is a coordinator's state machine for one partition of its internal topic, such as `__consumer_offsets`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

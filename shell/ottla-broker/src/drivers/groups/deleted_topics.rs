@@ -1,4 +1,6 @@
 //! Removes committed offsets of deleted topics, and such topics from share groups.
+//!
+//! A *shard* is a coordinator's state machine for one partition of its internal topic, such as `__consumer_offsets`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,7 +31,8 @@ pub(super) async fn forget_deleted<E: Env>(
         })
         .await;
     let image = driver.metadata.image();
-    // An image that is older than this leadership may lack topics that the previous coordinator knew. They are not deleted.
+    // An image from before this node became the shard's leader may lack topics that the previous coordinator knew. Such topics must
+    // not be treated as deleted.
     if !live.is_led_in(&image) {
         return;
     }

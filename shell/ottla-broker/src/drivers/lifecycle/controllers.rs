@@ -24,7 +24,7 @@ pub(super) async fn register<E: Env>(driver: Arc<LifecycleDriver<E>>) {
             let known = image.controllers.get(driver.node.node_id);
             known.is_some_and(|known| known.incarnation_id == driver.node.incarnation_id)
         };
-        // Before the first image there are no features.
+        // Wait for the first metadata image, which is recognized by having feature levels.
         let is_due = |image: &Arc<ottla_metadata::image::MetadataImage>| {
             !image.features.is_empty() && !is_known(image)
         };

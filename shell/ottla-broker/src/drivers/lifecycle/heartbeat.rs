@@ -51,8 +51,8 @@ impl<E: Env> LifecycleDriver<E> {
         broker.is_some_and(|broker| broker.epoch == self.broker_epoch() && !broker.fenced)
     }
 
-    /// Whether the controller cannot be told of failed directories, because the broker registered without any, although other
-    /// brokers could take over.
+    /// Whether this broker has no way to report a failed data directory although other brokers could take over. That is so if it
+    /// registered without directory ids.
     fn hides_failed_dirs(&self) -> bool {
         let brokers = &self.metadata.image().brokers;
         brokers.len() > 1 && brokers.get(self.node.node_id).is_some_and(|me| me.log_dirs.is_empty())

@@ -9,7 +9,7 @@ use ottla_plant::{Plant, planted};
 use super::{LifecycleDriver, NO_EPOCH};
 use crate::log::RunStage;
 
-/// Longest wait of the last live broker for the controller to note its stop.
+/// How long the last live broker waits for the controller to record its shutdown.
 const LAST_WORD_MAX: Duration = Duration::from_secs(1);
 
 impl<E: Env> LifecycleDriver<E> {
@@ -20,8 +20,9 @@ impl<E: Env> LifecycleDriver<E> {
         let others = image.live_brokers().any(|broker| broker.id != self.node.node_id);
         let hands_over = self.config.get().node.controlled_shutdown_enable;
         let is_silent = self.broker_epoch() == NO_EPOCH || self.metadata.failed().is_some();
-        // The last broker has no leaderships to transfer, but it still tells the controller. Only then can the controller later
-        // tell a backup of this running node from its crash. If the last broker is itself a controller, no quorum is left to tell.
+        // The last broker has no leaderships to transfer, but it still reports its shutdown. Otherwise the controller could not
+        // later distinguish a backup that was taken while this node ran from a crash of the node. If the last broker is itself a
+        // controller, no quorum is left to report to.
         let is_last = !others && image.brokers.len() > 1 && !self.config.get().is_controller();
         let tells = others || (is_last && !planted(Plant::LastBrokerLeavesSilently));
         if !tells || !hands_over || is_silent {

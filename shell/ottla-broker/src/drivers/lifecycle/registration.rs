@@ -24,7 +24,7 @@ const FIRST_DUPLICATE_PAUSE: Duration = Duration::from_millis(50);
 /// `metadata.version` 3.5-IV0: Kafka reads version 4 of committed offsets since 3.5 (KIP-915).
 const READS_OUR_OFFSETS: i16 = 9;
 
-/// How the broker handles the controller's answer.
+/// How the broker handles the controller's response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RegistrationOutcome {
     Registered,
@@ -103,8 +103,8 @@ impl<E: Env> LifecycleDriver<E> {
         }
     }
 
-    /// Warns if the active controller does not answer: once for each controller. Without a leader, `quorum_watch`
-    /// warns.
+    /// Warns once for each active controller that does not answer. If the quorum has no leader at all, `quorum_watch` warns
+    /// instead.
     fn warn_of_silent_controller(&self, warned: &mut Option<i32>) {
         let view = self.raft.watch().borrow().clone();
         if let (Some(leader), Some(address)) = (view.leader, view.leader_address)

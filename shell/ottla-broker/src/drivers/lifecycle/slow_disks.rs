@@ -27,7 +27,7 @@ struct DiskTimes {
     time: Duration,
     usual_us: Option<u64>,
     is_slow: bool,
-    /// Checks in a row that contradict `is_slow`.
+    /// The number of consecutive checks whose result differs from `is_slow`.
     contradicting: u32,
 }
 

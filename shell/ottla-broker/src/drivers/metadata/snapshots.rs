@@ -84,7 +84,7 @@ impl<E: Env> MetadataDriver<E> {
         let limit = |number: i64| u64::try_from(number).unwrap_or(u64::MAX);
         let bytes_max = limit(config.quorum.metadata_log_max_record_bytes_between_snapshots);
         let interval = match config.quorum.metadata_log_max_snapshot_interval_ms {
-            // 0 turns snapshots by time off.
+            // An interval of 0 turns time-based snapshots off.
             0 => Duration::MAX,
             ms => Duration::from_millis(limit(ms)),
         };

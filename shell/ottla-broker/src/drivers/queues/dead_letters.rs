@@ -1,5 +1,7 @@
-//! Writes dead letters: the records in a share group's dead-letter topic for the records that the group has given up. Kafka
-//! archives a record anyway after five failed writes. Here the record waits until its dead letter is written.
+//! Writes dead letters. When a share group gives up on a record, a dead letter for it goes to the group's dead-letter topic. Kafka
+//! archives the record anyway after five failed writes. Here the record waits until its dead letter is written.
+//!
+//! A *queue* is what Kafka calls a share-partition: the delivery state of one partition for one share group.
 
 use std::time::Duration;
 
@@ -20,8 +22,8 @@ const BATCH_BYTES_MAX: usize = 512 << 10;
 /// headers.
 const HEADER_ROOM: i32 = 64 << 10;
 
-/// Writes the dead letters for the first offsets of `dead`, and retries until that succeeds. Returns `dead`, and the number of
-/// those offsets.
+/// Writes the dead letters for as many offsets at the front of `dead` as fit into one batch, and retries until that succeeds.
+/// Returns `dead`, and the number of offsets that are done.
 pub(super) async fn write_with_retries<E: Env>(
     driver: &QueueDriver<E>,
     queue: &LedQueue<E>,
@@ -56,7 +58,7 @@ async fn write<E: Env>(
 ) -> Result<u64, String> {
     let settings = queue.settings();
     if !settings.rules.has_dead_letters {
-        // The group has turned dead letters off.
+        // The group has turned dead letters off, so report all offsets as done.
         return Ok(u64::MAX);
     }
     let source_bytes_max = queue.partition.log.config().max_message_bytes;

@@ -1,5 +1,7 @@
 //! Leases replace share sessions for consumers that call over HTTP. Their record locks outlast the connection, so a group's queues
 //! stay loaded for a while after each such request.
+//!
+//! A *queue* is what Kafka calls a share-partition: the delivery state of one partition for one share group.
 
 use std::sync::Arc;
 use std::time::Duration;

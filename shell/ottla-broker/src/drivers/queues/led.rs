@@ -40,7 +40,7 @@ pub(crate) struct LedQueue<E: Env> {
 }
 
 pub(super) struct LedState {
-    /// `None` while it loads.
+    /// The queue's state machine. It is `None` while the stored state is being loaded.
     pub(super) machine: Option<SharedQueue>,
     pub(super) settings: Arc<QueueSettings>,
     /// The end of the records that the group may see.
@@ -70,7 +70,7 @@ pub(super) struct LedState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum QueueTrust {
     Trusted,
-    /// The share coordinator has not confirmed the state in time.
+    /// The stored state may have changed, and the write that would confirm it has not begun yet.
     Doubted,
     /// A write that began after the state became doubtful is in progress. If it succeeds, the queue is trusted again.
     Tested,
@@ -82,9 +82,10 @@ struct TrackedShare {
     node: Arc<AtomicUsize>,
 }
 
-/// While the queues of a node together track this many ranges and records, they take in no new records. Each takes about 100 bytes.
+/// While the queues of a node together track this many offset ranges and keyed records, they take in no new records. Each tracked
+/// entry takes about 100 bytes.
 const NODE_TRACKED_MAX: usize = 4_000_000;
-/// Limit for the records that the queues of a node keep in memory before they are due.
+/// The maximum bytes of records that the queues of a node cache before these records are due for delivery.
 const NODE_AHEAD_BYTES_MAX: usize = 32 << 20;
 
 impl TrackedShare {
@@ -114,7 +115,7 @@ pub(super) struct TaskWaits {
 
 pub(super) type AckSender = oneshot::Sender<Result<(), QueueRefusal>>;
 
-/// The answer to the acknowledgements of one partition.
+/// The response to the acknowledgements of one partition.
 pub(crate) enum PendingAck {
     Known(Result<(), QueueRefusal>),
     Writing(oneshot::Receiver<Result<(), QueueRefusal>>),

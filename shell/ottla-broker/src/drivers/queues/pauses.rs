@@ -1,4 +1,6 @@
 //! Remembers the retry delays of a queue's records while the queue is not loaded.
+//!
+//! A *queue* is what Kafka calls a share-partition: the delivery state of one partition for one share group.
 
 use std::collections::BTreeMap;
 

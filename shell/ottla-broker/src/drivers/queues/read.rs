@@ -1,4 +1,6 @@
 //! Reads the log for a queue (share-partition), and acquires records for a ShareFetch.
+//!
+//! A *scan* reads records so that the queue can examine them before it decides which to deliver.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,21 +17,21 @@ use super::led::LedQueue;
 use super::settings::QueueSettings;
 use crate::log::{ReadError, ReadOptions, ReadOutcome, Slices};
 
-/// Size of one step of a scan.
+/// The bytes that one step of a scan reads.
 const SCAN_BYTES: usize = 256 << 10;
-/// Steps after which other fetches get their turn.
+/// The maximum number of steps that one fetch makes in a queue at a time. After that, other fetches get their turn.
 const STEPS_MAX: usize = 64;
-/// A read takes this much more than its offsets are expected to need.
+/// Each read asks for this many bytes more than its records are expected to have.
 const SPARE_BYTES: usize = 1024;
 const TIER_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// The room that is left in the answer to a fetch.
+/// The room that is left in the response to a fetch.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TakeLimits {
-    /// Its `upper` is ignored.
+    /// The parameters for acquiring records. Their field `upper` is ignored.
     pub(crate) terms: AcquireParams,
     pub(crate) max_bytes: usize,
-    /// The answer has no records yet, so it gets one batch of any size.
+    /// The response has no records yet, so it gets one batch of any size.
     pub(crate) is_first: bool,
 }
 
@@ -97,7 +99,8 @@ impl<E: Env> LedQueue<E> {
                 reading = self.examine(reading, rules, matches!(step, QueueStep::Scan(_))).await?;
             }
             let acquired = self.step(|state| {
-                // Keep nothing that was read under other settings, because it may include aborted records.
+                // Cache no records if the group's settings have changed since the read, because the read may include aborted
+                // records.
                 let room =
                     if Arc::ptr_eq(&state.settings, &settings) { state.ahead_room() } else { 0 };
                 let Some(machine) = state.serving()? else { return Ok(Vec::new()) };
@@ -301,7 +304,8 @@ fn absorb(
     Ok(())
 }
 
-/// While this exists, waiting fetches are not woken, because they would only queue for the fetch that is reading.
+/// Marks a queue as being read by a fetch, until this is dropped. Meanwhile waiting fetches are not woken, because they would only
+/// have to wait for that fetch.
 struct ReadMark<'a, E: Env>(&'a LedQueue<E>);
 
 impl<'a, E: Env> ReadMark<'a, E> {

@@ -1,5 +1,7 @@
 //! Reports records of a share group that will never be delivered, or not at their scheduled time, in the node's log and in `ottla
 //! cluster health`.
+//!
+//! A *queue* is what Kafka calls a share-partition: the delivery state of one partition for one share group.
 
 use ottla_env::{Env, WarningPause};
 use ottla_queue::{DeadLetterCause, NoticeKind, QueueLimit, QueueNotice};

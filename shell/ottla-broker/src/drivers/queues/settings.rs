@@ -21,7 +21,7 @@ pub(super) struct QueueSettings {
 #[derive(Default)]
 pub(super) struct QueueSettingsCache {
     source: Option<(i64, Arc<BrokerConfig>)>,
-    /// Only groups with settings of their own, so the metadata limits their number.
+    /// The settings of the groups that have overrides. Only those are cached by name, so the metadata bounds the size of this map.
     by_group: BTreeMap<String, Arc<QueueSettings>>,
     default: Option<Arc<QueueSettings>>,
 }

@@ -107,7 +107,8 @@ async fn first_offset<E: Env>(queue: &LedQueue<E>) -> Result<i64, ErrorCode> {
     let offsets = partition.log.offsets();
     match queue.settings().offset_reset {
         ShareOffsetReset::Earliest => partition.log_start_offset(),
-        // Wait for a new leader's high watermark to catch up. Otherwise the group could get records that are older than it is.
+        // Wait until a new leader's high watermark has caught up. Otherwise the group could start too early, and get records that
+        // were written before it existed.
         _ if !knows_end => Err(ErrorCode::OffsetNotAvailable),
         ShareOffsetReset::Latest => Ok(offsets.high_watermark),
         ShareOffsetReset::ByDuration { ms } => {
@@ -264,7 +265,8 @@ impl<'a, E: Env> QueueTask<'a, E> {
                 (QueueTrust::Tested, Err(_)) => state.doubt(),
                 _ => {}
             }
-            // Any other error says that the stored state is not the one that was loaded.
+            // Any error but COORDINATOR_NOT_AVAILABLE means that the stored state is no longer the one that was loaded, so the
+            // queue must end.
             let fatal =
                 outcome.err().filter(|error| error.code != ErrorCode::CoordinatorNotAvailable);
             state.ended = state.ended.or(fatal);

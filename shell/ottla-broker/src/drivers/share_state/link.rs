@@ -1,5 +1,7 @@
 //! The client for share coordinators, like Kafka's `Persister`. It sends each request to the coordinator of its key, on this node
 //! or on another broker, which may run Apache Kafka.
+//!
+//! A *key* identifies a share group and one partition that it reads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,11 +40,11 @@ pub(crate) struct ShareStateLink<E: Env> {
     pub(crate) peers: Arc<BrokerConnections<E>>,
 }
 
-/// The stored state of one queue.
+/// The stored state of one share-partition.
 pub(crate) struct RestoredShare {
     pub(crate) state: read_share_group_state_response::PartitionResult,
     pub(crate) given_up: u64,
-    /// The most offset ranges that the share coordinator stores for it.
+    /// The maximum number of offset ranges that the share coordinator stores for this share-partition.
     pub(crate) ranges_max: usize,
 }
 
@@ -110,7 +112,7 @@ impl<E: Env> ShareStateLink<E> {
                     if is_elsewhere(refusal.code) { unavailable() } else { refusal }
                 });
                 let may_pass = answer.as_ref().is_err_and(|refusal| match refusal.code {
-                    // The coordinator's metadata lags behind this node's.
+                    // Retry if this node knows the partition: the coordinator's metadata then merely lags behind.
                     ErrorCode::UnknownTopicOrPartition => {
                         image.topics.partition(place.0, place.1).is_some()
                     }
@@ -128,10 +130,10 @@ impl<E: Env> ShareStateLink<E> {
         answers
     }
 
-    /// Asks each coordinator once. Keys whose coordinator cannot be reached get no answer.
+    /// Asks each coordinator once. Keys whose coordinator cannot be reached get no response.
     async fn attempt(&self, image: &MetadataImage, questions: &[StateRequest]) -> StateAnswers {
         let Some(topic) = image.topics.get(ShareStates::TOPIC) else {
-            // The next attempt finds the topic.
+            // Create the state topic, so that the next attempt finds it.
             let _created_or_not = self.shares.prepare(self.own_id).await;
             return StateAnswers::new();
         };

@@ -1,5 +1,7 @@
 //! Removes the records of `__share_group_state` that later snapshots have replaced. Followers learn the new log start
 //! offset with their next fetch.
+//!
+//! A *shard* is a coordinator's state machine for one partition of its internal topic, such as `__consumer_offsets`.
 
 use std::sync::Arc;
 

@@ -1,5 +1,7 @@
 //! Writes the markers that end transactions. The coordinator's node sends WriteTxnMarkers to the leader of each partition until all
 //! have accepted, and then tells the coordinator's shard. The leader's node appends the markers.
+//!
+//! A *shard* is a coordinator's state machine for one partition of its internal topic, such as `__consumer_offsets`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

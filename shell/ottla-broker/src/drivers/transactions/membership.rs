@@ -233,8 +233,8 @@ impl<E: Env> TransactionMembership<E> {
     }
 }
 
-/// Whether this node knows all these partitions. Otherwise it would later skip the marker for an unknown one, as for a deleted
-/// topic.
+/// Whether this node's metadata has all these partitions. An unknown partition must not join a transaction, because its marker
+/// would later be skipped as if its topic had been deleted.
 pub(crate) fn all_known(image: &MetadataImage, partitions: &TransactionPartitions) -> bool {
     partitions.iter().all(|(topic, indexes)| {
         let known = image.topics.get(topic);

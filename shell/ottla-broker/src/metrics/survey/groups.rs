@@ -1,4 +1,5 @@
-//! The groups of one broker, with their sizes and committed offsets.
+//! Collects the groups that one broker coordinates, with their numbers of members and their committed offsets. This is part of the
+//! *survey*, which gathers the cluster-wide metrics for one scrape.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -60,7 +61,7 @@ pub(super) async fn of<E: Env>(
     Some((groups, is_complete))
 }
 
-/// Each protocol of groups has its own request.
+/// Returns the number of members of each group. Classic, consumer and streams groups are described by different requests.
 async fn sizes<E: Env>(
     connection: &Connection<E>,
     listed: &[ListedGroup],

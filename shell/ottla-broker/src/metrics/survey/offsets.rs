@@ -1,4 +1,5 @@
-//! The offsets of the partitions that one broker leads, and the times of their records.
+//! Collects the offsets of the partitions that one broker leads, and the timestamps of their records. This is part of the *survey*,
+//! which gathers the cluster-wide metrics for one scrape.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use crate::api::handlers::list_offsets::{CONSUMER, EARLIEST, LATEST};
 use crate::api::record_times;
 use crate::metrics::Monitor;
 
-/// Partitions in one request. A larger one would hold up the producers on the other broker's thread.
+/// The maximum number of partitions in one request. A larger request would delay the producers that share the other broker's
+/// thread.
 const PARTITIONS_MAX: usize = 2000;
 /// Time that a scrape may spend on reading records of one broker. Later scrapes go on where it stopped.
 const READ_MAX: Duration = Duration::from_millis(300);
@@ -102,7 +104,8 @@ fn request(
     ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() }
 }
 
-/// The responses without an error, by the partition's index in the survey. This node asks itself only for timestamps.
+/// Sends ListOffsets to a broker. Returns the results without an error, each with its partition's index in the survey. This node
+/// sends the request to itself only for timestamps.
 async fn ask<E: Env>(
     monitor: &Monitor<E>,
     survey: &ClusterSurvey,

@@ -18,7 +18,8 @@ impl<E: Env> ClientConnection<E> {
         let env = self.node.env.clone();
         self.socket.set_anonymous(true);
         let mut outcome = slot.during(&env, self.until_logged_in()).await;
-        // The request is still unread, so the login can go on with a higher limit.
+        // The request may be too large because it carries an OAuth token. It has not been consumed yet, so the login can continue
+        // with a higher size limit.
         if let Ok(Err(ConnectionEnd::Frame(FrameError::TooLarge { .. }))) = outcome
             && let Some(limit) = self.login.as_ref().and_then(|login| login.token_frame_bytes())
             && let Some(mut large) = slot.large(env.now())
@@ -27,7 +28,7 @@ impl<E: Env> ClientConnection<E> {
             outcome = slot.during(&env, large.during(&env, self.until_logged_in())).await.flatten();
         }
         if let Err(end) = outcome.map_err(ConnectionEnd::SlotLost).flatten() {
-            // The last answer tells the client that its login has failed.
+            // The last response tells the client that its login has failed.
             let _gone = self.socket.send();
             return Err(end);
         }

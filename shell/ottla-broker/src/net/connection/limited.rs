@@ -1,5 +1,5 @@
-//! Requests in a cluster that has quotas. A client beyond its quota gets its answer at once, with the time to wait.
-//! Its connection is then left unread for that time (KIP-219).
+//! Requests in a cluster that has quotas. A client beyond its quota gets its response at once, with the time to wait. Its
+//! connection is then left unread for that time (KIP-219).
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -15,7 +15,7 @@ use crate::api::dispatch::ParsedRequest;
 use crate::api::throttle::RequestThrottle;
 use crate::security::quotas::{Allowance, throttle_time};
 
-/// The quotas of a connection. They hold until the metadata or the client's id changes.
+/// The quotas that apply to a connection. They are cached until the metadata or the client id changes.
 pub(super) struct ConnectionQuotas {
     metadata_offset: i64,
     client_id: Option<Str>,
@@ -74,7 +74,7 @@ impl<E: Env> ClientConnection<E> {
         served
     }
 
-    /// Sends answers and receives requests, and charges the time to the client's quota. With TLS this costs more than most
+    /// Sends responses and receives requests, and charges the time to the client's quota. With TLS this costs more than most
     /// handlers.
     pub(super) async fn wait_limited(&mut self, time: Allowance) -> Result<(), ConnectionEnd> {
         // This is not charged, because a group commit also writes the records of other clients.

@@ -33,7 +33,7 @@ pub(super) struct ConnectionLogin {
     session: SaslSession,
     /// `sasl.server.max.receive.size`
     frame_bytes: usize,
-    /// Limits of the connection after the login.
+    /// The limits that apply to the connection once the client has logged in.
     later: ConnectionLimits,
 }
 
@@ -55,7 +55,8 @@ impl ConnectionLogin {
         }
     }
 
-    /// Largest request with an OAuth token. `None` unless one comes next.
+    /// The size limit for a request that carries an OAuth token. `None` unless the client has chosen OAUTHBEARER and is about to
+    /// send one.
     pub(super) fn token_frame_bytes(&self) -> Option<usize> {
         self.session.chosen().filter(|chosen| chosen.name() == OAUTHBEARER)?;
         Some(self.later.frame_bytes.min(self.frame_bytes).min(TOKEN_BYTES_MAX))
@@ -98,7 +99,7 @@ impl std::fmt::Display for LoginFailure {
     }
 }
 
-/// An answer, and why the connection ends after it, if it does.
+/// A response, and why the connection ends after it, if it does.
 type LoginAnswer = Result<(EncodedResponse, Option<LoginFailure>), RequestError>;
 
 impl<E: Env> ClientConnection<E> {

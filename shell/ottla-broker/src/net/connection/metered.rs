@@ -26,7 +26,8 @@ impl<E: Env> ClientConnection<E> {
         let mut timed =
             is_due.then(|| TimedRequest::begin(Arc::clone(&self.node.meters), self.active_at));
         match &mut timed {
-            // Pinning the future by hand would copy it for every request.
+            // Await an untimed request directly. Pinning its future as the other branch does would copy the future for every
+            // request.
             None => self.serve(frame).await?,
             Some(timed) => {
                 let mut serving = pin!(self.serve(frame));

@@ -20,7 +20,8 @@ impl<E: Env> ClientConnection<E> {
         let was_full = !self.has_room();
         self.commit().await;
         self.acknowledge()?;
-        // Send before the wait, so that the wait can begin at once. Otherwise each burst of answers would take two loop iterations.
+        // Send before the wait, so that the wait can begin at once. Otherwise each burst of responses would take two loop
+        // iterations.
         let sent = self.socket.send().map_err(ConnectionEnd::Io)?;
         self.note(Moved { received: 0, sent });
         // Requests that the limits have held back are already in the buffer, so the socket will not become readable for them.
@@ -51,7 +52,7 @@ impl<E: Env> ClientConnection<E> {
             }
             () = alarm => self.check_time()?,
             () = &mut self.until_draining, if !draining => {
-                // The wait also ends if the node was dropped and never reaches the phase.
+                // This future also completes if the node was dropped without ever draining. End the connection in that case.
                 if *phase.borrow() == NodePhase::Serving {
                     return Err(ConnectionEnd::Stopping);
                 }
@@ -61,7 +62,7 @@ impl<E: Env> ClientConnection<E> {
         Ok(())
     }
 
-    /// Waits until every Produce request so far is answered. The answers may still be unsent.
+    /// Waits until every Produce request so far is answered. The responses may still be unsent.
     pub(super) async fn settle(&mut self) -> Result<(), ConnectionEnd> {
         self.commit().await;
         self.acknowledge()?;
@@ -135,7 +136,7 @@ impl<E: Env> ClientConnection<E> {
         answer.map_err(ConnectionEnd::Refused)
     }
 
-    /// Waits until the write-ahead log may have space again. Sends answers meanwhile.
+    /// Waits until the write-ahead log may have space again. Sends responses meanwhile.
     pub(super) async fn wait_for_log(&mut self) -> Result<(), ConnectionEnd> {
         self.commit().await;
         self.acknowledge()?;

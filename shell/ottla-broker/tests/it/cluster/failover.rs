@@ -8,7 +8,7 @@ use super::*;
 
 /// Each node leads a partition.
 const PARTITIONS: i32 = 3;
-/// Longest interruption if the node led the metadata quorum, and if it did not.
+/// The longest tolerated stall of writes if the dead node led the metadata quorum. `FOLLOWER_GAP_MAX` applies if it did not.
 const QUORUM_LEADER_GAP_MAX: Duration = Duration::from_millis(500);
 const FOLLOWER_GAP_MAX: Duration = Duration::from_millis(200);
 
@@ -134,7 +134,7 @@ fn reset_connections_cost_no_leader() {
         }
         assert_eq!(quorum_epoch(cluster, active).await, epoch);
         cluster.until_live(&nodes[active], &[1, 2, 3]).await;
-        // After so many failures in a row, followers pause for up to a second.
+        // Wait for the followers' backoff, which is up to a second after so many failures in a row.
         cluster.client.sleep(Duration::from_secs(2)).await;
         let took = time_to_write(cluster, &producer).await;
         assert!(took < FOLLOWER_GAP_MAX, "{took:?}");

@@ -14,7 +14,7 @@ const ID: &str = "copier";
 /// Shorter than the timeout for connecting to a paused broker.
 const SOON: Duration = Duration::from_secs(1);
 
-/// Starts three nodes whose transactions need only their coordinator.
+/// Starts three nodes. The transaction log has a single replica, so a transaction depends on no node but its coordinator.
 async fn start(cluster: &Cluster) -> Vec<Node<SimEnv>> {
     let alone = [
         ("transaction.state.log.num.partitions", "1"),

@@ -13,7 +13,7 @@ use super::*;
 use crate::world::{batch, produce_request};
 
 const ROLES: [&str; 5] = ["controller", "broker", "broker", "broker", "broker"];
-/// The brokers with a replica: the leader, one that falls behind, and one that has every record.
+/// The ids of the three brokers with a replica: the leader, a follower that falls behind, and a follower that has every record.
 const LEADER: i32 = 2;
 const BEHIND: i32 = 3;
 const COMPLETE: i32 = 4;

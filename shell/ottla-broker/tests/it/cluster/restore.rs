@@ -18,7 +18,7 @@ const APART: [&str; 3] = ["controller", "broker", "broker"];
 const DATA: &str = "/data";
 const VOTERS: &str = "controller.quorum.voters";
 
-/// The files of a folder with their bytes, by their path in it. Folders have no bytes.
+/// A copy of a directory tree: the path of each entry, and the contents of each file. Directories have `None` as their contents.
 type Backup = Vec<(std::path::PathBuf, Option<Vec<u8>>)>;
 
 fn read_tree(disk: &SimDisk, folder: &Path, backup: &mut Backup) {
@@ -286,7 +286,7 @@ fn a_broker_refuses_a_controller_from_a_backup_or_without_a_disk() {
                 nodes[0] = cluster.start_one(0).await;
             }
             cluster.create_on(&nodes[1], TOPIC, &[2]).await;
-            // With this second batch, the broker stores that the first topic is committed.
+            // Create a second topic. With that metadata batch, the broker also stores that the first topic is committed.
             cluster.create_on(&nodes[1], "next", &[2]).await;
             cluster.halt(1);
             cluster.restore(0, &backup);

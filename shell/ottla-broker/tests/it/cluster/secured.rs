@@ -126,7 +126,7 @@ fn a_node_without_the_right_login_stays_out() {
     });
 }
 
-/// Goal: nodes log in to the controller with OAuth tokens that expire, and forward requests about tokens and stores.
+/// Goal: nodes log in to the controller with OAuth tokens that expire, and forward requests about delegation tokens and keystores.
 #[test]
 fn tokens_work_across_a_cluster() {
     Cluster::new(4, &["controller", "broker", "broker", "broker"]).run(async |cluster| {

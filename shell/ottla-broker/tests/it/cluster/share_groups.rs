@@ -235,7 +235,7 @@ fn offsets_are_altered_described_and_deleted_across_nodes() {
     });
 }
 
-/// In Kafka a deleted topic stopped the pruning (KAFKA-19695).
+/// In Kafka, a deleted topic stopped the removal of old records from `__share_group_state` (KAFKA-19695).
 #[test]
 fn a_pruned_state_survives_its_coordinator_and_goes_with_its_topic() {
     Cluster::combined(2).run(async |cluster| {

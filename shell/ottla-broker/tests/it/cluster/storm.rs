@@ -111,7 +111,7 @@ impl Storm<'_> {
             self.cluster.until_live(node, &[1, 2, 3]).await;
         }
         let State::Up(first) = &self.states[0] else { return };
-        // When this topic is acknowledged, all nodes have applied it and all earlier changes.
+        // Create one more topic. Once it is acknowledged, all nodes have applied it and all earlier changes.
         let mut client = self.cluster.connect(first).await;
         assert_eq!(create(&mut client, "last", 1, 1).await.topics[0].error_code, 0);
         for state in &self.states {

@@ -21,7 +21,7 @@ async fn as_bob(node: &Node<SimEnv>) -> Admin<SimEnv> {
     Admin::new(ottla_client::Client::connect_as(node.env.clone(), options, login).await.unwrap())
 }
 
-/// Runs `meanwhile` between the two messages of the login.
+/// Logs in with a delegation token, and runs `meanwhile` between the two SCRAM messages of the login.
 async fn log_in(
     node: &Node<SimEnv>,
     token: &TokenListing,

@@ -5,7 +5,7 @@
 //!
 //! - `from`, `to`: the versions, if not all. `controller`: only for controller listeners, or only for the others.
 //! - `cases`: the cases of the table that apply. `login`: the client has logged in.
-//! - `errorsFrom`: the first version whose answer can report the denial. Earlier answers must be empty.
+//! - `errorsFrom`: the first version whose response can report the denial. Earlier responses must be empty.
 //! - `session`: a ShareFetch that opens the request's share session.
 //! - `creates`: the topic `$new` exists, and `$id` is its id. Otherwise `$new` is unused, and `$id` belongs to `orders`.
 

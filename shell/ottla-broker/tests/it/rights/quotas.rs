@@ -46,7 +46,7 @@ impl<E: Env> Client<E> {
     }
 }
 
-/// Repeats a step that returns the amount that it has used, and compares the amount per second with the limit.
+/// Calls `step` repeatedly, and checks that the amounts that it returns add up to about `limit` per second.
 async fn assert_rate(env: &impl Env, limit: f64, mut step: impl AsyncFnMut() -> usize) {
     let (began, mut sum) = (env.now(), 0);
     while env.now() - began < Duration::from_secs(SECONDS.into()) {

@@ -106,7 +106,7 @@ fn a_power_cut_at_any_request_loses_nothing() {
     }
 }
 
-/// Redpanda's issue 26052: uploads were stuck after a pause and a trim.
+/// Redpanda's issue 26052: uploads were stuck after they had been paused and the start of the log had been deleted.
 #[test]
 fn copying_goes_on_at_the_log_start_after_a_pause() {
     on_site(ONE, &[], async |site| {

@@ -62,7 +62,7 @@ impl TierSite<'_> {
     }
 }
 
-/// The cache has 16 MiB, and the consumer needs four answers for each chunk.
+/// The cache has 16 MiB, and the consumer needs four fetch responses to read each cached piece (chunk) of an object.
 #[test]
 fn a_replay_of_more_partitions_than_fit_the_cache_downloads_each_byte_once() {
     on_site(ONE, &[("ottla.memory.budget", "67108864")], async |site| {

@@ -181,7 +181,7 @@ fn a_damaged_or_missing_segment_is_served_from_the_bucket() {
 
 #[test]
 fn uploads_wait_at_a_loss_until_it_is_accepted() {
-    // The number of a segment, and whether it is missing or has one damaged batch.
+    // Each case has the index of a segment, and whether that segment is removed or only gets one damaged batch.
     for (number, is_missing) in [(0, true), (1, true), (4, true), (1, false)] {
         on_site(ONE, &[], async |site| {
             site.create(&[]).await;

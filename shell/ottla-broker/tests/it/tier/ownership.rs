@@ -1,4 +1,6 @@
 //! Tests nodes that are restored from an old copy of their files, while the bucket has newer objects.
+//!
+//! A *claim* is an object in the bucket by which a node proves that it may change the tiered objects.
 
 use std::path::Path;
 

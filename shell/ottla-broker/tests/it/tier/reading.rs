@@ -224,7 +224,7 @@ fn searches_in_a_store_that_hangs_delay_no_other_request() {
 /// KAFKA-15481: an eviction from the cache raced with a download. Redpanda's issue 6549: the cache outgrew its limit.
 #[test]
 fn a_thousand_cold_readers_get_their_records_through_a_small_cache() {
-    // A quarter of the budget. The records have 19 MB.
+    // The cache gets a quarter of `ottla.memory.budget`. That is less than the 19 MB of records.
     const CACHE_BYTES: f64 = 16_777_216.0;
     on_site(ONE, &[("ottla.memory.budget", "67108864")], async |site| {
         site.create(&[TIERED, EVICT_ALL, ("internal.segment.bytes", "1000000")]).await;

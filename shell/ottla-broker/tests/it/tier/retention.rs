@@ -30,7 +30,7 @@ fn a_new_leader_with_a_slow_listing_counts_each_byte_once() {
     });
 }
 
-/// KAFKA-17062: failed copies counted as size.
+/// KAFKA-17062: failed uploads counted towards the size of the log for retention.
 #[test]
 fn failed_uploads_do_not_count_as_size() {
     on_site(ONE, &[], async |site| {
@@ -56,7 +56,7 @@ fn the_start_only_rises_through_overlapping_objects() {
         site.stop(1).await;
         site.write(18).await;
         site.until("four segments are uploaded", async || site.objects().len() == 4).await;
-        // The second replica rolls at other offsets.
+        // Change the segment size, so that the second replica rolls its segments at other offsets than the first.
         site.set(&[("internal.segment.bytes", "4100")]).await;
         site.start(1).await;
         site.until_healthy().await;

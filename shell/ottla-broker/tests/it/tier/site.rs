@@ -36,7 +36,7 @@ pub(super) const LAST_TIERED: i64 = -5;
 /// Size of the batch of a record. Four fill a segment.
 pub(super) const BATCH_BYTES: usize = 570;
 pub(super) const TIERED: (&str, &str) = ("remote.storage.enable", "true");
-/// Keeps no record local.
+/// A local retention so short that all uploaded records are deleted from the disk.
 pub(super) const EVICT_ALL: (&str, &str) = ("local.retention.ms", "300");
 /// Keeps the last one or two segments local.
 pub(super) const EVICT_OLD: (&str, &str) = ("local.retention.bytes", "2000");

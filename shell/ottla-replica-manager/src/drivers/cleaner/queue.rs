@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_log::CleaningNeed;
 use ottla_protocol::Uuid;
 
-/// Directory id and number of a log. A replica that moves to another directory gets a new log there.
+/// Identifies a log by the id of its data directory and its log number, which is unique within that directory. A replica that moves
+/// to another directory gets a new key.
 pub(super) type LogKey = (Uuid, u64);
 
-/// Waiting logs. Each is in at most one of the two sets.
+/// The logs that wait for the cleaner. Each log is in at most one of the sets `later` and `ready`.
 #[derive(Debug, Default)]
 pub(super) struct CleaningQueue {
-    /// The set in which each log is, and its key there.
+    /// For each log, whether it is in `later` or in `ready`, and its sort key in that set.
     places: BTreeMap<LogKey, Place>,
     /// The logs that need no cleaning yet, by the time of their next check (ms).
     later: BTreeSet<(i64, LogKey)>,
@@ -28,7 +29,7 @@ enum Place {
 }
 
 impl CleaningQueue {
-    /// Sets what a log needs. A new need replaces the old one.
+    /// Queues a log for cleaning or for a later check, as `need` says. This replaces the log's earlier entry.
     pub(super) fn put(&mut self, log: LogKey, need: CleaningNeed) {
         match self.places.remove(&log) {
             Some(Place::Later(at_ms)) => drop(self.later.remove(&(at_ms, log))),
@@ -51,7 +52,7 @@ impl CleaningQueue {
         self.places.insert(log, place);
     }
 
-    /// The next log whose time has come.
+    /// Removes and returns the next log that is due for a check.
     pub(super) fn take_due(&mut self, now_ms: i64) -> Option<LogKey> {
         let (_, log) = self.later.first().copied().filter(|(at_ms, _)| *at_ms <= now_ms)?;
         self.put(log, CleaningNeed::None);
@@ -70,7 +71,7 @@ impl CleaningQueue {
         self.later.first().map(|(at_ms, _)| *at_ms)
     }
 
-    /// Never returns this log again.
+    /// Removes a log that cannot be cleaned from the queue, and keeps it out until the node restarts.
     pub(super) fn give_up(&mut self, log: LogKey) {
         self.put(log, CleaningNeed::None);
         self.uncleanable.insert(log);

@@ -32,11 +32,11 @@ const WITH_REPLICA_STATE: i16 = 15;
 /// Value of the field `replica_id` from version 15 on.
 const NO_REPLICA: i32 = -1;
 
-/// The leader's answer to a fetch.
+/// The leader's response to a fetch.
 pub(super) struct ReceivedFetch {
     pub(super) response: FetchResponse,
     pub(super) version: i16,
-    /// The memory in which all records of the response lie.
+    /// The buffer of the whole response. The records of all partitions are slices of it.
     pub(super) frame: Bytes,
 }
 
@@ -59,8 +59,9 @@ impl<E: Env> LeaderConnection<E> {
         }
     }
 
-    /// Notes the partitions that a response has truncated. Only after a truncation does the next fetch follow without a pause and
-    /// without new records. So that fetch must use another position, or the fetcher would spin forever.
+    /// Notes which partitions were truncated because of the last response, and from which positions they had been fetched. After a
+    /// truncation the next fetch follows without a pause. If the same truncations keep repeating, the fetcher is in a livelock, and
+    /// the node is failed.
     pub(super) fn note_cuts(&mut self, env: &E, leader: i32, cuts: Vec<(String, FetchPoint)>) {
         if cuts.is_empty() {
             return self.livelock.reset();
@@ -197,8 +198,8 @@ impl<E: Env> LeaderConnection<E> {
     }
 }
 
-/// The fetch's `max_wait_ms`. It ends no later than the backoff or throttle of a partition that this fetch omits, because producers
-/// may be waiting for that partition to be replicated.
+/// Returns the fetch's `max_wait_ms`. If the fetch omits a partition because of a backoff or a throttle, the wait ends no later
+/// than that, because producers may be waiting for the partition to be replicated.
 fn max_wait_ms(usual: i32, wait_ms: Option<i64>) -> i32 {
     let wait_ms = wait_ms.and_then(|wait| i32::try_from(wait).ok());
     wait_ms.map_or(usual, |wait| usual.min(wait.max(1)))

@@ -71,7 +71,8 @@ impl<E: Env> Members<E> {
     ) -> FetchSchedule<E> {
         let mut plan = FetchSchedule { due: BTreeMap::new(), next_ms: None };
         for (key, partition) in self.partitions.lock().iter() {
-            // The leader would count a fetch as progress of a replica that cannot store records.
+            // Do not fetch for a log whose disk has failed. The leader would count the fetch as progress, although this replica
+            // cannot store records.
             if partition.log.is_offline() {
                 continue;
             }

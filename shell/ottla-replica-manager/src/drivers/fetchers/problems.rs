@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-/// Shorter outages are not logged: a leader restarts, and another takes over.
+/// A leader that is silent for a shorter time is not logged, because that is normal when a leader restarts and another takes over.
 const LOG_AFTER_MS: i64 = 2_000;
 /// A partition that fails again within this time has not recovered. Its retries pause for up to
 /// `replica.fetch.backoff.ms`, and the responses in between have only the other partitions.

@@ -1,5 +1,7 @@
 //! Applies a leader's response to a fetch: appends all records, truncates logs that diverge, and waits until
 //! everything is durable.
+//!
+//! A *gap* is a range of offsets in a log whose segment files are missing.
 
 use std::sync::Arc;
 
@@ -23,8 +25,8 @@ use crate::partition::replica_context::PartitionKey;
 /// First version of Fetch that names topics by id.
 const BY_ID: i16 = 13;
 
-/// Applies the response to a fetch for `plan`. When this returns, all appended records are durable. Returns the largest lag of a
-/// partition before this fetch, in committed records.
+/// Applies the response to the fetch of the partitions in `plan`. When this returns, all appended records are durable. Returns the
+/// largest number of committed records by which a partition lagged before this fetch.
 pub(super) async fn apply<E: Env>(
     fetchers: &Arc<Fetchers<E>>,
     leader: i32,
@@ -146,7 +148,8 @@ async fn handle_leader_gaps<E: Env>(
     let end = due.point.offset;
     let now_ms = fetchers.node_wide.now_ms();
     log.compare_gaps(due.point.leader_epoch, gaps);
-    // The log of an internal topic must not restart after a gap, or its coordinator would treat the lost records as deleted.
+    // The log of an internal topic must not be emptied and restarted after a gap of the leader's log. The topic's coordinator would
+    // treat the lost records as deleted.
     let is_coordinated = log.id().topic.starts_with("__") && log.missing().is_none();
     if let Some(LogGap { offsets, .. }) = found.stop_at_gap(gaps, end, is_coordinated) {
         let why = format!(
@@ -172,7 +175,7 @@ async fn handle_leader_gaps<E: Env>(
     let gap_start = gap.offsets.start;
     match fetchers.env.run_blocking(move || own.has_records_in(&(gap_start..end))).await {
         Ok(Ok(false)) => {}
-        // The log has records within the gap. Damaged records count too.
+        // This replica has records within the leader's gap. Damaged records count too.
         Ok(Ok(true) | Err(ReadError::Corrupt { .. })) => {
             *found = PartitionFetchResponse::WithinGap { gap_start, log_start };
         }

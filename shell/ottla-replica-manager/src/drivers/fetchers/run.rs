@@ -26,7 +26,7 @@ pub(super) async fn run<E: Env>(
     let mut is_answering = false;
     let mut changes_seen = None;
     loop {
-        // Changes from here on cause another round.
+        // Mark the changes so far as seen. A later change of the fetcher's partitions ends the waits below.
         let changes_now = Some(*changes.borrow_and_update());
         if std::mem::replace(&mut changes_seen, changes_now) != changes_now {
             fetchers.pass_on(key, &members);
@@ -44,8 +44,8 @@ pub(super) async fn run<E: Env>(
         let outcome = tokio::select! {
             biased;
             outcome = connection.fetch(&fetchers, leader, &plan) => Some(outcome),
-            // The leader may hold this fetch for long and serves one at a time. Close the connection, so that the new
-            // partition does not wait.
+            // The fetcher's partitions have changed. The leader may hold the current fetch for a long time, and serves one fetch
+            // per connection at a time. So close the connection, or a new partition would have to wait.
             _ = changes.changed() => None,
         };
         match outcome {

@@ -22,7 +22,8 @@ const WITH_DIRECTORY: i16 = 17;
 /// First version with the epoch of the follower's last record.
 const WITH_LAST_EPOCH: i16 = 12;
 
-/// The request for one partition. It is sent again when a field changes.
+/// The fields that a fetch request has for one partition. Within a session, the partition is sent again only when one of them
+/// changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct AskedPartition {
     leader_epoch: i32,

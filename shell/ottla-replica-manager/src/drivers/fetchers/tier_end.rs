@@ -3,6 +3,8 @@
 //!
 //! The fetcher serves other partitions too, so it never waits for the object store. It starts a download and backs off, and a later
 //! fetch finds the result.
+//!
+//! A *gap* is a range of offsets in a log whose segment files are missing.
 
 use std::sync::Arc;
 

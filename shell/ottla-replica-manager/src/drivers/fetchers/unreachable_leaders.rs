@@ -8,13 +8,14 @@ use ottla_env::MonoTime;
 use ottla_metadata::image::{BrokerRegistration, MetadataImage};
 use parking_lot::Mutex;
 
-/// The controller needs less than this to fence a broker whose process is gone, also if it must be elected first.
+/// For this long after a connection broke, the metadata may still name a dead leader. The controller needs less time to fence a
+/// broker whose process is gone, even if the controller must be elected first.
 const DOUBT_MAX: Duration = Duration::from_millis(300);
 /// How long a dead leader stays in the list of brokers. librdkafka asks for metadata within a second of the disconnect, and again
 /// each second until there is a new leader.
 const LISTED_MAX: Duration = Duration::from_secs(3);
 
-/// For each such leader, the time at which the connection broke.
+/// The leaders to which a connection has broken, each with the time at which it broke.
 #[derive(Debug, Default)]
 pub struct UnreachableLeaders(Mutex<BTreeMap<i32, MonoTime>>);
 

@@ -1,5 +1,7 @@
 //! One step in moving a replica to another data directory: reads from the original log as a leader would for a fetch, and applies
 //! the result to the copy.
+//!
+//! The *copy* is what Kafka calls the future replica, and the *original* is the current replica.
 
 use std::sync::Arc;
 
@@ -22,7 +24,8 @@ pub(super) enum CopyStep {
     HasAll,
     /// No progress: the leader epoch has changed, or a call failed. Try again later.
     Waits,
-    /// No progress: the next batch of the original is damaged, or there is no room to set records aside.
+    /// No progress: the next batch of the original is damaged, or the disk has no room to save truncated records in a `-stray`
+    /// folder.
     Stuck,
 }
 
@@ -153,7 +156,8 @@ fn restart_if_ahead<E: Env>(
         AppliedFetch { change: Some(LogChange::Restart { at }), ..AppliedFetch::default() };
     let epoch = |log: &PartitionLog<E>| log.last_epoch().map(|last| last.epoch);
     let own = copy.offsets();
-    // The original cannot say where an epoch ends that it does not have, and the copy has no uncommitted record left to truncate.
+    // The copy is stuck if its last epoch is newer than the original's and all its records are committed. The original cannot tell
+    // where that epoch ends, and the copy has no uncommitted record left to truncate.
     let is_stuck = epoch(copy) > epoch(original) && own.high_watermark >= own.log_end;
     (own.local_log_start_offset.get() > at || is_stuck).then_some(restart)
 }
@@ -185,7 +189,8 @@ fn answer<E: Env>(
     let confirmed = log.confirm(&view, point.offset..slices.next_offset, false)?;
     Ok(confirmed.map(|_| PartitionFetchResponse::Records {
         records: slices.into_bytes(),
-        // The records may be a small part of a staging buffer of the other directory.
+        // Let the copy's log copy the records. They may be a small slice of a large buffer that belongs to the original's
+        // directory.
         frame: None,
         high_watermark: offsets.high_watermark,
         log_start: offsets.local_log_start_offset.get(),

@@ -1,5 +1,7 @@
 //! Transfers the leadership of a partition whose log is damaged or has gaps. The new leader must have served the affected records,
 //! and must know of no damage or gap in its own log. So the leadership never goes back and forth.
+//!
+//! A *gap* is a range of offsets in a log whose segment files are missing.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,7 +20,8 @@ use super::{DirRepairs, RepairedLog};
 const CHECK_PAUSE: Duration = Duration::from_secs(2);
 /// How long to wait for the controller's response. After that the repair continues without it.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// The broker epoch that the controller does not check. That is safe here, because all members are in the ISR already.
+/// The broker epoch that the controller does not check. Using it is safe here, because all brokers in the request are in the ISR
+/// already.
 const ANY_EPOCH: i64 = -1;
 
 impl<E: Env> DirRepairs<E> {

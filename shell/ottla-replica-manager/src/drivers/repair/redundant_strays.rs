@@ -48,7 +48,8 @@ impl<E: Env> DirRepairs<E> {
         }
     }
 
-    /// The leader of a set-aside log's partition, if no replica is known to lack anything.
+    /// Returns the leader to ask whether a set-aside log is redundant. `None` if the log is of a kind that must be kept, or if a
+    /// replica of its partition is out of sync or known to lack records.
     fn witness_for(&self, aside: &AsideLog) -> Option<i32> {
         use AsideReason::{Damaged, NotAssigned, Truncated, UnknownSegments};
         let image = self.cluster.image();
@@ -96,7 +97,8 @@ impl<E: Env> DirRepairs<E> {
         let policy = self.setting(&image, aside, "cleanup.policy").unwrap_or_default();
         let end = last.map_or(0, |last| last.next_offset()).max(aside.offsets.end);
         let (from, last_epoch) = match last {
-            // The cleaner may have removed the batch, but the leader knows its epoch.
+            // In a compacted topic the cleaner may have removed the last batch. So let the leader check the batch's leader epoch
+            // instead of comparing the batch.
             Some(last) if policy.contains("compact") => {
                 (last.next_offset(), last.partition_leader_epoch)
             }
@@ -113,10 +115,11 @@ impl<E: Env> DirRepairs<E> {
         match (self.ask(leader, &id, &question).await, last) {
             (Ok(answer), _) if answer.high_watermark < end => false,
             (Ok(_), None) => true,
-            // A leader forgets the epochs below its log start offset, so its answer counts only if the batch is not below that.
+            // A leader forgets the epochs below its log start offset, so its response counts only if the batch is not below that.
             (Ok(answer), Some(last)) if last_epoch >= 0 => answer.log_start <= last.base_offset,
             (Ok(answer), Some(last)) => BatchHeader::parse(&answer.records) == Ok(last),
-            // Retention would have removed these records from any replica.
+            // The leader has deleted these offsets. The log is redundant if retention would have removed its records from any
+            // replica.
             (Err(RepairError::Unfit(DELETED)), Some(last))
                 if policy.contains("delete") && last.max_timestamp >= 0 =>
             {

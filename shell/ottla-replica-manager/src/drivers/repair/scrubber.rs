@@ -142,7 +142,8 @@ pub(super) async fn scrub_segment<E: Env>(
             return Ok(Some(rest.end()));
         }
         scrub = rest;
-        // Take the longest pause: unlike the cleaner, the scrubber need not keep up with the appends.
+        // Report the largest possible amount of work, to get the longest pause if appends have become slow. Unlike the cleaner, the
+        // scrubber need not keep up with the appends.
         log.give_way(WorkPiece { began, bytes: u64::MAX }).await;
     }
 }

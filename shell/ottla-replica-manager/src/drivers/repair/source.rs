@@ -1,4 +1,6 @@
 //! Fetches records from another replica, for a repair.
+//!
+//! A *gap* is a range of offsets in a log whose segment files are missing.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -27,7 +29,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(8);
 pub(super) const DELETED: &str = "it has deleted these records, or has yet to get them";
 
 pub(super) struct RepairFetch {
-    /// The replica must have no gap in these offsets. The fetch begins at `from`.
+    /// The offsets that the other replica must have without a gap. The fetch itself begins at `from`.
     pub(super) offsets: Range<i64>,
     pub(super) from: i64,
     pub(super) max_bytes: u64,
@@ -53,7 +55,7 @@ pub(super) struct RepairResponse {
     pub(super) records: Bytes,
     pub(super) high_watermark: i64,
     pub(super) log_start: i64,
-    /// The replica knows of no damage, and awaits no missing records.
+    /// Whether the other replica knows of no damage in its log, and has no missing records that it must still fetch.
     pub(super) is_whole: bool,
 }
 

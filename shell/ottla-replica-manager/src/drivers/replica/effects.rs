@@ -1,5 +1,7 @@
 //! Carries out metadata records on this node: creates and deletes logs, and puts settings into force. This happens
 //! after the records are committed and before the new image is published.
+//!
+//! To *set aside* a log is to move it to a `-stray` folder instead of deleting it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

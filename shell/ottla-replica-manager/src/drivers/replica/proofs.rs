@@ -53,8 +53,8 @@ impl RemovalProofs {
                 MetadataRecord::RemoveTopic(record) => {
                     self.topics.insert(record.topic_id);
                 }
-                // The controller rewrites a partition's whole record when a log shows that the metadata was restored from an older
-                // state. That hides the history as a snapshot does.
+                // The controller writes a whole partition record again when a broker's log shows that the metadata was restored
+                // from an older state. Like a snapshot, such a record hides the changes that came before it.
                 MetadataRecord::Partition(record) if record.leader_epoch > 0 => {
                     let key = (record.topic_id, record.partition_id);
                     if let Some(home) = home(key) {
@@ -154,7 +154,8 @@ impl RemovalProofs {
         self.doubted_since.remove(&key);
     }
 
-    /// Call this when the removals have been carried out. They must not justify the deletion of logs that are created later.
+    /// Forgets the removals of topics and replicas once they have been carried out, so that they cannot justify the deletion of
+    /// logs that are created later.
     pub(super) fn forget_removals(&mut self) {
         self.topics.clear();
         self.replicas.clear();

@@ -1,5 +1,6 @@
-//! Deletes or sets aside the logs on this node for which the current metadata has no replica. The rule is the same at
-//! a start and on a running node: [`super::proofs`] decides.
+//! Removes the logs on this node for which the current metadata has no replica. Such a log is deleted, or *set aside* (moved to a
+//! `-stray` folder) if it may have the only copy of some records. [`super::proofs`] decides which, by the same rule at startup and
+//! on a running node.
 
 use ottla_env::Env;
 use ottla_log::{AsideReason, LogError, PartitionLog, RemovalReason};
@@ -37,7 +38,8 @@ impl<E: Env> ReplicaDriver<E> {
     /// `-stray` folder.
     pub(super) fn protect_doubted_logs(&self, topic_id: Uuid, indexes: &[i32]) {
         let proofs = self.proofs.lock();
-        // At the end of a move, two directories have a log of the partition.
+        // Keep moves between data directories from completing meanwhile. At the end of a move two directories have a log of the
+        // partition, and both logs must be marked.
         self.data_dirs.with_copies_frozen(|| {
             for index in indexes {
                 let logs = self.data_dirs.iter().filter_map(|dir| dir.partition(topic_id, *index));
@@ -77,7 +79,8 @@ impl<E: Env> ReplicaDriver<E> {
         };
         match self.with_space(clear).await {
             Ok(()) => self.proofs.lock().forget_log(key),
-            // The node goes on without that directory, and a later start finds the log again.
+            // The log's data directory has failed. The node continues without that directory, and a later start finds the log
+            // again.
             Err(LogError::Failed(_)) if !log.dir_index().is_first() => {}
             Err(error @ LogError::Refused { .. }) => tracing::warn!(
                 partition = %id, %error,

@@ -1,4 +1,4 @@
-//! The problems of the tier, for `ottla cluster health`.
+//! Reports the problems ("findings") of tiered storage on this node, for `ottla cluster health`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -114,7 +114,8 @@ impl<E: Env> TierDriver<E> {
                 format!("{id} (offset {last})"),
             );
         }
-        // One segment may wait forever without a fault, because the leader's segment with its last records is still active.
+        // On a follower, a segment may wait forever although nothing is wrong, because the leader may still have its last records
+        // in the active segment.
         let wanted = log.wanted_start();
         let due =
             log.spans().filter(|(_, span)| log.local_log_start < span.end && span.end <= wanted);
@@ -130,7 +131,7 @@ impl<E: Env> TierDriver<E> {
     }
 }
 
-/// The findings of a node without `ottla.tier.url`.
+/// Reports the tiered topics on a node that has no `ottla.tier.url`, and therefore no object store.
 pub fn without_store<E: Env>(registry: &PartitionRegistry<E>) -> Vec<NodeFinding> {
     let needs_store = |partition: &HostedPartition<E>| {
         let log = partition.log.tiered();

@@ -1,4 +1,7 @@
 //! Carries out the steps of tiered storage for one replica, such as uploads, local retention and the deletion of objects.
+//!
+//! A log is *attached* once it has learned its log start offset from the bucket. To *evict* is to delete local segments whose
+//! records are in the bucket. A *listing* asks the object store for the names of a partition's objects.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,15 +76,15 @@ impl<E: Env> TierDriver<E> {
         Ok(true)
     }
 
-    /// Makes a log tiered, with the state that it has at its local log start offset. If that offset is 0, the object store is not
-    /// called.
+    /// Attaches a log to tiered storage: loads the state of the records below its local log start offset from the bucket. If that
+    /// offset is 0, the object store is not called.
     async fn attach(&self, log: &Arc<PartitionLog<E>>, facts: &TieredLog) -> Result<(), TierFault> {
         let objects = self.tier.of(log.id());
         let log_start = facts.local_log_start;
         let mut front = TieredPrefix { start: log.whole_start(), ..TieredPrefix::default() };
         if log_start > 0 {
-            // A log that was not tiered before attaches even if the listing fails. Otherwise a restart that fixes the store's URL
-            // would forget that the log expects no objects.
+            // A log whose topic has only just been tiered attaches even if the listing fails. Otherwise, after a restart that fixes
+            // the store's URL, the node would no longer know that this log expects no objects.
             let listed = self.tier.list(&objects, 0).await;
             if !facts.was_untiered {
                 listed?;

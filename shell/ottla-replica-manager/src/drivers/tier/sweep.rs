@@ -1,7 +1,9 @@
-//! Removes the objects of deleted topics. A node that reads a topic's deletion in the metadata log writes a deletion mark to the
-//! bucket, and every node removes the objects of marked topics. A topic that is merely unknown keeps its objects.
+//! Removes the objects of deleted topics from the bucket, in periodic passes ("sweeps"). A node that reads a topic's deletion in
+//! the metadata log writes a deletion mark to the bucket, and every node removes the objects of marked topics. A topic that is
+//! merely unknown keeps its objects.
 //!
-//! Each sweep also renews the node's ownership claim, so that a snapshot of the node's disk can soon be recognized as outdated.
+//! Each sweep also renews the node's claim, the object by which it proves that it may change the bucket. So an old copy of the
+//! node's disk, which lacks the newest claim, is soon recognized as outdated.
 
 use std::time::Duration;
 
@@ -74,7 +76,7 @@ impl<E: Env> TierDriver<E> {
             (&self.registry.node_wide().deleted_topics, format!("{root}/deleted"));
         let unmarked = deleted.lock().clone();
         for id in unmarked {
-            // An upload in progress may still create the topic's first object.
+            // Skip a topic while one of its uploads is in progress, because that upload may still create the topic's first object.
             let is_busy =
                 self.replicas.lock().range((id, 0)..=(id, i32::MAX)).any(|(_, one)| one.is_busy);
             if is_busy || self.registry.topic_by_id(id).is_some() {
@@ -99,7 +101,8 @@ impl<E: Env> TierDriver<E> {
         Ok(())
     }
 
-    /// Lists each name only once, because some names are still listed after their deletion, such as the placeholder of a folder.
+    /// Deletes all objects in a folder of the bucket. Each name is listed only once, because some names are still listed after
+    /// their deletion, such as the placeholder of a folder.
     async fn delete_folder(&self, folder: &str) -> Result<(), TierFault> {
         let mut after = None;
         loop {

@@ -1,4 +1,5 @@
-//! Finds replicas that may be on a missing disk. This node must not create empty logs for them.
+//! Finds replicas whose logs may be on a disk that is not mounted or has failed. This node must not create empty logs for them,
+//! because an empty replica could be elected and make the others truncate their records.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +22,8 @@ pub(super) struct MissingReplicas {
 }
 
 impl<E: Env> PartitionRegistry<E> {
-    /// Call this when the node has taken its first roles. Partitions that appear later are new.
+    /// Notes that the node has opened the partitions that existed when it registered. Partitions that appear later are treated as
+    /// new.
     pub(crate) fn opened(&self) {
         self.missing.lock().is_open = true;
     }

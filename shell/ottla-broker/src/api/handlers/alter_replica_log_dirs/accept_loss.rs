@@ -47,8 +47,8 @@ pub(super) async fn accept<E: Env>(
         let outcome = match () {
             () if damage.iter().any(|one| overlaps(&one.offsets)) => LossOutcome::Pending,
             () if gaps.iter().any(|gap| overlaps(&gap.offsets)) => LossOutcome::Lost,
-            // The log's own note of the loss may be gone already, after a move or retention. So also check that a repair has
-            // happened.
+            // The log may have forgotten an accepted loss already, after a move or retention. So report the range as repaired only
+            // if a repair has really happened.
             () if has_repaired && offsets.start >= log.offsets().local_log_start_offset.get() => {
                 LossOutcome::Repaired
             }

@@ -1,5 +1,5 @@
-//! Adds the load figures for the balancer to DescribeLogDirs. They go into a tagged field, because Kafka's message has no place for
-//! them.
+//! Adds the broker's load figures to DescribeLogDirs, for the balancer, which evens out replicas and leaders across brokers. They
+//! go into a tagged field, because Kafka's message has no place for them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

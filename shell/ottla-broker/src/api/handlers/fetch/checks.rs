@@ -1,5 +1,7 @@
 //! The checks of one partition before its records are read: ACLs, leader epoch, role, divergence and offset range. A follower's
 //! fetch offset is also passed to the leader here.
+//!
+//! A *gap* is a range of offsets in a log whose segment files are missing.
 
 use std::sync::Arc;
 
@@ -188,7 +190,7 @@ fn nearer_replica<E: Env>(
     })?
 }
 
-/// Checked for each answer, because a fetch session outlives changes of the ACLs.
+/// Checked for each response, because a fetch session outlives changes of the ACLs.
 fn check_access(params: &FetchParams, key: &CachedPartitionKey) -> Result<(), ErrorCode> {
     let Some(access) = &params.access else { return Ok(()) };
     match params.client {

@@ -12,7 +12,7 @@ use crate::api::nodes::{self, NodeAddress};
 use crate::fetch_session::CachedPartitionKey;
 use crate::node::Node;
 
-/// First version whose answers have the addresses of leaders.
+/// First version whose responses have the addresses of leaders.
 pub(super) const WITH_NODES: i16 = 16;
 
 /// The partition's leader, if `error` says that the client knows another leader or another leader epoch.
@@ -30,7 +30,7 @@ pub(super) fn leader_of<E: Env>(
     Some(CurrentLeader { id: state.leader, epoch: state.leader_epoch })
 }
 
-/// Addresses of the leaders that an answer names.
+/// Addresses of the leaders that a response names.
 pub(super) fn nodes<E: Env, F>(
     node: &Node<E>,
     context: &RequestContext,

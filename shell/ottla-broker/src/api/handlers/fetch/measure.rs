@@ -1,4 +1,4 @@
-//! Counts the answer to a fetch for the metrics of its topics.
+//! Counts the response to a fetch for the metrics of its topics.
 
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;

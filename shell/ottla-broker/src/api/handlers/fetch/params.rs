@@ -15,8 +15,8 @@ use crate::log::Offsets;
 pub(super) struct FetchParams {
     pub(super) max_bytes: usize,
     pub(super) reads_committed: bool,
-    /// Whether the request's version can name the current leader in the response. As in Kafka, the leader's address is always
-    /// included.
+    /// Whether the request's version lets the response name a partition's current leader. If so, the leader's address is included
+    /// too, as in Kafka.
     pub(super) wants_leaders: bool,
     /// The client is a follower from which consumers may read (KIP-392), so it must learn of a new high watermark at once.
     pub(super) informs_follower: bool,

@@ -1,4 +1,4 @@
-//! Reads all requested partitions once. Waits for the disk, but not for new records.
+//! Makes one *pass* of a fetch: reads all requested partitions once. It waits for the disk, but not for new records.
 
 use std::sync::Arc;
 
@@ -96,8 +96,8 @@ fn must_respond<F>(fetched: &FetchedPartition<F>, cached: &CachedPartition) -> b
         || fetched.diverging.is_some()
         || fetched.preferred_replica >= 0
         || sent_offsets(fetched) != cached.sent
-        // A deletion that ends within a gap changes no offset of this log. The follower must hear of it anyway, because it may
-        // still have those records.
+        // If the leader deleted records up to an offset within a gap (offsets whose files are missing), no offset of its log has
+        // changed. The follower must be told anyway, because it may still have those records.
         || (0..LogGap::deleted_to(&fetched.gaps, fetched.log_start_offset))
             .contains(&cached.gaps.map_or(cached.log_start_offset, |gaps| gaps.deleted_to))
 }
@@ -182,7 +182,8 @@ async fn read_one<E: Env>(
             if params.wants_leaders {
                 fetched.current_leader = leaders::leader_of(node, key, error);
             }
-            // As in Kafka, the list is empty for partitions that do not exist or are denied, and null for other errors.
+            // As in Kafka, the list of aborted transactions is empty for partitions that do not exist or are denied, and null for
+            // other errors.
             if matches!(
                 error,
                 ErrorCode::UnknownTopicOrPartition
@@ -217,7 +218,7 @@ async fn read_local<E: Env>(
         Err(error) => Err(error.kafka_code()),
     };
     let filled = run.and_then(|run| {
-        // If no records were read, they may not have fitted into the rest of the answer.
+        // If no records were read, they may not have fitted into the rest of the response.
         fetched.has_backlog =
             run.next_offset < options.upper && (run.bytes > 0 || !options.min_one_batch);
         fill(fetched, params, partition, view, from, run)
@@ -258,7 +259,7 @@ impl<F: File> PartitionRead<F> {
     }
 }
 
-/// Adds the records from offset `from` on, if they belong to the same view of the log as the rest of the answer.
+/// Adds the records from offset `from` on, if they belong to the same view of the log as the rest of the response.
 fn fill<E: Env>(
     fetched: &mut FetchedPartition<FileOf<E>>,
     params: &FetchParams,

@@ -8,6 +8,9 @@
 //! Some tools conclude from a response without any record that compaction has removed the remaining records. So such a response
 //! waits for the tier beyond its deadline. If the object store is the cause, each partition that still waits then gets an error. If
 //! memory or the download quota is the cause, the response has no partitions and a throttle time, as for a consumer over its quota.
+//!
+//! A *pass* is one read of all requested partitions. A *chunk* is the piece of a tiered object that is downloaded and cached as a
+//! unit, and a *load* is such a download.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,20 +23,20 @@ use ottla_replica_manager::{CONSUMER_BYTES_MIN, HostedPartition, TierDelay, Tier
 use crate::api::fetch_response::{FetchedBytes, FetchedPartition};
 use crate::log::ReadOptions;
 
-/// Limit for the loads of one fetch, however small their chunks are.
+/// The maximum number of downloads for one fetch, however small their chunks are.
 const LOADS_MAX: usize = 64;
 
-/// The tiered partitions of one pass, while it reads them.
+/// The state of one pass while it reads the tiered partitions.
 pub(super) struct TierReads<E: Env> {
     fetch_max_bytes: usize,
     /// The size of the chunks that this fetch waits for, or has not read to their end.
     held_bytes: usize,
-    /// The size of the chunks in the answer. They stay in memory until the client has read it.
+    /// The size of the chunks in the response. They stay in memory until the client has read it.
     served_bytes: usize,
     /// The response was full before the pass had visited all partitions.
     is_full: bool,
     unloaded: Vec<UnloadedRecords<E>>,
-    /// The partitions whose consumer will come for more, with the next offset.
+    /// The partitions that got records, each with the offset that the consumer will fetch next.
     served: Vec<(Arc<HostedPartition<E>>, i64)>,
     pass: TierPass,
 }
@@ -49,13 +52,13 @@ struct UnloadedRecords<E: Env> {
 /// The partitions of a finished pass that wait for the tier.
 #[derive(Default)]
 pub(super) struct TierPass {
-    /// The loads that would bring records.
+    /// Handles to wait for the downloads that will bring records.
     waits: Vec<TierWait>,
     /// The number of partitions that have neither records nor an error yet.
     waiting: usize,
     /// The number of waiting partitions whose download does not fit into the budget.
     unadmitted: usize,
-    /// A load waits for memory or for the quota, or has done so.
+    /// Whether a download waits for memory or for the download quota, or has had to.
     is_queued: bool,
 }
 
@@ -189,7 +192,7 @@ impl TierPass {
     }
 }
 
-/// Gives an error to the partitions that wait for the tier, in an answer without records.
+/// Gives an error to the partitions that wait for the tier, in a response without records.
 pub(super) fn give_up<F>(fetched: &mut [FetchedPartition<F>]) {
     for one in fetched.iter_mut().filter(|one| one.awaits_tier) {
         one.error.get_or_insert(ErrorCode::KafkaStorageError);

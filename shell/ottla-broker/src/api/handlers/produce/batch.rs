@@ -18,7 +18,8 @@ const TRANSACTIONAL: u8 = 0x10;
 const ONE_BATCH: i16 = 3;
 /// First version that may contain zstd.
 const ZSTD: i16 = 7;
-/// Limits of the decompressed size of a message set of magic 0 or 1: a multiple of `max.message.bytes`, and bytes.
+/// A message set of magic 0 or 1 may decompress to this multiple of `max.message.bytes`. `UNPACKED_MAX` is a second limit, in
+/// bytes.
 const UNPACKED_FACTOR: usize = 16;
 const UNPACKED_MAX: usize = 64 << 20;
 
@@ -56,7 +57,8 @@ pub(super) fn only_batch(
     }
     let header = match header {
         Ok(header) => header,
-        // The log rejects negative counts, and the answer then has the log start offset.
+        // Pass a batch with a negative record count on to the log. The log rejects it, and the response then includes the log start
+        // offset.
         Err(BatchError::InvalidRecord(_)) => return Ok(records.slice(..length)),
         Err(error) => return Err(corrupt(error)),
     };

@@ -11,7 +11,7 @@ use crate::api::named_topic::NamedTopic;
 use crate::api::nodes;
 use crate::node::Node;
 
-/// First version whose answers can name leaders.
+/// First version whose responses can name leaders.
 const SINCE: i16 = 10;
 
 /// Adds to each NOT_LEADER_OR_FOLLOWER the partition's leader and its address.

@@ -36,7 +36,7 @@ pub(super) fn count<E: Env>(
                     now_ms,
                 );
             }
-            // Only message sets of magic 0 and 1 can be appended although they have no batch header.
+            // An append without a valid batch header was a message set of magic 0 or 1, so count it as converted.
             if batch.header.is_err() {
                 meters.converted.add(records);
             }

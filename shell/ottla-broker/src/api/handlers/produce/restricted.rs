@@ -88,7 +88,8 @@ pub(super) async fn wait(
     registry.read_schemas(waited == RegistryWait::None).await
 }
 
-/// Producers of all versions retry after this error.
+/// The failure for a batch that cannot be validated yet. It uses NOT_ENOUGH_REPLICAS, because producers of all versions retry after
+/// that.
 fn unavailable() -> FailedAppend {
     let text =
         "The topic validates its records, and the broker cannot read the schema registry yet.";

@@ -84,7 +84,7 @@ async fn confirm_once<E: Env>(
     let mut asked: Option<(TransactionalProducer, Vec<NewPartition>)> = None;
     for (producer, new) in new_partitions(node, context, topics, &mut outcomes) {
         let (first, partitions) = asked.get_or_insert_with(|| (producer, Vec::new()));
-        // A request has the records of one producer.
+        // All transactional batches of a request must come from the same producer. Those of another producer are rejected.
         if *first == producer {
             partitions.push(new);
         } else {

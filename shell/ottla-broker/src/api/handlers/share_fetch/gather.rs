@@ -77,7 +77,7 @@ impl ShareFetchParams {
     }
 }
 
-/// One partition of the session, and the records that it gives.
+/// One partition of the share session, and the records that this fetch has acquired from it.
 pub(super) struct SharedPartitionFetch<E: Env> {
     pub(super) id: SessionPartition,
     pub(super) queue: Result<Arc<LedQueue<E>>, QueueRefusal>,
@@ -85,8 +85,8 @@ pub(super) struct SharedPartitionFetch<E: Env> {
     pub(super) acquired: Vec<AcquiredRecords>,
 }
 
-/// For a consumer that has just arrived, checks that the loaded queues are current. Those whose offsets were reset meanwhile end,
-/// so that the fetch loads them again.
+/// Asks the share coordinator to confirm the loaded queues that the consumer has just begun to fetch from. A queue whose offsets
+/// were reset meanwhile is unloaded, so that the fetch loads it again.
 pub(super) async fn confirm_arrivals<E: Env>(call: &ShareCall<'_, E>) {
     let node = call.node;
     let now_ms = i64::try_from(node.env.now().as_millis()).unwrap_or(i64::MAX);
@@ -185,14 +185,14 @@ pub(super) async fn gather<E: Env>(
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum SharePass {
-    /// Records, or a new error.
+    /// A queue has returned records, or a new error.
     News,
     Empty,
     Stuck,
     AwaitsTier,
 }
 
-/// Asks each queue once, while the answer has room. With `gives_up`, a queue that waits for the tier gets an error.
+/// Asks each queue once, while the response has room. With `gives_up`, a queue that waits for the tier gets an error.
 async fn take_all<E: Env>(
     fetched: &mut [SharedPartitionFetch<E>],
     holder: LockHolder,

@@ -18,7 +18,7 @@ enum Step {
     Unclean(i32),
     /// An unclean election while the partition has not recovered from the one before.
     UncleanAgain(i32),
-    /// This broker's log is newer than the restored metadata, so it becomes the only replica in sync.
+    /// A broker has reported a log that is newer than the restored metadata, so that broker becomes the only replica in sync.
     Later(i32),
     Rejoins,
     /// The node has run with a new, empty data directory, and the metadata now has the replica there.
